@@ -51,6 +51,7 @@ pub use crate::replicated::{
     StateMachine, bridge,
 };
 pub use crate::runtime::OnNode;
+use crate::shards::ServiceNames;
 pub use crate::transfer::{Chunks, SnapshotData};
 
 /// Starts this node's member of the group `C`. It runs until [`stop`], or until the node ends. When
@@ -124,7 +125,8 @@ where
     M: RaftStateMachine<C, SnapshotData: SnapshotData>,
 {
     let config = member::complete(config).map_err(StartError::Config)?;
-    let member = Member::start(node.downgrade(), config, log, machine, None, None).await;
+    let names = ServiceNames::of::<C>();
+    let member = Member::start(node.downgrade(), names, config, log, machine, None, None).await;
     let member = member.map_err(StartError::Raft)?;
     let raft = member.raft.clone();
     if let Err(error) = node.add_service(member) {

@@ -14,7 +14,7 @@ use openraft::{Config, ConfigError, Raft};
 
 use crate::group::RaftGroup;
 use crate::network::{Network, Sender};
-use crate::shards::Callee;
+use crate::shards::{Callee, ServiceNames};
 use crate::transfer::SnapshotData;
 use crate::{failover, handover};
 
@@ -30,6 +30,7 @@ impl<C: RaftGroup, M: RaftStateMachine<C, SnapshotData: SnapshotData>> Machine<C
 pub(crate) struct Member<C: RaftGroup, M: Machine<C>> {
     pub(crate) raft: Raft<C, M>,
     pub(crate) node: WeakNode,
+    pub(crate) names: ServiceNames,
     /// The number of the group, if it has one.
     pub(crate) shard: Option<u64>,
     /// The id of the last entry that this member may have held before it lost its log. The member
@@ -52,20 +53,22 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
     /// the member's service to the node.
     pub(crate) async fn start(
         node: WeakNode,
+        names: ServiceNames,
         mut config: Config,
         log: impl RaftLogStorage<C>,
         machine: M,
         floor: Option<LogIdOf<C>>,
-        sender: Option<Arc<dyn Sender>>,
+        sender: Option<Arc<dyn Sender<C>>>,
     ) -> Result<Arc<Self>, Fatal<C>> {
         let stands_later = config.enable_elect && floor.is_some();
         config.enable_elect &= !stands_later;
         let may_stand = AtomicBool::new(config.enable_elect);
         let shard = sender.as_ref().and_then(|sender| sender.shard());
-        let (runtime, network) = (node.runtime(), Network::<C, M>::new(node.clone(), sender));
+        let runtime = node.runtime();
+        let network = Network::<C, M>::new(node.clone(), names, sender);
         let raft = Raft::new(runtime.id().get(), Arc::new(config), network, log, machine);
-        let member =
-            Arc::new(Self { raft: runtime.scope(raft).await?, node, shard, floor, may_stand });
+        let raft = runtime.scope(raft).await?;
+        let member = Arc::new(Self { raft, node, names, shard, floor, may_stand });
         if let Some(node) = member.node.upgrade() {
             member.spawn_tasks(&node, stands_later);
         }
@@ -73,8 +76,8 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
     }
 
     /// Returns a client for the group's member on the node `id`, unless this node has ended.
-    pub(crate) fn client(&self, id: u64) -> Option<Callee<Self>> {
-        self.node.upgrade().map(|node| Callee::new(&node, id, self.shard))
+    pub(crate) fn client(&self, id: u64) -> Option<Callee> {
+        self.node.upgrade().map(|node| Callee::new(node.client(id), self.names, self.shard))
     }
 
     /// Returns whether this member may start an election.
@@ -100,7 +103,7 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
             let (member, events) = (self.clone(), node.watch());
             node.spawn(async move { or(member.ended(), failover::watch(&member, events)).await });
         }
-        match node.leave_guard(C::SERVICE) {
+        match node.leave_guard(self.names.unnumbered) {
             Ok(guard) => {
                 let member = self.clone();
                 node.spawn(async move {

@@ -3,10 +3,11 @@
 
 use std::marker::PhantomData;
 
-use chinwag::{Cbor, Method, Never, Raw, Streaming};
+use chinwag::codec::{CborCodec, CodecError};
+use chinwag::{Bytes, Cbor, Codec, Encoded, Method, Never, Raw, Streaming};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotMetaOf, VoteOf};
 
@@ -26,7 +27,6 @@ macro_rules! methods {
 }
 
 methods! {
-    Append "append": AppendEntriesRequest<C> => AppendEntriesResponse<C>;
     /// A request of [`Append`] that is too large for one message, streamed in chunks.
     AppendLarge "append large": () => AppendEntriesResponse<C>;
     /// A request of [`AppendVerbatim`] that is too large for one message, streamed in chunks.
@@ -36,6 +36,34 @@ methods! {
     Transfer "transfer leader": TransferLeaderRequest<C> => TransferLeaderResponse<C>;
     /// Installs a snapshot. The request holds its metadata, and its data follows in chunks.
     Install "install snapshot": (VoteOf<C>, SnapshotMetaOf<C>) => SnapshotResponse<C>;
+}
+
+/// Appends entries, or is a heartbeat. The request is an `AppendEntriesRequest`. The member itself
+/// encodes and decodes it, because the `C` of `Replicated` does not know the type of its commands.
+pub(crate) struct Append<C>(PhantomData<C>);
+
+impl<C: RaftGroup> Method for Append<C> {
+    type Request = CborBytes;
+    type Reply = Cbor<AppendEntriesResponse<C>>;
+    const NAME: &'static str = "append";
+}
+
+/// Bytes that are CBOR already. Unlike `Raw`, this body has the layout hash of [`Cbor`].
+pub(crate) type CborBytes = Encoded<Bytes, PassThrough>;
+
+/// The codec of [`CborBytes`].
+pub(crate) enum PassThrough {}
+
+impl Codec<Bytes> for PassThrough {
+    const NAME: &'static str = <CborCodec as Codec<()>>::NAME;
+
+    fn encode(bytes: &Bytes) -> Result<Vec<u8>, CodecError> {
+        Ok(bytes.to_vec())
+    }
+
+    fn decode(bytes: Bytes) -> Result<Bytes, CodecError> {
+        Ok(bytes)
+    }
 }
 
 /// [`Append`] with the entries as the leader has saved them: see [`verbatim`](crate::verbatim).

@@ -13,10 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::codec::{CborCodec, CodecError};
-use chinwag::{
-    Bytes, Cbor, Code, Codec, Handler, Method, NodeRuntime, Raw, Status, StreamHandler, Streaming,
-    WeakNode,
-};
+use chinwag::{Bytes, Cbor, Code, Codec, Method, NodeRuntime, Raw, Status, Streaming, WeakNode};
 use futures_lite::future::or;
 use futures_lite::{Stream, StreamExt};
 use openraft::base::BoxStream;
@@ -36,12 +33,12 @@ use serde::de::DeserializeOwned;
 use self::confirmed::Confirmed;
 use self::pipeline::Pipeline;
 use crate::group::RaftGroup;
-use crate::member::{Machine, Member};
+use crate::member::Machine;
 use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, PreVote, Transfer, Vote,
 };
 use crate::service::{check_commit, owned};
-use crate::shards::Callee;
+use crate::shards::{Callee, ServiceNames};
 use crate::transfer::SnapshotData;
 use crate::verbatim;
 
@@ -54,6 +51,11 @@ const TIME_PER_BYTE: Duration = Duration::from_micros(100);
 
 pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
+/// The body of a public `async fn` whose future is `Sync`. An `async fn` is compiled by each crate
+/// that awaits it, but a function that returns a box only by this one.
+#[cfg(feature = "redb")]
+pub(crate) type SyncFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + Sync + 'a>>;
+
 /// The answer to one request of a stream of appends.
 type Answer<C> = Result<StreamAppendResult<C>, RPCError<C>>;
 
@@ -62,7 +64,7 @@ pub(crate) type Header = (&'static str, Vec<u8>);
 
 /// The data that a replica of `Replicated` adds to openraft's calls. A member that was started by
 /// [`start`](crate::start) adds none.
-pub(crate) trait Sender: Send + Sync {
+pub(crate) trait Sender<C: RaftGroup>: Send + Sync {
     /// Returns the number of the group, if it has one.
     fn shard(&self) -> Option<u64>;
 
@@ -78,6 +80,9 @@ pub(crate) trait Sender: Send + Sync {
     /// Returns the entries with these indices as the log has saved them, without those it lacks.
     fn saved_entries(&self, indices: Range<u64>) -> BoxFuture<'_, io::Result<Vec<Bytes>>>;
 
+    /// Encodes `request` with its entries.
+    fn encode_append(&self, request: AppendEntriesRequest<C>) -> Result<Vec<u8>, CodecError>;
+
     /// Waits until the log reaches the entry with this index.
     fn appended(&self, index: u64) -> BoxFuture<'_, ()>;
 
@@ -87,17 +92,22 @@ pub(crate) trait Sender: Send + Sync {
 
 /// openraft's factory of connections to other members. It holds the node weakly, because the node's
 /// service holds openraft.
-pub(crate) struct Network<C, M> {
+pub(crate) struct Network<C: RaftGroup, M> {
     node: WeakNode,
-    sender: Option<Arc<dyn Sender>>,
+    names: ServiceNames,
+    sender: Option<Arc<dyn Sender<C>>>,
     /// For each member, the record that all connections to it share.
     confirmed: BTreeMap<u64, Arc<Confirmed>>,
-    types: PhantomData<fn(C, M)>,
+    machine: PhantomData<fn(M)>,
 }
 
-impl<C, M> Network<C, M> {
-    pub(crate) fn new(node: WeakNode, sender: Option<Arc<dyn Sender>>) -> Self {
-        Self { node, sender, confirmed: BTreeMap::new(), types: PhantomData }
+impl<C: RaftGroup, M> Network<C, M> {
+    pub(crate) fn new(
+        node: WeakNode,
+        names: ServiceNames,
+        sender: Option<Arc<dyn Sender<C>>>,
+    ) -> Self {
+        Self { node, names, sender, confirmed: BTreeMap::new(), machine: PhantomData }
     }
 }
 
@@ -107,10 +117,14 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
     async fn new_client(&mut self, target: u64, _: &C::Node) -> Peer<C, M> {
         let shard = self.sender.as_ref().and_then(|sender| sender.shard());
         Peer {
-            client: self.node.upgrade().map(|node| Callee::new(&node, target, shard)),
+            client: self
+                .node
+                .upgrade()
+                .map(|node| Callee::new(node.client(target), self.names, shard)),
             sender: self.sender.clone(),
             confirmed: self.confirmed.entry(target).or_default().clone(),
             runtime: self.node.runtime(),
+            machine: PhantomData,
         }
     }
 }
@@ -118,10 +132,11 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
 /// The connection to one other member.
 pub(crate) struct Peer<C: RaftGroup, M: Machine<C>> {
     /// The client for that member, or `None` if this node has ended.
-    client: Option<Callee<Member<C, M>>>,
-    sender: Option<Arc<dyn Sender>>,
+    client: Option<Callee>,
+    sender: Option<Arc<dyn Sender<C>>>,
     confirmed: Arc<Confirmed>,
     runtime: NodeRuntime,
+    machine: PhantomData<fn(M)>,
 }
 
 impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
@@ -270,7 +285,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     }
 
     /// Returns a client with the headers for one call.
-    async fn client(&self) -> Result<Callee<Member<C, M>>, Status> {
+    async fn client(&self) -> Result<Callee, Status> {
         let ended = || Status::unsent(Code::Unavailable, "this node has ended");
         let mut client = self.client.clone().ok_or_else(ended)?;
         if let Some(sender) = &self.sender {
@@ -285,7 +300,6 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     where
         K: Method<Reply = Cbor<R>>,
         R: Serialize + DeserializeOwned + Send + Sync + 'static,
-        Member<C, M>: Handler<K>,
     {
         let client = self.client().await.map_err(unreachable)?.timeout(option.hard_ttl());
         Ok(owned(client.call_method::<K>(request).await.map_err(unreachable)?))
@@ -315,10 +329,8 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         }
         let len = encoded.iter().map(Bytes::len).sum();
         if self.sender.is_some() && !encoded.is_empty() {
-            let body = Raw(verbatim::pack(&batch, encoded).map_err(unsent)?);
-            let bytes = || Ok(body.0.clone());
-            let sent = self
-                .send::<AppendVerbatim<C>, AppendVerbatimLarge<C>>(&body, len, len_ahead, bytes);
+            let body = verbatim::pack(&batch, encoded).map_err(unsent)?;
+            let sent = self.send::<AppendVerbatim<C>, AppendVerbatimLarge<C>>(body, len, len_ahead);
             match sent.await {
                 // An old peer gets each batch twice. The answer is not remembered, because the
                 // peer may be upgraded at any time.
@@ -326,24 +338,24 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
                 reply => return reply,
             }
         }
-        let batch = Cbor::new(batch);
-        let bytes = || CborCodec::encode(&*batch).map(Bytes::from);
-        self.send::<Append<C>, AppendLarge<C>>(&batch, len, len_ahead, bytes).await
+        let body = match &self.sender {
+            Some(sender) => sender.encode_append(batch),
+            None => CborCodec::encode(&batch),
+        };
+        self.send::<Append<C>, AppendLarge<C>>(body.map_err(unsent)?.into(), len, len_ahead).await
     }
 
-    /// Sends a batch whose entries have `len` bytes: as the message `body` of the method `K` if it
-    /// fits, and otherwise by streaming `bytes()` to the method `L`.
+    /// Sends the `body` of a batch whose entries have `len` bytes: as a message of the method `K`
+    /// if it fits, and otherwise by streaming it to the method `L`.
     async fn send<K, L>(
         &self,
-        body: &K::Request,
+        body: Bytes,
         len: usize,
         len_ahead: usize,
-        bytes: impl FnOnce() -> Result<Bytes, CodecError>,
     ) -> Result<AppendEntriesResponse<C>, Status>
     where
-        K: Method<Reply = Cbor<AppendEntriesResponse<C>>>,
+        K: Method<Request: From<Bytes>, Reply = Cbor<AppendEntriesResponse<C>>>,
         L: Streaming<Request = Cbor<()>, In = Raw, Reply = Cbor<AppendEntriesResponse<C>>>,
-        Member<C, M>: Handler<K> + StreamHandler<L>,
     {
         if len <= C::BATCH_LEN_MAX {
             let client = self.client().await?;
@@ -355,14 +367,13 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
                 None if total > SHORT_LEN_MAX => client.timeout(timeout),
                 _ => client,
             };
-            match client.call_method::<K>(body).await {
+            match client.call_method::<K>(&body.clone().into()).await {
                 // The node's message limit is below the size of this batch, so stream it.
                 Err(status) if status.code == Code::TooLarge => {}
                 reply => return reply.map(owned),
             }
         }
-        let bytes = bytes().map_err(unsent)?;
-        self.stream::<L, _>(&Cbor::new(()), bytes).await
+        self.stream::<L, _>(&Cbor::new(()), body).await
     }
 
     /// Opens a stream with `request`, sends `data` in chunks, and returns the reply. It has no
@@ -375,7 +386,6 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     where
         K: Streaming<In = Raw, Reply = Cbor<R>>,
         R: Serialize + DeserializeOwned + Send + Sync + 'static,
-        Member<C, M>: StreamHandler<K>,
     {
         let mut call = self.client().await?.open::<K>(request).await?;
         loop {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use chinwag::codec::CborCodec;
 use chinwag::{
-    Bytes, Cbor, Code, Codec, Context, Handler, Incoming, Method, Never, Outgoing, Raw, Received,
-    State, Status, StreamHandler,
+    Bytes, Cbor, Code, Codec, Context, Handler, Incoming, Method, Methods, Never, Outgoing, Raw,
+    Received, Service, State, Status, StreamHandler,
 };
 use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
@@ -20,18 +20,21 @@ use openraft::{RaftState, Snapshot};
 use crate::group::RaftGroup;
 use crate::member::{Machine, Member};
 use crate::methods::{
-    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, MayStand, PreVote, Transfer,
-    Vote,
+    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, CborBytes, Install, MayStand,
+    PreVote, Transfer, Vote,
 };
-use crate::shards::sharded_service;
 use crate::transfer::{Chunks, SnapshotData};
 use crate::verbatim;
 
-sharded_service!(impl[C: RaftGroup, M: Machine<C>] Member<C, M>, C::SERVICE, |methods| {
-    methods.add::<Append<C>>().add::<Vote<C>>().add::<PreVote<C>>().add::<Transfer<C>>();
-    methods.add::<MayStand>().add_stream::<AppendLarge<C>>().add_stream::<Install<C>>();
-    methods.add::<AppendVerbatim<C>>().add_stream::<AppendVerbatimLarge<C>>();
-});
+impl<C: RaftGroup, M: Machine<C>> Service for Member<C, M> {
+    const NAME: &'static str = C::SERVICE;
+
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<Append<C>>().add::<Vote<C>>().add::<PreVote<C>>().add::<Transfer<C>>();
+        methods.add::<MayStand>().add_stream::<AppendLarge<C>>().add_stream::<Install<C>>();
+        methods.add::<AppendVerbatim<C>>().add_stream::<AppendVerbatimLarge<C>>();
+    }
+}
 
 macro_rules! handlers {
     ($($method:ident => $function:ident $(if $check:ident)?,)*) => {$(
@@ -123,10 +126,11 @@ impl<C: RaftGroup, M: Machine<C>> Handler<Append<C>> for Member<C, M> {
     async fn handle(
         &self,
         cx: &Context,
-        request: Cbor<AppendEntriesRequest<C>>,
+        body: CborBytes,
     ) -> Result<Cbor<AppendEntriesResponse<C>>, Status> {
+        let request = CborCodec::decode(body.into_inner()).map_err(undecodable)?;
         admit(cx)?;
-        self.append(owned(request)).await.map(Cbor::new)
+        self.append(request).await.map(Cbor::new)
     }
 }
 
@@ -162,8 +166,9 @@ impl<C: RaftGroup, M: Machine<C>> Handler<AppendVerbatim<C>> for Member<C, M> {
         cx: &Context,
         body: Received<Raw>,
     ) -> Result<<Append<C> as Method>::Reply, Status> {
-        let (request, _) = verbatim::unpack::<C>(&body).map_err(failed)?;
-        Handler::<Append<C>>::handle(self, cx, request.into()).await
+        let (request, _) = verbatim::unpack::<C>(&body, CborCodec::decode).map_err(failed)?;
+        admit(cx)?;
+        self.append(request).await.map(Cbor::new)
     }
 }
 
@@ -245,6 +250,11 @@ fn reaches_floor<C: RaftGroup, M: Machine<C>>(
 /// not be `Clone`.
 pub(crate) fn owned<T>(body: Cbor<T>) -> T {
     Arc::into_inner(body.into_arc()).expect("a body that was not cloned has one owner")
+}
+
+/// Returns the status for a request of [`Append`] that does not decode.
+pub(crate) fn undecodable(error: impl Display) -> Status {
+    Status::new(Code::SchemaMismatch, format!("the entries do not decode as CBOR: {error}"))
 }
 
 pub(crate) fn failed(error: impl Display) -> Status {

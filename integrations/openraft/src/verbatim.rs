@@ -38,13 +38,14 @@ pub(crate) fn pack<C: RaftGroup>(
 /// decode.
 pub(crate) fn unpack<C: RaftGroup>(
     mut body: &[u8],
+    decode: fn(Bytes) -> Result<C::Entry, CodecError>,
 ) -> Result<(AppendEntriesRequest<C>, Vec<Bytes>), CodecError> {
     let (vote, prev_log_id, last, leader_commit): Head<C> =
         CborCodec::decode(take_part(&mut body)?)?;
     let (mut entries, mut saved) = (Vec::<C::Entry>::new(), Vec::new());
     while !body.is_empty() {
         let bytes = take_part(&mut body)?;
-        entries.push(CborCodec::decode(bytes.clone())?);
+        entries.push(decode(bytes.clone())?);
         saved.push(bytes);
     }
     // The leader reads the bytes after openraft has chosen the entries. If the last ids agree, then

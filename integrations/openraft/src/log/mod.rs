@@ -6,6 +6,7 @@
 //!                            tables: the layout in redb, behind a journal of `recent` changes
 //! ```
 
+mod codec;
 mod error;
 mod executor;
 mod file;
@@ -30,20 +31,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::__private::simulated::check_real_files_allowed;
-use chinwag::codec::CborCodec;
-use chinwag::{Bytes, Codec};
+use chinwag::Bytes;
 use chinwag_journal::Head;
 use redb::backends::InMemoryBackend;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::codec::{CodecFns, decode, encode};
 pub use self::error::{LogError, LogFault};
 use self::executor::Executor;
 pub(crate) use self::offline::Files;
 use self::open_log::OpenLog;
 use self::originals::Originals;
+pub(crate) use self::storage::EntryLog;
 use self::tables::{Change, Database};
 pub(crate) use self::tables::{Mark, StoredSnapshot};
+use crate::network::SyncFuture;
 
 /// The bytes in each half of a new file's journal. They are few, because each of hundreds of shards
 /// takes them twice on the disk, and up to twice in memory.
@@ -87,11 +90,15 @@ impl RedbLog {
         Self::open_file(path.into(), None).await
     }
 
-    async fn open_file(path: PathBuf, head: Option<Head>) -> Result<Self, LogError> {
-        if let Err(error) = check_real_files_allowed("RedbLog::open_simulated") {
-            return Err(LogError { path, fault: error.into() });
-        }
-        blocking::unblock(move || Self::new(file::open(&path, head), path, Executor::Pool)).await
+    #[inline(never)]
+    fn open_file(path: PathBuf, head: Option<Head>) -> SyncFuture<'static, Result<Self, LogError>> {
+        Box::pin(async move {
+            if let Err(error) = check_real_files_allowed("RedbLog::open_simulated") {
+                return Err(LogError { path, fault: error.into() });
+            }
+            blocking::unblock(move || Self::new(file::open(&path, head), path, Executor::Pool))
+                .await
+        })
     }
 
     /// Returns an empty log that is lost with its last clone. A group on such logs keeps its state
@@ -107,7 +114,12 @@ impl RedbLog {
     /// # Errors
     /// The disk has failed, now or earlier. The file is closed all the same.
     pub async fn close(&self) -> Result<(), LogError> {
-        self.inner.close().await
+        self.close_boxed().await
+    }
+
+    #[inline(never)]
+    fn close_boxed(&self) -> SyncFuture<'_, Result<(), LogError>> {
+        Box::pin(self.inner.close())
     }
 
     fn new(
@@ -215,17 +227,4 @@ impl fmt::Debug for RedbLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RedbLog").field("path", &self.inner.path).finish_non_exhaustive()
     }
-}
-
-pub(crate) fn encode<T: Serialize + DeserializeOwned>(value: &T) -> io::Result<Bytes> {
-    CborCodec::encode(value).map(Bytes::from).map_err(|why| invalid("encode", &why))
-}
-
-pub(crate) fn decode<T: Serialize + DeserializeOwned>(bytes: Bytes) -> io::Result<T> {
-    CborCodec::decode(bytes).map_err(|why| invalid("decode", &why))
-}
-
-fn invalid(verb: &str, why: &dyn fmt::Display) -> io::Error {
-    let text = format!("CBOR does not {verb} a command or a snapshot: {why}");
-    io::Error::new(io::ErrorKind::InvalidData, text)
 }

@@ -35,15 +35,14 @@ impl Originals {
         Ok(batch)
     }
 
-    /// Returns the registered bytes of `entry`, or else encodes it.
-    pub(super) fn encode<C: RaftTypeConfig>(&self, entry: &C::Entry) -> io::Result<Bytes> {
+    /// Returns the registered bytes of `entry`, if there are any.
+    pub(super) fn get<C: RaftTypeConfig>(&self, entry: &C::Entry) -> io::Result<Option<Bytes>> {
         let batches: Vec<_> = self.batches().iter().filter_map(Weak::upgrade).collect();
         if batches.is_empty() {
-            return encode(entry);
+            return Ok(None);
         }
         let id = encode(&entry.log_id())?;
-        let original = batches.iter().find_map(|batch| batch.0.get(&id));
-        original.map_or_else(|| encode(entry), |bytes| Ok(bytes.clone()))
+        Ok(batches.iter().find_map(|batch| batch.0.get(&id)).cloned())
     }
 
     fn batches(&self) -> MutexGuard<'_, Vec<Weak<Batch>>> {

@@ -1,31 +1,48 @@
-//! openraft's traits for [`RedbLog`].
+//! openraft's traits for [`EntryLog`], and through it for [`RedbLog`].
 
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 
+use chinwag::Bytes;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::alias::{LogIdOf, VoteOf};
 use openraft::{LogIdOptionExt, LogState, RaftLogReader, RaftTypeConfig};
 
 use super::tables::{Change, Mark};
-use super::{RedbLog, decode, encode};
+use super::{CodecFns, RedbLog, encode};
 
 /// The bytes of entries after which reading for one request to a follower stops.
 const READ_LEN_MAX: usize = 4 << 20;
 
-impl RedbLog {
-    async fn read<C: RaftTypeConfig>(
-        &self,
-        range: Range<u64>,
-        len_max: usize,
-    ) -> io::Result<Vec<C::Entry>> {
-        self.inner.entries(range, len_max).await?.into_iter().map(decode).collect()
+/// A [`RedbLog`] with the codec of its entries, which need not be that of their type.
+pub(crate) struct EntryLog<C: RaftTypeConfig> {
+    log: RedbLog,
+    codec: CodecFns<C::Entry>,
+}
+
+impl<C: RaftTypeConfig> EntryLog<C> {
+    pub(crate) fn new(log: RedbLog, codec: CodecFns<C::Entry>) -> Self {
+        Self { log, codec }
+    }
+
+    async fn read(&self, range: Range<u64>, len_max: usize) -> io::Result<Vec<C::Entry>> {
+        let saved = self.log.inner.entries(range, len_max).await?;
+        saved.into_iter().map(|bytes| self.codec.decode_saved(bytes)).collect()
+    }
+
+    /// Returns the index of `entry`, and its bytes: the leader's, if they are known.
+    fn encode(&self, entry: C::Entry) -> io::Result<(u64, Bytes)> {
+        let index = entry.index();
+        match self.log.originals().get::<C>(&entry)? {
+            Some(bytes) => Ok((index, bytes)),
+            None => Ok((index, self.codec.encode_to_save(entry)?)),
+        }
     }
 }
 
-impl<C: RaftTypeConfig> RaftLogReader<C> for RedbLog {
+impl<C: RaftTypeConfig> RaftLogReader<C> for EntryLog<C> {
     async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<C::Entry>>
     where
         R: RangeBounds<u64> + Clone + Debug + Send,
@@ -40,40 +57,40 @@ impl<C: RaftTypeConfig> RaftLogReader<C> for RedbLog {
             Bound::Excluded(&end) => end,
             Bound::Unbounded => u64::MAX,
         };
-        self.read::<C>(start..end, usize::MAX).await
+        self.read(start..end, usize::MAX).await
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<C::Entry>> {
-        let entries = self.read::<C>(start..end, READ_LEN_MAX).await?;
+        let entries = self.read(start..end, READ_LEN_MAX).await?;
         // A purge can overtake this read, and openraft would send the rest with a gap before it.
         Ok(if entries.first().map(RaftEntry::index) == Some(start) { entries } else { Vec::new() })
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<C>>> {
-        self.mark(Mark::Vote)
+        self.log.mark(Mark::Vote)
     }
 }
 
-impl<C: RaftTypeConfig> RaftLogStorage<C> for RedbLog {
+impl<C: RaftTypeConfig> RaftLogStorage<C> for EntryLog<C> {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<C>> {
-        let purged: Option<LogIdOf<C>> = self.mark(Mark::Purged)?;
-        let last = self.inner.last_index().map_or(0..0, |index| index..index + 1);
-        let last = self.read::<C>(last, usize::MAX).await?.pop().map(|entry| entry.log_id());
+        let purged: Option<LogIdOf<C>> = self.log.mark(Mark::Purged)?;
+        let last = self.log.inner.last_index().map_or(0..0, |index| index..index + 1);
+        let last = self.read(last, usize::MAX).await?.pop().map(|entry| entry.log_id());
         Ok(LogState { last_log_id: last.or_else(|| purged.clone()), last_purged_log_id: purged })
     }
 
     async fn get_log_reader(&mut self) -> Self {
-        self.clone()
+        Self::new(self.log.clone(), self.codec)
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> io::Result<()> {
-        self.save_mark(Mark::Vote, vote.clone()).await
+        self.log.save_mark(Mark::Vote, vote.clone()).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> io::Result<()> {
-        self.inner.set_committed(encode(&committed)?);
+        self.log.inner.set_committed(encode(&committed)?);
         Ok(())
     }
 
@@ -81,11 +98,11 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for RedbLog {
     /// outdated. openraft treats every membership entry except the last as committed, and asserts
     /// that it never truncates one, so the result covers those entries too.
     async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<C>>> {
-        let mut committed = self.mark::<Option<LogIdOf<C>>>(Mark::Committed)?.flatten();
+        let mut committed = self.log.mark::<Option<LogIdOf<C>>>(Mark::Committed)?.flatten();
         let mut next = committed.next_index();
         let mut last_change = None;
         loop {
-            let entries = self.read::<C>(next..u64::MAX, READ_LEN_MAX).await?;
+            let entries = self.read(next..u64::MAX, READ_LEN_MAX).await?;
             let Some(last) = entries.last() else { return Ok(committed) };
             next = last.index() + 1;
             for change in entries.iter().filter(|entry| entry.get_membership().is_some()) {
@@ -98,23 +115,84 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for RedbLog {
     where
         I: IntoIterator<Item = C::Entry> + Send,
     {
-        let encode =
-            |entry: C::Entry| self.originals().encode::<C>(&entry).map(|it| (entry.index(), it));
-        let entries = entries.into_iter().map(encode);
+        let entries = entries.into_iter().map(|entry| self.encode(entry));
         let entries = entries.collect::<io::Result<_>>()?;
         let done =
             Box::new(|done: Result<(), _>| flushed.io_completed(done.map_err(io::Error::from)));
-        Ok(self.inner.append(entries, done).await?)
+        Ok(self.log.inner.append(entries, done).await?)
     }
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<C>>) -> io::Result<()> {
-        Ok(self.inner.write(Change::Truncate(last.next_index())).await?)
+        Ok(self.log.inner.write(Change::Truncate(last.next_index())).await?)
     }
 
     /// Does not wait for the disk, because openraft would send and answer no heartbeat meanwhile.
     /// Changes are saved in order, so a crash can only bring the purged entries back.
     async fn purge(&mut self, last: LogIdOf<C>) -> io::Result<()> {
         let purge = Change::Purge { end: last.index() + 1, mark: encode(&last)? };
-        Ok(self.inner.write_later(purge)?)
+        Ok(self.log.inner.write_later(purge)?)
+    }
+}
+
+impl RedbLog {
+    /// Returns this log for entries that serde can encode.
+    fn typed<C: RaftTypeConfig>(&self) -> EntryLog<C> {
+        EntryLog::new(self.clone(), CodecFns::SERDE)
+    }
+}
+
+impl<C: RaftTypeConfig> RaftLogReader<C> for RedbLog {
+    async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<C::Entry>>
+    where
+        R: RangeBounds<u64> + Clone + Debug + Send,
+    {
+        self.typed::<C>().try_get_log_entries(range).await
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<C::Entry>> {
+        self.typed::<C>().limited_get_log_entries(start, end).await
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<VoteOf<C>>> {
+        self.typed::<C>().read_vote().await
+    }
+}
+
+impl<C: RaftTypeConfig> RaftLogStorage<C> for RedbLog {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> io::Result<LogState<C>> {
+        self.typed::<C>().get_log_state().await
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &VoteOf<C>) -> io::Result<()> {
+        self.typed::<C>().save_vote(vote).await
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> io::Result<()> {
+        self.typed::<C>().save_committed(committed).await
+    }
+
+    async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<C>>> {
+        self.typed::<C>().read_committed().await
+    }
+
+    async fn append<I>(&mut self, entries: I, flushed: IOFlushed<C>) -> io::Result<()>
+    where
+        I: IntoIterator<Item = C::Entry> + Send,
+    {
+        self.typed::<C>().append(Vec::from_iter(entries), flushed).await
+    }
+
+    async fn truncate_after(&mut self, last: Option<LogIdOf<C>>) -> io::Result<()> {
+        self.typed::<C>().truncate_after(last).await
+    }
+
+    async fn purge(&mut self, last: LogIdOf<C>) -> io::Result<()> {
+        self.typed::<C>().purge(last).await
     }
 }

@@ -40,7 +40,7 @@ type Reply<C> = Result<AppendEntriesResponse<C>, RPCError<C>>;
 /// One stream of requests to a follower.
 pub(super) struct Pipeline<'a, C: RaftGroup, M: Machine<C>> {
     peer: &'a Peer<C, M>,
-    sender: Arc<dyn Sender>,
+    sender: Arc<dyn Sender<C>>,
     /// The source of the requests, until it ends or a request fails.
     requests: Option<BoxStream<'static, AppendEntriesRequest<C>>>,
     /// The unanswered requests, in the same order as their `calls`.
@@ -74,7 +74,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
     /// openraft then begins another stream after the last confirmed entry.
     pub(super) fn start(
         peer: &'a Peer<C, M>,
-        sender: Arc<dyn Sender>,
+        sender: Arc<dyn Sender<C>>,
         requests: BoxStream<'static, AppendEntriesRequest<C>>,
     ) -> BoxStream<'a, Answer<C>> {
         let (in_flight, calls, next_index, batch_sent_at) = Default::default();

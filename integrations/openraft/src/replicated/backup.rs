@@ -18,10 +18,12 @@ use super::machine::StateMachine;
 use super::owner::Owner;
 use super::peers::Peers;
 use super::recovery::{BackupError, last_of};
-use super::service::{MemberOf, Replica};
+use super::router::Router;
+use super::service::{RaftMember, Replica};
 use super::wire::{Ids, Position, Standing};
 use super::{Replicated, TARGET};
 use crate::log::{Files, Mark, encode};
+use crate::network::BoxFuture;
 
 /// The time that a backup waits for the node's earlier ones, whose disk or reader may hang.
 const TURN_TIMEOUT: Duration = Duration::from_secs(600);
@@ -42,12 +44,18 @@ impl<S: StateMachine> Replicated<S> {
     /// See [`BackupError`]. It looks for a leader for two election timeouts, or up to eight if
     /// members are silent. It waits two more for a replica that is behind.
     pub async fn backup(&self, path: impl Into<PathBuf>) -> Result<u64, BackupError> {
-        Ok(self.backup_to(Some(path.into())).await?.index)
+        Ok(backup(&self.router, Some(path.into())).await?.index)
     }
+}
 
-    /// Writes a backup to `path`. Without one, the result holds the file's bytes.
-    pub(super) async fn backup_to(&self, path: Option<PathBuf>) -> Result<Backup, BackupError> {
-        let replica = self.router.local().ok_or(BackupError::NoReplica)?;
+/// Writes a backup to `path`. Without one, the result holds the file's bytes.
+#[inline(never)]
+pub(super) fn backup(
+    router: &Router,
+    path: Option<PathBuf>,
+) -> BoxFuture<'_, Result<Backup, BackupError>> {
+    Box::pin(async move {
+        let replica = router.local().ok_or(BackupError::NoReplica)?;
         let member = replica.member.get().ok_or(BackupError::NoReplica)?;
         let runtime = member.node.runtime();
         let survey = Survey::until_leader(&replica, member).await;
@@ -71,12 +79,13 @@ impl<S: StateMachine> Replicated<S> {
         backup.is_confirmed = survey.has_leader();
         if !backup.is_confirmed {
             tracing::warn!(
-                target: TARGET, group = S::NAME, shard = member.shard, index = backup.index,
+                target: TARGET, group = replica.shared.name.machine, shard = member.shard,
+                index = backup.index,
                 "no leader with a majority has answered, so the backup may lack the latest writes"
             );
         }
         Ok(backup)
-    }
+    })
 }
 
 /// The right to hold a backup in memory. Each node has one.
@@ -96,8 +105,8 @@ impl AsRef<[u8]> for Image {
 }
 
 /// Copies the replica's present state to `path`, or without one into the result.
-async fn write<S: StateMachine>(
-    replica: Arc<Replica<S>>,
+async fn write(
+    replica: Arc<Replica>,
     path: Option<PathBuf>,
     turn: OwnedMutexGuard<Turn>,
 ) -> Result<Backup, BackupError> {
@@ -105,14 +114,16 @@ async fn write<S: StateMachine>(
     let log = &replica.shared.log;
     let copy = member.raft.with_state_machine(|it| Box::pin(std::future::ready(it.copy())));
     let mut copy = copy.await.map_err(|_| BackupError::NoReplica)?;
-    let last = last_of::<S>(&copy.meta)?;
+    let last = last_of(&copy.meta)?;
     let data = copy.encode().await?;
+    let shared = &replica.shared;
+    let owner = Owner::new(shared.shell, shared.name, member.node.runtime().id());
     let marks = vec![
         (Mark::Backup, encode(&true)?),
-        (Mark::Owner, encode(&Owner::new::<S>(replica.shared.name, member.node.runtime().id()))?),
+        (Mark::Owner, encode(&owner)?),
         (Mark::Purged, encode(&last)?),
     ];
-    let snapshot = stored::<S>(&copy.meta, data)?;
+    let snapshot = stored(&copy.meta, data)?;
     let mut backup = Backup::default();
     backup.index = last.index;
     if let Some(path) = path {
@@ -135,7 +146,7 @@ struct Survey {
 impl Survey {
     /// Repeats the survey for a while if it finds no leader. An election may be under way, or this
     /// node may not have joined yet.
-    async fn until_leader<S: StateMachine>(replica: &Replica<S>, member: &MemberOf<S>) -> Self {
+    async fn until_leader(replica: &Replica, member: &RaftMember) -> Self {
         let runtime = member.node.runtime();
         let deadline = runtime.now().mono + replica.shared.silence_max;
         loop {
@@ -150,7 +161,7 @@ impl Survey {
 
     /// Asks until a leader is certain: first the known voters, and then all members, because the
     /// voters may have been replaced.
-    async fn take<S: StateMachine>(replica: &Replica<S>, member: &MemberOf<S>) -> Self {
+    async fn take(replica: &Replica, member: &RaftMember) -> Self {
         let peers = &Peers::of(member);
         let shared = &replica.shared;
         let voters = replica.voters();
@@ -186,9 +197,9 @@ impl Survey {
 }
 
 /// Fails unless, by these `answers`, the replica is a voter and has applied all committed entries.
-async fn check<S: StateMachine>(
-    replica: &Replica<S>,
-    member: &MemberOf<S>,
+async fn check(
+    replica: &Replica,
+    member: &RaftMember,
     answers: &BTreeMap<u64, Standing>,
 ) -> Result<(), BackupError> {
     let runtime = member.node.runtime();

@@ -22,10 +22,12 @@ use openraft::{
 use serde::{Deserialize, Serialize};
 
 use super::apply_timer::ApplyTimer;
+use super::erased::{AnyMachine, AnyTypes};
 use super::machine::StateMachine;
 use super::shared::Shared;
 use super::snapshots::Summary;
-use crate::log::{StoredSnapshot, decode, encode};
+use crate::log::{CodecFns, StoredSnapshot, decode, encode};
+use crate::network::SyncFuture;
 use crate::{OnNode, RaftGroup, RedbLog};
 
 /// openraft's types for the group of `S`. The result of an entry without a command is `None`.
@@ -62,8 +64,9 @@ pub struct Machine<S: StateMachine> {
     /// The id of the last applied entry, and the last applied membership.
     applied: SnapshotMetaOf<Types<S>>,
     log: RedbLog,
+    codec: CodecFns<S::Snapshot>,
     /// The replica that runs this machine, or `None` under [`start`](crate::start).
-    replica: Option<Arc<Shared<S>>>,
+    replica: Option<Arc<Shared>>,
     /// Present if `replica` is.
     timer: Option<ApplyTimer>,
     /// The copy of the state that the replica's next snapshot will save.
@@ -74,13 +77,12 @@ pub struct Machine<S: StateMachine> {
 impl<S: StateMachine> Machine<S> {
     /// Wraps the state before the first command. openraft restores the snapshot when it starts.
     pub fn new(state: S, log: RedbLog) -> Self {
-        Self { state, applied: Default::default(), log, replica: None, timer: None, due: None }
+        Self::with_codec(state, log, CodecFns::SERDE)
     }
 
-    pub(super) fn of_replica(state: S, replica: Arc<Shared<S>>, runtime: NodeRuntime) -> Self {
-        let timer = ApplyTimer::new(runtime, replica.backlog.clone());
-        let log = replica.log.clone();
-        Self { replica: Some(replica), timer: Some(timer), ..Self::new(state, log) }
+    pub(super) fn with_codec(state: S, log: RedbLog, codec: CodecFns<S::Snapshot>) -> Self {
+        let applied = Default::default();
+        Self { state, applied, log, codec, replica: None, timer: None, due: None }
     }
 
     /// Returns this member's state, which may be stale.
@@ -91,9 +93,21 @@ impl<S: StateMachine> Machine<S> {
     /// Copies the present state.
     pub(super) fn copy(&self) -> SnapshotBuilder<S> {
         let copy = Some(caught("snapshot", || self.state.snapshot())).into();
-        let (log, replica) = (self.log.clone(), self.replica.clone());
-        SnapshotBuilder { copy, meta: self.applied.clone(), log, replica }
+        let log = self.log.clone();
+        let replica = self.replica.clone();
+        SnapshotBuilder { copy, meta: self.applied.clone(), log, codec: self.codec, replica }
     }
+}
+
+/// Returns the machine with which `replica` runs openraft.
+pub(super) fn machine_of(
+    replica: Arc<Shared>,
+    state: AnyMachine,
+    runtime: NodeRuntime,
+) -> Machine<AnyMachine> {
+    let timer = ApplyTimer::new(runtime, replica.backlog.clone());
+    let machine = Machine::with_codec(state, replica.log.clone(), replica.shell.snapshots);
+    Machine { replica: Some(replica), timer: Some(timer), ..machine }
 }
 
 impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
@@ -166,7 +180,8 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
         data: Bytes,
     ) -> io::Result<()> {
         let bytes = data.clone();
-        let copy = self.log.unblock(|| decode(bytes)).await?;
+        let codec = self.codec;
+        let copy = self.log.unblock(move || codec.decode_saved(bytes)).await?;
         caught("restore", || self.state.restore(copy))?;
         (self.applied, self.due) = (meta.clone(), None);
         if let Some(replica) = &self.replica {
@@ -187,7 +202,8 @@ pub struct SnapshotBuilder<S: StateMachine> {
     copy: tokio::sync::Mutex<Option<io::Result<S::Snapshot>>>,
     pub(super) meta: SnapshotMetaOf<Types<S>>,
     log: RedbLog,
-    replica: Option<Arc<Shared<S>>>,
+    codec: CodecFns<S::Snapshot>,
+    replica: Option<Arc<Shared>>,
 }
 
 impl<S: StateMachine> SnapshotBuilder<S> {
@@ -195,11 +211,11 @@ impl<S: StateMachine> SnapshotBuilder<S> {
     pub(super) async fn encode(&mut self) -> io::Result<Bytes> {
         let copy = self.copy.get_mut().take();
         let copy = copy.ok_or_else(|| io::Error::other("this snapshot was built already"))??;
+        let codec = self.codec;
         let checked = move || {
-            let data = encode(&copy)?;
-            drop(copy);
+            let data = codec.encode_to_save(copy)?;
             // The entries are purged next, so a snapshot that does not decode would lose the state.
-            decode::<S::Snapshot>(data.clone()).map(|_| data)
+            codec.decode_saved(data.clone()).map(|_| data)
         };
         self.log.unblock(checked).await
     }
@@ -217,24 +233,24 @@ impl<S: StateMachine> RaftSnapshotBuilder<Types<S>> for SnapshotBuilder<S> {
 
 /// Saves a snapshot that was built, received or loaded, unless the log has it already, and reports
 /// it to the replica.
-async fn save<S: StateMachine>(
-    log: &RedbLog,
-    replica: Option<&Shared<S>>,
-    meta: &SnapshotMetaOf<Types<S>>,
+#[inline(never)]
+fn save<'a>(
+    log: &'a RedbLog,
+    replica: Option<&'a Shared>,
+    meta: &'a SnapshotMetaOf<AnyTypes>,
     data: Bytes,
-) -> io::Result<()> {
-    let is_new = log.save_snapshot(stored::<S>(meta, data.clone())?).await?;
-    let Some((replica, last)) = replica.zip(meta.last_log_id) else { return Ok(()) };
-    replica.metrics.snapshots.add(is_new.into());
-    replica.snapshots.saved(last.index, log.unblock(move || Summary::of(&data)).await);
-    replica.identity.learn_from(last.into()).await
+) -> SyncFuture<'a, io::Result<()>> {
+    Box::pin(async move {
+        let is_new = log.save_snapshot(stored(meta, data.clone())?).await?;
+        let Some((replica, last)) = replica.zip(meta.last_log_id) else { return Ok(()) };
+        replica.metrics.snapshots.add(is_new.into());
+        replica.snapshots.saved(last.index, log.unblock(move || Summary::of(&data)).await);
+        replica.identity.learn_from(last.into()).await
+    })
 }
 
 /// Returns a snapshot in the form in which the log saves it.
-pub(super) fn stored<S: StateMachine>(
-    meta: &SnapshotMetaOf<Types<S>>,
-    data: Bytes,
-) -> io::Result<StoredSnapshot> {
+pub(super) fn stored(meta: &SnapshotMetaOf<AnyTypes>, data: Bytes) -> io::Result<StoredSnapshot> {
     Ok(StoredSnapshot { end: meta.last_log_id.next_index(), meta: encode(meta)?, data })
 }
 

@@ -18,9 +18,8 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::Notify;
 
 use super::lock;
-use super::machine::StateMachine;
 use super::peers::Peers;
-use super::service::MemberOf;
+use super::service::RaftMember;
 use super::shared::Shared;
 use super::wire::Position;
 use crate::runtime::grid;
@@ -74,11 +73,7 @@ impl CatchUp {
     }
 
     /// Asks the leader for its last entry and waits for that entry, again and again.
-    pub(super) async fn track<S: StateMachine>(
-        &self,
-        member: &MemberOf<S>,
-        shared: &Shared<S>,
-    ) -> Infallible {
+    pub(super) async fn track(&self, member: &RaftMember, shared: &Shared) -> Infallible {
         let runtime = member.node.runtime();
         loop {
             let round = async {
@@ -111,11 +106,7 @@ impl CatchUp {
 
     /// Probes the leader that this replica knows, and records its lag. Returns its last entry, if
     /// it answers as the leader.
-    async fn ask_leader<S: StateMachine>(
-        &self,
-        member: &MemberOf<S>,
-        shared: &Shared<S>,
-    ) -> Option<Position> {
+    async fn ask_leader(&self, member: &RaftMember, shared: &Shared) -> Option<Position> {
         let leader = member.raft.server_metrics().borrow_watched().vote.leader_id.node_id;
         let answer = Peers::of(member).probe(leader, shared.silence_max).await.ok();
         let answer = answer.filter(|it| it.leads && it.is_in(shared.identity.saved()));
@@ -129,14 +120,14 @@ impl CatchUp {
 }
 
 /// Waits until `member` has `entry` or a later one on its disk, or openraft has ended.
-async fn synced<S: StateMachine>(member: &MemberOf<S>, entry: Position) {
+async fn synced(member: &RaftMember, entry: Position) {
     let (mut progress, entry) = (member.raft.watch_log_progress(), Some(entry.into()));
     let _may_have_ended =
         progress.wait_until(|it| it.as_ref().is_some_and(|it| it.last_log_id >= entry)).await;
 }
 
 /// Waits until `member` has applied `entry` or a later one. Never returns if openraft ends first.
-pub(super) async fn applied<S: StateMachine>(member: &MemberOf<S>, entry: Position) {
+pub(super) async fn applied(member: &RaftMember, entry: Position) {
     if member.raft.watch_apply_progress().wait_until_ge(&Some(entry.into())).await.is_err() {
         std::future::pending::<()>().await;
     }

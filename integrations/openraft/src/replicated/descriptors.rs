@@ -12,9 +12,8 @@ use openraft::async_runtime::WatchReceiver;
 
 use super::TARGET;
 use super::leader::Leader;
-use super::machine::StateMachine;
 use super::operator::silent_voters;
-use super::service::{MemberOf, Replica};
+use super::service::{RaftMember, Replica};
 use crate::handover::transfer_or_resume;
 use crate::runtime::grid;
 
@@ -24,9 +23,9 @@ const PAUSE: Duration = Duration::from_secs(10);
 
 /// Whenever this replica leads, hands over if its node fails to accept connections while a live
 /// voter is silent.
-pub(super) async fn yield_without_descriptors<S: StateMachine>(
-    replica: &Replica<S>,
-    member: &Arc<MemberOf<S>>,
+pub(super) async fn yield_without_descriptors(
+    replica: &Replica,
+    member: &Arc<RaftMember>,
 ) -> Infallible {
     let runtime = member.node.runtime();
     let mut role = member.raft.server_metrics();
@@ -39,7 +38,7 @@ pub(super) async fn yield_without_descriptors<S: StateMachine>(
         let Some(successor) = successor(replica, member).await else { continue };
         let Ok(no_change_of_voters) = replica.change.try_lock() else { continue };
         tracing::warn!(
-            target: TARGET, group = S::NAME, shard = member.shard, successor,
+            target: TARGET, group = replica.shared.name.machine, shard = member.shard, successor,
             "the leader hands over, since it accepts no connections: check its descriptor limit"
         );
         let _has_stopped = transfer_or_resume(member, successor).await;
@@ -50,7 +49,7 @@ pub(super) async fn yield_without_descriptors<S: StateMachine>(
 }
 
 /// Returns the node's count of failed accepts, or `None` if every live voter answers.
-fn failed_accepts<S: StateMachine>(replica: &Replica<S>, member: &MemberOf<S>) -> Option<u64> {
+fn failed_accepts(replica: &Replica, member: &RaftMember) -> Option<u64> {
     let node = member.node.upgrade()?;
     let silent = silent_voters(&member.raft.metrics().borrow_watched(), replica.shared.silence_max);
     let is_shut_out = |id: u64| node.members().get(id.into()).is_some();
@@ -58,10 +57,7 @@ fn failed_accepts<S: StateMachine>(replica: &Replica<S>, member: &MemberOf<S>) -
 }
 
 /// Returns another voter that is ready to lead, if this replica leads.
-async fn successor<S: StateMachine>(
-    replica: &Replica<S>,
-    member: &Arc<MemberOf<S>>,
-) -> Option<u64> {
+async fn successor(replica: &Replica, member: &Arc<RaftMember>) -> Option<u64> {
     let leader = Leader::of(member)?;
     let own = member.node.runtime().id().get();
     let mut others = Vec::from_iter(replica.voters().into_iter().filter(|id| *id != own));

@@ -5,7 +5,6 @@ use std::time::Duration;
 use chinwag::protocol::time::Instant;
 
 use super::TARGET;
-use super::machine::StateMachine;
 use super::shared::Shared;
 
 /// The least time between two warnings about slow syncs.
@@ -21,8 +20,8 @@ pub(super) struct DiskWatch {
 
 impl DiskWatch {
     /// Logs when the disk begins to hang, when it works again, and while its syncs are slow.
-    pub(super) fn log<S: StateMachine>(&mut self, shared: &Shared<S>, now: Instant) {
-        let group = S::NAME;
+    pub(super) fn log(&mut self, shared: &Shared, now: Instant) {
+        let group = shared.name.machine;
         let shard = shared.name.shard;
         let file = shared.log.path().display();
 
@@ -48,14 +47,14 @@ impl DiskWatch {
 }
 
 /// Describes the replica's disk if it hangs.
-pub(super) fn hung_disk<S: StateMachine>(shared: &Shared<S>, now: Instant) -> Option<String> {
+pub(super) fn hung_disk(shared: &Shared, now: Instant) -> Option<String> {
     shared.is_disk_hung(now).then(|| {
         format!("the replica's disk has completed no write for {:?}", shared.stalls.stall_max)
     })
 }
 
 /// Describes the replica's disk if its syncs take longer than an election allows.
-pub(super) fn slow_disk<S: StateMachine>(shared: &Shared<S>) -> Option<String> {
+pub(super) fn slow_disk(shared: &Shared) -> Option<String> {
     (shared.log.sync_time() > shared.sync_time_max).then(|| {
         format!(
             "the replica's disk takes over {:?} to sync, so elections can fail; use a faster disk, \

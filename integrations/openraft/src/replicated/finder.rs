@@ -15,7 +15,6 @@ use tokio::sync::{OnceCell, SetOnce};
 
 use super::founders::Founders;
 use super::lock;
-use super::machine::StateMachine;
 use super::peers::Peers;
 use super::service::Replica;
 use super::wire::{Ids, Standing};
@@ -34,13 +33,13 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// The pause between two probes of a node while no request waits.
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
-/// One handle's knowledge of the leader of a group of `S`.
-pub(super) struct Finder<S: StateMachine> {
-    peers: Arc<Peers<S>>,
+/// One handle's knowledge of the leader of a group.
+pub(super) struct Finder {
+    peers: Arc<Peers>,
     /// The voters that the program passed when it made the handle.
     pub(super) named: Ids,
     /// The replica on this node, while it runs.
-    local: Weak<Replica<S>>,
+    local: Weak<Replica>,
     pub(super) founders: Arc<Founders>,
     /// The id of the local replica's group, once it is saved. It outlives the replica.
     group: Arc<OnceCell<u64>>,
@@ -99,8 +98,8 @@ enum Finding {
     Voters(Ids),
 }
 
-impl<S: StateMachine> Finder<S> {
-    pub(super) fn new(peers: Arc<Peers<S>>, named: Ids, local: Weak<Replica<S>>) -> Self {
+impl Finder {
+    pub(super) fn new(peers: Arc<Peers>, named: Ids, local: Weak<Replica>) -> Self {
         let shared = local.upgrade().map(|replica| replica.shared.clone());
         let founders = shared.as_ref().map(|it| it.founders.clone()).unwrap_or_default();
         let group = shared.map(|it| it.identity.saved.clone()).unwrap_or_default();
@@ -116,7 +115,7 @@ impl<S: StateMachine> Finder<S> {
     }
 
     /// Returns the replica on this node, while it runs.
-    pub(super) fn local(&self) -> Option<Arc<Replica<S>>> {
+    pub(super) fn local(&self) -> Option<Arc<Replica>> {
         self.local.upgrade()
     }
 
@@ -196,7 +195,7 @@ impl<S: StateMachine> Finder<S> {
     /// Returns the local replica if a long search makes it unready. Its node may then refuse all
     /// requests, so the search must go on without them. A shard's replica that does not vote was
     /// moved away, and stays ready.
-    fn dependent_replica(&self) -> Option<Arc<Replica<S>>> {
+    fn dependent_replica(&self) -> Option<Arc<Replica>> {
         let replica = self.local()?;
         let gets_log =
             replica.shared.is_learner || replica.voters().contains(&self.peers.runtime.id().get());

@@ -4,10 +4,9 @@
 use std::cmp::Ordering;
 use std::sync::atomic::Ordering::Relaxed;
 
-use chinwag::codec::CborCodec;
 use chinwag::{
-    Bytes, Cbor, Code, Codec, Context, Handler, Incoming, Method, Never, Outgoing, Raw, Received,
-    Status, StreamHandler,
+    Bytes, Cbor, Code, Context, Handler, Incoming, Method, Never, Outgoing, Raw, Received, Status,
+    StreamHandler,
 };
 use futures_lite::future::poll_once;
 use openraft::Snapshot;
@@ -17,29 +16,28 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::VoteOf;
 
-use super::bridge::Types;
+use super::erased::AnyTypes;
 use super::identity::Claim;
-use super::machine::StateMachine;
 use super::service::Replica;
 use super::wire::LogId;
 use crate::methods::{
-    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, MayStand, PreVote, Transfer,
-    Vote,
+    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, CborBytes, Install, MayStand,
+    PreVote, Transfer, Vote,
 };
-use crate::service::{admit, failed, owned};
+use crate::service::{admit, failed, owned, undecodable};
 use crate::transfer::Chunks;
 use crate::{RaftGroup, verbatim};
 
-type AppendReply<S> = Result<Cbor<AppendEntriesResponse<Types<S>>>, Status>;
+type AppendReply = Result<Cbor<AppendEntriesResponse<AnyTypes>>, Status>;
 
-impl<S: StateMachine> Replica<S> {
+impl Replica {
     /// Appends the entries of `request`. The log saves them as `originals`, if there are any.
     async fn append(
         &self,
         cx: &Context,
-        request: AppendEntriesRequest<Types<S>>,
+        request: AppendEntriesRequest<AnyTypes>,
         originals: Vec<Bytes>,
-    ) -> AppendReply<S> {
+    ) -> AppendReply {
         let member = self.member()?;
         let runtime = member.node.runtime();
         let vote = request.vote;
@@ -50,7 +48,7 @@ impl<S: StateMachine> Replica<S> {
                 return member.append(request).await;
             }
             let batch =
-                self.shared.log.originals().register::<Types<S>>(&request.entries, originals);
+                self.shared.log.originals().register::<AnyTypes>(&request.entries, originals);
             let batch = batch.map_err(failed)?;
             let member = member.clone();
             let mut append = Box::pin(async move {
@@ -72,15 +70,16 @@ impl<S: StateMachine> Replica<S> {
         Ok(Cbor::new(reply))
     }
 
-    async fn append_verbatim(&self, cx: &Context, body: &[u8]) -> AppendReply<S> {
-        let (request, originals) = verbatim::unpack::<Types<S>>(body).map_err(failed)?;
+    async fn append_verbatim(&self, cx: &Context, body: &[u8]) -> AppendReply {
+        let decode = self.shared.shell.entries.decode;
+        let (request, originals) = verbatim::unpack::<AnyTypes>(body, decode).map_err(failed)?;
         self.append(cx, request, originals).await
     }
 
     /// Reads a whole stream into memory, and shows its progress to the leader's probes.
     async fn collect(&self, cx: &Context, incoming: Incoming<Raw>) -> Result<Bytes, Status> {
         admit(cx)?;
-        let mut chunks = Chunks::new(incoming, Types::<S>::TRANSFER_LEN_MAX);
+        let mut chunks = Chunks::new(incoming, AnyTypes::TRANSFER_LEN_MAX);
         let mut all = Vec::new();
         while let Some(chunk) = chunks.next().await.map_err(failed)? {
             all.extend_from_slice(&chunk);
@@ -95,7 +94,7 @@ impl<S: StateMachine> Replica<S> {
     async fn follow<R>(
         &self,
         cx: &Context,
-        vote: VoteOf<Types<S>>,
+        vote: VoteOf<AnyTypes>,
         ids: &[LogId],
         change: impl Future<Output = Result<R, Status>>,
         is_copied: impl FnOnce(&R) -> bool,
@@ -130,7 +129,7 @@ impl<S: StateMachine> Replica<S> {
     /// after a majority has lost its logs. openraft would join the two histories.
     async fn contradicts_commit(
         &self,
-        vote: VoteOf<Types<S>>,
+        vote: VoteOf<AnyTypes>,
         ids: &[LogId],
     ) -> Result<bool, Status> {
         let raft = &self.member()?.raft;
@@ -151,17 +150,14 @@ impl<S: StateMachine> Replica<S> {
     }
 }
 
-impl<S: StateMachine> Handler<Append<Types<S>>> for Replica<S> {
-    async fn handle(
-        &self,
-        cx: &Context,
-        request: Cbor<AppendEntriesRequest<Types<S>>>,
-    ) -> AppendReply<S> {
-        self.append(cx, owned(request), Vec::new()).await
+impl Handler<Append<AnyTypes>> for Replica {
+    async fn handle(&self, cx: &Context, body: CborBytes) -> AppendReply {
+        let request = self.shared.shell.decode_append(body.into_inner()).map_err(undecodable)?;
+        self.append(cx, request, Vec::new()).await
     }
 }
 
-impl<S: StateMachine> StreamHandler<AppendLarge<Types<S>>> for Replica<S> {
+impl StreamHandler<AppendLarge<AnyTypes>> for Replica {
     const IS_LONG: bool = true;
 
     async fn handle(
@@ -170,20 +166,20 @@ impl<S: StateMachine> StreamHandler<AppendLarge<Types<S>>> for Replica<S> {
         _: Cbor<()>,
         incoming: Incoming<Raw>,
         _: Outgoing<Never>,
-    ) -> AppendReply<S> {
+    ) -> AppendReply {
         self.member()?;
         let bytes = self.collect(cx, incoming).await?;
-        self.append(cx, CborCodec::decode(bytes).map_err(failed)?, Vec::new()).await
+        self.append(cx, self.shared.shell.decode_append(bytes).map_err(failed)?, Vec::new()).await
     }
 }
 
-impl<S: StateMachine> Handler<AppendVerbatim<Types<S>>> for Replica<S> {
-    async fn handle(&self, cx: &Context, body: Received<Raw>) -> AppendReply<S> {
+impl Handler<AppendVerbatim<AnyTypes>> for Replica {
+    async fn handle(&self, cx: &Context, body: Received<Raw>) -> AppendReply {
         self.append_verbatim(cx, &body).await
     }
 }
 
-impl<S: StateMachine> StreamHandler<AppendVerbatimLarge<Types<S>>> for Replica<S> {
+impl StreamHandler<AppendVerbatimLarge<AnyTypes>> for Replica {
     const IS_LONG: bool = true;
 
     async fn handle(
@@ -192,20 +188,20 @@ impl<S: StateMachine> StreamHandler<AppendVerbatimLarge<Types<S>>> for Replica<S
         _: Cbor<()>,
         incoming: Incoming<Raw>,
         _: Outgoing<Never>,
-    ) -> AppendReply<S> {
+    ) -> AppendReply {
         self.member()?;
         self.append_verbatim(cx, &self.collect(cx, incoming).await?).await
     }
 }
 
-impl<S: StateMachine> StreamHandler<Install<Types<S>>> for Replica<S> {
+impl StreamHandler<Install<AnyTypes>> for Replica {
     async fn handle(
         &self,
         cx: &Context,
-        request: Received<<Install<Types<S>> as Method>::Request>,
+        request: Received<<Install<AnyTypes> as Method>::Request>,
         incoming: Incoming<Raw>,
         _: Outgoing<Never>,
-    ) -> Result<Cbor<SnapshotResponse<Types<S>>>, Status> {
+    ) -> Result<Cbor<SnapshotResponse<AnyTypes>>, Status> {
         let member = self.member()?;
         let (vote, meta) = owned(request);
         let last = meta.last_log_id;
@@ -219,7 +215,7 @@ impl<S: StateMachine> StreamHandler<Install<Types<S>>> for Replica<S> {
 /// Implements the handlers that only check the caller's group, and then call the member's handler.
 macro_rules! of_member {
     ($($method:ty),*) => {$(
-        impl<S: StateMachine> Handler<$method> for Replica<S> {
+        impl Handler<$method> for Replica {
             async fn handle(
                 &self,
                 cx: &Context,
@@ -234,14 +230,14 @@ macro_rules! of_member {
     )*};
 }
 
-of_member!(Vote<Types<S>>, PreVote<Types<S>>, MayStand);
+of_member!(Vote<AnyTypes>, PreVote<AnyTypes>, MayStand);
 
-impl<S: StateMachine> Handler<Transfer<Types<S>>> for Replica<S> {
+impl Handler<Transfer<AnyTypes>> for Replica {
     async fn handle(
         &self,
         cx: &Context,
-        request: Cbor<TransferLeaderRequest<Types<S>>>,
-    ) -> Result<<Transfer<Types<S>> as Method>::Reply, Status> {
+        request: Cbor<TransferLeaderRequest<AnyTypes>>,
+    ) -> Result<<Transfer<AnyTypes> as Method>::Reply, Status> {
         if !self.shared.identity.accepts(Claim::of(cx)) {
             return Err(other_group());
         }
@@ -252,7 +248,7 @@ impl<S: StateMachine> Handler<Transfer<Types<S>>> for Replica<S> {
             return Err(failed("it is stopping, or has not caught up"));
         }
         self.shared.set_handed_over(request.from_leader().leader_id.term);
-        Handler::<Transfer<Types<S>>>::handle(&**member, cx, request).await
+        Handler::<Transfer<AnyTypes>>::handle(&**member, cx, request).await
     }
 }
 

@@ -15,9 +15,8 @@ use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::SetOnce;
 
-use super::machine::StateMachine;
 use super::name::GroupName;
-use super::service::MemberOf;
+use super::service::RaftMember;
 use super::wire::{Ids, Standing};
 use crate::RedbLog;
 use crate::log::Mark;
@@ -81,11 +80,7 @@ impl Founders {
 
     /// Ends the wait when the replica's own log names a founder, and saves that it has ended.
     /// Returns only if the log fails.
-    pub(super) async fn track<S: StateMachine>(
-        &self,
-        member: &MemberOf<S>,
-        log: &RedbLog,
-    ) -> io::Result<Infallible> {
+    pub(super) async fn track(&self, member: &RaftMember, log: &RedbLog) -> io::Result<Infallible> {
         let in_log = async {
             // Entry 1 gives the group its id, by which the handle then tells it from others.
             let mut metrics = member.raft.metrics();

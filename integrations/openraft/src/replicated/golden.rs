@@ -11,11 +11,12 @@ use openraft::{EntryPayload, Vote};
 use super::bridge::{Proposal, Types};
 use super::identity::Claim;
 use super::service::Replica;
+use super::shards::Shards;
+use super::shell::services::Named;
 use super::snapshots::{Snapshots, Summary};
 use super::wire::{Ballot, Ids, Outcome, Position, Probe, Report, Standing};
 use super::{Replicated, Settings, StateMachine};
 use crate::log::{Mark, encode};
-use crate::shards::Shards;
 use crate::{RedbLog, verbatim};
 
 /// The id of the group in the files of c5a69bc1.
@@ -77,7 +78,7 @@ where
 
 #[test]
 fn the_methods_do_not_change() -> Result<(), chinwag::error::LayoutsError> {
-    chinwag::messages::check_layouts::<Replica<History>>("src/replicated/service.layouts")
+    chinwag::messages::check_layouts::<Named<History, Replica>>("src/replicated/service.layouts")
 }
 
 #[test]
@@ -140,7 +141,8 @@ fn the_activity_of_a_replica_is_read_from_its_answer() {
 #[test]
 fn verbatim_entries_are_read_whole_and_written_alike() {
     let body = read("c5a69bc1", "append-verbatim.bin");
-    let (request, saved) = verbatim::unpack::<Types<History>>(&body).expect("decoded");
+    let (request, saved) =
+        verbatim::unpack::<Types<History>>(&body, CborCodec::decode).expect("decoded");
     let at = |index| Position { leader: Ballot { term: 1 << 40, node: 1 }, index }.into();
     assert_eq!(request.vote, Vote::new_committed(1 << 40, 1));
     assert_eq!((request.prev_log_id, request.leader_commit), (Some(at(7)), Some(at(6))));
@@ -265,11 +267,14 @@ async fn a_shard_continues_on_its_files_and_answers_the_calls_of_the_release() {
     let call = read("cf7fada8", "shard.txt");
     let call = Vec::from_iter(str::from_utf8(&call).expect("text").lines());
     let [service, key, value] = call[..] else { panic!("{call:?}") };
-    assert_eq!(Shards::<Replica<History>>::NAME, service);
+    assert_eq!(Named::<History, Shards>::NAME, service);
     let value = Vec::from_iter(value.split(' ').map(|byte| byte.parse().expect("a byte")));
-    let client = replicas[0].0.client::<Shards<Replica<History>>>(2).timeout(PATIENCE);
+    let client = replicas[0].0.client::<Named<History, Shards>>(2).timeout(PATIENCE);
     let client = client.header(key, &value).expect("it fits");
-    let answer = client.call_method::<Probe<History>>(&Cbor::new(())).await.expect("answered");
+    let answer = client
+        .__call_as::<Probe>(Named::<History, Shards>::NAME, &Cbor::new(()))
+        .await
+        .expect("answered");
     let recorded: Standing = decoded("cf7fada8", "standing.cbor");
     assert_eq!(answer.group(), Some(recorded.group().expect("the id of the group")));
 }

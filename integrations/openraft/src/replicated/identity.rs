@@ -12,11 +12,11 @@ use chinwag::Context;
 use openraft::RaftLogReader;
 use tokio::sync::{Mutex, MutexGuard, OnceCell};
 
-use super::bridge::Types;
-use super::machine::StateMachine;
+use super::erased::AnyTypes;
+use super::shell::Shell;
 use super::wire::{LogId, Position};
 use crate::RedbLog;
-use crate::log::Mark;
+use crate::log::{EntryLog, Mark};
 use crate::network::Header;
 
 /// The range of the first term of a new group. It leaves room for any number of elections, also
@@ -124,13 +124,13 @@ impl Identity {
 
     /// Returns the claim for this replica's calls, or `None` if the replica has no saved id and
     /// has purged entry 1.
-    pub(super) async fn claim<S: StateMachine>(&self) -> io::Result<Option<Claim>> {
+    pub(super) async fn claim(&self, shell: &Shell) -> io::Result<Option<Claim>> {
         if let Some(id) = self.saved() {
             return Ok(Some(Claim::Saved(id)));
         }
-        let mut log = self.log.clone();
-        let first = RaftLogReader::<Types<S>>::try_get_log_entries(&mut log, 1..2).await?.pop();
-        let is_purged = log.mark::<LogId>(Mark::Purged)?.is_some_and(|last| last.index >= 1);
+        let mut log = EntryLog::<AnyTypes>::new(self.log.clone(), shell.entries);
+        let first = log.try_get_log_entries(1..2).await?.pop();
+        let is_purged = self.log.mark::<LogId>(Mark::Purged)?.is_some_and(|last| last.index >= 1);
         Ok(match first {
             Some(first) => Some(Claim::Unsaved(id_of(first.log_id.leader_id.term))),
             None => (!is_purged).then_some(Claim::NoneYet),

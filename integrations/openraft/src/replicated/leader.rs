@@ -14,21 +14,22 @@ use openraft::metrics::RaftDataMetrics;
 use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt, RaftMetrics, ReadPolicy};
 use tokio::sync::Mutex;
 
-use super::bridge::{Types, caught};
+use super::bridge::caught;
+use super::erased::{AnyTypes, AnyValue};
 use super::machine::StateMachine;
 use super::peers::Peers;
-use super::service::MemberOf;
+use super::service::RaftMember;
 use super::wire::{Ids, LogId, Outcome, Report};
 use crate::handover::{ASK_TIMEOUT, would_lead};
 
 /// A replica that was the leader when this value was made. It may lose the leadership at any time.
-pub(super) struct Leader<S: StateMachine>(pub(super) Arc<MemberOf<S>>);
+pub(super) struct Leader(pub(super) Arc<RaftMember>);
 
-impl<S: StateMachine> Leader<S> {
+impl Leader {
     /// Returns `None` unless the member is the leader, has recent acknowledgements from a majority,
     /// and is still a voter. A leader that is being removed would not learn the result of further
     /// writes.
-    pub(super) fn of(member: &Arc<MemberOf<S>>) -> Option<Self> {
+    pub(super) fn of(member: &Arc<RaftMember>) -> Option<Self> {
         let metrics = member.raft.metrics();
         let lease = member.raft.config().election_timeout_max;
         let now = metrics.borrow_watched();
@@ -41,7 +42,7 @@ impl<S: StateMachine> Leader<S> {
         leads.then(|| Self(member.clone()))
     }
 
-    pub(super) async fn read(self, query: S::Query) -> Result<Outcome<S::Answer>, Status> {
+    pub(super) async fn read(self, query: AnyValue) -> Result<Outcome<AnyValue>, Status> {
         // `ReadIndex` has a majority confirm the leadership. The leader's lease is not enough,
         // because followers may end it early.
         if self.0.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_err() {
@@ -69,7 +70,7 @@ impl<S: StateMachine> Leader<S> {
     /// Returns whether, within [`ASK_TIMEOUT`], the voter `id` says that it would lead and has
     /// caught up, and confirms the entry `committed`.
     pub(super) async fn is_ready(&self, id: u64, committed: Option<LogId>) -> bool {
-        let has_confirmed = |now: &RaftDataMetrics<Types<S>>| {
+        let has_confirmed = |now: &RaftDataMetrics<AnyTypes>| {
             now.replication.as_ref().and_then(|all| *all.get(&id)?) >= committed
         };
         let peers = Peers::of(&self.0);
@@ -138,11 +139,11 @@ impl<S: StateMachine> Leader<S> {
             Ok(added) => Some(added.log_id),
             Err(why) => return Ok(Outcome::NotNow(why.to_string())),
         };
-        let late = |now: &RaftMetrics<Types<S>>| -> Ids {
+        let late = |now: &RaftMetrics<AnyTypes>| -> Ids {
             let confirmed = |id| now.replication.as_ref().and_then(|all| *all.get(id)?);
             wanted.iter().filter(|id| confirmed(id) < goal).copied().collect()
         };
-        let is_settled = |now: &RaftMetrics<Types<S>>| {
+        let is_settled = |now: &RaftMetrics<AnyTypes>| {
             let late = late(now);
             let is_ready = late.is_disjoint(&new) && 2 * late.len() < wanted.len();
             is_ready || !now.state.is_leader()
@@ -187,16 +188,16 @@ impl<S: StateMachine> Leader<S> {
         self.metrics().membership_config.membership().learner_ids().collect()
     }
 
-    fn metrics(&self) -> RaftMetrics<Types<S>> {
+    fn metrics(&self) -> RaftMetrics<AnyTypes> {
         self.0.raft.metrics().borrow_watched().clone()
     }
 }
 
 /// Answers `query` from the state that `member` has now.
-pub(super) async fn query_state<S: StateMachine>(
-    member: &MemberOf<S>,
-    query: S::Query,
-) -> Result<Outcome<S::Answer>, Status> {
+pub(super) async fn query_state(
+    member: &RaftMember,
+    query: AnyValue,
+) -> Result<Outcome<AnyValue>, Status> {
     // openraft's `with_state_machine` would log an error whenever a caller has given up.
     let (answer, answered) = tokio::sync::oneshot::channel();
     let asked = member.raft.external_state_machine_request(|machine| {
@@ -221,7 +222,7 @@ async fn those<F: Future<Output = bool>>(ids: &Ids, test: impl Fn(u64) -> F) -> 
 
 /// Returns for each replica the number of the leader's entries that it has not confirmed. It is
 /// empty for the metrics of a follower.
-pub(super) fn behind<S: StateMachine>(leader: &RaftMetrics<Types<S>>) -> BTreeMap<u64, u64> {
+pub(super) fn behind(leader: &RaftMetrics<AnyTypes>) -> BTreeMap<u64, u64> {
     let end = leader.last_log_index.map_or(0, |last| last + 1);
     let confirmed = leader.replication.iter().flatten();
     confirmed.map(|(&id, last)| (id, end.saturating_sub(last.next_index()))).collect()
@@ -229,10 +230,7 @@ pub(super) fn behind<S: StateMachine>(leader: &RaftMetrics<Types<S>>) -> BTreeMa
 
 /// Returns the time since a majority last acknowledged the leader. It reads the clock, because the
 /// metrics stand still while openraft waits for the disk, which can be for ever.
-pub(super) fn unheard_for<S: StateMachine>(
-    leader: &RaftMetrics<Types<S>>,
-    runtime: &NodeRuntime,
-) -> Duration {
+pub(super) fn unheard_for(leader: &RaftMetrics<AnyTypes>, runtime: &NodeRuntime) -> Duration {
     if leader.membership_config.voter_ids().eq([leader.id]) {
         return Duration::ZERO;
     }

@@ -19,24 +19,24 @@ use tokio::sync::SetOnce;
 
 use super::TARGET;
 use super::admission::{Admission, Applicant, is_left_out};
-use super::bridge::{Machine, Types};
+use super::bridge::machine_of;
 use super::descriptors::yield_without_descriptors;
+use super::erased::{AnyMachine, AnyTypes};
 use super::error::ReplicaError;
 use super::identity::first_term;
-use super::machine::StateMachine;
 use super::metrics::GroupMetrics;
 use super::monitor::Monitor;
+use super::name::GroupName;
 use super::non_voters::{ask_silent_leader, drop_gone_learners};
 use super::operator::Operator;
 use super::owner::{Owner, is_other_kind};
 use super::peers::{Origin, Peers};
 use super::preferred_leader::yield_to_preferred;
 use super::quorum_loss::pause_heartbeats;
-use super::service::{MemberOf, Replica};
+use super::service::{RaftMember, Replica};
 use super::ticks::pause_ticks;
 use super::wire::{Ids, LOADING, Position, Standing};
 use crate::log::Mark;
-use crate::shards::Shards;
 use crate::{RedbLog, handover};
 
 /// The time that founders wait for missing voters and for silent members.
@@ -84,9 +84,9 @@ impl Signals {
 }
 
 /// The task of a replica whose service was added to its node.
-pub(super) struct Life<S: StateMachine> {
+pub(super) struct Life {
     pub(super) node: WeakNode,
-    pub(super) replica: Arc<Replica<S>>,
+    pub(super) replica: Arc<Replica>,
     pub(super) voters: Ids,
     pub(super) may_found: bool,
     pub(super) log: RedbLog,
@@ -94,19 +94,19 @@ pub(super) struct Life<S: StateMachine> {
     /// The replica's part in the readiness of its node.
     pub(super) condition: Condition,
     /// Keeps the replica in its node's list of parts.
-    pub(super) _operator: Arc<Operator<S>>,
+    pub(super) _operator: Arc<Operator>,
 }
 
 /// Reports `Stopped` to the handles when the node ends and drops this task.
-impl<S: StateMachine> Drop for Life<S> {
+impl Drop for Life {
     fn drop(&mut self) {
         let _may_have_ended = self.signals.ended.set(ReplicaError::Stopped);
     }
 }
 
-impl<S: StateMachine> Life<S> {
-    pub(super) async fn run(self, state: S, config: Config, series: GroupMetrics) {
-        let shard = self.replica.shared.name.shard;
+impl Life {
+    pub(super) async fn run(self, state: AnyMachine, config: Config, series: GroupMetrics) {
+        let GroupName { machine: group, shard } = self.replica.shared.name;
         let stop = async {
             self.signals.stop.wait().await;
             if let Some(member) = self.replica.member.get() {
@@ -116,7 +116,7 @@ impl<S: StateMachine> Life<S> {
         };
         let Err(end) = or(stop, self.serve(state, config, series)).await;
         if !matches!(end, ReplicaError::Stopped) {
-            tracing::error!(target: TARGET, group = S::NAME, shard, "{end}");
+            tracing::error!(target: TARGET, group, shard, "{end}");
             self.replica.shared.metrics.failures.add(1);
         }
         match end {
@@ -132,7 +132,7 @@ impl<S: StateMachine> Life<S> {
             _ => self.condition.remove(),
         }
         if let Some(node) = self.node.upgrade() {
-            Shards::<Replica<S>>::remove(&node, shard);
+            (self.replica.shared.shell.remove_service)(&node, shard);
         }
         if let Some(member) = self.replica.member.get() {
             let _already_stopped = member.raft.shutdown().await;
@@ -146,7 +146,7 @@ impl<S: StateMachine> Life<S> {
 
     async fn serve(
         &self,
-        state: S,
+        state: AnyMachine,
         config: Config,
         series: GroupMetrics,
     ) -> Result<Infallible, ReplicaError> {
@@ -155,9 +155,8 @@ impl<S: StateMachine> Life<S> {
         let mut monitor =
             Monitor::new(shared.clone(), series, self.condition.clone(), self.voters.contains(&id));
         self.claim_log().await?;
-        let mut log = self.log.clone();
-        let last = RaftLogStorage::<Types<S>>::get_log_state(&mut log).await?.last_log_id;
-        shared.founders.load(&log, last.is_some_and(|last| last.index > 0))?;
+        let last = shared.entry_log().get_log_state().await?.last_log_id;
+        shared.founders.load(&self.log, last.is_some_and(|last| last.index > 0))?;
         let mut known = self.voters.clone();
         let saved_floor = self.log.mark::<Option<Position>>(Mark::Floor)?;
         let reach = last.map(Position::from).max(saved_floor.flatten());
@@ -174,7 +173,7 @@ impl<S: StateMachine> Life<S> {
             }
         };
         if floor.is_some() {
-            shared.founders.save(&log).await?;
+            shared.founders.save(&self.log).await?;
         }
         let member = self.start_member(state, config, floor).await?;
         let _may_be_set = self.signals.started.set(());
@@ -213,17 +212,19 @@ impl<S: StateMachine> Life<S> {
     /// Starts openraft, which applies the committed entries, and then lets the service use it.
     async fn start_member(
         &self,
-        state: S,
+        state: AnyMachine,
         config: Config,
         floor: Option<Position>,
-    ) -> io::Result<Arc<MemberOf<S>>> {
+    ) -> io::Result<Arc<RaftMember>> {
         let shared = &self.replica.shared;
         let node = self.node.clone();
-        let log = self.log.clone();
+        let log = shared.entry_log();
+        let names = shared.shell.names;
         shared.identity.load()?;
-        let machine = Machine::of_replica(state, shared.clone(), node.runtime());
+        let machine = machine_of(shared.clone(), state, node.runtime());
         let floor = floor.map(Into::into);
-        let member = MemberOf::start(node, config, log, machine, floor, Some(shared.clone()));
+        let member =
+            RaftMember::start(node, names, config, log, machine, floor, Some(shared.clone()));
         let member = member.await.map_err(io::Error::other)?;
         // The handlers read openraft's metrics, which show an empty log until it has answered this.
         let answer = member.with_state(|_| ()).await.map_err(io::Error::other)?;
@@ -233,7 +234,7 @@ impl<S: StateMachine> Life<S> {
 
     /// Returns why the replica ends, after openraft has ended or compaction has failed with
     /// `error`. If the replica was the leader, asks a successor to stand.
-    async fn failure(&self, member: &MemberOf<S>, error: Option<io::Error>) -> ReplicaError {
+    async fn failure(&self, member: &RaftMember, error: Option<io::Error>) -> ReplicaError {
         // A node that ends drops its tasks in any order, so openraft may have gone before this one.
         if self.node.runtime().has_ended() {
             return ReplicaError::Stopped;
@@ -252,17 +253,18 @@ impl<S: StateMachine> Life<S> {
             return Err(ReplicaError::Invalid(why.into()));
         }
         let name = self.replica.shared.name;
-        let own = Owner::new::<S>(name, self.node.runtime().id());
+        let shell = self.replica.shared.shell;
+        let own = Owner::new(shell, name, self.node.runtime().id());
         match self.log.mark::<Owner>(Mark::Owner)? {
             Some(owner) if owner.group() != own.group() || owner.node() != own.node() => {
                 Err(ReplicaError::OtherOwner { group: owner.group().into(), node: owner.node() })
             }
-            _ if is_other_kind::<S>(&self.log)? => {
-                Err(ReplicaError::OtherKind { needs_once: !S::IS_IN_ONCE })
+            _ if is_other_kind(shell, &self.log)? => {
+                Err(ReplicaError::OtherKind { needs_once: !shell.is_in_once })
             }
             // The log was written under `crate::start`, which saves no owner and has no shards.
             None if name.shard.is_some()
-                && self.log.mark::<VoteOf<Types<S>>>(Mark::Vote)?.is_some() =>
+                && self.log.mark::<VoteOf<AnyTypes>>(Mark::Vote)?.is_some() =>
             {
                 Err(ReplicaError::Invalid("its file is of a group without a number".into()))
             }
@@ -273,10 +275,10 @@ impl<S: StateMachine> Life<S> {
 
     /// Probes the other replicas until their answers admit this one. It adds the voters that they
     /// report to `known`.
-    async fn apply_for_admission(&self, monitor: &mut Monitor<S>, known: &mut Ids) -> Admission {
-        let group = S::NAME;
-        let shard = self.replica.shared.name.shard;
-        let peers = Peers::<S>::new(Origin::Node(self.node.clone()), shard);
+    async fn apply_for_admission(&self, monitor: &mut Monitor, known: &mut Ids) -> Admission {
+        let GroupName { machine: group, shard } = self.replica.shared.name;
+        let names = self.replica.shared.shell.names;
+        let peers = Peers::new(Origin::Node(self.node.clone()), names, shard);
         let runtime = &peers.runtime;
         let run = self.replica.standing(|it| it.run);
         let id = runtime.id().get();
@@ -352,16 +354,15 @@ impl<S: StateMachine> Life<S> {
                 it.waits_for = LOADING.into();
             });
         }
-        let mut log = self.log.clone();
+        let mut log = self.replica.shared.entry_log();
         // An earlier run may have died after it wrote entry 0 and before it saved the floor.
-        RaftLogStorage::<Types<S>>::truncate_after(&mut log, None).await?;
+        log.truncate_after(None).await?;
         let (vote, floor, group, elects_at) = match admission {
             Admission::Found { with, is_first } => {
                 // All founders write the same entry, so any of them can win the first election.
                 let voters = Membership::new_with_defaults(vec![self.voters.clone()], []);
-                let first = EntryOf::<Types<S>>::new_membership(Position::default().into(), voters);
-                let appended = RaftLogStorageExt::<Types<S>>::blocking_append(&mut log, [first]);
-                appended.await.map_err(io::Error::other)?;
+                let first = EntryOf::<AnyTypes>::new_membership(Position::default().into(), voters);
+                log.blocking_append([first]).await.map_err(io::Error::other)?;
                 let term = first_term(with.iter().copied().max().unwrap_or_default());
                 self.replica.standing(|it| it.founded_with = with);
                 (Vote::new(term, 0), None, None, is_first.then_some(term))
@@ -370,7 +371,7 @@ impl<S: StateMachine> Life<S> {
                 (Vote::new(vote.term, vote.node), floor, group, None)
             }
         };
-        RaftLogStorage::<Types<S>>::save_vote(&mut log, &vote).await?;
+        log.save_vote(&vote).await?;
         self.log.save_mark(Mark::Group, group).await?;
         // The floor comes last, because it tells the next run that the admission is complete.
         self.log.save_mark(Mark::Floor, floor).await?;
@@ -379,7 +380,7 @@ impl<S: StateMachine> Life<S> {
 
     /// Asks for pre-votes repeatedly while the other founders start, so that the first election
     /// need not wait for an election timeout.
-    async fn stand_first(&self, member: &MemberOf<S>, first_term: u64) {
+    async fn stand_first(&self, member: &RaftMember, first_term: u64) {
         let runtime = self.node.runtime();
         let metrics = member.raft.metrics();
         let mut pause = PAUSE_MIN;
@@ -396,7 +397,7 @@ impl<S: StateMachine> Life<S> {
 
 /// Probes the nodes `ids` at once. Returns the answers, and the nodes that have neither answered
 /// nor said that they run no replica.
-async fn probe_all<S: StateMachine>(peers: &Peers<S>, ids: &Ids) -> (BTreeMap<u64, Standing>, Ids) {
+async fn probe_all(peers: &Peers, ids: &Ids) -> (BTreeMap<u64, Standing>, Ids) {
     let results = join_all(ids.iter().map(|&id| peers.probe(id, PROBE_TIMEOUT))).await;
     let mut answers = BTreeMap::new();
     let mut silent = Ids::new();

@@ -13,6 +13,7 @@
 //!   founders: keeps a handle out of the wrong group    non_voters: learners and removed replicas
 //!   backup, recovery: a state into a file, and a file into a new group
 //!   once: sessions, in which a write can be repeated    owner: the replica that may use a file
+//!   erased: one state machine for all types `S`    shell: the codecs and the names of one `S`
 //! ```
 
 mod admission;
@@ -24,6 +25,7 @@ mod catch_up;
 mod descriptors;
 mod digest;
 mod disk_watch;
+mod erased;
 mod error;
 mod finder;
 mod follower;
@@ -51,7 +53,9 @@ mod router;
 mod schedule;
 mod service;
 mod settings;
+mod shards;
 mod shared;
+mod shell;
 mod snapshots;
 mod stale;
 mod stalls;
@@ -60,11 +64,14 @@ mod wire;
 mod write;
 
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use chinwag::{Cbor, Condition, Guest, MetricError, Node, NodeId, Status};
 
+use self::bridge::Types;
+use self::erased::AnyMachine;
 pub use self::error::ReplicaError;
 use self::founders::Founders;
 use self::life::{Life, Signals};
@@ -78,10 +85,11 @@ use self::router::{Router, Routers};
 use self::service::Replica;
 pub use self::settings::Settings;
 use self::shared::Shared;
+use self::shell::Shell;
 pub use self::wire::Report;
-use self::wire::{Describe, Ids, Read, SetVoters, Write};
+use self::wire::{Ids, Read, Write};
 use crate::RedbLog;
-use crate::shards::Shards;
+use crate::shards::ServiceNames;
 
 /// The target of this module's log lines.
 const TARGET: &str = "chinwag::raft";
@@ -115,11 +123,12 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// difference can be harmless: a snapshot may hold local data, or a field that only some replicas
 /// have during a rollout.
 pub struct Replicated<S: StateMachine> {
-    router: Arc<Router<S>>,
-    shards: Arc<Routers<S>>,
+    router: Arc<Router>,
+    shards: Arc<Routers>,
     /// The signals of this node's replica, or `None` for a handle made by `client` or `guest`.
     signals: Option<Arc<Signals>>,
     timeout: Duration,
+    machine: PhantomData<fn(S) -> S>,
 }
 
 impl<S: StateMachine> Replicated<S> {
@@ -164,61 +173,32 @@ impl<S: StateMachine> Replicated<S> {
         state: S,
         settings: Settings,
     ) -> Result<Self, ReplicaError> {
-        let voters = ids(voters);
-        let config = settings.config(S::NAME)?;
-        if voters.is_empty() && settings.may_found {
-            let why = "a group needs at least one voter; to join one, use `may_found(false)`";
-            return Err(ReplicaError::Invalid(why.into()));
-        }
-        let run = node.runtime().seed();
-        let may_found = settings.may_found;
-        let invalid = |why: MetricError| ReplicaError::Invalid(why.to_string());
-        let metrics = Metrics::of(node).map_err(invalid)?;
-        let would_found = may_found && voters.contains(&node.id().get());
-        let founders = Founders::new(if would_found { voters.clone() } else { Ids::new() });
-        let shared = Shared::new(node.runtime(), log.clone(), settings, metrics, founders);
-        let name = shared.name;
-        let series = GroupMetrics::of(node, name).map_err(invalid)?;
-        let replica = Arc::new(Replica::<S>::new(run, voters.clone(), shared));
-        Shards::add(node, name.shard, replica.clone())?;
-        let condition = node.condition(format!("raft {name}"));
-        condition.set_waiting("the replica reads its log");
-        let shard_condition = name.shard.map(|_| condition.clone());
-        let signals = Arc::new(Signals { shard_condition, ..Signals::default() });
-        let handle =
-            Self::new(Origin::Node(node.downgrade()), voters.clone(), Arc::downgrade(&replica));
-        let operator = Arc::new(Operator(handle.clone()));
-        node.parts().add(format!("raft {name}"), &operator);
-        let life = Life {
-            node: node.downgrade(),
-            replica,
-            voters,
-            may_found,
-            log,
-            signals: signals.clone(),
-            condition,
-            _operator: operator,
-        };
-        node.spawn(life.run(state, config, series));
+        let state = AnyMachine::new(state);
+        let (router, signals) =
+            spawn_replica(Shell::of::<S>(), node, ids(voters), log, state, settings)?;
         signals.until_started().await?;
-        Ok(Self { signals: Some(signals), ..handle })
+        Ok(Self::new(router, Some(signals)))
     }
 
     /// Returns a handle for a node that runs no replica. It asks `voters` first, and then other
     /// members.
     pub fn client(node: &Node, voters: impl IntoIterator<Item: Into<NodeId>>) -> Self {
-        Self::new(Origin::Node(node.downgrade()), ids(voters), Weak::new())
+        Self::without_replica(Origin::Node(node.downgrade()), ids(voters))
     }
 
     /// [`Replicated::client`] for a guest, which the handle keeps alive.
     pub fn guest(guest: &Guest, voters: impl IntoIterator<Item: Into<NodeId>>) -> Self {
-        Self::new(Origin::Guest(guest.clone()), ids(voters), Weak::new())
+        Self::without_replica(Origin::Guest(guest.clone()), ids(voters))
     }
 
-    fn new(origin: Origin, voters: Ids, local: Weak<Replica<S>>) -> Self {
-        let shard = local.upgrade().and_then(|replica| replica.shared.name.shard);
-        let router = Arc::new(Router::new(Peers::new(origin, shard), voters, local));
-        Self { router, shards: Arc::new(Routers::new()), signals: None, timeout: TIMEOUT_DEFAULT }
+    fn without_replica(origin: Origin, voters: Ids) -> Self {
+        let peers = Peers::new(origin, ServiceNames::of::<Types<S>>(), None);
+        Self::new(Arc::new(Router::new(peers, voters, Weak::new())), None)
+    }
+
+    fn new(router: Arc<Router>, signals: Option<Arc<Signals>>) -> Self {
+        let shards = Arc::new(Routers::new());
+        Self { router, shards, signals, timeout: TIMEOUT_DEFAULT, machine: PhantomData }
     }
 
     /// Returns a handle for this [shard](Settings::shard), with the same timeout. It is a client's,
@@ -275,7 +255,7 @@ impl<S: StateMachine> Replicated<S> {
         &self,
         voters: impl IntoIterator<Item: Into<NodeId>>,
     ) -> Result<(), Status> {
-        self.router.ask::<SetVoters<S>, _>(&Cbor::new(ids(voters)), self.timeout).await
+        self.router.set_voters(ids(voters), self.timeout).await
     }
 
     /// Asks the leader for the state of the group.
@@ -283,7 +263,7 @@ impl<S: StateMachine> Replicated<S> {
     /// # Errors
     /// No leader with a majority has answered in time.
     pub async fn report(&self) -> Result<Report, Status> {
-        self.router.ask::<Describe<S>, _>(&Cbor::new(()), self.timeout).await
+        self.router.report(self.timeout).await
     }
 
     /// Hands the leadership over if this node has it, stops its replica, and closes its log. The
@@ -316,7 +296,7 @@ impl<S: StateMachine> Clone for Replicated<S> {
             router: self.router.clone(),
             shards: self.shards.clone(),
             signals: self.signals.clone(),
-            timeout: self.timeout,
+            ..*self
         }
     }
 }
@@ -325,6 +305,53 @@ impl<S: StateMachine> fmt::Debug for Replicated<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Replicated").field(&self.router.name()).finish()
     }
+}
+
+/// Adds the service of a replica to `node`, and spawns its task. Returns the parts of its handle.
+fn spawn_replica(
+    shell: &'static Shell,
+    node: &Node,
+    voters: Ids,
+    log: RedbLog,
+    state: AnyMachine,
+    settings: Settings,
+) -> Result<(Arc<Router>, Arc<Signals>), ReplicaError> {
+    let config = settings.config(shell.names.unnumbered)?;
+    if voters.is_empty() && settings.may_found {
+        let why = "a group needs at least one voter; to join one, use `may_found(false)`";
+        return Err(ReplicaError::Invalid(why.into()));
+    }
+    let run = node.runtime().seed();
+    let may_found = settings.may_found;
+    let invalid = |why: MetricError| ReplicaError::Invalid(why.to_string());
+    let metrics = Metrics::of(node).map_err(invalid)?;
+    let would_found = may_found && voters.contains(&node.id().get());
+    let founders = Founders::new(if would_found { voters.clone() } else { Ids::new() });
+    let shared = Shared::new(shell, node.runtime(), log.clone(), settings, metrics, founders);
+    let name = shared.name;
+    let series = GroupMetrics::of(node, name).map_err(invalid)?;
+    let replica = Arc::new(Replica::new(run, voters.clone(), shared));
+    (shell.add_service)(node, replica.clone())?;
+    let condition = node.condition(format!("raft {name}"));
+    condition.set_waiting("the replica reads its log");
+    let shard_condition = name.shard.map(|_| condition.clone());
+    let signals = Arc::new(Signals { shard_condition, ..Signals::default() });
+    let peers = Peers::new(Origin::Node(node.downgrade()), shell.names, name.shard);
+    let router = Arc::new(Router::new(peers, voters.clone(), Arc::downgrade(&replica)));
+    let operator = Arc::new(Operator(router.clone()));
+    node.parts().add(format!("raft {name}"), &operator);
+    let life = Life {
+        node: node.downgrade(),
+        replica,
+        voters,
+        may_found,
+        log,
+        signals: signals.clone(),
+        condition,
+        _operator: operator,
+    };
+    node.spawn(life.run(state, config, series));
+    Ok((router, signals))
 }
 
 fn ids(nodes: impl IntoIterator<Item: Into<NodeId>>) -> Ids {

@@ -11,14 +11,13 @@ use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics};
 
-use super::bridge::Types;
 use super::disk_watch::{DiskWatch, hung_disk, slow_disk};
+use super::erased::AnyTypes;
 use super::leader::{Leader, behind, unheard_for};
-use super::machine::StateMachine;
 use super::metrics::{GroupMetrics, Sample};
 use super::non_voters::is_outgoing;
 use super::operator::missing_voters;
-use super::service::MemberOf;
+use super::service::RaftMember;
 use super::shared::Shared;
 use super::wire::{Ballot, Ids};
 use super::{TARGET, rivals};
@@ -29,8 +28,8 @@ use crate::runtime::grid;
 const SAMPLE_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// The observer of one replica. Dropping it removes the replica from the gauges.
-pub(super) struct Monitor<S> {
-    shared: Arc<Shared<S>>,
+pub(super) struct Monitor {
+    shared: Arc<Shared>,
     /// Whether the program or the group has named this node as a voter. It counts until the log is
     /// complete.
     pub(super) is_named_voter: bool,
@@ -46,10 +45,10 @@ pub(super) struct Monitor<S> {
     runs: BTreeMap<u64, (Epoch, Option<Instant>)>,
 }
 
-impl<S: StateMachine> Monitor<S> {
+impl Monitor {
     /// Counts a replica that has just started, and so knows no leader.
     pub(super) fn new(
-        shared: Arc<Shared<S>>,
+        shared: Arc<Shared>,
         series: GroupMetrics,
         condition: Condition,
         is_named_voter: bool,
@@ -71,7 +70,7 @@ impl<S: StateMachine> Monitor<S> {
     }
 
     /// Samples the running replica again and again.
-    pub(super) async fn watch(&mut self, member: &Arc<MemberOf<S>>) -> Infallible {
+    pub(super) async fn watch(&mut self, member: &Arc<RaftMember>) -> Infallible {
         let runtime = member.node.runtime();
         let mut changes = member.raft.server_metrics();
         let heartbeat = Duration::from_millis(member.raft.config().heartbeat_interval);
@@ -87,7 +86,7 @@ impl<S: StateMachine> Monitor<S> {
         }
     }
 
-    fn sample(&mut self, member: &Arc<MemberOf<S>>, now: Instant) {
+    fn sample(&mut self, member: &Arc<RaftMember>, now: Instant) {
         let metrics = member.raft.metrics().borrow_watched().clone();
         let silence_max = self.shared.silence_max;
         self.note_leader(&metrics, now);
@@ -153,7 +152,7 @@ impl<S: StateMachine> Monitor<S> {
     }
 
     /// Counts and logs a change of the leader.
-    fn note_leader(&mut self, metrics: &RaftMetrics<Types<S>>, now: Instant) {
+    fn note_leader(&mut self, metrics: &RaftMetrics<AnyTypes>, now: Instant) {
         let ballot = Ballot::from(metrics.vote.leader_id);
         if metrics.current_leader != Some(ballot.node)
             || self.leader.is_some_and(|(known, _)| known == ballot)
@@ -169,12 +168,12 @@ impl<S: StateMachine> Monitor<S> {
         }
         self.lost.clear();
         let Ballot { term, node: leader } = ballot;
-        let group = S::NAME;
+        let group = self.shared.name.machine;
         let shard = self.shared.name.shard;
         tracing::info!(target: TARGET, group, shard, leader, term, "the group has a leader");
     }
 
-    fn note_restarts(&mut self, metrics: &RaftMetrics<Types<S>>, view: &Snapshot, now: Instant) {
+    fn note_restarts(&mut self, metrics: &RaftMetrics<AnyTypes>, view: &Snapshot, now: Instant) {
         for voter in metrics.membership_config.voter_ids().filter_map(|id| view.get(id.into())) {
             let run = self.runs.entry(voter.id.get()).or_insert((voter.epoch, None));
             if run.0 != voter.epoch {
@@ -195,14 +194,14 @@ impl<S: StateMachine> Monitor<S> {
     /// and once when it is back. A rollout causes such silences, and they are no warnings then.
     fn log_lost_voters(
         &mut self,
-        metrics: &RaftMetrics<Types<S>>,
+        metrics: &RaftMetrics<AnyTypes>,
         view: &Snapshot,
         now: Instant,
         silence_max: Duration,
     ) {
         let Some(answered) = &metrics.heartbeat else { return };
         let Some((_, elected)) = self.leader else { return };
-        let group = S::NAME;
+        let group = self.shared.name.machine;
         let shard = self.shared.name.shard;
         let stalled = self.shared.stalls.followers(metrics, now);
         for voter in metrics.membership_config.voter_ids().filter(|&id| id != metrics.id) {
@@ -230,7 +229,7 @@ impl<S: StateMachine> Monitor<S> {
     }
 }
 
-impl<S> Drop for Monitor<S> {
+impl Drop for Monitor {
     fn drop(&mut self) {
         self.shared.metrics.replace(self.published, Sample::default());
     }

@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use super::machine::StateMachine;
-
 /// The text between the two parts of a name. Logs hold it, so it must not change.
 const SEPARATOR: &str = " shard ";
 
@@ -15,16 +13,13 @@ pub(super) struct GroupName {
 }
 
 impl GroupName {
-    pub(super) fn of<S: StateMachine>(shard: Option<u64>) -> Self {
-        Self { machine: S::NAME, shard }
-    }
-
-    /// Reads a written name. Returns `None` if it is of another state machine than `S`.
-    pub(super) fn parse<S: StateMachine>(text: &str) -> Option<Self> {
-        Some(Self::of::<S>(match text.strip_prefix(S::NAME)? {
+    /// Reads a written name. Returns `None` if it is of another state machine than `machine`.
+    pub(super) fn parse(machine: &'static str, text: &str) -> Option<Self> {
+        let shard = match text.strip_prefix(machine)? {
             "" => None,
             rest => Some(rest.strip_prefix(SEPARATOR)?.parse().ok()?),
-        }))
+        };
+        Some(Self { machine, shard })
     }
 }
 

@@ -18,9 +18,8 @@ use openraft::async_runtime::WatchReceiver;
 
 use super::admission::is_left_out;
 use super::leader::Leader;
-use super::machine::StateMachine;
 use super::peers::Peers;
-use super::service::{MemberOf, Replica};
+use super::service::{RaftMember, Replica};
 use super::wire::{AddLearner, Ids, Standing};
 use crate::runtime::grid;
 
@@ -35,9 +34,9 @@ pub(super) fn is_outgoing(id: u64, sets: &[Ids]) -> bool {
 
 /// Looks for the leader whenever it has been silent for an election timeout. `known` are the nodes
 /// to ask beside the voters in the log.
-pub(super) async fn ask_silent_leader<S: StateMachine>(
-    replica: &Replica<S>,
-    member: &MemberOf<S>,
+pub(super) async fn ask_silent_leader(
+    replica: &Replica,
+    member: &RaftMember,
     mut known: Ids,
 ) -> Infallible {
     let peers = Peers::of(member);
@@ -62,7 +61,7 @@ pub(super) async fn ask_silent_leader<S: StateMachine>(
             if !shared.is_learner {
                 shared.set_outside(!leader.all_voters().contains(&runtime.id().get()));
             } else if let Ok(client) = peers.client(id) {
-                let _is_repeated = client.call_method::<AddLearner<S>>(&Cbor::new(())).await;
+                let _is_repeated = client.call_method::<AddLearner>(&Cbor::new(())).await;
             }
         }
         pause = if asks { (pause + pause / 4).min(2 * shared.silence_max) } else { pause_min };
@@ -73,11 +72,7 @@ pub(super) async fn ask_silent_leader<S: StateMachine>(
 /// Probes the `known` nodes and some others once. Returns a leader of this replica's group that
 /// knows all changes of the voters which this replica knows. Without a leader, a shard's replica
 /// is marked as outside the group if the most recent log does not have it as a voter.
-async fn find_leader<S: StateMachine>(
-    replica: &Replica<S>,
-    peers: &Peers<S>,
-    known: &mut Ids,
-) -> Option<(u64, Standing)> {
+async fn find_leader(replica: &Replica, peers: &Peers, known: &mut Ids) -> Option<(u64, Standing)> {
     let own = replica.answer().progress?;
     known.extend(replica.voters());
     let probe = |id| async move { (id, peers.probe(id, replica.shared.silence_max).await) };
@@ -108,10 +103,7 @@ async fn find_leader<S: StateMachine>(
 
 /// While this replica leads, removes the learners that have stopped or died, and the replicas that
 /// an abandoned change of the voters has left behind.
-pub(super) async fn drop_gone_learners<S: StateMachine>(
-    replica: &Replica<S>,
-    member: &Arc<MemberOf<S>>,
-) -> Infallible {
+pub(super) async fn drop_gone_learners(replica: &Replica, member: &Arc<RaftMember>) -> Infallible {
     let peers = Peers::of(member);
     let silence_max = replica.shared.silence_max;
     // For each new voter, the time since which it has had its copy.
@@ -149,7 +141,7 @@ pub(super) async fn drop_gone_learners<S: StateMachine>(
 ///
 /// Adding a learner also completes an interrupted change of the voters, and keeps the outgoing ones
 /// as learners. Such a leader serves no request, and its heartbeats prevent an election.
-async fn remove_demoted_leader<S: StateMachine>(member: &MemberOf<S>) {
+async fn remove_demoted_leader(member: &RaftMember) {
     let own = member.raft.server_metrics().borrow_watched().clone();
     let is_learner = own.membership_config.membership().learner_ids().any(|id| id == own.id);
     if own.state.is_leader() && is_learner {

@@ -1,5 +1,6 @@
 //! [`Operator`]: a replica's side of the commands `chinwag status` and `chinwag raft`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::part::{Backup, Command, Part, PartStatus};
@@ -8,20 +9,20 @@ use chinwag::{Code, Status};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics};
 
-use super::Replicated;
-use super::bridge::Types;
+use super::backup::backup;
+use super::erased::AnyTypes;
 use super::leader::behind;
-use super::machine::StateMachine;
 use super::non_voters::is_outgoing;
+use super::router::Router;
 use super::shared::Shared;
 use super::wire::Ids;
 
 /// The handle through which the extension `Admin` reaches this node's replica.
-pub(super) struct Operator<S: StateMachine>(pub(super) Replicated<S>);
+pub(super) struct Operator(pub(super) Arc<Router>);
 
-impl<S: StateMachine> Part for Operator<S> {
+impl Part for Operator {
     fn status(&self) -> Option<PartStatus> {
-        let (replica, runtime) = (self.0.router.local()?, &self.0.router.peers.runtime);
+        let (replica, runtime) = (self.0.local()?, &self.0.peers.runtime);
         let (standing, shared, id) = (replica.answer(), &replica.shared, runtime.id().get());
         let now = runtime.now().mono;
         let mut status = PartStatus::default();
@@ -60,12 +61,12 @@ impl<S: StateMachine> Part for Operator<S> {
     }
 
     fn set_voters(&self, voters: Ids, timeout: Duration) -> Command<'_, ()> {
-        Box::pin(async move { self.0.timeout(timeout).set_voters(voters).await })
+        self.0.set_voters(voters, timeout)
     }
 
     fn backup(&self) -> Command<'_, Backup> {
         Box::pin(async {
-            let backup = self.0.backup_to(None).await;
+            let backup = backup(&self.0, None).await;
             backup.map_err(|why| Status::new(Code::AppError, why.to_string()))
         })
     }
@@ -73,11 +74,7 @@ impl<S: StateMachine> Part for Operator<S> {
 
 /// Returns the voters on which `leader` cannot count: those that are silent or stalled, which can
 /// include itself.
-pub(super) fn missing_voters<S: StateMachine>(
-    leader: &RaftMetrics<Types<S>>,
-    shared: &Shared<S>,
-    now: Instant,
-) -> Ids {
+pub(super) fn missing_voters(leader: &RaftMetrics<AnyTypes>, shared: &Shared, now: Instant) -> Ids {
     let mut missing = silent_voters(leader, shared.silence_max);
     let stalled = shared.stalls.followers(leader, now);
     missing.extend(leader.membership_config.voter_ids().filter(|id| stalled.contains(id)));
@@ -86,10 +83,7 @@ pub(super) fn missing_voters<S: StateMachine>(
 }
 
 /// Returns the voters that have not answered `leader` within `silence_max`.
-pub(super) fn silent_voters<S: StateMachine>(
-    leader: &RaftMetrics<Types<S>>,
-    silence_max: Duration,
-) -> Ids {
+pub(super) fn silent_voters(leader: &RaftMetrics<AnyTypes>, silence_max: Duration) -> Ids {
     let silence = |id: &u64| Some(leader.heartbeat.as_ref()?.get(id)?.as_ref()?.elapsed());
     let others = leader.membership_config.voter_ids().filter(|id| *id != leader.id);
     others.filter(|id| silence(id).is_none_or(|it| it >= silence_max)).collect()

@@ -6,9 +6,9 @@ use chinwag::NodeId;
 use openraft::type_config::alias::VoteOf;
 use serde::{Deserialize, Serialize};
 
-use super::bridge::Types;
-use super::machine::StateMachine;
+use super::erased::AnyTypes;
 use super::name::GroupName;
+use super::shell::Shell;
 use crate::RedbLog;
 use crate::log::Mark;
 
@@ -21,8 +21,8 @@ const ONCE_SUFFIX: &str = " in Once (v1)";
 pub(super) struct Owner(String, u64);
 
 impl Owner {
-    pub(super) fn new<S: StateMachine>(name: GroupName, node: NodeId) -> Self {
-        let suffix = if S::IS_IN_ONCE { ONCE_SUFFIX } else { "" };
+    pub(super) fn new(shell: &Shell, name: GroupName, node: NodeId) -> Self {
+        let suffix = if shell.is_in_once { ONCE_SUFFIX } else { "" };
         Self(format!("{name}{suffix}"), node.get())
     }
 
@@ -36,12 +36,12 @@ impl Owner {
     }
 }
 
-/// Returns whether `log` was written with `Once` and `S` lacks it, or the reverse.
-pub(super) fn is_other_kind<S: StateMachine>(log: &RedbLog) -> io::Result<bool> {
+/// Returns whether `log` was written with `Once` and the state machine lacks it, or the reverse.
+pub(super) fn is_other_kind(shell: &Shell, log: &RedbLog) -> io::Result<bool> {
     Ok(match log.mark::<Owner>(Mark::Owner)? {
-        Some(Owner(name, _)) => name.ends_with(ONCE_SUFFIX) != S::IS_IN_ONCE,
+        Some(Owner(name, _)) => name.ends_with(ONCE_SUFFIX) != shell.is_in_once,
         // A log with a vote and no owner was written under `crate::start`, which has no sessions.
-        None => S::IS_IN_ONCE && log.mark::<VoteOf<Types<S>>>(Mark::Vote)?.is_some(),
+        None => shell.is_in_once && log.mark::<VoteOf<AnyTypes>>(Mark::Vote)?.is_some(),
     })
 }
 

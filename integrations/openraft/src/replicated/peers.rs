@@ -1,16 +1,14 @@
 //! [`Peers`]: lists the nodes that may run a replica, and calls them.
 
-use std::marker::PhantomData;
 use std::time::Duration;
 
 use chinwag::{Cbor, Code, Guest, Members, NodeRuntime, Status, WeakNode};
 
 use super::identity::Claim;
-use super::machine::StateMachine;
-use super::service::{MemberOf, Replica};
+use super::service::RaftMember;
 use super::wire::{Ids, Probe, Standing};
 use crate::service::owned;
-use crate::shards::Callee;
+use crate::shards::{Callee, ServiceNames};
 
 /// The number of random members that one round asks in addition to the known voters, which may all
 /// have been replaced.
@@ -25,39 +23,36 @@ pub(super) enum Origin {
     Guest(Guest),
 }
 
-/// The access to the replicas of one group of `S`, from one node or guest.
-pub(super) struct Peers<S> {
+/// The access to the replicas of one group, from one node or guest.
+pub(super) struct Peers {
     pub(super) origin: Origin,
+    pub(super) names: ServiceNames,
     pub(super) shard: Option<u64>,
     pub(super) runtime: NodeRuntime,
     /// The id of the caller's group, if its probes state one.
     pub(super) group: Option<u64>,
-    machine: PhantomData<fn(S)>,
 }
 
-impl<S: StateMachine> Peers<S> {
-    pub(super) fn new(origin: Origin, shard: Option<u64>) -> Self {
+impl Peers {
+    pub(super) fn new(origin: Origin, names: ServiceNames, shard: Option<u64>) -> Self {
         let runtime = match &origin {
             Origin::Node(node) => node.runtime(),
             Origin::Guest(guest) => guest.runtime(),
         };
-        Self { origin, shard, runtime, group: None, machine: PhantomData }
+        Self { origin, names, shard, runtime, group: None }
     }
 
     /// Returns the access from the node of `member`.
-    pub(super) fn of(member: &MemberOf<S>) -> Self {
-        Self::new(Origin::Node(member.node.clone()), member.shard)
+    pub(super) fn of(member: &RaftMember) -> Self {
+        Self::new(Origin::Node(member.node.clone()), member.names, member.shard)
     }
 
-    pub(super) fn client(&self, id: u64) -> Result<Callee<Replica<S>>, Status> {
+    pub(super) fn client(&self, id: u64) -> Result<Callee, Status> {
         let client = match &self.origin {
-            Origin::Node(node) => node.upgrade().map(|node| Callee::new(&node, id, self.shard)),
-            Origin::Guest(guest) => Some(match self.shard {
-                None => Callee::Unnumbered(guest.client(id)),
-                Some(shard) => Callee::of_shard(guest.client(id), shard),
-            }),
+            Origin::Node(node) => node.upgrade().ok_or_else(ended)?.client(id),
+            Origin::Guest(guest) => guest.client(id),
         };
-        client.ok_or_else(ended)
+        Ok(Callee::new(client, self.names, self.shard))
     }
 
     pub(super) async fn probe(&self, id: u64, timeout: Duration) -> Result<Standing, Status> {
@@ -65,14 +60,14 @@ impl<S: StateMachine> Peers<S> {
         if let Some((key, value)) = self.group.map(|id| Claim::Saved(id).header()) {
             client = client.header(key, &value)?;
         }
-        client.call_method::<Probe<S>>(&Cbor::new(())).await.map(owned)
+        client.call_method::<Probe>(&Cbor::new(())).await.map(owned)
     }
 
     /// Returns whether a probe that fills a packet gets no answer from `id` within `timeout`.
     pub(super) async fn loses_large_probe(&self, id: u64, timeout: Duration) -> bool {
         let padded = self.client(id).and_then(|client| client.header("raft padding", PADDING));
         let Ok(client) = padded else { return false };
-        let answer = client.timeout(timeout).call_method::<Probe<S>>(&Cbor::new(())).await;
+        let answer = client.timeout(timeout).call_method::<Probe>(&Cbor::new(())).await;
         answer.is_err_and(|status| status.code == Code::DeadlineExceeded)
     }
 

@@ -10,9 +10,8 @@ use chinwag::protocol::time::Instant;
 use openraft::async_runtime::WatchReceiver;
 
 use super::leader::Leader;
-use super::machine::StateMachine;
 use super::peers::Peers;
-use super::service::{MemberOf, Replica};
+use super::service::{RaftMember, Replica};
 use crate::handover::{ASK_TIMEOUT, transfer_or_resume};
 use crate::runtime::grid;
 use crate::shards::preferred;
@@ -29,10 +28,7 @@ const PROBATION: Duration = Duration::from_secs(300);
 const FOUNDING_TIME: Duration = Duration::from_secs(60);
 
 /// Whenever this replica leads a shard, hands over to the preferred voter if that is due.
-pub(super) async fn yield_to_preferred<S: StateMachine>(
-    replica: &Replica<S>,
-    member: &Arc<MemberOf<S>>,
-) -> Infallible {
+pub(super) async fn yield_to_preferred(replica: &Replica, member: &Arc<RaftMember>) -> Infallible {
     if member.shard.is_none() {
         return pending().await;
     }
@@ -70,11 +66,7 @@ pub(super) async fn yield_to_preferred<S: StateMachine>(
 }
 
 /// Returns the run of the voter `id`, if this replica leads and that voter is ready to take over.
-async fn ready_run<S: StateMachine>(
-    replica: &Replica<S>,
-    member: &Arc<MemberOf<S>>,
-    id: u64,
-) -> Option<u64> {
+async fn ready_run(replica: &Replica, member: &Arc<RaftMember>, id: u64) -> Option<u64> {
     let leader = Leader::of(member)?;
     let run = Peers::of(member).probe(id, ASK_TIMEOUT).await.ok()?.run;
     leader.is_ready(id, replica.shared.committed().map(Into::into)).await.then_some(run)

@@ -11,12 +11,11 @@ use futures_util::future::join_all;
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 
-use super::bridge::Types;
+use super::erased::AnyTypes;
 use super::leader::unheard_for;
-use super::machine::StateMachine;
 use super::operator::{missing_voters, silent_voters};
 use super::peers::Peers;
-use super::service::MemberOf;
+use super::service::RaftMember;
 use super::shared::Shared;
 use super::wire::is_majority;
 use crate::runtime::grid;
@@ -32,10 +31,7 @@ pub(super) enum Hindrance {
 
 /// Alternates between pausing and sending heartbeats, each for twice `silence_max`, while `member`
 /// leads and has a [`Hindrance`].
-pub(super) async fn pause_heartbeats<S: StateMachine>(
-    member: &MemberOf<S>,
-    shared: &Shared<S>,
-) -> Infallible {
+pub(super) async fn pause_heartbeats(member: &RaftMember, shared: &Shared) -> Infallible {
     let raft = &member.raft;
     let runtime = member.node.runtime();
     let silence_max = shared.silence_max;
@@ -81,10 +77,10 @@ pub(super) async fn pause_heartbeats<S: StateMachine>(
 /// Heartbeats are small and need no disk, so it still hears a majority.
 ///
 /// A hung disk alone is no reason. If all disks are slow, no other leader could be elected.
-async fn blocks_majority<S: StateMachine>(
-    leader: &RaftMetrics<Types<S>>,
-    member: &MemberOf<S>,
-    shared: &Shared<S>,
+async fn blocks_majority(
+    leader: &RaftMetrics<AnyTypes>,
+    member: &RaftMember,
+    shared: &Shared,
 ) -> bool {
     let peers = Peers::of(member);
     let sets = leader.membership_config.get_joint_config();

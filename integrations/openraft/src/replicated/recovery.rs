@@ -12,13 +12,16 @@ use openraft::type_config::alias::{SnapshotMetaOf, VoteOf};
 use openraft::{LogIdOptionExt, Membership, RaftLogReader, StoredMembership};
 
 use super::Replicated;
-use super::bridge::{Machine, Types, stored};
+use super::bridge::{Machine, stored};
+use super::erased::{AnyMachine, AnyTypes};
 use super::identity::recovery_term;
 use super::machine::StateMachine;
 use super::name::GroupName;
 use super::owner::{Owner, is_other_kind, other_kind};
+use super::shell::Shell;
 use super::wire::{Ballot, Ids, LogId, Position};
-use crate::log::{Files, Mark, encode};
+use crate::log::{EntryLog, Files, Mark, encode};
+use crate::network::SyncFuture;
 use crate::{LogError, LogFault, RedbLog};
 
 /// The end of the history that [`Replicated::recover`] has found in its source.
@@ -160,15 +163,9 @@ impl<S: StateMachine> Replicated<S> {
         #[expect(clippy::disallowed_types, reason = "there is no node to ask for randomness")]
         let random = std::hash::RandomState::new().hash_one(());
         let from = from.into();
-        recover(
-            Files::Real { source: Some(from.clone()) },
-            from,
-            to.into(),
-            node.into(),
-            state,
-            random,
-        )
-        .await
+        let files = Files::Real { source: Some(from.clone()) };
+        let state = AnyMachine::new(state);
+        recover(Shell::of::<S>(), files, from, to.into(), node.into(), state, random).await
     }
 
     /// [`Replicated::recover`] on a disk of the simulator: feature `sim`. `seed` determines the id
@@ -186,54 +183,60 @@ impl<S: StateMachine> Replicated<S> {
         seed: u64,
     ) -> Result<Recovered, BackupError> {
         let files = Files::Simulated(disk.clone());
-        recover(files, from.into(), to.into(), node.into(), state, seed).await
+        let state = AnyMachine::new(state);
+        recover(Shell::of::<S>(), files, from.into(), to.into(), node.into(), state, seed).await
     }
 }
 
-async fn recover<S: StateMachine>(
+#[inline(never)]
+fn recover(
+    shell: &'static Shell,
     files: Files,
     from: PathBuf,
     to: PathBuf,
     node: NodeId,
-    state: S,
+    state: AnyMachine,
     random: u64,
-) -> Result<Recovered, BackupError> {
-    let log = files.load(from).await.map_err(source_error)?;
-    let name = match log.mark::<Owner>(Mark::Owner)? {
-        Some(owner) => GroupName::parse::<S>(owner.group())
-            .ok_or_else(|| BackupError::OtherName(owner.group().into()))?,
-        None => GroupName::of::<S>(None),
-    };
-    if is_other_kind::<S>(&log)? {
-        return Err(BackupError::OtherKind { needs_once: !S::IS_IN_ONCE });
-    }
-    let mut copy = replay(state, log.clone()).await?.copy();
-    let last = last_of::<S>(&copy.meta)?;
-    let data = copy.encode().await?;
+) -> SyncFuture<'static, Result<Recovered, BackupError>> {
+    Box::pin(async move {
+        let machine = shell.names.unnumbered;
+        let log = files.load(from).await.map_err(source_error)?;
+        let name = match log.mark::<Owner>(Mark::Owner)? {
+            Some(owner) => GroupName::parse(machine, owner.group())
+                .ok_or_else(|| BackupError::OtherName(owner.group().into()))?,
+            None => GroupName { machine, shard: None },
+        };
+        if is_other_kind(shell, &log)? {
+            return Err(BackupError::OtherKind { needs_once: !shell.is_in_once });
+        }
+        let mut copy = replay(shell, state, log.clone()).await?.copy();
+        let last = last_of(&copy.meta)?;
+        let data = copy.encode().await?;
 
-    // The snapshot ends with one more entry, which has the new term and names the only voter.
-    let voted = log.mark::<VoteOf<Types<S>>>(Mark::Vote)?.map_or(0, |vote| vote.leader_id.term);
-    let term = recovery_term(voted.max(last.leader_id.term), random);
-    let leader = Ballot { term, node: node.get() };
-    let end = LogId::from(Position { leader, index: last.index + 1 });
-    let voters = Membership::new_with_defaults(vec![Ids::from([node.get()])], []);
-    let last_membership = StoredMembership::new(Some(end), voters);
-    let meta = SnapshotMetaOf::<Types<S>> { last_log_id: Some(end), last_membership };
-    let marks = vec![
-        (Mark::Owner, encode(&Owner::new::<S>(name, node))?),
-        (Mark::Vote, encode(&VoteOf::<Types<S>>::new(term, node.get()))?),
-        (Mark::Purged, encode(&end)?),
-        (Mark::Group, encode(&Some(term))?),
-        (Mark::Floor, encode(&None::<Position>)?),
-    ];
-    let floor = log.mark::<Option<Position>>(Mark::Floor)?.flatten();
-    files.create(to, marks, stored::<S>(&meta, data)?).await?;
-    let was_catching_up = floor > Some(last.into());
-    Ok(Recovered {
-        term: last.leader_id.term,
-        index: last.index,
-        was_catching_up,
-        shard: name.shard,
+        // The snapshot ends with one more entry, which has the new term and names the only voter.
+        let voted = log.mark::<VoteOf<AnyTypes>>(Mark::Vote)?.map_or(0, |vote| vote.leader_id.term);
+        let term = recovery_term(voted.max(last.leader_id.term), random);
+        let leader = Ballot { term, node: node.get() };
+        let end = LogId::from(Position { leader, index: last.index + 1 });
+        let voters = Membership::new_with_defaults(vec![Ids::from([node.get()])], []);
+        let last_membership = StoredMembership::new(Some(end), voters);
+        let meta = SnapshotMetaOf::<AnyTypes> { last_log_id: Some(end), last_membership };
+        let marks = vec![
+            (Mark::Owner, encode(&Owner::new(shell, name, node))?),
+            (Mark::Vote, encode(&VoteOf::<AnyTypes>::new(term, node.get()))?),
+            (Mark::Purged, encode(&end)?),
+            (Mark::Group, encode(&Some(term))?),
+            (Mark::Floor, encode(&None::<Position>)?),
+        ];
+        let floor = log.mark::<Option<Position>>(Mark::Floor)?.flatten();
+        files.create(to, marks, stored(&meta, data)?).await?;
+        let was_catching_up = floor > Some(last.into());
+        Ok(Recovered {
+            term: last.leader_id.term,
+            index: last.index,
+            was_catching_up,
+            shard: name.shard,
+        })
     })
 }
 
@@ -248,15 +251,15 @@ fn source_error(error: LogError) -> BackupError {
 }
 
 /// Restores the snapshot of `log` into `state`, and applies all later entries.
-async fn replay<S: StateMachine>(state: S, mut log: RedbLog) -> io::Result<Machine<S>> {
-    let mut machine = Machine::new(state, log.clone());
+async fn replay(shell: &Shell, state: AnyMachine, log: RedbLog) -> io::Result<Machine<AnyMachine>> {
+    let mut machine = Machine::with_codec(state, log.clone(), shell.snapshots);
+    let mut log = EntryLog::<AnyTypes>::new(log, shell.entries);
     if let Some(snapshot) = machine.get_current_snapshot().await? {
         machine.install_snapshot(&snapshot.meta, snapshot.snapshot).await?;
     }
     loop {
         let next = machine.applied_state().await?.0.next_index();
-        let entries = RaftLogReader::<Types<S>>::limited_get_log_entries(&mut log, next, u64::MAX);
-        let entries = entries.await?;
+        let entries = log.limited_get_log_entries(next, u64::MAX).await?;
         match entries.first().map(|first| first.log_id.index) {
             None => return Ok(machine),
             Some(first) if first == next => {}
@@ -268,8 +271,6 @@ async fn replay<S: StateMachine>(state: S, mut log: RedbLog) -> io::Result<Machi
 }
 
 /// Returns the id of the last applied entry. Entry 0 only names the founders, and is no history.
-pub(super) fn last_of<S: StateMachine>(
-    meta: &SnapshotMetaOf<Types<S>>,
-) -> Result<LogId, BackupError> {
+pub(super) fn last_of(meta: &SnapshotMetaOf<AnyTypes>) -> Result<LogId, BackupError> {
     meta.last_log_id.filter(|last| last.index > 0).ok_or(BackupError::Empty)
 }

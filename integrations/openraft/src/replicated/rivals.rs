@@ -20,9 +20,8 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::Notify;
 
 use super::TARGET;
-use super::machine::StateMachine;
 use super::peers::Peers;
-use super::service::MemberOf;
+use super::service::RaftMember;
 use super::shared::Shared;
 use super::wire::Ids;
 use crate::runtime::grid;
@@ -80,11 +79,7 @@ impl Rivals {
     }
 
     /// Waits until another group's leader with a majority has called, and returns its id.
-    pub(super) async fn caller_with_majority<S: StateMachine>(
-        &self,
-        member: &MemberOf<S>,
-        shared: &Shared<S>,
-    ) -> u64 {
+    pub(super) async fn caller_with_majority(&self, member: &RaftMember, shared: &Shared) -> u64 {
         let mut logged = Ids::new();
         loop {
             self.was_called.notified().await;
@@ -94,7 +89,7 @@ impl Rivals {
                     return leader;
                 } else if logged.insert(leader) {
                     tracing::warn!(
-                        target: TARGET, group = S::NAME, shard = member.shard, leader,
+                        target: TARGET, group = shared.name.machine, shard = member.shard, leader,
                         "a leader of another group of the same name is refused; it has no majority"
                     );
                 }
@@ -103,11 +98,7 @@ impl Rivals {
     }
 
     /// Looks for leaders of other groups whenever this replica leads.
-    pub(super) async fn search<S: StateMachine>(
-        &self,
-        member: &MemberOf<S>,
-        shared: &Shared<S>,
-    ) -> Infallible {
+    pub(super) async fn search(&self, member: &RaftMember, shared: &Shared) -> Infallible {
         let (peers, role) = (Peers::of(member), member.raft.server_metrics());
         // For each run of a live member, the latest finding and its time.
         let mut found = BTreeMap::<(u64, Epoch), (Finding, Instant)>::new();
@@ -134,7 +125,8 @@ impl Rivals {
             let before = std::mem::replace(&mut self.state().leader, rival);
             if let (None, Some(leader)) = (before, rival) {
                 let shard = member.shard;
-                tracing::error!(target: TARGET, group = S::NAME, shard, "{}", complaint(leader));
+                let group = shared.name.machine;
+                tracing::error!(target: TARGET, group, shard, "{}", complaint(leader));
             }
             grid::sleep(&peers.runtime, ROUND_PAUSE).await;
         }
@@ -155,7 +147,7 @@ pub(super) fn complaint(leader: u64) -> String {
 }
 
 /// Finds out whether the node `id` leads another group with a majority.
-async fn examine<S: StateMachine>(member: &MemberOf<S>, shared: &Shared<S>, id: u64) -> Finding {
+async fn examine(member: &RaftMember, shared: &Shared, id: u64) -> Finding {
     let mut peers = Peers::of(member);
     peers.group = shared.identity.saved();
     let leader = match peers.probe(id, shared.silence_max).await {

@@ -5,21 +5,23 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
-use chinwag::{Cbor, Code, Handler, Method, Status};
+use chinwag::{Cbor, Code, Method, Status};
 use futures_lite::future::or;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::erased::AnyValue;
 use super::finder::{Finder, Found, ROUND_TIME, Reasons, pause_after};
 use super::gate::{Capacity, Gate, Load, Wait};
 use super::lock;
-use super::machine::StateMachine;
 use super::name::GroupName;
 use super::once::Slots;
 use super::peers::{Peers, ended};
 use super::service::Replica;
-use super::wire::{Ids, OVERLOADED, Outcome, uses_state};
+use super::wire::{Describe, Ids, OVERLOADED, Outcome, Report, SetVoters, uses_state};
+use crate::network::BoxFuture;
 use crate::service::owned;
+use crate::shards::Callee;
 
 /// The time that a replaced leader gets to answer the requests that it has accepted.
 const GRACE_TIME: Duration = Duration::from_millis(250);
@@ -31,36 +33,46 @@ const IDLE_ROUTERS_MAX: usize = 4_096;
 
 /// The routers of the shards that a handle and its clones have named. They are kept so that a
 /// handle which is made for one request knows the leader, and shares [`SHARD_REQUESTS_MAX`].
-pub(super) struct Routers<S: StateMachine>(Mutex<BTreeMap<u64, Arc<Router<S>>>>);
+pub(super) struct Routers(Mutex<BTreeMap<u64, Arc<Router>>>);
 
-impl<S: StateMachine> Routers<S> {
+impl Routers {
     pub(super) fn new() -> Self {
         Self(Mutex::default())
     }
 
     /// Returns the router of `shard`. A new one has the node and the named voters of `like`.
-    pub(super) fn of(&self, shard: u64, like: &Router<S>) -> Arc<Router<S>> {
+    pub(super) fn of(&self, shard: u64, like: &Router) -> Arc<Router> {
         let mut routers = lock(&self.0);
         if routers.len() >= IDLE_ROUTERS_MAX && !routers.contains_key(&shard) {
             routers.retain(|_, router| Arc::strong_count(router) > 1);
         }
         let new = || {
-            let peers = Peers::new(like.peers.origin.clone(), Some(shard));
+            let peers = Peers::new(like.peers.origin.clone(), like.peers.names, Some(shard));
             Arc::new(Router::new(peers, like.finder.named.clone(), Weak::new()))
         };
         routers.entry(shard).or_insert_with(new).clone()
     }
 }
 
-/// Sends the requests of a handle to the leader of one group of `S`.
-pub(super) struct Router<S: StateMachine> {
-    pub(super) peers: Arc<Peers<S>>,
-    finder: Arc<Finder<S>>,
+/// Sends the requests of a handle to the leader of one group.
+pub(super) struct Router {
+    pub(super) peers: Arc<Peers>,
+    finder: Arc<Finder>,
     /// The queue for reads and writes, if the group is a shard.
     gate: Option<Arc<Gate>>,
     /// The free slots of the handle's sessions, if the group runs [`Once`](crate::Once).
     pub(super) slots: Slots,
 }
+
+/// A request to the leader, without the types of its method.
+struct Request<'a> {
+    uses_state: bool,
+    is_idempotent: bool,
+    send: &'a (dyn Fn(Callee) -> Attempt<'a> + Sync),
+}
+
+/// One call of a request, to the node that seems to lead.
+type Attempt<'a> = BoxFuture<'a, Result<Outcome<AnyValue>, Status>>;
 
 /// Room for [`SHARD_REQUESTS_MAX`] requests.
 struct ShardRequests;
@@ -71,8 +83,8 @@ impl Capacity for ShardRequests {
     }
 }
 
-impl<S: StateMachine> Router<S> {
-    pub(super) fn new(peers: Peers<S>, named: Ids, local: Weak<Replica<S>>) -> Self {
+impl Router {
+    pub(super) fn new(peers: Peers, named: Ids, local: Weak<Replica>) -> Self {
         let gate = peers.shard.map(|_| Gate::new(peers.runtime.clone(), Arc::new(ShardRequests)));
         let peers = Arc::new(peers);
         let finder = Arc::new(Finder::new(peers.clone(), named, local));
@@ -80,11 +92,11 @@ impl<S: StateMachine> Router<S> {
     }
 
     pub(super) fn name(&self) -> GroupName {
-        GroupName::of::<S>(self.peers.shard)
+        GroupName { machine: self.peers.names.unnumbered, shard: self.peers.shard }
     }
 
     /// Returns the replica on this node, while it runs.
-    pub(super) fn local(&self) -> Option<Arc<Replica<S>>> {
+    pub(super) fn local(&self) -> Option<Arc<Replica>> {
         self.finder.local()
     }
 
@@ -98,7 +110,6 @@ impl<S: StateMachine> Router<S> {
     where
         K: Method<Reply = Cbor<Outcome<T>>>,
         T: Serialize + DeserializeOwned + Send + Sync + 'static,
-        Replica<S>: Handler<K>,
     {
         self.ask_since::<K, T>(request, self.now(), timeout).await
     }
@@ -113,13 +124,52 @@ impl<S: StateMachine> Router<S> {
     where
         K: Method<Reply = Cbor<Outcome<T>>>,
         T: Serialize + DeserializeOwned + Send + Sync + 'static,
-        Replica<S>: Handler<K>,
     {
+        let send = |leader: Callee| -> Attempt<'_> {
+            Box::pin(async move {
+                Ok(owned(leader.call_method::<K>(request).await?).map(AnyValue::new))
+            })
+        };
+        let request =
+            Request { uses_state: uses_state::<K>(), is_idempotent: K::IDEMPOTENT, send: &send };
+        Ok(self.route_boxed(request, began, timeout).await?.downcast())
+    }
+
+    #[inline(never)]
+    pub(super) fn set_voters(
+        &self,
+        voters: Ids,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<(), Status>> {
+        Box::pin(async move { self.ask::<SetVoters, _>(&Cbor::new(voters), timeout).await })
+    }
+
+    #[inline(never)]
+    pub(super) fn report(&self, timeout: Duration) -> BoxFuture<'_, Result<Report, Status>> {
+        Box::pin(async move { self.ask::<Describe, _>(&Cbor::new(()), timeout).await })
+    }
+
+    #[inline(never)]
+    fn route_boxed<'a>(
+        &'a self,
+        request: Request<'a>,
+        began: Instant,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<AnyValue, Status>> {
+        Box::pin(self.route(request, began, timeout))
+    }
+
+    async fn route(
+        &self,
+        request: Request<'_>,
+        began: Instant,
+        timeout: Duration,
+    ) -> Result<AnyValue, Status> {
         let mut refusals = Reasons::new();
         let deadline = began + timeout;
         let mut may_have_run = false;
         let permit = match &self.gate {
-            Some(gate) if uses_state::<K, S>() => {
+            Some(gate) if request.uses_state => {
                 let remaining = deadline.since(self.now());
                 Some(gate.enter(0, remaining).await.ok_or_else(|| self.no_permit(timeout))?)
             }
@@ -138,12 +188,12 @@ impl<S: StateMachine> Router<S> {
                     break gave_up(self.name(), timeout, &refusals);
                 }
             };
-            if is_foreign && uses_state::<K, S>() {
+            if is_foreign && request.uses_state {
                 break self.finder.founders.refusal(self.name());
             }
             let call = async {
                 let client = self.peers.client(leader)?.timeout(deadline.since(self.now()));
-                client.call_method::<K>(request).await.map(owned)
+                (request.send)(client).await
             };
             let reason = match or(call, self.replaced(leader)).await {
                 Ok(Outcome::Done(value)) => {
@@ -162,7 +212,7 @@ impl<S: StateMachine> Router<S> {
                 Err(status) if !is_passing(status.code) => break explained(status, leader),
                 Err(status) => {
                     may_have_run |= status.may_have_run();
-                    if may_have_run && !K::IDEMPOTENT {
+                    if may_have_run && !request.is_idempotent {
                         self.finder.forget(leader);
                         break explained(status, leader);
                     }

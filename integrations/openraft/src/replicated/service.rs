@@ -4,19 +4,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use chinwag::{Cbor, Code, Context, Handler, Method, Received, Status};
+use chinwag::{Cbor, Code, Context, Handler, Methods, Service, Status};
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::SetOnce;
 
-use super::bridge::{Machine, Types};
+use super::bridge::Machine;
+use super::erased::{AnyMachine, AnyTypes, AnyValue};
 use super::identity::Claim;
 use super::leader::Leader;
 use super::lock;
-use super::machine::StateMachine;
+use super::shards::Shards;
 use super::shared::Shared;
 use super::wire::{
-    Activity, AddLearner, Describe, Ids, LOADING, Outcome, Probe, Progress, Read, SetVoters,
-    Standing, Write,
+    Activity, AddLearner, Describe, Ids, LOADING, Outcome, Probe, Progress, Report, SetVoters,
+    Standing,
 };
 use super::write::write;
 use crate::member::Member;
@@ -24,15 +25,16 @@ use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, MayStand, PreVote, Transfer,
     Vote,
 };
+use crate::network::BoxFuture;
 use crate::service::{admit, owned};
-use crate::shards::sharded_service;
 
-pub(super) type MemberOf<S> = Member<Types<S>, Machine<S>>;
+/// The openraft instance of a replica.
+pub(super) type RaftMember = Member<AnyTypes, Machine<AnyMachine>>;
 
 /// One run of a replica. It answers only probes until it is admitted to its group.
-pub(super) struct Replica<S: StateMachine> {
-    pub(super) member: OnceLock<Arc<MemberOf<S>>>,
-    pub(super) shared: Arc<Shared<S>>,
+pub(super) struct Replica {
+    pub(super) member: OnceLock<Arc<RaftMember>>,
+    pub(super) shared: Arc<Shared>,
     /// The id of a leader whose log contradicts a committed entry. Setting it ends the replica.
     pub(super) foreign_leader: SetOnce<u64>,
     /// The answer with the longest log that a backup has seen. It still counts when its replica is
@@ -46,8 +48,8 @@ pub(super) struct Replica<S: StateMachine> {
     pub(super) received_len: AtomicU64,
 }
 
-impl<S: StateMachine> Replica<S> {
-    pub(super) fn new(run: u64, voters: Ids, shared: Shared<S>) -> Self {
+impl Replica {
+    pub(super) fn new(run: u64, voters: Ids, shared: Shared) -> Self {
         let waits_for = LOADING.into();
         let standing = Standing { run, voters: vec![voters], waits_for, ..Standing::default() };
         Self {
@@ -100,7 +102,7 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// Returns the running member, or an error that says why the replica has none yet.
-    pub(super) fn member(&self) -> Result<&Arc<MemberOf<S>>, Status> {
+    pub(super) fn member(&self) -> Result<&Arc<RaftMember>, Status> {
         self.member.get().ok_or_else(|| {
             let why = self.standing(|it| format!("this replica waits for {}", it.waits_for));
             Status::new(Code::Unavailable, why)
@@ -108,7 +110,7 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// Returns this replica as the leader, if it takes requests.
-    pub(super) fn leader(&self) -> Option<Leader<S>> {
+    pub(super) fn leader(&self) -> Option<Leader> {
         // The calls for a request would keep the followers from voting, as heartbeats do.
         if self.shared.is_stepping_aside() {
             return None;
@@ -116,31 +118,56 @@ impl<S: StateMachine> Replica<S> {
         self.member.get().and_then(Leader::of)
     }
 
-    /// Runs `work` if this replica is the leader, and otherwise answers `Outcome::NotNow`.
-    async fn lead<T, F>(
+    #[inline(never)]
+    pub(super) fn write(
         &self,
-        work: impl FnOnce(Leader<S>) -> F,
-    ) -> Result<Cbor<Outcome<T>>, Status>
+        cx: &Context,
+        command: AnyValue,
+    ) -> BoxFuture<'_, Result<Outcome<AnyValue>, Status>> {
+        let remaining = cx.remaining().unwrap_or(Duration::MAX);
+        Box::pin(self.lead(move |leader| write(leader, self, command, remaining)))
+    }
+
+    #[inline(never)]
+    pub(super) fn read(&self, query: AnyValue) -> BoxFuture<'_, Result<Outcome<AnyValue>, Status>> {
+        Box::pin(self.lead(|leader| leader.read(query)))
+    }
+
+    /// Runs `work` if this replica is the leader, and otherwise answers `Outcome::NotNow`.
+    async fn lead<T, F>(&self, work: impl FnOnce(Leader) -> F) -> Result<Outcome<T>, Status>
     where
         F: Future<Output = Result<Outcome<T>, Status>>,
     {
         match self.leader() {
-            Some(leader) => work(leader).await.map(Cbor::new),
-            None => Ok(Cbor::new(Outcome::NotNow("it is no leader with a majority".into()))),
+            Some(leader) => work(leader).await,
+            None => Ok(Outcome::NotNow("it is no leader with a majority".into())),
         }
     }
 }
 
-sharded_service!(impl[S: StateMachine] Replica<S>, S::NAME, |methods| {
-    methods.add::<Write<S>>().add::<Read<S>>().add::<SetVoters<S>>();
-    methods.add::<Describe<S>>().add::<Probe<S>>().add::<AddLearner<S>>();
-    methods.add::<Append<Types<S>>>().add::<Vote<Types<S>>>().add::<PreVote<Types<S>>>();
-    methods.add::<Transfer<Types<S>>>().add::<MayStand>();
-    methods.add_stream::<AppendLarge<Types<S>>>().add_stream::<Install<Types<S>>>();
-    methods.add::<AppendVerbatim<Types<S>>>().add_stream::<AppendVerbatimLarge<Types<S>>>();
-});
+/// Implements `Service` with the methods that have no type of the state machine. The shell adds
+/// the others, and the name.
+macro_rules! services {
+    ($($service:ty),*) => {$(
+        impl Service for $service {
+            const NAME: &'static str = "";
 
-impl<S: StateMachine> Handler<Probe<S>> for Replica<S> {
+            fn methods(methods: &mut Methods<Self>) {
+                methods.add::<SetVoters>().add::<Describe>().add::<Probe>().add::<AddLearner>();
+                methods.add::<Vote<AnyTypes>>().add::<PreVote<AnyTypes>>();
+                methods.add::<Transfer<AnyTypes>>().add::<MayStand>();
+                methods.add::<Append<AnyTypes>>().add_stream::<AppendLarge<AnyTypes>>();
+                methods.add::<AppendVerbatim<AnyTypes>>();
+                methods.add_stream::<AppendVerbatimLarge<AnyTypes>>();
+                methods.add_stream::<Install<AnyTypes>>();
+            }
+        }
+    )*};
+}
+
+services!(Replica, Shards);
+
+impl Handler<Probe> for Replica {
     async fn handle(&self, cx: &Context, _: Cbor<()>) -> Result<Cbor<Standing>, Status> {
         if !self.shared.identity.accepts(Claim::of(cx)) {
             self.shared.rivals.probed_by(cx.caller().id.get());
@@ -149,48 +176,24 @@ impl<S: StateMachine> Handler<Probe<S>> for Replica<S> {
     }
 }
 
-impl<S: StateMachine> Handler<Write<S>> for Replica<S> {
-    async fn handle(
-        &self,
-        cx: &Context,
-        command: Cbor<S::Command>,
-    ) -> Result<Cbor<Outcome<S::Output>>, Status> {
-        let remaining = cx.remaining().unwrap_or(Duration::MAX);
-        self.lead(|leader| write(leader, self, owned(command), remaining)).await
-    }
-}
-
-impl<S: StateMachine> Handler<SetVoters<S>> for Replica<S> {
+impl Handler<SetVoters> for Replica {
     async fn handle(&self, cx: &Context, voters: Cbor<Ids>) -> Result<Cbor<Outcome<()>>, Status> {
-        let (voters, turn) = (owned(voters), self.change.clone());
-        self.lead(|leader| leader.set_voters(voters, cx.remaining(), turn)).await
+        let voters = owned(voters);
+        let turn = self.change.clone();
+        self.lead(|leader| leader.set_voters(voters, cx.remaining(), turn)).await.map(Cbor::new)
     }
 }
 
-impl<S: StateMachine> Handler<AddLearner<S>> for Replica<S> {
+impl Handler<AddLearner> for Replica {
     async fn handle(&self, cx: &Context, _: Cbor<()>) -> Result<Cbor<Outcome<()>>, Status> {
         admit(cx)?;
         let _turn = self.change.lock().await;
-        self.lead(|leader| leader.add_learner(cx.caller().id.get())).await
+        self.lead(|leader| leader.add_learner(cx.caller().id.get())).await.map(Cbor::new)
     }
 }
 
-/// Implements the handlers that only the leader serves.
-macro_rules! of_leader {
-    ($($method:ident => |$leader:ident, $request:pat_param| $work:expr;)*) => {$(
-        impl<S: StateMachine> Handler<$method<S>> for Replica<S> {
-            async fn handle(
-                &self,
-                _: &Context,
-                $request: Received<<$method<S> as Method>::Request>,
-            ) -> Result<<$method<S> as Method>::Reply, Status> {
-                self.lead(|$leader| $work).await
-            }
-        }
-    )*};
-}
-
-of_leader! {
-    Read => |leader, query| leader.read(owned(query));
-    Describe => |leader, _| leader.report();
+impl Handler<Describe> for Replica {
+    async fn handle(&self, _: &Context, _: Cbor<()>) -> Result<Cbor<Outcome<Report>>, Status> {
+        self.lead(Leader::report).await.map(Cbor::new)
+    }
 }

@@ -1,36 +1,39 @@
 //! [`Shared`]: the state of a replica that its handlers, its state machine and its calls all use.
 
 use std::io;
-use std::marker::PhantomData;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chinwag::codec::CodecError;
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, NodeRuntime};
+use openraft::raft::AppendEntriesRequest;
 
 use super::backlog::Backlog;
 use super::catch_up::CatchUp;
+use super::erased::AnyTypes;
 use super::founders::Founders;
 use super::gate::Gate;
 use super::identity::{Claim, Identity};
 use super::lock;
-use super::machine::StateMachine;
 use super::metrics::Metrics;
 use super::name::GroupName;
 use super::quorum_loss::Hindrance;
 use super::rivals::Rivals;
 use super::settings::Settings;
+use super::shell::Shell;
 use super::snapshots::Snapshots;
 use super::stalls::Stalls;
 use super::wire::{LogId, Position};
 use crate::RedbLog;
-use crate::log::Mark;
+use crate::log::{EntryLog, Mark};
 use crate::network::{BoxFuture, Header, Sender};
 
 /// The state that one replica keeps beside openraft's.
-pub(super) struct Shared<S> {
+pub(super) struct Shared {
+    pub(super) shell: &'static Shell,
     pub(super) name: GroupName,
     pub(super) is_learner: bool,
     pub(super) log: RedbLog,
@@ -56,11 +59,11 @@ pub(super) struct Shared<S> {
     stepping_aside: Mutex<Option<Hindrance>>,
     /// The term of the latest leader that has announced a hand-over to this replica.
     handed_over: AtomicU64,
-    machine: PhantomData<fn(S)>,
 }
 
-impl<S: StateMachine> Shared<S> {
+impl Shared {
     pub(super) fn new(
+        shell: &'static Shell,
         runtime: NodeRuntime,
         log: RedbLog,
         settings: Settings,
@@ -69,7 +72,8 @@ impl<S: StateMachine> Shared<S> {
     ) -> Self {
         let backlog = Arc::<Backlog>::default();
         Self {
-            name: GroupName::of::<S>(settings.shard),
+            shell,
+            name: GroupName { machine: shell.names.unnumbered, shard: settings.shard },
             is_learner: settings.is_learner,
             identity: Identity::new(log.clone()),
             founders: Arc::new(founders),
@@ -88,8 +92,12 @@ impl<S: StateMachine> Shared<S> {
             is_outside: AtomicBool::new(false),
             stepping_aside: Mutex::default(),
             handed_over: AtomicU64::new(0),
-            machine: PhantomData,
         }
+    }
+
+    /// Returns the log in openraft's traits.
+    pub(super) fn entry_log(&self) -> EntryLog<AnyTypes> {
+        EntryLog::new(self.log.clone(), self.shell.entries)
     }
 
     /// Returns the last entry that this replica knows as committed. The log learns of it before the
@@ -160,7 +168,7 @@ impl<S: StateMachine> Shared<S> {
     }
 }
 
-impl<S: StateMachine> Sender for Shared<S> {
+impl Sender<AnyTypes> for Shared {
     fn shard(&self) -> Option<u64> {
         self.name.shard
     }
@@ -175,13 +183,20 @@ impl<S: StateMachine> Sender for Shared<S> {
 
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>> {
         Box::pin(async {
-            let claim = self.identity.claim::<S>().await?;
+            let claim = self.identity.claim(self.shell).await?;
             Ok(claim.map(Claim::header).into_iter().chain(self.snapshots.header()).collect())
         })
     }
 
     fn saved_entries(&self, indices: Range<u64>) -> BoxFuture<'_, io::Result<Vec<Bytes>>> {
         Box::pin(self.log.saved_entries(indices))
+    }
+
+    fn encode_append(
+        &self,
+        request: AppendEntriesRequest<AnyTypes>,
+    ) -> Result<Vec<u8>, CodecError> {
+        self.shell.encode_append(request)
     }
 
     fn appended(&self, index: u64) -> BoxFuture<'_, ()> {

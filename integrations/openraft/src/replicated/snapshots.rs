@@ -15,10 +15,9 @@ use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::Notify;
 
-use super::machine::StateMachine;
 use super::name::GroupName;
 use super::schedule::Schedule;
-use super::service::MemberOf;
+use super::service::RaftMember;
 use super::{TARGET, digest};
 use crate::RedbLog;
 use crate::network::Header;
@@ -153,9 +152,9 @@ impl Snapshots {
 
     /// Asks openraft to save each copy of the state, and then purges old entries. Returns only
     /// when openraft or the log has failed.
-    pub(super) async fn compact<S: StateMachine>(
+    pub(super) async fn compact(
         &self,
-        member: &MemberOf<S>,
+        member: &RaftMember,
         log: &RedbLog,
     ) -> io::Result<Infallible> {
         let (raft, runtime) = (&member.raft, member.node.runtime());

@@ -6,9 +6,12 @@ use chinwag::{Code, Status};
 use openraft::LogIdOptionExt;
 
 use super::Replicated;
+use super::erased::AnyValue;
 use super::leader::query_state;
 use super::machine::StateMachine;
+use super::router::Router;
 use super::wire::Outcome;
+use crate::network::BoxFuture;
 
 /// The interval at which a read checks whether a new replica has its first copy.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
@@ -25,13 +28,25 @@ impl<S: StateMachine> Replicated<S> {
     /// The handle has no running replica, the replica gets no copy or has learned that it was
     /// removed from the group, or the query has failed.
     pub async fn read_stale(&self, query: S::Query) -> Result<S::Answer, Status> {
-        let (runtime, name) = (&self.router.peers.runtime, self.router.name());
+        Ok(read_stale(&self.router, AnyValue::new(query), self.timeout).await?.downcast())
+    }
+}
+
+#[inline(never)]
+fn read_stale(
+    router: &Router,
+    query: AnyValue,
+    timeout: Duration,
+) -> BoxFuture<'_, Result<AnyValue, Status>> {
+    Box::pin(async move {
+        let runtime = &router.peers.runtime;
+        let name = router.name();
         let refusal =
             |why| Status::never_ran(Code::Unavailable, format!("{name:?} was not read: {why}"));
         let no_replica = || refusal("this handle has no running replica; use the one from `start`");
         let read = async {
             loop {
-                let replica = self.router.local().ok_or_else(no_replica)?;
+                let replica = router.local().ok_or_else(no_replica)?;
                 if replica.shared.is_outside() {
                     return Err(refusal("this replica is neither a voter nor a learner"));
                 } else if let Some(member) = replica.member.get() {
@@ -53,6 +68,6 @@ impl<S: StateMachine> Replicated<S> {
         runtime.cooperate().await;
         let late =
             |_| refusal("this replica is busy or has no copy; only voters and learners get one");
-        runtime.timeout(self.timeout, read).await.map_err(late)?
-    }
+        runtime.timeout(timeout, read).await.map_err(late)?
+    })
 }

@@ -12,12 +12,11 @@ use futures_util::future::{join, join_all};
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 
-use super::bridge::Types;
+use super::erased::AnyTypes;
 use super::leader::behind;
 use super::lock;
-use super::machine::StateMachine;
 use super::peers::Peers;
-use super::service::MemberOf;
+use super::service::RaftMember;
 use super::wire::{Activity, Ids, LogId, Standing};
 use crate::RedbLog;
 use crate::runtime::grid;
@@ -61,11 +60,7 @@ impl Stalls {
 
     /// Returns the followers of `leader` that have lacked entries for `stall_max` without progress.
     /// They need not be voters.
-    pub(super) fn followers<S: StateMachine>(
-        &self,
-        leader: &RaftMetrics<Types<S>>,
-        now: Instant,
-    ) -> Ids {
+    pub(super) fn followers(&self, leader: &RaftMetrics<AnyTypes>, now: Instant) -> Ids {
         let is_stalled = |(id, laggard): &(&u64, &Laggard)| {
             laggard.confirmed == confirmed(leader, **id)
                 && now.since(laggard.since) >= self.stall_max
@@ -74,7 +69,7 @@ impl Stalls {
     }
 
     /// Records the progress of the followers whenever `member` leads.
-    pub(super) async fn track<S: StateMachine>(&self, member: &MemberOf<S>) -> Infallible {
+    pub(super) async fn track(&self, member: &RaftMember) -> Infallible {
         let peers = &Peers::of(member);
         let interval = self.stall_max / LOOKS;
         let mut role = member.raft.server_metrics();
@@ -109,7 +104,7 @@ impl Stalls {
 
     /// Starts the clock of each follower that has new work, or has confirmed entries. Returns the
     /// others that lack entries.
-    fn note_confirmed<S: StateMachine>(&self, leader: &RaftMetrics<Types<S>>, now: Instant) -> Ids {
+    fn note_confirmed(&self, leader: &RaftMetrics<AnyTypes>, now: Instant) -> Ids {
         let mut lacking = behind(leader);
         lacking.retain(|id, count| *count > 0 && *id != leader.id);
         let mut laggards = lock(&self.laggards);
@@ -145,16 +140,12 @@ impl Stalls {
 ///
 /// The answers do not matter. A lost probe holds up the heartbeats behind it, so the voters elect
 /// another leader. A link that is merely slow suffers nothing.
-async fn send_large_packets<S: StateMachine>(
-    peers: &Peers<S>,
-    leader: &RaftMetrics<Types<S>>,
-    timeout: Duration,
-) {
+async fn send_large_packets(peers: &Peers, leader: &RaftMetrics<AnyTypes>, timeout: Duration) {
     let others = leader.membership_config.voter_ids().filter(|id| *id != leader.id);
     join_all(others.map(|id| peers.loses_large_probe(id, timeout))).await;
 }
 
 /// Returns the last entry that the replica `id` has confirmed to `leader`.
-fn confirmed<S: StateMachine>(leader: &RaftMetrics<Types<S>>, id: u64) -> Option<LogId> {
+fn confirmed(leader: &RaftMetrics<AnyTypes>, id: u64) -> Option<LogId> {
     *leader.replication.as_ref()?.get(&id)?
 }

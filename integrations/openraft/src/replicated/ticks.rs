@@ -6,14 +6,13 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use super::machine::StateMachine;
-use super::service::MemberOf;
+use super::service::RaftMember;
 
 /// The interval and the timeout of a check, in heartbeat intervals. Each has up to nine ticks.
 const CHECK_HEARTBEATS: u64 = 200;
 
 /// Checks again and again that openraft takes requests, and pauses its timer until it does.
-pub(super) async fn pause_ticks<S: StateMachine>(member: &MemberOf<S>) -> Infallible {
+pub(super) async fn pause_ticks(member: &RaftMember) -> Infallible {
     let runtime = member.node.runtime();
     let interval = CHECK_HEARTBEATS * member.raft.config().heartbeat_interval;
     let interval = Duration::from_millis(interval);

@@ -8,6 +8,7 @@ use chinwag::{Cbor, Method};
 use openraft::impls::leader_id_adv::LeaderId;
 use serde::{Deserialize, Serialize};
 
+use super::erased::AnyMachine;
 use super::machine::StateMachine;
 
 /// Node ids.
@@ -23,15 +24,28 @@ pub(super) enum Outcome<T> {
     Refused(String),
 }
 
+impl<T> Outcome<T> {
+    pub(super) fn map<U>(self, map: fn(T) -> U) -> Outcome<U> {
+        match self {
+            Self::Done(value) => Outcome::Done(map(value)),
+            Self::NotNow(why) => Outcome::NotNow(why),
+            Self::Refused(why) => Outcome::Refused(why),
+        }
+    }
+}
+
 /// The reason in [`Outcome::NotNow`] for a write that has waited until its deadline. Handles
 /// compare the text, so it must not change.
 pub(super) const OVERLOADED: &str = "it gets more writes than it can finish in time";
 
 macro_rules! methods {
-    ($($method:ident $name:literal $(if $again:literal)?: $request:ty => $reply:ty;)*) => {$(
-        pub(super) struct $method<S>(PhantomData<S>);
+    ($(
+        $method:ident $(<$machine:ident>)? $name:literal $(if $again:literal)?:
+        $request:ty => $reply:ty;
+    )*) => {$(
+        pub(super) struct $method$(<$machine>(PhantomData<$machine>))?;
 
-        impl<S: StateMachine> Method for $method<S> {
+        impl$(<$machine: StateMachine>)? Method for $method$(<$machine>)? {
             type Request = Cbor<$request>;
             type Reply = Cbor<$reply>;
             const NAME: &'static str = $name;
@@ -41,17 +55,17 @@ macro_rules! methods {
 }
 
 methods! {
-    Write "write": S::Command => Outcome<S::Output>;
-    Read "read" if true: S::Query => Outcome<S::Answer>;
+    Write<S> "write": S::Command => Outcome<S::Output>;
+    Read<S> "read" if true: S::Query => Outcome<S::Answer>;
     SetVoters "set voters" if true: Ids => Outcome<()>;
     AddLearner "add learner" if true: () => Outcome<()>;
     Describe "report" if true: () => Outcome<Report>;
     Probe "probe" if true: () => Standing;
 }
 
-/// Returns whether the method `K` reads or writes the state machine `S`.
-pub(super) fn uses_state<K: Method, S: StateMachine>() -> bool {
-    [Write::<S>::NAME, Read::<S>::NAME].contains(&K::NAME)
+/// Returns whether the method `K` reads or writes the state machine.
+pub(super) fn uses_state<K: Method>() -> bool {
+    [Write::<AnyMachine>::NAME, Read::<AnyMachine>::NAME].contains(&K::NAME)
 }
 
 /// The state of a group, as its leader sees it.

@@ -9,11 +9,10 @@ use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 
 use super::bridge::Proposal;
+use super::erased::AnyValue;
 use super::leader::{Leader, deposed, unknown};
-use super::machine::StateMachine;
-use super::service::{MemberOf, Replica};
+use super::service::{RaftMember, Replica};
 use super::wire::{OVERLOADED, Outcome};
-use crate::log::{decode, encode};
 
 /// The approximate bytes that an entry has beside its command.
 const ENTRY_OVERHEAD: usize = 64;
@@ -23,28 +22,20 @@ const REFUSAL_TIME: Duration = Duration::from_millis(200);
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Replicates and applies `command`. `remaining` is the time until the caller's deadline.
-pub(super) async fn write<S: StateMachine>(
-    Leader(member): Leader<S>,
-    replica: &Replica<S>,
-    command: S::Command,
+pub(super) async fn write(
+    Leader(member): Leader,
+    replica: &Replica,
+    command: AnyValue,
     remaining: Duration,
-) -> Result<Outcome<S::Output>, Status> {
-    // An entry that the followers cannot decode would block all later ones. The four arrays nest
-    // the command as deep as it is nested in a request to a follower.
-    let nested = [[[[command]]]];
-    let checked = encode(&nested).and_then(|bytes| {
-        let len = bytes.len();
-        decode::<[[[[S::Command; 1]; 1]; 1]; 1]>(bytes).map(|_| len)
-    });
-    let len = match checked {
+) -> Result<Outcome<AnyValue>, Status> {
+    let (command, len) = match (replica.shared.shell.check_command)(command) {
         // A lone voter sends no batches. Its disk saves far more than one at a time.
-        Ok(_) if is_lone_voter(&member) => 0,
-        Ok(len) => len + ENTRY_OVERHEAD,
+        Ok((command, _)) if is_lone_voter(&member) => (command, 0),
+        Ok((command, len)) => (command, len + ENTRY_OVERHEAD),
         Err(why) => {
             return Ok(Outcome::Refused(format!("the command cannot be replicated: {why}")));
         }
     };
-    let [[[[command]]]] = nested;
 
     let wait_max = remaining - REFUSAL_TIME.min(remaining / 10);
     let runtime = member.node.runtime();
@@ -83,7 +74,7 @@ pub(super) async fn write<S: StateMachine>(
     }
 }
 
-fn is_lone_voter<S: StateMachine>(member: &MemberOf<S>) -> bool {
+fn is_lone_voter(member: &RaftMember) -> bool {
     let metrics = member.raft.server_metrics();
     metrics.borrow_watched().membership_config.get_joint_config().iter().all(|set| set.len() == 1)
 }

@@ -1,0 +1,126 @@
+//! [`Shell`]: all that a replica needs to know about the type `S` of its state machine.
+//!
+//! A user's crate compiles this module for each `S`, so keep it small.
+//!
+//! The codec chooses the form of CBOR by a round trip of the typed value, and tags the value as a
+//! whole. So the shell encodes whole entries and requests, and never a command by itself.
+
+pub(super) mod services;
+
+use std::io;
+use std::sync::Arc;
+
+use chinwag::codec::{CborCodec, CodecError};
+use chinwag::{Bytes, Codec, Node};
+use openraft::raft::AppendEntriesRequest;
+use openraft::type_config::alias::EntryOf;
+use openraft::{Entry, EntryPayload};
+
+use super::bridge::{Proposal, Types};
+use super::erased::{AnyMachine, AnyTypes, AnyValue};
+use super::error::ReplicaError;
+use super::machine::StateMachine;
+use super::service::Replica;
+use crate::log::{CodecFns, decode, encode};
+use crate::shards::ServiceNames;
+
+type AnyAppend = AppendEntriesRequest<AnyTypes>;
+
+/// The constants and the functions of one type of state machine.
+pub(super) struct Shell {
+    pub(super) names: ServiceNames,
+    /// See [`StateMachine::IS_IN_ONCE`].
+    pub(super) is_in_once: bool,
+    pub(super) entries: CodecFns<EntryOf<AnyTypes>>,
+    pub(super) snapshots: CodecFns<AnyValue>,
+    appends: CodecFns<AnyAppend>,
+    /// See [`check_command`].
+    pub(super) check_command: fn(AnyValue) -> io::Result<(AnyValue, usize)>,
+    /// See [`services::add`].
+    pub(super) add_service: fn(&Node, Arc<Replica>) -> Result<(), ReplicaError>,
+    /// See [`services::remove`].
+    pub(super) remove_service: fn(&Node, Option<u64>),
+}
+
+impl Shell {
+    pub(super) fn of<S: StateMachine>() -> &'static Self {
+        &const {
+            Self {
+                names: ServiceNames::of::<Types<S>>(),
+                is_in_once: S::IS_IN_ONCE,
+                entries: CodecFns {
+                    encode: |entry| CborCodec::encode(&typed::<S>(entry)),
+                    decode: |bytes| CborCodec::decode(bytes).map(erased::<S>),
+                },
+                snapshots: CodecFns {
+                    encode: |copy| CborCodec::encode(&copy.downcast::<S::Snapshot>()),
+                    decode: |bytes| {
+                        CborCodec::decode(bytes).map(|it: S::Snapshot| AnyValue::new(it))
+                    },
+                },
+                appends: CodecFns {
+                    encode: |request| CborCodec::encode(&map_entries::<_, S>(request, typed::<S>)),
+                    decode: |bytes| Ok(map_entries::<S, _>(CborCodec::decode(bytes)?, erased::<S>)),
+                },
+                check_command: check_command::<S>,
+                add_service: services::add::<S>,
+                remove_service: services::remove::<S>,
+            }
+        }
+    }
+
+    /// Encodes `request`. Nearly all are heartbeats, which hold no command. So they need no code
+    /// from the user's crate, which may be unoptimised.
+    pub(super) fn encode_append(&self, request: AnyAppend) -> Result<Vec<u8>, CodecError> {
+        if request.entries.is_empty() {
+            return CborCodec::encode(&request);
+        }
+        (self.appends.encode)(request)
+    }
+
+    /// Undoes [`Shell::encode_append`]. The first attempt fails if there is a command.
+    pub(super) fn decode_append(&self, bytes: Bytes) -> Result<AnyAppend, CodecError> {
+        CborCodec::decode(bytes.clone()).or_else(|_| (self.appends.decode)(bytes))
+    }
+}
+
+/// Returns `command` and the length of its CBOR, if the followers can decode it. An entry that they
+/// cannot decode would block all later ones.
+fn check_command<S: StateMachine>(command: AnyValue) -> io::Result<(AnyValue, usize)> {
+    // The four arrays nest the command as deep as it is nested in a request to a follower.
+    let nested = [[[[command.downcast::<S::Command>()]]]];
+    let bytes = encode(&nested)?;
+    let len = bytes.len();
+    decode::<[[[[S::Command; 1]; 1]; 1]; 1]>(bytes)?;
+    let [[[[command]]]] = nested;
+    Ok((AnyValue::new(command), len))
+}
+
+fn typed<S: StateMachine>(entry: EntryOf<AnyTypes>) -> EntryOf<Types<S>> {
+    map_command::<AnyMachine, S>(entry, AnyValue::downcast)
+}
+
+fn erased<S: StateMachine>(entry: EntryOf<Types<S>>) -> EntryOf<AnyTypes> {
+    map_command::<S, AnyMachine>(entry, AnyValue::new)
+}
+
+fn map_command<A: StateMachine, B: StateMachine>(
+    entry: EntryOf<Types<A>>,
+    map: fn(A::Command) -> B::Command,
+) -> EntryOf<Types<B>> {
+    let payload = match entry.payload {
+        EntryPayload::Normal(Proposal(command)) => EntryPayload::Normal(Proposal(map(command))),
+        EntryPayload::Membership(voters) => EntryPayload::Membership(voters),
+        EntryPayload::Blank => EntryPayload::Blank,
+    };
+    Entry { log_id: entry.log_id, payload }
+}
+
+fn map_entries<A: StateMachine, B: StateMachine>(
+    request: AppendEntriesRequest<Types<A>>,
+    map: fn(EntryOf<Types<A>>) -> EntryOf<Types<B>>,
+) -> AppendEntriesRequest<Types<B>> {
+    let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
+    let entries = entries.into_iter().map(map).collect();
+    AppendEntriesRequest { vote, prev_log_id, entries, leader_commit }
+}

@@ -1,0 +1,100 @@
+//! [`Named`]: gives the service of replicas the name of `S`, and the two methods with its types.
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use chinwag::{AddServiceError, Cbor, Context, Handler, Methods, Node, Service, Status};
+
+use crate::replicated::bridge::Types;
+use crate::replicated::erased::AnyValue;
+use crate::replicated::service::Replica;
+use crate::replicated::shards::Shards;
+use crate::replicated::wire::{Outcome, Read, Write};
+use crate::service::owned;
+use crate::shards::ServiceNames;
+use crate::{ReplicaError, StateMachine};
+
+/// Serves `replica` on `node`, as its shard or as the unnumbered group.
+pub(super) fn add<S: StateMachine>(node: &Node, replica: Arc<Replica>) -> Result<(), ReplicaError> {
+    let Some(shard) = replica.shared.name.shard else {
+        let service = Named::<S, Replica>(replica, PhantomData);
+        return node.add_service(service).map_err(ReplicaError::Service);
+    };
+    // From the second shard on, this fails because the service is there.
+    let refusal = node.add_service(Named::<S, Shards>(Arc::default(), PhantomData)).err();
+    match node.service::<Named<S, Shards>>() {
+        Some(shards) => shards.0.insert(shard, replica),
+        None => Err(ReplicaError::Service(refusal.unwrap_or(AddServiceError::Closed))),
+    }
+}
+
+/// Undoes [`add`].
+pub(super) fn remove<S: StateMachine>(node: &Node, shard: Option<u64>) {
+    let Some(shard) = shard else {
+        node.remove_service::<Named<S, Replica>>();
+        return;
+    };
+    if let Some(shards) = node.service::<Named<S, Shards>>() {
+        shards.0.remove(shard);
+    }
+}
+
+/// The service of the replicas `R`, whose state machine is `S`.
+pub(in crate::replicated) struct Named<S, R>(Arc<R>, PhantomData<fn(S)>);
+
+impl<S: StateMachine, R: Replicas> Service for Named<S, R> {
+    const NAME: &'static str = {
+        let names = ServiceNames::of::<Types<S>>();
+        if R::ARE_SHARDS { names.shards } else { names.unnumbered }
+    };
+
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<Write<S>>().add::<Read<S>>().__include(|named| &named.0);
+    }
+}
+
+impl<S: StateMachine, R: Replicas> Handler<Write<S>> for Named<S, R> {
+    async fn handle(
+        &self,
+        cx: &Context,
+        command: Cbor<S::Command>,
+    ) -> Result<Cbor<Outcome<S::Output>>, Status> {
+        let outcome = self.0.called(cx)?.write(cx, AnyValue::new(owned(command))).await?;
+        Ok(Cbor::new(outcome.map(AnyValue::downcast)))
+    }
+}
+
+impl<S: StateMachine, R: Replicas> Handler<Read<S>> for Named<S, R> {
+    async fn handle(
+        &self,
+        cx: &Context,
+        query: Cbor<S::Query>,
+    ) -> Result<Cbor<Outcome<S::Answer>>, Status> {
+        let outcome = self.0.called(cx)?.read(AnyValue::new(owned(query))).await?;
+        Ok(Cbor::new(outcome.map(AnyValue::downcast)))
+    }
+}
+
+/// The replicas behind one service: that of the unnumbered group, or those of all shards.
+trait Replicas: Service {
+    const ARE_SHARDS: bool;
+
+    /// Returns the replica to which the call `cx` goes.
+    fn called(self: &Arc<Self>, cx: &Context) -> Result<Arc<Replica>, Status>;
+}
+
+impl Replicas for Replica {
+    const ARE_SHARDS: bool = false;
+
+    fn called(self: &Arc<Self>, _: &Context) -> Result<Arc<Replica>, Status> {
+        Ok(self.clone())
+    }
+}
+
+impl Replicas for Shards {
+    const ARE_SHARDS: bool = true;
+
+    fn called(self: &Arc<Self>, cx: &Context) -> Result<Arc<Replica>, Status> {
+        self.called_by(cx)
+    }
+}
