@@ -1,5 +1,4 @@
-//! The state machine that the simulated tests share. Each further type would compile openraft's
-//! generic code again.
+//! The state machine that the simulated tests share.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

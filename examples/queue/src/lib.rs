@@ -101,7 +101,7 @@ impl Queue {
     /// # Errors
     /// An extension does not start, Raft fails, or the node leaves before it is ready.
     pub fn start(node: &Node, log: RedbLog, disk: impl Storage) -> Starting {
-        Self::start_boxed(node.clone(), log, StoreExtension::new(disk), Mode::Found)
+        Self::start_in_mode(node.clone(), log, StoreExtension::new(disk), Mode::Found)
     }
 
     /// Waits until this node's Raft replica has failed, as it does on a full disk. The process
@@ -115,9 +115,7 @@ impl Queue {
         }
     }
 
-    /// Has no type parameter and hides its future, so that only this crate compiles openraft.
-    #[inline(never)]
-    fn start_boxed(node: Node, log: RedbLog, store: StoreExtension, mode: Mode) -> Starting {
+    fn start_in_mode(node: Node, log: RedbLog, store: StoreExtension, mode: Mode) -> Starting {
         // The node must not be ready before every extension has added its own condition.
         node.condition("queue");
         Box::pin(async move { Self::assemble(&node, log, store, mode).await })

@@ -61,7 +61,7 @@ pub async fn start_with(
     let builder = Node::builder(id, listen).cluster("queue").seeds([seeds]);
     let node = builder.selector(Nearest).secret(secret).start().await?;
     let store = StoreExtension::new(disk);
-    let starting = Queue::start_boxed(node.clone().into(), log, store, mode);
+    let starting = Queue::start_in_mode(node.clone().into(), log, store, mode);
     node.add_extension(Admin::default()).await?; // for the tool `chinwag`
     Ok((node, starting))
 }
