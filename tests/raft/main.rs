@@ -1,6 +1,7 @@
 //! `chinwag-openraft`, tested through a key/value service.
 
 mod admission;
+mod auto_traits;
 mod backup;
 mod bare;
 mod calls;

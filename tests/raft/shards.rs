@@ -6,7 +6,7 @@ mod many;
 mod moves;
 
 use chinwag::{Guest, Health, Node, Role};
-use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Settings};
+use chinwag_openraft::{Once, RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
 
@@ -65,6 +65,22 @@ fn each_write_reaches_its_own_shard_or_none() {
         // Writes to shards must use the service `map shards`, which release 0.1.5 does not have.
         let writes = |name| first.stats().method(Role::Inbound, name, "write").map(|it| it.calls);
         assert_eq!(["map", "map shards"].map(writes), [Some(1), Some(3)]);
+    });
+}
+
+/// The service decodes commands as those of its first state machine.
+#[test]
+fn a_shard_of_another_type_with_the_same_name_is_refused() {
+    check(0..1, |world| async move {
+        nodes(&world, 1).await;
+        let node = node(&world, 0);
+        let first = start(&world, 0, 1, &[1]).await;
+        let log = open(&world, 0, "2");
+        let state = Once::new(Map::default());
+        let second = Replicated::start_with(&node, [1], log, state, Settings::default().shard(2));
+        let refusal = second.await.expect_err("the name is taken");
+        assert!(matches!(refusal, ReplicaError::Service(_)), "{refusal}");
+        first.write(put("a", "1")).await.expect("the first one goes on");
     });
 }
 
