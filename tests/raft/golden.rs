@@ -2,6 +2,10 @@
 //! (`tests/golden/README.md`). They are the wire format of a group, so another version of openraft
 //! must not change them.
 
+mod relay;
+mod replicated;
+mod shapes;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 

@@ -28,7 +28,7 @@ fn a_follower_of_the_old_program_keeps_the_new_field_of_a_command() {
 }
 
 /// Answers as a replica of release 0.1.3 does, which lacks the verbatim methods.
-struct WithoutVerbatim;
+pub(crate) struct WithoutVerbatim;
 
 impl Interceptor for WithoutVerbatim {
     fn before(&self, call: &mut CallInfo) -> Result<(), Status> {

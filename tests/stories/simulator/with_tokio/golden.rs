@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::net::{TcpListener, TcpStream};
-use chinwag_sim::{World, millis, secs};
+use chinwag_sim::{Chaos, FaultKind, Process, Supervisor, World, millis, secs};
 use chinwag_tokio::Node;
 use futures_util::future::join_all;
 use tokio::io::AsyncWriteExt;
@@ -57,6 +57,24 @@ async fn story_with_programs(world: World) {
     world.run_for(secs(5) - world.now()).await;
     world.swarm(secs(8));
     sleep(secs(8)).await;
+    panic!("the story has ended");
+}
+
+/// Runs supervised processes under two calls of `chaos`. Always fails, as [`story`].
+async fn story_with_chaos(world: World) {
+    async fn main(process: Process<()>) -> Result<(), String> {
+        process.ready(());
+        process.terminated().await;
+        Ok(())
+    }
+    world.use_tokio().await;
+    world.spare_hosts(1);
+    world.chaos(Chaos::lasting(secs(30)).with(FaultKind::all()));
+    world.processes(3, Supervisor::restarting_after(secs(1)), main).await;
+    world.at(secs(62)).lasting(secs(2)).kill(world.choose(3));
+    world.run_for(secs(60) - world.now()).await;
+    world.chaos(Chaos::lasting(secs(10)).without([FaultKind::Kill]).exempt([0]));
+    sleep(secs(10)).await;
     panic!("the story has ended");
 }
 
@@ -120,4 +138,10 @@ fn tokens_give_the_same_preemptions() {
 fn tokens_with_programs_give_the_same_faults() {
     let recorded = include_str!("../../../golden/8102d770/tokens.txt");
     assert_replays(recorded, " it needs: ", story_with_programs);
+}
+
+#[test]
+fn tokens_with_chaos_give_the_same_faults() {
+    let recorded = include_str!("../../../golden/7cbe2b11/tokens.txt");
+    assert_replays(recorded, " it needs: ", story_with_chaos);
 }
