@@ -200,7 +200,18 @@ impl Topology {
         // A guest may have the id of a member.
         let is_other = |member: &Candidate<'_>| !has_local || member.id != local;
         let others = members.into_iter().map(Into::into).filter(is_other);
-        let mut list: Vec<Candidate<'_>> = others.take(u32::MAX as usize).collect();
+        let list = others.take(u32::MAX as usize).collect();
+        Self::of_list((before, seed), version, (local, has_local), local_dc, list)
+    }
+
+    /// The part of `build` without type parameters, so that its sorts are compiled once.
+    fn of_list(
+        (before, seed): (Option<&Self>, Option<u64>),
+        version: u64,
+        (local, has_local): (NodeId, bool),
+        local_dc: &str,
+        mut list: Vec<Candidate<'_>>,
+    ) -> Self {
         list.sort_by_key(|member| member.id); // stable: of equal ids the first stays first
         list.dedup_by_key(|member| member.id);
         list.sort_by_key(|member| member.data_center); // stable: by id within a data centre

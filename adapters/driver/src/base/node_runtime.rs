@@ -144,7 +144,7 @@ impl NodeRuntime {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        let (task, handle) = join::joinable(task, self.scope.life.clone());
+        let (task, handle) = join::joinable(Box::pin(task), self.scope.life.clone());
         OwnedTask::spawn_on(&self.scope, Box::pin(task));
         handle
     }

@@ -75,6 +75,10 @@ pub use crate::tcp::limit_tcp_backoff;
 /// A future that owns what it needs and can be moved to another thread.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
 
+/// A boxed future that may borrow. An `#[inline(never)]` function that returns one is compiled only
+/// in this crate, whereas each crate that awaits an `async fn` compiles its body again.
+pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
 /// The services that chinwag needs from an async runtime. The documentation of the module
 /// `chinwag::runtime` states the contract.
 ///

@@ -9,7 +9,7 @@ use chinwag_core::rpc::{Code, Status};
 
 use super::target::Target;
 use crate::base::leave::GuardKind;
-use crate::base::runtime::Alarm;
+use crate::base::runtime::{Alarm, Boxed};
 
 impl Target {
     /// Returns whether a new call must wait. It must if the leaving node has finished its accepted
@@ -49,27 +49,30 @@ impl Target {
     /// Waits while `is_held_back` returns `true`. Fails if the leave ends, the node ends, or the
     /// call's deadline passes first.
     #[cold]
-    pub(super) async fn await_admission(
+    #[inline(never)]
+    pub(super) fn await_admission(
         &self,
         is_held_back: fn(&Self) -> bool,
-    ) -> Result<(), Status> {
-        let (life, runtime) = (&self.shared.node.life, &*self.shared.node.runtime);
-        let now = runtime.now().mono;
-        let until =
-            self.deadline(now).into_iter().chain(life.leave.deadline()).min().unwrap_or(now);
-        life.quick_results.extend().await;
-        Alarm::new(runtime).race(until, life.leave.wait_until(|| !is_held_back(self))).await;
-        if is_held_back(self) || life.leave.has_reached(Phase::Left) {
-            Err(not_admitted())
-        } else {
-            Ok(())
-        }
+    ) -> Boxed<'_, Result<(), Status>> {
+        Box::pin(async move {
+            let (life, runtime) = (&self.shared.node.life, &*self.shared.node.runtime);
+            let now = runtime.now().mono;
+            let until =
+                self.deadline(now).into_iter().chain(life.leave.deadline()).min().unwrap_or(now);
+            life.quick_results.extend().await;
+            Alarm::new(runtime).race(until, life.leave.wait_until(|| !is_held_back(self))).await;
+            if is_held_back(self) || life.leave.has_reached(Phase::Left) {
+                Err(not_admitted())
+            } else {
+                Ok(())
+            }
+        })
     }
 
     /// Waits until a streaming call may be opened.
     pub(super) async fn admit_stream(&self) -> Result<(), Status> {
         if self.holds_back_calls() {
-            Box::pin(self.await_admission(Self::holds_back_calls)).await?;
+            self.await_admission(Self::holds_back_calls).await?;
         }
         Ok(())
     }

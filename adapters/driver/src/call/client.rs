@@ -14,6 +14,7 @@ use crate::call::stream_call::{self, StreamCall};
 use crate::call::target::{OutboundRequest, Target};
 use crate::message::answer::ReplyParts;
 use crate::message::attachments::Attachments;
+use crate::message::malformed::Malformed;
 use crate::message::method::{
     Body, Message, Method, Raw, Received, Streaming, call_fingerprint, stream_fingerprint,
 };
@@ -415,7 +416,7 @@ pub(crate) fn outbound<S: Service, M: Method>(
 
 /// Encodes `body` into a request for the method `M` of the service `S`. The request may still hold
 /// the encoder's scratch buffer, so use it only in a [`Source`] whose call is polled at once.
-#[inline(always)]
+#[cfg_attr(not(debug_assertions), inline(always))]
 fn packed<S: Service, M: Method>(
     body: &M::Request,
     headers: Headers,
@@ -435,8 +436,15 @@ fn packed<S: Service, M: Method>(
 /// malformed.
 #[inline]
 pub(crate) fn receive<M: Method>(body: Bytes) -> Result<Received<M::Reply>, Status> {
-    let malformed = |error| Status::new(Code::Internal, format!("{error} (the reply)"));
-    M::Reply::receive(body).map_err(malformed)
+    match M::Reply::receive(body) {
+        Ok(reply) => Ok(reply),
+        Err(error) => Err(malformed_reply(&error)),
+    }
+}
+
+#[cold]
+fn malformed_reply(error: &Malformed) -> Status {
+    Status::new(Code::Internal, format!("{error} (the reply)"))
 }
 
 impl<S> Clone for Client<S> {

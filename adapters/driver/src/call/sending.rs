@@ -158,7 +158,7 @@ fn count(measured: &mut Measured<'_>, (at, response): Ended) -> Outcome {
 impl Future for Sending<'_> {
     type Output = Outcome;
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Outcome> {
         match &mut self.stage {
             Stage::New(parts) => {

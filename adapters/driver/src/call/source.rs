@@ -21,7 +21,7 @@ pub(crate) trait Encode: Sync {
 }
 
 impl<B: Body> Encode for B {
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn encode_request(&self) -> Result<Packed, Status> {
         self.__pack().map_err(not_encoded)
     }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
-use chinwag_core::rpc::{Code, Status};
+use chinwag_core::rpc::{Code, Shape, Status};
 use chinwag_core::select::Outstanding;
 use chinwag_core::time::Instant;
 
@@ -288,8 +288,24 @@ impl Drop for Pending {
 /// interceptors first, and does not wait for the peer.
 pub(crate) fn open<M: Streaming>(
     target: &Target,
-    mut request: OutboundRequest,
+    request: OutboundRequest,
 ) -> Result<StreamCall<M>, Status> {
+    let (answer, end, origin) = begin(target, request, M::SHAPE, M::CHUNK_LEN_MAX)?;
+    let mut incoming = Incoming::new(end.twin(), answer.meter.clone());
+    let mut outgoing = Outgoing::new(end, answer.meter.clone(), true, M::__check_in());
+    incoming.deadline = origin;
+    outgoing.deadline = origin;
+    let reader = CallReader { incoming, answer, failover: Mutex::default() };
+    Ok(StreamCall { reader, outgoing })
+}
+
+/// The part of [`open`] that is the same for all methods.
+fn begin(
+    target: &Target,
+    mut request: OutboundRequest,
+    shape: Shape,
+    chunk_len_max: u32,
+) -> Result<(Pending, End, DeadlineOrigin), Status> {
     let shared = &target.shared;
     let begun = shared.node.runtime.now();
     let deadline = target.deadline(begun.mono);
@@ -298,9 +314,9 @@ pub(crate) fn open<M: Streaming>(
     let mut measured = Measured::begin(&meter, &*shared.node.runtime, begun.mono);
     meter.sent(request.len());
     let opened = if shared.node.is_at(target.peer) {
-        open_locally::<M>(target, &request, deadline)
+        open_locally(target, &request, deadline, shape, chunk_len_max)
     } else {
-        open_remotely::<M>(target, &request, deadline)
+        open_remotely(target, &request, deadline, shape, chunk_len_max)
     };
     let (call, end, outstanding) = match opened {
         Ok(opened) => opened,
@@ -322,47 +338,45 @@ pub(crate) fn open<M: Streaming>(
         has_ended: false,
         _outstanding: outstanding,
     };
-    let mut incoming = Incoming::new(end.twin(), meter.clone());
-    let mut outgoing = Outgoing::new(end, meter, true, M::__check_in());
-    let is_default = matches!(target.options.timeout, Timeout::NodeDefault);
-    if is_default && deadline == Some(begun.mono + shared.call_timeout) {
-        incoming.deadline = DeadlineOrigin::NodeDefault;
-        outgoing.deadline = DeadlineOrigin::NodeDefault;
-    }
-    let reader = CallReader { incoming, answer, failover: Mutex::default() };
-    Ok(StreamCall { reader, outgoing })
+    let is_default = matches!(target.options.timeout, Timeout::NodeDefault)
+        && deadline == Some(begun.mono + shared.call_timeout);
+    let origin = if is_default { DeadlineOrigin::NodeDefault } else { DeadlineOrigin::Other };
+    Ok((answer, end, origin))
 }
 
 type Opened = (Peer, End, Option<Outstanding>);
 
-fn open_remotely<M: Streaming>(
+fn open_remotely(
     target: &Target,
     request: &OutboundRequest,
     deadline: Option<Instant>,
+    shape: Shape,
+    chunk_len_max: u32,
 ) -> Result<Opened, Status> {
-    let is_subscription = M::SHAPE.streams_out && !M::SHAPE.streams_in && deadline.is_none();
+    let is_subscription = shape.streams_out && !shape.streams_in && deadline.is_none();
     let now = target.shared.node.runtime.now();
     let port =
         Arc::new(if is_subscription { Port::of_subscription(now.mono) } else { Port::default() });
     let outstanding = target.shared.view.outstanding(target.peer);
-    let chunk_len_max = M::CHUNK_LEN_MAX;
-    let streams = Streams { shape: M::SHAPE, chunk_len_max, port: Some(&port) };
+    let streams = Streams { shape, chunk_len_max, port: Some(&port) };
     let call = target.place(now, request, deadline, streams, None)?;
     let end = RemoteEnd::of_call(&call, port);
     Ok((Peer::Remote(call), End::Remote(end), outstanding))
 }
 
-fn open_locally<M: Streaming>(
+fn open_locally(
     target: &Target,
     request: &OutboundRequest,
     deadline: Option<Instant>,
+    shape: Shape,
+    chunk_len_max: u32,
 ) -> Result<Opened, Status> {
     let shared = &target.shared;
-    let call = LocalCall::new(&shared.node, M::CHUNK_LEN_MAX);
+    let call = LocalCall::new(&shared.node, chunk_len_max);
     let theirs = LocalEnd { call: call.clone(), is_caller: false };
     let now = shared.node.runtime.now();
     let handler =
-        target.begin_locally(now, request, deadline, (M::SHAPE, Some(End::Local(theirs))))?;
+        target.begin_locally(now, request, deadline, (shape, Some(End::Local(theirs))))?;
     call.spawn(handler.future, handler.meter, deadline);
     let ours = LocalEnd { call: call.clone(), is_caller: true };
     Ok((Peer::Local(call), End::Local(ours), None))

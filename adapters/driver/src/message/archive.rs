@@ -62,15 +62,14 @@ struct ScratchGuard(Option<Box<Scratch>>);
 
 /// Serializes `payload`. Drop or [share](Packed::share) the result before any `await`: until then,
 /// other messages on this thread must allocate a new scratch buffer.
-#[inline(always)]
+#[cfg_attr(not(debug_assertions), inline(always))]
 pub(crate) fn pack<T: Payload>(payload: &T) -> Result<Packed, Error> {
     let mut guard = ScratchGuard(SCRATCH.take());
     let scratch = guard.0.get_or_insert_default();
-    scratch.encode(payload)?;
-    if scratch.archive.len() > COPY_LEN_MAX {
-        return Ok(scratch.share().into());
-    }
-    Ok(Packed(Place::Scratch(guard)))
+    let buffer = scratch.take_buffer();
+    scratch.archive =
+        to_bytes_in_with_alloc::<_, _, Error>(payload, buffer, scratch.arena().acquire())?;
+    Ok(guard.into_packed())
 }
 
 impl Packed {
@@ -139,6 +138,14 @@ impl From<Packed> for Bytes {
 }
 
 impl ScratchGuard {
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn into_packed(mut self) -> Packed {
+        match &mut self.0 {
+            Some(scratch) if scratch.archive.len() > COPY_LEN_MAX => scratch.share().into(),
+            _ => Packed(Place::Scratch(self)),
+        }
+    }
+
     #[inline]
     fn copy(&mut self) -> Bytes {
         self.0.as_mut().map(|scratch| scratch.copy()).unwrap_or_default()
@@ -161,15 +168,15 @@ pub fn explain_payload<T: Payload>(payload: &T, error: &Error) -> String {
 }
 
 impl Scratch {
-    #[inline(always)]
-    fn encode<T: Payload>(&mut self, payload: &T) -> Result<(), Error> {
+    /// Takes `archive`, emptied, to serialize the next message into it.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn take_buffer(&mut self) -> Buffer {
         if self.archive.capacity() < self.hint {
             self.archive = buffers::take(self.hint);
         }
         let mut buffer = std::mem::take(&mut self.archive);
         buffer.clear();
-        self.archive = to_bytes_in_with_alloc(payload, buffer, self.arena().acquire())?;
-        Ok(())
+        buffer
     }
 
     #[inline]

@@ -7,6 +7,7 @@
 #![allow(unsafe_code)]
 
 use std::any::TypeId;
+use std::marker::PhantomData;
 use std::mem::{ManuallyDrop, transmute_copy};
 use std::num::{NonZeroIsize, NonZeroUsize};
 
@@ -33,15 +34,30 @@ unsafe impl<T: Concrete> Concrete for Vec<T> {}
 
 /// Returns whether `T` is `C`.
 #[inline]
-pub(super) fn is<T: ?Sized, C: Concrete>() -> bool {
+fn is<T: ?Sized, C: Concrete>() -> bool {
     typeid::of::<T>() == TypeId::of::<C>()
 }
 
-/// Returns `value` as a `C`, if `T` is `C`.
-#[inline]
-pub(super) fn to_concrete<T: ?Sized, C: Concrete>(value: &T) -> Option<&C> {
-    // SAFETY: `T` and `C` are one type.
-    is::<T, C>().then(|| unsafe { &*std::ptr::from_ref(value).cast::<C>() })
+/// A reference to a value of any type, like `&dyn Any`.
+#[derive(Clone, Copy)]
+pub(super) struct AnyRef<'a> {
+    value: *const (),
+    id: TypeId,
+    lifetime: PhantomData<&'a ()>,
+}
+
+impl<'a> AnyRef<'a> {
+    #[inline]
+    pub(super) fn new<T: ?Sized>(value: &'a T) -> Self {
+        Self { value: (&raw const *value).cast(), id: typeid::of::<T>(), lifetime: PhantomData }
+    }
+
+    /// Returns the value, if it is a `C`.
+    #[inline]
+    pub(super) fn to_concrete<C: Concrete>(self) -> Option<&'a C> {
+        // SAFETY: the value has the type `C`, and is borrowed for `'a`.
+        (self.id == TypeId::of::<C>()).then(|| unsafe { &*self.value.cast::<C>() })
+    }
 }
 
 /// Returns `value` as a `T`, if `T` is `C`.

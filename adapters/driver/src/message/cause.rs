@@ -42,11 +42,15 @@ pub(super) fn in_field(field: &'static str) {
 /// record no cause, so this supplies it for `AsString` and `AsUnixTime`, which have only one each.
 #[cold]
 pub fn in_wrapped_field<W: ?Sized>(field: &'static str) {
+    in_field_with(std::any::type_name::<W>(), field);
+}
+
+fn in_field_with(wrappers: &str, field: &'static str) {
     let reasons = [
         ("rkyv::with::AsString", "a path or a name is not UTF-8"),
         ("rkyv::with::AsUnixTime", "a time lies before 1970"),
     ];
-    let known = reasons.iter().filter(|(wrapper, _)| std::any::type_name::<W>().contains(wrapper));
+    let known = reasons.iter().filter(|(wrapper, _)| wrappers.contains(wrapper));
     let known: Vec<_> = known.map(|&(_, why)| why).collect();
     with_note(|note| {
         if note.field.is_none() && note.why.is_none() && !known.is_empty() {

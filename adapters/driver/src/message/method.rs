@@ -73,7 +73,7 @@ pub trait Body: Send + Sync + Sized + sealed::Sealed + 'static {
 
 /// Serializes `body`. Fails if `check` finds a `usize` or `isize` that does not fit its archived
 /// width.
-#[inline(always)]
+#[cfg_attr(not(debug_assertions), inline(always))]
 pub(crate) fn encode_checked<B: Body>(
     check: Check<B>,
     body: &B,
@@ -95,10 +95,13 @@ impl<T: Payload> Body for T {
         self.__pack().map(Bytes::from)
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn __pack(&self) -> Result<Packed, Box<dyn std::error::Error + Send + Sync>> {
         width::check_exact(self)?;
-        archive::pack(self).map_err(|error| archive::explain_payload(self, &error).into())
+        match archive::pack(self) {
+            Ok(packed) => Ok(packed),
+            Err(error) => Err(archive::explain_payload(self, &error).into()),
+        }
     }
 
     #[inline]
@@ -450,7 +453,7 @@ pub fn call_fingerprint<M: Method>() -> Fingerprint {
 
 /// Returns the fingerprint for a streaming call of `M`, like [`call_fingerprint`].
 pub fn stream_fingerprint<M: Streaming>() -> Fingerprint {
-    Layouts::in_stream::<M>().stamp::<fn(M)>(M::STREAM_FINGERPRINT)
+    const { &Layouts::in_stream::<M>() }.stamp::<fn(M)>(M::STREAM_FINGERPRINT)
 }
 
 /// Returns the fingerprint of the method `name` whose request and reply are [`Raw`].

@@ -1,4 +1,8 @@
 //! The content of calls: message types, their encoding, and views of received messages.
+//!
+//! Generic code is compiled for each message type, so it leaves all that it can to functions
+//! without type parameters. Hot functions are `inline(always)` only without debug assertions: in a
+//! debug build, the attribute would copy them into each caller.
 
 pub(crate) mod answer;
 pub(crate) mod archive;

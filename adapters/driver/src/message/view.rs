@@ -76,12 +76,8 @@ impl<T: Payload> View<T> {
     /// whether alignment was the cause, so malformed bytes are validated twice.
     #[cold]
     fn realigned(bytes: &Bytes, stop: Stop) -> Result<Self, Malformed> {
-        if is_at(bytes, WIDE_ALIGN) {
-            return Err(Self::explain(bytes, stop));
-        }
-        let copy = aligned_copy::<WIDE_ALIGN>(bytes);
-        Self::check(&copy, DEPTH_MAX).map_err(|stop| Self::explain(&copy, stop))?;
-        Ok(Self { bytes: copy, archived: PhantomData })
+        let bytes = realign(bytes, stop, Self::check, size_of::<T::Archived>())?;
+        Ok(Self { bytes, archived: PhantomData })
     }
 
     /// Validates `bytes` in place as an archive of `T`, nested at most `depth_max` deep.
@@ -94,20 +90,33 @@ impl<T: Payload> View<T> {
             Err(error) => Err(Stop::of(error, bytes, &mut validator, depth_max)),
         }
     }
+}
 
-    #[cold]
-    fn explain(bytes: &[u8], stop: Stop) -> Malformed {
-        let (len, len_min) = (bytes.len(), size_of::<T::Archived>());
-        // A failure at the depth limit has no position. Validating with one more level gives one,
-        // unless the depth itself was the cause.
-        let at = stop.at.or_else(|| Self::check(bytes, DEPTH_MAX.saturating_add(1)).err()?.at);
-        let fault = match at {
-            _ if len < len_min => Fault::Short { len, len_min },
-            Some(at) => Fault::Invalid { at, len, depth: stop.depth },
-            None => Fault::TooDeep,
-        };
-        Malformed::of_archive(fault, stop.error)
+/// [`View::check`] for some type.
+type Validate = fn(&[u8], NonZeroUsize) -> Result<(), Stop>;
+
+/// Returns a page-aligned copy of `bytes` that has passed `check`. `len_min` is the size of the
+/// archived type.
+fn realign(bytes: &Bytes, stop: Stop, check: Validate, len_min: usize) -> Result<Bytes, Malformed> {
+    if is_at(bytes, WIDE_ALIGN) {
+        return Err(explain(bytes, stop, check, len_min));
     }
+    let copy = aligned_copy::<WIDE_ALIGN>(bytes);
+    check(&copy, DEPTH_MAX).map_err(|stop| explain(&copy, stop, check, len_min))?;
+    Ok(copy)
+}
+
+fn explain(bytes: &[u8], stop: Stop, check: Validate, len_min: usize) -> Malformed {
+    let len = bytes.len();
+    // A failure at the depth limit has no position. Validating with one more level gives one,
+    // unless the depth itself was the cause.
+    let at = stop.at.or_else(|| check(bytes, DEPTH_MAX.saturating_add(1)).err()?.at);
+    let fault = match at {
+        _ if len < len_min => Fault::Short { len, len_min },
+        Some(at) => Fault::Invalid { at, len, depth: stop.depth },
+        None => Fault::TooDeep,
+    };
+    Malformed::of_archive(fault, stop.error)
 }
 
 impl<T: Payload<Archived: Deserialize<T, HighDeserializer<Error>>>> View<T> {
@@ -129,8 +138,12 @@ impl<T: Payload<Archived: Deserialize<T, HighDeserializer<Error>>>> View<T> {
     #[inline]
     pub(crate) fn owned(&self) -> Result<T, Malformed> {
         let read = || rkyv::deserialize::<T, Error>(&**self);
-        let why = |error| cause::explain(&error, &|| drop(read()));
-        read().map_err(|error| Malformed::undecodable("value", &why(error)))
+        match read() {
+            Ok(value) => Ok(value),
+            Err(error) => {
+                Err(Malformed::undecodable("value", &cause::explain(&error, &|| drop(read()))))
+            }
+        }
     }
 }
 

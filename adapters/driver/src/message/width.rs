@@ -10,11 +10,13 @@
 //! No bound on a body or a field may require [`Widths`], since types of other crates lack it. So
 //! [`plan`] finds out at compile time how much of a type can be searched.
 
+use std::any::TypeId;
 use std::num::{NonZeroIsize, NonZeroUsize};
 
 use rkyv::primitive::{FixedIsize, FixedUsize};
 use rkyv::rancor;
 
+use crate::message::cast::AnyRef;
 use crate::message::{cast, cause};
 
 mod builtin;
@@ -69,24 +71,18 @@ macro_rules! numbers {
             }
         })*
 
-        /// Returns whether `T` is one of the types that [`check_exact`] checks.
-        #[inline]
-        pub(super) fn is_exact<T: ?Sized>() -> bool {
-            $(cast::is::<T, $type>() || cast::is::<T, Option<$type>>()
-                || cast::is::<T, Vec<$type>>())||*
+        #[cfg_attr(not(debug_assertions), inline(always))]
+        fn is_exact_id(id: TypeId) -> bool {
+            $(id == TypeId::of::<$type>() || id == TypeId::of::<Option<$type>>()
+                || id == TypeId::of::<Vec<$type>>())||*
         }
 
-        /// Checks `value` if `T` is exactly a pointer-sized integer, or an `Option` or a `Vec` of
-        /// one. Any other type passes.
-        #[inline]
-        pub(super) fn check_exact<T: ?Sized>(value: &T) -> Result<(), TooWide> {
-            if !is_exact::<T>() {
-                return Ok(());
-            }
+        #[cfg_attr(not(debug_assertions), inline(always))]
+        fn check_any(value: AnyRef<'_>) -> Result<(), TooWide> {
             $(
-                let one = cast::to_concrete::<T, $type>(value);
-                let optional = cast::to_concrete::<T, Option<$type>>(value).into_iter().flatten();
-                let listed = cast::to_concrete::<T, Vec<$type>>(value).into_iter().flatten();
+                let one = value.to_concrete::<$type>();
+                let optional = value.to_concrete::<Option<$type>>().into_iter().flatten();
+                let listed = value.to_concrete::<Vec<$type>>().into_iter().flatten();
                 one.into_iter().chain(optional).chain(listed).try_for_each(Widths::check)?;
             )*
             Ok(())
@@ -101,10 +97,26 @@ numbers! {
     NonZeroIsize as isize => FixedIsize, "NonZeroI64";
 }
 
+/// Returns whether `T` is one of the types that [`check_exact`] checks.
+#[inline]
+pub(super) fn is_exact<T: ?Sized>() -> bool {
+    is_exact_id(typeid::of::<T>())
+}
+
+/// Checks `value` if `T` is exactly a pointer-sized integer, or an `Option` or a `Vec` of one. Any
+/// other type passes.
+#[inline]
+pub(super) fn check_exact<T: ?Sized>(value: &T) -> Result<(), TooWide> {
+    if is_exact::<T>() { check_any(AnyRef::new(value)) } else { Ok(()) }
+}
+
 /// Runs the width `check` on `value`. Passes if there is no check.
 #[inline]
 pub(crate) fn check<T: ?Sized>(check: Check<T>, value: &T) -> Result<(), TooWide> {
-    check.map_or(Ok(()), |check| check(value))
+    match check {
+        Some(check) => check(value),
+        None => Ok(()),
+    }
 }
 
 /// Runs the width check `search` on `value`. An error names `field`, unless it already names a
@@ -115,7 +127,10 @@ pub fn check_named<T: ?Sized>(
     value: &T,
     field: &'static str,
 ) -> Result<(), TooWide> {
-    check(search, value).map_err(|found| TooWide { field: found.field.or(Some(field)), ..found })
+    match check(search, value) {
+        Ok(()) => Ok(()),
+        Err(found) => Err(TooWide { field: found.field.or(Some(field)), ..found }),
+    }
 }
 
 /// Runs the width check `search` on a field, for a serializer whose error type is `E`. It can only
@@ -127,7 +142,10 @@ pub fn check_field<T: ?Sized, E>(
     value: &T,
     field: &'static str,
 ) -> Result<(), E> {
-    check_named(search, value, field).or_else(|found| refuse(&found))
+    match check_named(search, value, field) {
+        Ok(()) => Ok(()),
+        Err(found) => refuse(&found),
+    }
 }
 
 #[cold]

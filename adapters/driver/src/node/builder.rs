@@ -19,7 +19,7 @@ use chinwag_core::seal::Mode as SecurityMode;
 use chinwag_core::select::NodeSelector;
 
 use crate::base::limits::{CALL_TIMEOUT_DEFAULT, CONNECTIONS_MAX, HELD_MAX_DEFAULT};
-use crate::base::runtime::{Ambient, Runtime};
+use crate::base::runtime::{Ambient, BoxFuture, Runtime};
 use crate::base::secure;
 #[cfg(feature = "secure")]
 use crate::base::secure::{Certificates, Secret};
@@ -406,7 +406,41 @@ impl<R> Builder<R> {
         self,
         runtime: Arc<dyn Runtime>,
     ) -> Result<(Node, Watch), StartError> {
-        yield_on_error(self.try_start(runtime)).await
+        self.erased().start_boxed(runtime).await
+    }
+
+    /// Drops the type parameter, so that the start of a node is compiled only in this crate.
+    pub(super) fn erased(self) -> Builder {
+        Builder {
+            id: self.id,
+            listen: self.listen,
+            advertise: self.advertise,
+            config: self.config,
+            cluster: self.cluster,
+            metadata: self.metadata,
+            seeds: self.seeds,
+            member_file: self.member_file,
+            rpc: self.rpc,
+            selector: self.selector,
+            drift_max: self.drift_max,
+            clock_floor: self.clock_floor,
+            call_timeout: self.call_timeout,
+            connections_max: self.connections_max,
+            held_max: self.held_max,
+            interceptors: self.interceptors,
+            encryption: self.encryption,
+            runtime: PhantomData,
+        }
+    }
+}
+
+impl Builder {
+    #[inline(never)]
+    fn start_boxed(
+        self,
+        runtime: Arc<dyn Runtime>,
+    ) -> BoxFuture<Result<(Node, Watch), StartError>> {
+        Box::pin(yield_on_error(self.try_start(runtime)))
     }
 
     async fn try_start(mut self, runtime: Arc<dyn Runtime>) -> Result<(Node, Watch), StartError> {
@@ -449,9 +483,7 @@ impl<R> Builder<R> {
         }
         Ok((node, watch))
     }
-}
 
-impl<R> Builder<R> {
     /// Removes the settings that would make a simulated node write to the real disk.
     fn ignore_files(&mut self, process: &dyn simulated::Process) {
         if self.member_file.take().is_some() {

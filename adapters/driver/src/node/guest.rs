@@ -16,7 +16,7 @@ use chinwag_core::time::Now;
 
 use crate::base::node_runtime::NodeRuntime;
 use crate::base::owned_task::OwnedTask;
-use crate::base::runtime::{Ambient, Runtime};
+use crate::base::runtime::{Ambient, BoxFuture, Runtime};
 #[cfg(feature = "secure")]
 use crate::base::secure::{Certificates, Secret};
 use crate::base::seeds::SeedProvider;
@@ -429,7 +429,14 @@ impl<R> GuestBuilder<R> {
     /// # Errors
     /// See [`ConnectError`].
     pub async fn connect_on(self, runtime: Arc<dyn Runtime>) -> Result<Guest, ConnectError> {
-        yield_on_error(self.try_connect(runtime)).await
+        GuestBuilder { node: self.node.erased(), id: self.id }.connect_boxed(runtime).await
+    }
+}
+
+impl GuestBuilder<OnRuntime> {
+    #[inline(never)]
+    fn connect_boxed(self, runtime: Arc<dyn Runtime>) -> BoxFuture<Result<Guest, ConnectError>> {
+        Box::pin(yield_on_error(self.try_connect(runtime)))
     }
 
     async fn try_connect(mut self, runtime: Arc<dyn Runtime>) -> Result<Guest, ConnectError> {

@@ -5,6 +5,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use chinwag_core::membership::Snapshot;
+use chinwag_core::time::Instant;
 
 use crate::base::runtime::Alarm;
 use crate::base::watch::{Members, WaitError, Watch};
@@ -56,12 +57,21 @@ impl Node {
             if condition(&members) {
                 return Ok(members);
             }
-            poll_fn(|cx| match watch.poll_published(cx) {
-                Poll::Ready(true) => Poll::Ready(Ok(())),
-                Poll::Ready(false) => Poll::Ready(Err(WaitError::Closed)),
-                Poll::Pending => alarm.poll(cx, Some(deadline)).map(|()| Err(WaitError::TimedOut)),
-            })
-            .await?;
+            next_view(&mut watch, &mut alarm, deadline).await?;
         }
     }
+}
+
+/// Waits until another member list is published.
+async fn next_view(
+    watch: &mut Watch,
+    alarm: &mut Alarm,
+    deadline: Instant,
+) -> Result<(), WaitError> {
+    poll_fn(|cx| match watch.poll_published(cx) {
+        Poll::Ready(true) => Poll::Ready(Ok(())),
+        Poll::Ready(false) => Poll::Ready(Err(WaitError::Closed)),
+        Poll::Pending => alarm.poll(cx, Some(deadline)).map(|()| Err(WaitError::TimedOut)),
+    })
+    .await
 }

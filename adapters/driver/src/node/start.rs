@@ -31,7 +31,7 @@ pub(super) enum Place {
     Guest,
 }
 
-impl<R> Builder<R> {
+impl Builder {
     /// Parses the configured seeds into a list. Fails if a seed is not `host:port`.
     pub(super) fn seed_list(&self) -> Result<SeedList, StartError> {
         let mut seeds = SeedList::default();

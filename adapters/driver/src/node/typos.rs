@@ -7,7 +7,7 @@ use crate::node::builder::Builder;
 
 /// Logs a warning for each of the builder's own limits that is zero. The two `Config`s refuse their
 /// harmful zeros.
-pub(super) fn warn_of_zeros<R>(builder: &Builder<R>) {
+pub(super) fn warn_of_zeros(builder: &Builder) {
     let settings = [
         ("connections_max", builder.connections_max == 0, "the node refuses every connection"),
         ("call_timeout", builder.call_timeout.is_zero(), "calls time out at once by default"),

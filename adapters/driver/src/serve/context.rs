@@ -69,7 +69,7 @@ pub(crate) struct InboundRequest {
 }
 
 impl Context {
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn new(shared: &SharedRef, caller: &Caller, request: InboundRequest) -> Self {
         let (shared, caller) = (shared.clone(), *caller);
         Self { shared, caller, request, beside: OnceLock::new(), number: OnceLock::new() }

@@ -8,7 +8,7 @@ use std::{fs, io};
 use chinwag_core::rpc::CallPart;
 
 use crate::base::debug_as_display;
-use crate::serve::service::{AddServiceError, Methods, Service};
+use crate::serve::service::{AddServiceError, Declaration, Service};
 
 /// The environment variable that makes [`check_layouts`] write its file.
 const WRITE: &str = "CHINWAG_WRITE_LAYOUTS";
@@ -49,9 +49,13 @@ pub fn check_layouts<S: Service>(path: impl AsRef<Path>) -> Result<(), LayoutsEr
 /// # Errors
 /// [`AddServiceError`] if a name is invalid, or two methods have the same name or fingerprint.
 pub fn layouts_text<S: Service>() -> Result<String, AddServiceError> {
+    Ok(text_of(&Declaration::of::<S>()?))
+}
+
+fn text_of(service: &Declaration) -> String {
     let mut text = format!("# Written by chinwag's `check_layouts` with {WRITE}=1.\n");
-    for (name, method) in Methods::<S>::of_service()?.table {
-        let name = format!("{}.{name}", S::NAME);
+    for (name, method) in &service.methods {
+        let name = format!("{}.{name}", service.name);
         text += &format!("\n{name}: fingerprint {:016x}\n", method.fingerprint.get());
         for (part, layout) in method.layouts.parts() {
             let root = format!("{name} {part}");
@@ -68,7 +72,7 @@ pub fn layouts_text<S: Service>() -> Result<String, AddServiceError> {
             text.extend(lines.into_iter().map(|(path, what)| format!("{path}: {what}\n")));
         }
     }
-    Ok(text)
+    text
 }
 
 /// Returns one sentence for each entry that was changed, removed or added between two layout files.

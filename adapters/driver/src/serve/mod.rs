@@ -2,6 +2,7 @@
 
 pub(crate) mod begin;
 pub(crate) mod context;
+mod enrolment;
 pub(crate) mod guests;
 pub(crate) mod inbound;
 pub(crate) mod layout_file;

@@ -3,11 +3,7 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::error::Error;
-use std::marker::PhantomData;
 use std::num::NonZeroUsize;
-use std::panic::{RefUnwindSafe, UnwindSafe};
-use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
@@ -19,22 +15,16 @@ use crate::base::limits::VALIDATED_IN_PLACE_MAX;
 use crate::base::resident::Resident;
 use crate::base::runtime::BoxFuture;
 use crate::base::scope::Scope;
-use crate::base::streak::yield_now;
 use crate::base::sync::lock;
-use crate::link::stream_halves::{End, Incoming, Outgoing};
+use crate::link::stream_halves::End;
 use crate::message::answer::Answer;
-use crate::message::archive::Packed;
-use crate::message::layouts::Layouts;
-use crate::message::malformed::Malformed;
-use crate::message::method::{
-    Body, Method, Streaming, call_fingerprint, encode_checked, stream_fingerprint,
-};
 use crate::message::mismatch;
-use crate::serve::context::{Caller, Context, InboundRequest};
+use crate::serve::context::{Caller, InboundRequest};
+use crate::serve::enrolment::{Enrolment, Instance};
 use crate::serve::limited::{HandlerLimit, Limited};
 use crate::serve::needs::Conditional;
 use crate::serve::pace::Pace;
-use crate::serve::service::{AddServiceError, Handler, Methods, Service, StreamHandler};
+use crate::serve::service::{AddServiceError, Declaration, Service};
 use crate::serve::shared::SharedRef;
 use crate::stats::condition::Conditions;
 use crate::stats::counters::{MethodStats, Role};
@@ -70,14 +60,15 @@ pub(crate) struct About {
     pub(crate) method: &'static str,
     pub(crate) fingerprint: Fingerprint,
     /// Whether callers must send the layouts of their message types ([`Service::IS_STRICT`]).
-    is_strict: bool,
+    pub(super) is_strict: bool,
     pub(crate) meter: Arc<Meter>,
     /// The measured speed of the handler, which decides whether it may run inline in its
     /// connection's task.
     pub(crate) pace: Pace,
-    /// Whether one-way messages are handled one at a time ([`Handler::IS_SERIAL`]).
+    /// Whether one-way messages are handled one at a time
+    /// ([`Handler::IS_SERIAL`](crate::Handler::IS_SERIAL)).
     pub(crate) is_serial: bool,
-    /// As [`StreamHandler::IS_BACKGROUND`].
+    /// As [`StreamHandler::IS_BACKGROUND`](crate::StreamHandler::IS_BACKGROUND).
     pub(crate) is_background: bool,
     /// Whether the request's bytes are validated before the handler runs. The time for that grows
     /// with their length.
@@ -90,188 +81,6 @@ impl About {
     pub(crate) fn is_long(&self, len: usize) -> bool {
         self.pace.is_long || self.is_validated && len > VALIDATED_IN_PLACE_MAX
     }
-}
-
-/// The declaration of one method of the service type `S`: its fingerprint, its layouts, and a
-/// factory that binds it to a service instance.
-pub(crate) struct Enrolment<S> {
-    pub(crate) fingerprint: Fingerprint,
-    pub(crate) layouts: Layouts,
-    /// As [`Handler::NEEDS`].
-    needs: &'static [&'static str],
-    offer: Offer<S>,
-}
-
-/// A factory for a method's `Endpoint`. It takes the service's instance and name, the scope in which
-/// the service must be dropped, and the method's meter.
-type Offer<S> = Box<
-    dyn Fn(&Arc<S>, &'static str, Option<Arc<Scope>>, Arc<Meter>) -> Arc<dyn Endpoint>
-        + Send
-        + Sync
-        + UnwindSafe
-        + RefUnwindSafe,
->;
-
-impl<S: Service> Enrolment<S> {
-    pub(crate) fn of<M: Method>() -> Self
-    where
-        S: Handler<M>,
-    {
-        Self {
-            fingerprint: M::FINGERPRINT,
-            layouts: Layouts::in_call::<M>(),
-            needs: <S as Handler<M>>::NEEDS,
-            offer: Box::new(|service, name, home, meter| {
-                let service = Resident::new(service.clone(), home);
-                let about = About {
-                    shape: Shape::UNARY,
-                    service: name,
-                    method: M::NAME,
-                    fingerprint: call_fingerprint::<M>(),
-                    is_strict: S::IS_STRICT,
-                    meter,
-                    pace: Pace::new(<S as Handler<M>>::IS_LONG),
-                    is_serial: <S as Handler<M>>::IS_SERIAL,
-                    is_background: false,
-                    is_validated: M::Request::IS_VALIDATED,
-                };
-                Arc::new(Offered::<S, M> { service, about, method: PhantomData })
-            }),
-        }
-    }
-
-    pub(crate) fn of_stream<M: Streaming>() -> Self
-    where
-        S: StreamHandler<M>,
-    {
-        Self {
-            fingerprint: M::STREAM_FINGERPRINT,
-            layouts: Layouts::in_stream::<M>(),
-            needs: <S as StreamHandler<M>>::NEEDS,
-            offer: Box::new(|service, name, home, meter| {
-                let service = Resident::new(service.clone(), home);
-                let about = About {
-                    shape: M::SHAPE,
-                    service: name,
-                    method: M::NAME,
-                    fingerprint: stream_fingerprint::<M>(),
-                    is_strict: S::IS_STRICT,
-                    meter,
-                    pace: Pace::new(<S as StreamHandler<M>>::IS_LONG),
-                    is_serial: false,
-                    is_background: <S as StreamHandler<M>>::IS_BACKGROUND,
-                    is_validated: M::Request::IS_VALIDATED,
-                };
-                Arc::new(Streamed::<S, M> { service, about, method: PhantomData })
-            }),
-        }
-    }
-
-    /// Converts this declaration into one for the service `T`, in which `inner` finds the `S`.
-    pub(crate) fn within<T: 'static>(self, inner: fn(&T) -> &Arc<S>) -> Enrolment<T> {
-        let Self { fingerprint, layouts, needs, offer } = self;
-        let offer: Offer<T> =
-            Box::new(move |outer, name, home, meter| offer(inner(outer), name, home, meter));
-        Enrolment { fingerprint, layouts, needs, offer }
-    }
-}
-
-struct Offered<S, M> {
-    service: Resident<Arc<S>>,
-    about: About,
-    method: PhantomData<fn(M)>,
-}
-
-impl<S: Handler<M>, M: Method> Endpoint for Offered<S, M> {
-    /// Returns a future that validates the request, runs the handler and encodes the reply. All
-    /// three happen in the future, so that a large message need not block its connection's task.
-    fn begin(
-        self: Arc<Self>,
-        shared: &SharedRef,
-        caller: &Caller,
-        request: InboundRequest,
-        body: Bytes,
-        _: Option<End>,
-    ) -> BoxFuture<Answer> {
-        // Unlike `Box::pin`, this does not build the future on the stack and copy all of it.
-        let place = Box::new_uninit();
-        let cx = Context::new(shared, caller, request);
-        let future = Box::write(place, async move {
-            let result = match M::Request::receive(body) {
-                Ok(request) => {
-                    // The mailbox polls a one-way handler once, to learn whether the message is
-                    // refused. That is now decided. Yield, so that a long handler runs in its own
-                    // task.
-                    let is_apart = <S as Handler<M>>::IS_LONG && !<S as Handler<M>>::IS_SERIAL;
-                    if is_apart && cx.is_one_way() {
-                        yield_now().await;
-                    }
-                    handled::<M>(S::handle(&self.service, &cx, request).await)
-                }
-                Err(malformed) => Err(not_received(&malformed)),
-            };
-            cx.answer(result)
-        });
-        Pin::from(future)
-    }
-
-    fn about(&self) -> &About {
-        &self.about
-    }
-}
-
-struct Streamed<S, M> {
-    service: Resident<Arc<S>>,
-    about: About,
-    method: PhantomData<fn(M)>,
-}
-
-impl<S: StreamHandler<M>, M: Streaming> Endpoint for Streamed<S, M> {
-    fn begin(
-        self: Arc<Self>,
-        shared: &SharedRef,
-        caller: &Caller,
-        request: InboundRequest,
-        body: Bytes,
-        end: Option<End>,
-    ) -> BoxFuture<Answer> {
-        let cx = Context::new(shared, caller, request);
-        Box::pin(async move {
-            let Some(end) = end else {
-                // The call ended before its stream could be opened.
-                return Status::new(Code::Cancelled, "the call is over").into();
-            };
-            let incoming = Incoming::new(end.twin(), self.about.meter.clone());
-            let outgoing = Outgoing::new(end, self.about.meter.clone(), false, M::__check_out());
-            let result = match M::Request::receive(body) {
-                Ok(request) => {
-                    handled::<M>(S::handle(&self.service, &cx, request, incoming, outgoing).await)
-                }
-                Err(malformed) => Err(not_received(&malformed)),
-            };
-            cx.answer(result)
-        })
-    }
-
-    fn about(&self) -> &About {
-        &self.about
-    }
-}
-
-fn not_received(malformed: &Malformed) -> Status {
-    let found = malformed.source().map(ToString::to_string).unwrap_or_default();
-    tracing::debug!(target: "chinwag::call", found, "a request is malformed");
-    Status::never_ran(Code::SchemaMismatch, malformed.to_string())
-}
-
-/// Encodes a handler's reply, or marks its error as "the handler may have run". An error passed on
-/// from a nested call may say that no handler ran. The caller would then retry, and this handler
-/// would run twice (`docs/protocol.md` §5.5.3).
-#[inline]
-fn handled<M: Method>(result: Result<M::Reply, Status>) -> Result<Packed, Status> {
-    let not_encoded = |error| Status::new(Code::Internal, format!("reply not encoded: {error}"));
-    let encode = |reply| encode_checked(M::__check_reply(), &reply).map_err(not_encoded);
-    result.map_err(Status::having_run).and_then(encode)
 }
 
 /// Returns `endpoint` if it streams in the directions that `shape` names, and `SchemaMismatch`
@@ -319,37 +128,50 @@ impl Registry {
         service: S,
         conditions: &Conditions,
     ) -> Result<(), AddServiceError> {
-        let service = Resident::new(Arc::new(service), self.home.clone());
-        let methods = Methods::<S>::of_service()?;
-        let mut needs = S::NEEDS.iter().chain(methods.table.values().flat_map(|it| it.needs));
+        let handlers_max = service.handlers_max();
+        let service = Resident::<Instance>::new(Arc::new(service), self.home.clone());
+        self.insert(&service, &Declaration::of::<S>()?, handlers_max, conditions)
+    }
+
+    fn insert(
+        &self,
+        service: &Instance,
+        declaration: &Declaration,
+        handlers_max: Option<usize>,
+        conditions: &Conditions,
+    ) -> Result<(), AddServiceError> {
+        let name = declaration.name;
+        let mut needs =
+            declaration.needs.iter().chain(declaration.methods.values().flat_map(|it| it.needs));
         if let Some(condition) = needs.find(|name| !conditions.has(name)) {
-            return Err(AddServiceError::UnknownCondition { service: S::NAME, condition });
+            return Err(AddServiceError::UnknownCondition { service: name, condition });
         }
-        let checked = |max| NonZeroUsize::new(max).ok_or(AddServiceError::NoHandlers(S::NAME));
-        let limit = S::handlers_max(&service).map(checked).transpose()?.map(HandlerLimit::new);
+        let checked = |max| NonZeroUsize::new(max).ok_or(AddServiceError::NoHandlers(name));
+        let limit = handlers_max.map(checked).transpose()?.map(HandlerLimit::new);
         let writer = lock(&self.writer);
         if *writer {
             return Err(AddServiceError::Closed);
         }
         let mut services = Services::clone(&self.services.load());
-        if services.contains_key(S::NAME) {
-            return Err(AddServiceError::DuplicateService(S::NAME));
+        if services.contains_key(name) {
+            return Err(AddServiceError::DuplicateService(name));
         }
-        let meters = self.meters.of(S::NAME);
-        let offer = |(name, method): (&'static str, Enrolment<S>)| {
-            let needs = [S::NEEDS, method.needs].concat();
-            let mut method =
-                (method.offer)(&service, S::NAME, self.home.clone(), meters.of(name).clone());
+        let meters = self.meters.of(name);
+        let offer = |enrolment: &Enrolment| {
+            let needs = [declaration.needs, enrolment.needs].concat();
+            let handler = Resident::new(enrolment.handler_in(service), self.home.clone());
+            let meter = meters.of(enrolment.name).clone();
+            let mut method = enrolment.offer(name, handler, meter);
             if let Some(limit) = limit.clone() {
                 method = Arc::new(Limited { method, limit });
             }
             if !needs.is_empty() {
                 method = Arc::new(Conditional { method, needs });
             }
-            (name, method)
+            (enrolment.name, method)
         };
-        services.insert(S::NAME, methods.table.into_iter().map(offer).collect());
-        lock(&self.instances).insert(S::NAME, Arc::<S>::downgrade(&service));
+        services.insert(name, declaration.methods.values().map(offer).collect());
+        lock(&self.instances).insert(name, Arc::downgrade(service));
         self.replace(services, writer);
         Ok(())
     }

@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
+use std::marker::PhantomData;
+use std::mem;
 use std::sync::Arc;
 
 use chinwag_core::rpc::{Fingerprint, Status, config::NAME_LEN_MAX};
@@ -12,7 +14,7 @@ use crate::base::debug_as_display;
 use crate::link::stream_halves::{Incoming, Outgoing};
 use crate::message::method::{Method, Received, Streaming};
 use crate::serve::context::Context;
-use crate::serve::registry::Enrolment;
+use crate::serve::enrolment::{Enrolment, Inner};
 
 /// A named group of methods.
 ///
@@ -209,29 +211,17 @@ pub trait StreamHandler<M: Streaming>: Service {
 
 /// The methods of a service, as [`Service::methods`] lists them.
 pub struct Methods<S> {
-    pub(crate) table: BTreeMap<&'static str, Enrolment<S>>,
-    pub(crate) fault: Option<AddServiceError>,
+    declaration: Declaration,
+    service: PhantomData<fn(S) -> S>,
 }
 
 impl<S: Service> Methods<S> {
-    /// Collects the methods that `S` declares. Returns the first error if a name is invalid, or two
-    /// methods have the same name or fingerprint.
-    pub(crate) fn of_service() -> Result<Self, AddServiceError> {
-        if !is_name(S::NAME) {
-            return Err(AddServiceError::Name(S::NAME));
-        }
-        let mut methods = Self { table: BTreeMap::new(), fault: None };
-        S::methods(&mut methods);
-        methods.fault.map_or(Ok(methods), Err)
-    }
-
     /// Adds a method.
     pub fn add<M: Method>(&mut self) -> &mut Self
     where
         S: Handler<M>,
     {
-        let fault = self.enrol(M::NAME, Enrolment::of::<M>()).err();
-        self.fault = self.fault.or(fault);
+        self.declaration.add(const { Enrolment::of::<S, M>() });
         self
     }
 
@@ -240,8 +230,7 @@ impl<S: Service> Methods<S> {
     where
         S: StreamHandler<M>,
     {
-        let fault = self.enrol(M::NAME, Enrolment::of_stream::<M>()).err();
-        self.fault = self.fault.or(fault);
+        self.declaration.add(const { Enrolment::of_stream::<S, M>() });
         self
     }
 
@@ -249,36 +238,86 @@ impl<S: Service> Methods<S> {
     /// library can compile its handlers once, although the name comes from a type parameter.
     #[doc(hidden)]
     pub fn __include<T: Service>(&mut self, inner: fn(&S) -> &Arc<T>) -> &mut Self {
-        let mut included = Methods { table: BTreeMap::new(), fault: None };
-        T::methods(&mut included);
-        self.fault = self.fault.or(included.fault);
-        for (name, method) in included.table {
-            let fault = self.enrol(name, method.within(inner)).err();
-            self.fault = self.fault.or(fault);
-        }
+        let inner: Inner = Arc::new(move |outer| {
+            inner(outer.downcast_ref().expect("`S` has declared the methods")).clone()
+        });
+        self.declaration.include(Declaration::add_methods_of::<T>, &inner);
         self
-    }
-
-    fn enrol(&mut self, name: &'static str, method: Enrolment<S>) -> Result<(), AddServiceError> {
-        if !is_name(name) {
-            return Err(AddServiceError::Name(name));
-        }
-        let is_alike = |other: &Fingerprint| *other == method.fingerprint;
-        if let Some((&other, _)) = self.table.iter().find(|(_, known)| is_alike(&known.fingerprint))
-            && other != name
-        {
-            return Err(AddServiceError::FingerprintCollision(other, name));
-        }
-        match self.table.insert(name, method) {
-            Some(_) => Err(AddServiceError::DuplicateMethod(name)),
-            None => Ok(()),
-        }
     }
 }
 
 impl<S> fmt::Debug for Methods<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.table.keys()).finish()
+        f.debug_list().entries(self.declaration.methods.keys()).finish()
+    }
+}
+
+/// The constants and the methods of a [`Service`], with its type erased.
+#[derive(Default)]
+pub(crate) struct Declaration {
+    pub(super) name: &'static str,
+    pub(super) needs: &'static [&'static str],
+    pub(super) methods: BTreeMap<&'static str, Enrolment>,
+    /// The error of the first method that was refused.
+    fault: Option<AddServiceError>,
+}
+
+impl Declaration {
+    /// Collects the methods that `S` declares. Returns the first error if a name is invalid, or two
+    /// methods have the same name or fingerprint.
+    pub(super) fn of<S: Service>() -> Result<Self, AddServiceError> {
+        Self::new(S::NAME, S::NEEDS, Self::add_methods_of::<S>)
+    }
+
+    fn new(
+        name: &'static str,
+        needs: &'static [&'static str],
+        add_methods: fn(&mut Self),
+    ) -> Result<Self, AddServiceError> {
+        if !is_name(name) {
+            return Err(AddServiceError::Name(name));
+        }
+        let mut declaration = Self { name, needs, ..Self::default() };
+        add_methods(&mut declaration);
+        declaration.fault.map_or(Ok(declaration), Err)
+    }
+
+    fn add_methods_of<S: Service>(&mut self) {
+        let mut methods = Methods { declaration: mem::take(self), service: PhantomData };
+        S::methods(&mut methods);
+        *self = methods.declaration;
+    }
+
+    fn include(&mut self, add_methods: fn(&mut Self), inner: &Inner) {
+        let mut included = Self::default();
+        add_methods(&mut included);
+        self.fault = self.fault.or(included.fault);
+        for method in included.methods.into_values() {
+            self.add(method.within(inner.clone()));
+        }
+    }
+
+    fn add(&mut self, method: Enrolment) {
+        let fault = self.enrol(method).err();
+        self.fault = self.fault.or(fault);
+    }
+
+    fn enrol(&mut self, method: Enrolment) -> Result<(), AddServiceError> {
+        let name = method.name;
+        if !is_name(name) {
+            return Err(AddServiceError::Name(name));
+        }
+        let is_alike = |other: &Fingerprint| *other == method.fingerprint;
+        if let Some((&other, _)) =
+            self.methods.iter().find(|(_, known)| is_alike(&known.fingerprint))
+            && other != name
+        {
+            return Err(AddServiceError::FingerprintCollision(other, name));
+        }
+        match self.methods.insert(name, method) {
+            Some(_) => Err(AddServiceError::DuplicateMethod(name)),
+            None => Ok(()),
+        }
     }
 }
 

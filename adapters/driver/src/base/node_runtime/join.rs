@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 
 use crate::base::debug_as_display;
 use crate::base::life::Life;
+use crate::base::runtime::BoxFuture;
 use crate::base::sync::{TaskWaker, lock};
 
 /// A future for the result of a task from [`NodeRuntime::spawn`](super::NodeRuntime::spawn). It is
@@ -82,7 +83,7 @@ pub enum JoinError {
 debug_as_display!(JoinError);
 
 /// Returns the task that runs `future`, and the handle for its result.
-pub(super) fn joinable<F: Future>(future: F, life: Arc<Life>) -> (Task<F>, JoinHandle<F::Output>) {
+pub(super) fn joinable<T>(future: BoxFuture<T>, life: Arc<Life>) -> (Task<T>, JoinHandle<T>) {
     let joined = Arc::new(Joined {
         result: Mutex::new(None),
         is_finished: AtomicBool::new(false),
@@ -90,17 +91,17 @@ pub(super) fn joinable<F: Future>(future: F, life: Arc<Life>) -> (Task<F>, JoinH
         task: TaskWaker::default(),
         waiter: TaskWaker::default(),
     });
-    (Task { future: Box::pin(future), finish: Finish(joined.clone()) }, JoinHandle { joined, life })
+    (Task { future, finish: Finish(joined.clone()) }, JoinHandle { joined, life })
 }
 
 /// A spawned future that passes its result to a `JoinHandle`. `future` is dropped before `finish`,
 /// so its resources are free when the handle wakes.
-pub(super) struct Task<F: Future> {
-    future: Pin<Box<F>>,
-    finish: Finish<F::Output>,
+pub(super) struct Task<T> {
+    future: BoxFuture<T>,
+    finish: Finish<T>,
 }
 
-impl<F: Future> Future for Task<F> {
+impl<T> Future for Task<T> {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {

@@ -9,6 +9,7 @@ use chinwag_core::time::{Instant, Now};
 
 use super::channel_task::ChannelTask;
 use super::waiting::{Entry, Offer, UnacceptedMessage};
+use crate::base::runtime::Boxed;
 use crate::call::admission::not_admitted;
 use crate::call::sending::RemoteCall;
 use crate::call::source::Source;
@@ -47,8 +48,7 @@ impl Target {
         mut request: OutboundRequest,
     ) -> Result<(), Status> {
         if self.holds_back_messages() {
-            // Boxed, so that this rare path does not enlarge the future of every send.
-            Box::pin(self.await_admission(Self::holds_back_messages)).await?;
+            self.await_admission(Self::holds_back_messages).await?;
         }
         let now = self.shared.node.runtime.now();
         let result = match self.enter(now.mono, &mut request, None, true) {
@@ -132,8 +132,19 @@ impl Target {
             Some(Entry::Joined(shared_channel, ticket)) => Some((shared_channel, ticket)),
             None => None,
         };
-        // Boxed, so that the slow path does not enlarge the future of every send.
-        Box::pin(self.send_slowly(now, mailbox, unaccepted, joined)).await
+        self.send_slowly_boxed(now, mailbox, unaccepted, joined).await
+    }
+
+    /// Boxes the slow path, so that it does not enlarge the future of every send.
+    #[inline(never)]
+    fn send_slowly_boxed(
+        &self,
+        began: Now,
+        mailbox: MailboxId,
+        unaccepted: UnacceptedMessage,
+        joined: Option<(Arc<SharedChannel>, Ticket)>,
+    ) -> Boxed<'_, Result<(), Status>> {
+        Box::pin(self.send_slowly(began, mailbox, unaccepted, joined))
     }
 
     async fn send_slowly(

@@ -41,7 +41,11 @@ impl<T: Serialize + DeserializeOwned> Codec<T> for CborCodec {
     fn encode(value: &T) -> Result<Vec<u8>, CodecError> {
         let sent = survey(value)?;
         let plain = cbor4ii::serde::to_vec(Vec::new(), value).map_err(|why| why.to_string())?;
-        if is_fragile(&sent) { choose_form(value, &sent, plain) } else { Ok(plain) }
+        if !is_fragile(&sent) {
+            return Ok(plain);
+        }
+        let exact = |style| Ok(write::to_vec(value, style)?);
+        choose_form(&sent, plain, &exact, |bytes| survey(&decode::<T>(bytes)?))
     }
 
     fn decode(bytes: Bytes) -> Result<T, CodecError> {
@@ -58,21 +62,23 @@ fn is_fragile(survey: &Survey) -> bool {
 
 /// Returns `value` in the first form that survives a round trip: `plain`, exact compact, or exact
 /// readable. Compares each decoded copy with `sent`, the survey of `value`.
-fn choose_form<T: Serialize + DeserializeOwned>(
-    value: &T,
+///
+/// `exact` encodes the value in the exact form. `arrival` decodes bytes, and surveys the result.
+fn choose_form(
     sent: &Survey,
     plain: Vec<u8>,
+    exact: &dyn Fn(Style) -> Result<Vec<u8>, CodecError>,
+    arrival: fn(&[u8]) -> Result<Survey, CodecError>,
 ) -> Result<Vec<u8>, CodecError> {
-    let arrival = |bytes: &[u8]| survey(&decode::<T>(bytes)?);
     let plain_arrival = arrival(&plain).ok();
     if plain_arrival.as_ref() == Some(sent) {
         return Ok(plain);
     }
-    let compact = write::to_vec(value, Style::Compact)?;
+    let compact = exact(Style::Compact)?;
     if arrival(&compact).is_ok_and(|arrival| arrival == *sent) {
         return Ok(compact);
     }
-    let readable = write::to_vec(value, Style::Readable)?;
+    let readable = exact(Style::Readable)?;
     let best = arrival(&readable).map_err(|why| format!("its CBOR cannot be read back: {why}"))?;
     if best == *sent {
         Ok(readable)
@@ -100,14 +106,18 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
         Some((style, content)) => read::from_slice(content, style),
         None => decode_plain(bytes),
     }
-    .map_err(|why| match why {
-        DecodeError::Core(dec::Error::DepthOverflow { .. }) => "it is nested too deeply".into(),
-        DecodeError::Custom(why) => why.into(),
-        why => why.to_string(),
-    })?;
+    .map_err(describe)?;
     match rest.fill(1) {
         Ok(Reference::Long([])) => Ok(value),
         _ => Err("bytes follow the value".into()),
+    }
+}
+
+fn describe(why: DecodeError<Never>) -> String {
+    match why {
+        DecodeError::Core(dec::Error::DepthOverflow { .. }) => "it is nested too deeply".into(),
+        DecodeError::Custom(why) => why.into(),
+        why => why.to_string(),
     }
 }
 
