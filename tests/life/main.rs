@@ -1,5 +1,6 @@
 //! The life cycle that a node shares with all its extensions: readiness, the leave, and the end.
 
+mod auto_traits;
 mod cluster;
 mod endings;
 mod golden;

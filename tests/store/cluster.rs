@@ -216,10 +216,19 @@ impl Stores {
         open: impl Fn(&Node) -> S + Send + Sync + 'static,
         configure: fn(StoreExtension) -> StoreExtension,
     ) -> Self {
+        let extension = move |node: &Node| configure(StoreExtension::new(open(node)));
+        Self::start_extensions(world, count, Box::new(extension)).await
+    }
+
+    async fn start_extensions(
+        world: &World,
+        count: usize,
+        extension: Box<dyn Fn(&Node) -> StoreExtension + Send + Sync>,
+    ) -> Self {
         let stores = Self::default();
         let started = stores.clone();
         let boot = move |node: &Node| {
-            let extension = configure(StoreExtension::new(open(node)));
+            let extension = extension(node);
             let (node, started) = (node.clone(), started.clone());
             node.clone().spawn(async move {
                 let store =

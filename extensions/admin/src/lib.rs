@@ -60,6 +60,19 @@ impl ClusterExtension for Admin {
     type Error = AddServiceError;
 
     async fn init(self, node: &Node) -> Result<(), AddServiceError> {
+        self.start(node)
+    }
+}
+
+// Programs may rely on the future of `init` being `Sync`.
+const _: fn(&Node) = |node| {
+    let _: &dyn Sync = &Admin::default().init(node);
+};
+
+impl Admin {
+    /// The body of `init`. In an `async fn`, each crate that awaits it would compile it again.
+    #[inline(never)]
+    fn start(self, node: &Node) -> Result<(), AddServiceError> {
         let history = Arc::new(History::default());
         // Subscribe before adding the service, so that no event is missed.
         let mut events = node.watch();

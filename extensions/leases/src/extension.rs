@@ -1,6 +1,7 @@
 //! [`Leases`]: the extension and its handle.
 
 use std::fmt;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -57,7 +58,15 @@ impl ClusterExtension for LeasesExtension {
     type Output = Leases;
     type Error = LeasesError;
 
-    async fn init(mut self, node: &Node) -> Result<Leases, LeasesError> {
+    async fn init(self, node: &Node) -> Result<Leases, LeasesError> {
+        self.start(node)
+    }
+}
+
+impl LeasesExtension {
+    /// The body of `init`. In an `async fn`, each crate that awaits it would compile it again.
+    #[inline(never)]
+    fn start(mut self, node: &Node) -> Result<Leases, LeasesError> {
         self.voters.sort_unstable();
         let voters = VoterList(self.voters);
         if !voters.is_valid() {
@@ -192,24 +201,31 @@ impl Leases {
     /// competes for, or if a competitor gets its leases from other voters. `Unavailable` after
     /// three terms, with the state of each missing voter.
     pub async fn ready(&self) -> Result<(), Status> {
-        let Shared { runtime, term, .. } = &*self.shared;
-        runtime.cooperate().await;
-        let deadline = runtime.now().mono + term.0 * 3;
-        while !runtime.has_ended() {
-            let survey = Survey::take(&self.shared, true).await;
-            let conflict = readiness::conflict(&self.shared);
-            let conflict = conflict.map(|why| Status::new(Code::AppError, why));
-            if let Some(refusal) = survey.refusal().or(conflict) {
-                return Err(refusal);
+        self.ready_boxed().await
+    }
+
+    #[inline(never)]
+    fn ready_boxed(&self) -> Pin<Box<dyn Future<Output = Result<(), Status>> + Send + Sync + '_>> {
+        Box::pin(async move {
+            let Shared { runtime, term, .. } = &*self.shared;
+            runtime.cooperate().await;
+            let deadline = runtime.now().mono + term.0 * 3;
+            while !runtime.has_ended() {
+                let survey = Survey::take(&self.shared, true).await;
+                let conflict = readiness::conflict(&self.shared);
+                let conflict = conflict.map(|why| Status::new(Code::AppError, why));
+                if let Some(refusal) = survey.refusal().or(conflict) {
+                    return Err(refusal);
+                }
+                let Some(missing) = survey.missing(&self.shared) else { return Ok(()) };
+                if runtime.now().mono >= deadline {
+                    let message = format!("leases are not ready: {missing}");
+                    return Err(Status::never_ran(Code::Unavailable, message));
+                }
+                runtime.sleep(term.window() / 4).await;
             }
-            let Some(missing) = survey.missing(&self.shared) else { return Ok(()) };
-            if runtime.now().mono >= deadline {
-                let message = format!("leases are not ready: {missing}");
-                return Err(Status::never_ran(Code::Unavailable, message));
-            }
-            runtime.sleep(term.window() / 4).await;
-        }
-        Err(ended())
+            Err(ended())
+        })
     }
 }
 

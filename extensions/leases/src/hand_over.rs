@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
+use chinwag::runtime::BoxFuture;
 use chinwag::{Code, NodeId, Status};
 use futures_lite::future::or;
 use tracing::{debug, warn};
@@ -132,6 +133,12 @@ impl Passing {
         status.message.push_str("; the state is kept, and offered until the slot has a new holder");
         set.shared.runtime.spawn(async move { _ = self.offer_to_the_end().await });
         Err(HandOverError::Failed(heir, status.having_run()))
+    }
+
+    /// Boxes `hand_over`, so that the crates that await it do not compile it again.
+    #[inline(never)]
+    pub(crate) fn hand_over_boxed(self) -> BoxFuture<End> {
+        Box::pin(self.hand_over())
     }
 
     async fn offer_until_deadline(&mut self) -> Option<End> {

@@ -126,7 +126,7 @@ impl Lease {
     pub async fn hand_over<B: Described>(mut self, state: &B) -> Result<NodeId, HandOverError> {
         let fingerprint = body::fingerprint::<B>();
         match body::encode(state) {
-            Ok(bytes) => self.pass(Cargo::State { fingerprint, bytes }).hand_over().await,
+            Ok(bytes) => self.pass(Cargo::State { fingerprint, bytes }).hand_over_boxed().await,
             Err(error) => {
                 drop(self.pass(Cargo::Nothing)); // a release, so that the next holder sees the loss
                 report(self.slots.set(), self.ticket, Err(error.into()))

@@ -1,6 +1,7 @@
 //! [`Slots`]: a program's handle for the slots of one name.
 
 use std::fmt;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use chinwag::protocol::id::fnv1a;
@@ -50,25 +51,32 @@ impl Slots {
     /// that is logged. A slot is returned again only after its last lease was given up, or has been
     /// [ending](Lease::ending) for too long.
     pub async fn next(&self) -> Option<Lease> {
-        let set = self.set();
-        let lease = set.wait_for(|state, now| {
-            if state.active_until.replace(now.mono + set.shared.term.0).is_none() {
-                set.task_waker.notify_one();
+        self.next_boxed().await
+    }
+
+    #[inline(never)]
+    fn next_boxed(&self) -> Pin<Box<dyn Future<Output = Option<Lease>> + Send + Sync + '_>> {
+        Box::pin(async move {
+            let set = self.set();
+            let lease = set.wait_for(|state, now| {
+                if state.active_until.replace(now.mono + set.shared.term.0).is_none() {
+                    set.task_waker.notify_one();
+                }
+                let Some((ticket, inheritance)) = state.untaken.pop_first() else {
+                    return (!state.is_open).then_some(None);
+                };
+                let signal = state.signals.entry(ticket).or_default().clone();
+                if state.holder.is_ending(now, ticket) {
+                    signal.raise(set.next_owner(state, ticket.slot));
+                }
+                Some(Some(Lease::new(self.clone(), ticket, inheritance, signal)))
+            });
+            let lease = lease.await;
+            if lease.is_none() {
+                set.shared.runtime.cooperate().await;
             }
-            let Some((ticket, inheritance)) = state.untaken.pop_first() else {
-                return (!state.is_open).then_some(None);
-            };
-            let signal = state.signals.entry(ticket).or_default().clone();
-            if state.holder.is_ending(now, ticket) {
-                signal.raise(set.next_owner(state, ticket.slot));
-            }
-            Some(Some(Lease::new(self.clone(), ticket, inheritance, signal)))
-        });
-        let lease = lease.await;
-        if lease.is_none() {
-            set.shared.runtime.cooperate().await;
-        }
-        lease
+            lease
+        })
     }
 
     /// Returns the number of slots. They are numbered from 0.

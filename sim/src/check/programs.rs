@@ -7,7 +7,7 @@ use std::sync::Arc;
 use chinwag::Config;
 
 use super::handles::Handles;
-use super::world::{ClusterOrder, World};
+use super::world::{ClusterOrder, Start, World};
 use crate::node::{Program, Startup};
 
 impl World {
@@ -50,13 +50,25 @@ impl World {
         E: Display,
         F: Future<Output = Result<T, E>> + Send + 'static,
     {
+        let program: Start<u32, T> = Box::new(move |host| {
+            let starting = program(host);
+            Box::pin(async move { starting.await.map_err(|error| format!("{error:#}")) })
+        });
+        self.start_programs(count, program).await
+    }
+
+    async fn start_programs<T: Send + 'static>(
+        &self,
+        count: usize,
+        program: Start<u32, T>,
+    ) -> Handles<T> {
         let handles = Handles::new(self.clone());
         let own_handles = handles.clone();
         let process: Program = Arc::new(move |host| {
             let starting = program(host);
             let handles = own_handles.clone();
             Box::pin(async move {
-                let value = starting.await.map_err(|error| format!("{error:#}"))?;
+                let value = starting.await?;
                 handles.put_of_program(host, value);
                 // The end of the process drops this task, and with it the value.
                 let _guard = handles.guard(host);

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::future::{Future, poll_fn};
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
-use chinwag::runtime::Timer;
+use chinwag::runtime::{BoxFuture, Timer};
 use chinwag::{Builder, Config, Node, OnRuntime, Runtime};
 
 use super::at::At;
@@ -27,6 +28,13 @@ pub(super) const LOOK_EVERY: Duration = Duration::from_millis(100);
 const ENDS_WITHIN: Duration = secs(2);
 /// The value of `Key::who` for the test's own random choices, which belong to no host.
 const STORY: u32 = u32::MAX;
+
+/// A test's function that starts a node or a program. It is boxed, so that the code around it is
+/// not compiled again for each test.
+pub(super) type Start<A, T> = Box<dyn Fn(A) -> BoxFuture<Result<T, String>> + Send + Sync>;
+
+/// The wait for a cluster to form. It is boxed, so that only this crate compiles it.
+type Forming<'a> = Pin<Box<dyn Future<Output = Vec<Node>> + Send + Sync + 'a>>;
 
 /// Returns a duration of `count` seconds.
 pub const fn secs(count: u64) -> Duration {
@@ -284,6 +292,20 @@ impl World {
         E: Display,
         B: Future<Output = Result<T, E>> + Send + 'static,
     {
+        let boot: Start<Node, T> = Box::new(move |node| {
+            let booting = boot(node);
+            Box::pin(async move { booting.await.map_err(|error| error.to_string()) })
+        });
+        self.boot_cluster(count, config, Arc::new(configure), boot).await
+    }
+
+    async fn boot_cluster<T: Send + 'static>(
+        &self,
+        count: usize,
+        config: Config,
+        configure: Configure,
+        boot: Start<Node, T>,
+    ) -> (Vec<Node>, Handles<T>) {
         let handles = Handles::new(self.clone());
         self.orders(|orders| orders.on_end = Some(handles.remover()));
         let booted = handles.clone();
@@ -299,7 +321,7 @@ impl World {
             });
             Ok(())
         };
-        let startup = Startup::Node { configure: Arc::new(configure), boot: Arc::new(spawn) };
+        let startup = Startup::Node { configure, boot: Arc::new(spawn) };
         let order = ClusterOrder { count, config, startup };
         let nodes = self.start_cluster(order).await;
         self.wait_for_boots(count, |host| handles.has(host)).await;
@@ -320,11 +342,23 @@ impl World {
         boot: impl Fn(&Node) -> Result<(), E> + Send + Sync + 'static,
     ) -> Vec<Node> {
         let boot: Boot = Arc::new(move |node, _| boot(node).map_err(|error| error.to_string()));
-        let configure: Configure = Arc::new(configure);
-        let startup = Startup::Node { configure, boot };
-        let nodes = self.start_cluster(ClusterOrder { count, config, startup }).await;
-        self.orders(|orders| orders.is_forming = false);
-        nodes
+        self.form_cluster(count, config, Arc::new(configure), boot).await
+    }
+
+    #[inline(never)]
+    fn form_cluster(
+        &self,
+        count: usize,
+        config: Config,
+        configure: Configure,
+        boot: Boot,
+    ) -> Forming<'_> {
+        Box::pin(async move {
+            let startup = Startup::Node { configure, boot };
+            let nodes = self.start_cluster(ClusterOrder { count, config, startup }).await;
+            self.orders(|orders| orders.is_forming = false);
+            nodes
+        })
     }
 
     pub(super) async fn create_hosts(&self, order: ClusterOrder) {
@@ -341,15 +375,18 @@ impl World {
         }
     }
 
-    async fn start_cluster(&self, order: ClusterOrder) -> Vec<Node> {
-        let count = order.count;
-        self.orders(|orders| orders.is_forming = true);
-        self.create_hosts(order).await;
-        while self.orders(|orders| orders.nodes.len()) < count {
-            self.run_for(LOOK_EVERY).await;
-        }
-        self.converges_within(secs(60), "the cluster to form").await;
-        self.orders(|orders| orders.nodes.values().cloned().collect())
+    #[inline(never)]
+    fn start_cluster(&self, order: ClusterOrder) -> Forming<'_> {
+        Box::pin(async move {
+            let count = order.count;
+            self.orders(|orders| orders.is_forming = true);
+            self.create_hosts(order).await;
+            while self.orders(|orders| orders.nodes.len()) < count {
+                self.run_for(LOOK_EVERY).await;
+            }
+            self.converges_within(secs(60), "the cluster to form").await;
+            self.orders(|orders| orders.nodes.values().cloned().collect())
+        })
     }
 
     /// Returns the node that currently runs on host `index`, or `None` if none does.

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use chinwag::cluster::Snapshot;
 use chinwag::{Bytes, ClusterExtension, Node, NodeId};
+use futures_util::future::BoxFuture;
 
 use self::changes::Changes;
 use self::entry::Entry;
@@ -76,6 +77,14 @@ impl ClusterExtension for RegistryExtension {
     type Error = InitError;
 
     async fn init(self, node: &Node) -> Result<Registry, InitError> {
+        self.start(node)
+    }
+}
+
+impl RegistryExtension {
+    /// The body of `init`. In an `async fn`, each crate that awaits it would compile it again.
+    #[inline(never)]
+    fn start(self, node: &Node) -> Result<Registry, InitError> {
         self.warn_of_zeros(node);
         let gauges = Gauges {
             entries: node.gauge("chinwag_registry_entries", "Entries of all members.")?,
@@ -239,7 +248,12 @@ impl Registry {
     /// # Errors
     /// See [`SyncError`].
     pub async fn ready(&self) -> Result<(), SyncError> {
-        self.mesh.sync(Probing::Always, self.timeout, is_ready).await
+        self.ready_boxed().await
+    }
+
+    #[inline(never)]
+    fn ready_boxed(&self) -> BoxFuture<'_, Result<(), SyncError>> {
+        Box::pin(self.mesh.sync(Probing::Always, self.timeout, is_ready))
     }
 
     /// Waits until every known member that announces the registry has applied this node's changes
@@ -248,9 +262,17 @@ impl Registry {
     /// # Errors
     /// See [`SyncError`].
     pub async fn flush(&self) -> Result<(), SyncError> {
-        let version = self.mesh.with(|state, _| state.sessions.source.version());
-        let is_done = |state: &State<Entries>, run| state.sessions.source.is_acked(run, version);
-        self.mesh.sync(Probing::WhileStarting, self.timeout, is_done).await
+        self.flush_boxed().await
+    }
+
+    #[inline(never)]
+    fn flush_boxed(&self) -> BoxFuture<'_, Result<(), SyncError>> {
+        Box::pin(async move {
+            let version = self.mesh.with(|state, _| state.sessions.source.version());
+            let is_done =
+                |state: &State<Entries>, run| state.sessions.source.is_acked(run, version);
+            self.mesh.sync(Probing::WhileStarting, self.timeout, is_done).await
+        })
     }
 
     /// Returns the entries that `select` picks from the table, or none if this node has left or

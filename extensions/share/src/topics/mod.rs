@@ -20,12 +20,13 @@ use chinwag::cluster::Snapshot;
 use chinwag::messages::Described;
 use chinwag::server::Methods;
 use chinwag::{Bytes, ClusterExtension, Member, Node, body};
+use futures_util::future::BoxFuture;
 
 use self::absent::Absent;
 use self::inbox::Terms;
 use self::outlet::Outlet;
 use self::publisher::Publisher;
-use self::subscribers::Subscribers;
+use self::subscribers::{InboxId, Subscribers};
 use self::subscription::Subscription;
 use self::wire::Message;
 use crate::error::{InitError, PublishError, SubscribeError, SyncError};
@@ -107,6 +108,14 @@ impl ClusterExtension for TopicsExtension {
     type Error = InitError;
 
     async fn init(self, node: &Node) -> Result<Topics, InitError> {
+        self.start(node)
+    }
+}
+
+impl TopicsExtension {
+    /// The body of `init`. In an `async fn`, each crate that awaits it would compile it again.
+    #[inline(never)]
+    fn start(self, node: &Node) -> Result<Topics, InitError> {
         self.warn_of_zeros(node);
         let published = node.counter("chinwag_topics_published_total", "Messages published.")?;
         let gaps = node.counter("chinwag_topics_gaps_total", "Gaps given to subscriptions.")?;
@@ -165,32 +174,47 @@ impl Topics {
         &self,
         topic: impl AsRef<str>,
     ) -> Result<Subscription<T>, SubscribeError> {
-        let topic: Arc<str> = topic.as_ref().into();
+        let waker = TaskWaker::default();
+        let id = self.add_subscriber(topic.as_ref(), body::fingerprint::<T>(), &waker)?;
+        let subscription = Subscription::new(self.mesh.clone(), id, waker);
+        self.open_subscriber(id).await?;
+        Ok(subscription)
+    }
+
+    fn add_subscriber(
+        &self,
+        topic: &str,
+        layout: u64,
+        waker: &TaskWaker,
+    ) -> Result<InboxId, SubscribeError> {
         if topic.len() > TOPIC_LEN_MAX {
             return Err(SubscribeError::NameTooLong { len: topic.len() });
         }
-        let layout = body::fingerprint::<T>();
-        let waker = TaskWaker::default();
-        let id = self
-            .mesh
-            .with(|state, effects| state.feeds.sink.add(topic, layout, waker.clone(), effects))?;
-        let subscription = Subscription::new(self.mesh.clone(), id, waker);
-        let deadline = self.mesh.runtime.now().mono + MEMBER_WAIT_MAX;
-        let unannounced = self.mesh.probe(Probing::WhileStarting, MEMBER_WAIT_MAX).await;
-        let unsettled = |state: &State<Messages>, view: &Snapshot| {
-            // A member that has announced its leave can publish until its stream ends.
-            let publishers = state.members(view, &unannounced).chain(state.feeds.leavers());
-            publishers.filter(|run| !state.feeds.sink.is_settled(id, *run)).collect()
-        };
-        let late = self.mesh.wait_for_none(deadline, unsettled).await;
-        let late = late.ok_or(SubscribeError::Closed)?;
-        // Members that have ended before now are no loss to this subscription.
-        _ = self.mesh.runtime.timeout_at(deadline, monitor::check_leavers(&self.mesh)).await;
-        self.mesh.with(|State { feeds, .. }, effects| {
-            late.into_iter().for_each(|run| feeds.give_up(run, effects));
-            feeds.sink.open(id, self.mesh.runtime.now(), effects);
-        });
-        Ok(subscription)
+        let topic = topic.into();
+        self.mesh.with(|state, effects| state.feeds.sink.add(topic, layout, waker.clone(), effects))
+    }
+
+    /// Waits until the publishers know of the subscription `id`, and opens it.
+    #[inline(never)]
+    fn open_subscriber(&self, id: InboxId) -> BoxFuture<'_, Result<(), SubscribeError>> {
+        Box::pin(async move {
+            let deadline = self.mesh.runtime.now().mono + MEMBER_WAIT_MAX;
+            let unannounced = self.mesh.probe(Probing::WhileStarting, MEMBER_WAIT_MAX).await;
+            let unsettled = |state: &State<Messages>, view: &Snapshot| {
+                // A member that has announced its leave can publish until its stream ends.
+                let publishers = state.members(view, &unannounced).chain(state.feeds.leavers());
+                publishers.filter(|run| !state.feeds.sink.is_settled(id, *run)).collect()
+            };
+            let late = self.mesh.wait_for_none(deadline, unsettled).await;
+            let late = late.ok_or(SubscribeError::Closed)?;
+            // Members that have ended before now are no loss to this subscription.
+            _ = self.mesh.runtime.timeout_at(deadline, monitor::check_leavers(&self.mesh)).await;
+            self.mesh.with(|State { feeds, .. }, effects| {
+                late.into_iter().for_each(|run| feeds.give_up(run, effects));
+                feeds.sink.open(id, self.mesh.runtime.now(), effects);
+            });
+            Ok(())
+        })
     }
 
     /// Queues `message` for every subscription to `topic`, also for those of this node.
@@ -263,7 +287,12 @@ impl Topics {
     /// # Errors
     /// See [`SyncError`].
     pub async fn ready(&self) -> Result<(), SyncError> {
-        self.mesh.sync(Probing::Always, self.timeout, is_ready).await
+        self.ready_boxed().await
+    }
+
+    #[inline(never)]
+    fn ready_boxed(&self) -> BoxFuture<'_, Result<(), SyncError>> {
+        Box::pin(self.mesh.sync(Probing::Always, self.timeout, is_ready))
     }
 }
 

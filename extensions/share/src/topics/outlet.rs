@@ -8,6 +8,7 @@ use std::time::Duration;
 use chinwag::monitoring::Counter;
 use chinwag::protocol::time::Instant;
 use futures_lite::future::yield_now;
+use futures_util::future::BoxFuture;
 
 use super::backlog::WhenFull;
 use super::wire::{Message, OVERHEAD_LEN};
@@ -79,7 +80,7 @@ impl Outlet {
     /// message is queued only in the poll that returns `Ok`.
     pub(super) async fn publish(&self, message: Message<'_>) -> Result<(), PublishError> {
         if !self.is_introduced.load(Ordering::Relaxed) {
-            Box::pin(self.introduce()).await;
+            self.introduce().await;
         }
         let len = OVERHEAD_LEN + message.bytes.len();
         if self.turn_len.fetch_add(len, Ordering::Relaxed) > TURN_LEN {
@@ -95,15 +96,18 @@ impl Outlet {
     /// Waits up to `MEMBER_WAIT_MAX` until the other members have sent their subscriptions.
     /// Otherwise this node could publish and end before they learn that it runs the extension, and
     /// they would not even report a gap.
-    async fn introduce(&self) {
-        if self.mesh.node.upgrade().is_none_or(|node| node.view().members().is_empty()) {
-            return;
-        }
-        let now = self.mesh.runtime.now().mono;
-        let left = self.introduces_until.get_or_init(|| now + MEMBER_WAIT_MAX).since(now);
-        let has_attached = |state: &State<Messages>, run| state.sessions.source.has_begun(run);
-        _ = self.mesh.wait(Probing::WhileStarting, left, has_attached).await;
-        self.is_introduced.store(true, Ordering::Relaxed);
+    #[inline(never)]
+    fn introduce(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if self.mesh.node.upgrade().is_none_or(|node| node.view().members().is_empty()) {
+                return;
+            }
+            let now = self.mesh.runtime.now().mono;
+            let left = self.introduces_until.get_or_init(|| now + MEMBER_WAIT_MAX).since(now);
+            let has_attached = |state: &State<Messages>, run| state.sessions.source.has_begun(run);
+            _ = self.mesh.wait(Probing::WhileStarting, left, has_attached).await;
+            self.is_introduced.store(true, Ordering::Relaxed);
+        })
     }
 
     /// Queues `message` for remote and local subscribers, unless a send queue is full or this node
@@ -128,16 +132,25 @@ impl Outlet {
         Push::Done(Ok(()))
     }
 
-    async fn publish_with_space(&self, message: Message<'_>) -> Result<(), PublishError> {
-        let (number, waker) = (self.waits.fetch_add(1, Ordering::Relaxed), TaskWaker::default());
-        let mut call = WaitingCall { outlet: self, number, waker: waker.clone(), waits_for: None };
-        loop {
-            let attempt =
-                self.mesh.until(&waker, |state, effects| call.poll(state, message, effects));
-            if let Ok(result) = self.mesh.runtime.timeout(self.check_interval(), attempt).await {
-                return result;
+    #[inline(never)]
+    fn publish_with_space<'a>(
+        &'a self,
+        message: Message<'a>,
+    ) -> BoxFuture<'a, Result<(), PublishError>> {
+        Box::pin(async move {
+            let (number, waker) =
+                (self.waits.fetch_add(1, Ordering::Relaxed), TaskWaker::default());
+            let mut call =
+                WaitingCall { outlet: self, number, waker: waker.clone(), waits_for: None };
+            loop {
+                let attempt =
+                    self.mesh.until(&waker, |state, effects| call.poll(state, message, effects));
+                if let Ok(result) = self.mesh.runtime.timeout(self.check_interval(), attempt).await
+                {
+                    return result;
+                }
             }
-        }
+        })
     }
 
     fn check_interval(&self) -> Duration {

@@ -109,13 +109,15 @@ impl RedbStorage {
     /// # Errors
     /// As [`RedbStorage::open`].
     pub async fn open_with(path: impl Into<PathBuf>, cache_len: usize) -> Result<Self, RedbError> {
-        Self::open_file(path.into(), cache_len, Some(Head::random(HALF_LEN)))?.await
+        let opening = Self::open_file(path.into(), cache_len, Some(Head::random(HALF_LEN)))?;
+        opening.await
     }
 
     /// Like [`RedbStorage::open`], but a new file gets the format of release 0.1.6. For tests.
     #[doc(hidden)]
     pub async fn open_without_journal(path: impl Into<PathBuf>) -> Result<Self, RedbError> {
-        Self::open_file(path.into(), CACHE_LEN_DEFAULT, None)?.await
+        let opening = Self::open_file(path.into(), CACHE_LEN_DEFAULT, None)?;
+        opening.await
     }
 
     #[inline(never)]
