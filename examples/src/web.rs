@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::runtime::BoxFuture;
 use chinwag::{Node, OPENMETRICS_END, OPENMETRICS_TYPE, WeakNode};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
@@ -42,14 +43,21 @@ pub async fn serve<F>(
     other: impl Fn(Request<Incoming>) -> F + Send + Sync + 'static,
 ) -> io::Result<SocketAddr>
 where
-    F: Future<Output = Answer> + Send,
+    F: Future<Output = Answer> + Send + 'static,
 {
     let listener = TcpListener::bind(addr).await.map_err(|error| {
         io::Error::new(error.kind(), format!("cannot serve HTTP on {addr}: {error}"))
     })?;
     let bound = listener.local_addr()?;
+    spawn_server(node, listener, Arc::new(move |request| Box::pin(other(request))));
+    Ok(bound)
+}
+
+/// The handler of the other paths. It is boxed, so that the server is compiled only in this crate.
+type Other = Arc<dyn Fn(Request<Incoming>) -> BoxFuture<Answer> + Send + Sync>;
+
+fn spawn_server(node: &Node, listener: TcpListener, other: Other) {
     let weak = node.downgrade();
-    let other = Arc::new(other);
     node.spawn(async move {
         loop {
             let Ok((stream, _)) = listener.accept().await else {
@@ -74,7 +82,6 @@ where
             node.spawn(async move { _ = connection.await });
         }
     });
-    Ok(bound)
 }
 
 fn of_node(node: &WeakNode, path: &str) -> Option<Answer> {

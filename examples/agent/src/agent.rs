@@ -86,7 +86,7 @@ use serde_json::Value;
 use tracing_subscriber::filter::LevelFilter;
 
 use args::{Args, Generate};
-use commands::Ended;
+use commands::{Boxed, Ended, More};
 use output::Output;
 pub use services::{Echo, Greeter};
 
@@ -99,7 +99,7 @@ pub type Started = Result<(Node, Watch), Box<dyn Error>>;
 /// Parses the command line `args`, has `start` create the node, and serves commands until the end.
 pub fn main(
     args: impl IntoIterator<Item = OsString>,
-    start: impl AsyncFnOnce(Args, Arc<dyn Runtime>) -> Started,
+    start: impl AsyncFnOnce(Args, Arc<dyn Runtime>) -> Started + 'static,
 ) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
     match Generate::parse(&args) {
@@ -120,11 +120,25 @@ pub fn main(
 
 /// Runs an agent with extra commands. `begin` is called once the node has started, and returns the
 /// handler for those commands.
-pub fn run<M: AsyncFn(&str) -> Option<Value>>(
+pub fn run<M: AsyncFn(&str) -> Option<Value> + 'static>(
     args: Args,
-    start: impl AsyncFnOnce(Args, Arc<dyn Runtime>) -> Started,
-    begin: impl AsyncFnOnce(&Node, &Output) -> Result<M, String>,
+    start: impl AsyncFnOnce(Args, Arc<dyn Runtime>) -> Started + 'static,
+    begin: impl AsyncFnOnce(&Node, &Output) -> Result<M, String> + 'static,
 ) -> ExitCode {
+    let start: Start = Box::new(|args, runtime| Box::pin(start(args, runtime)));
+    let begin: Begin = Box::new(|node, output| {
+        Box::pin(async move { Ok(Box::new(begin(node, output).await?) as Box<dyn More>) })
+    });
+    run_boxed(args, start, begin)
+}
+
+type Start = Box<dyn FnOnce(Args, Arc<dyn Runtime>) -> Boxed<'static, Started>>;
+
+type Begin =
+    Box<dyn for<'a> FnOnce(&'a Node, &'a Output) -> Boxed<'a, Result<Box<dyn More>, String>>>;
+
+/// [`run`] without type parameters, so that the agent is not compiled again for each example.
+fn run_boxed(args: Args, start: Start, begin: Begin) -> ExitCode {
     // A demo kills its agents on purpose, and their warnings would clutter its output.
     if !args.tethered {
         let log = tracing_subscriber::fmt().with_writer(io::stderr).log_internal_errors(false);
@@ -143,11 +157,11 @@ fn failed(reason: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-async fn live<M: AsyncFn(&str) -> Option<Value>>(
+async fn live(
     args: Args,
     runtime: Arc<dyn Runtime>,
-    start: impl AsyncFnOnce(Args, Arc<dyn Runtime>) -> Started,
-    begin: impl AsyncFnOnce(&Node, &Output) -> Result<M, String>,
+    start: Start,
+    begin: Begin,
 ) -> Result<(), String> {
     let termination =
         termination().map_err(|error| format!("cannot listen for signals: {error}"))?;
@@ -163,7 +177,7 @@ async fn live<M: AsyncFn(&str) -> Option<Value>>(
         is_asked().await;
         Ended::Asked
     };
-    if or(commands::serve(&node, &output, is_tethered, more), asked).await == Ended::Asked {
+    if or(commands::serve(&node, &output, is_tethered, &*more), asked).await == Ended::Asked {
         // The node shuts down even if the leave fails or a second signal interrupts it.
         or(async { _ = node.leave().await }, is_asked()).await;
     }

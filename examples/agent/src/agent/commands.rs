@@ -4,6 +4,7 @@ use std::fmt;
 use std::future::pending;
 use std::io::Stdin;
 use std::net::SocketAddr;
+use std::pin::Pin;
 
 use blocking::Unblock;
 use chinwag::{Consistency, Member, Metadata, Node, NodeId, Timestamp};
@@ -28,18 +29,32 @@ pub(super) enum Ended {
     Untethered,
 }
 
+pub(super) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
+
+/// The handler of an example's extra commands.
+pub(super) trait More {
+    /// Returns the answer to `line`, or `None` if it is not an extra command.
+    fn answer<'a>(&'a self, line: &'a str) -> Boxed<'a, Option<Value>>;
+}
+
+impl<F: AsyncFn(&str) -> Option<Value>> More for F {
+    fn answer<'a>(&'a self, line: &'a str) -> Boxed<'a, Option<Value>> {
+        Box::pin(self(line))
+    }
+}
+
 /// Answers commands in order until `leave`, or until stdin closes if `is_tethered` is set. Each
 /// line is offered to `more` first.
 pub(super) async fn serve(
     node: &Node,
     output: &Output,
     is_tethered: bool,
-    more: impl AsyncFn(&str) -> Option<Value>,
+    more: &dyn More,
 ) -> Ended {
     let mut stdin = BufReader::new(Unblock::new(std::io::stdin()));
     while let Some(line) = next_line(&mut stdin).await {
         if let Ok(line) = &line
-            && let Some(answer) = more(line).await
+            && let Some(answer) = more.answer(line).await
         {
             output.say(&answer).await;
             continue;
