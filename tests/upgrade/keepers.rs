@@ -1,5 +1,5 @@
-//! Rolls a store (`replica.rs`) to another build, while the hand-over of replica 3 is pending and
-//! replica 5 has a file but has never joined.
+//! Rolls a store (`process/replica.rs`) to another build, while the hand-over of replica 3 is
+//! pending and replica 5 has a file but has never joined.
 
 use std::path::Path;
 

@@ -1,7 +1,7 @@
 //! Kills several processes of `survivor.rs` at once, idle and under calls, also in clusters that
 //! mix the release with the tree. Prints how soon all survivors knew.
 //!
-//! Arguments: `RELEASED_SURVIVOR SURVIVOR`.
+//! Arguments: `RELEASED_PROCESS PROCESS`.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -68,6 +68,7 @@ impl Cluster {
     fn start(&mut self, program: &Path, load: Load) -> Outcome {
         let id = self.processes.len() + 1;
         let mut child = Command::new(program)
+            .arg("survivor")
             .args([id.to_string(), format!("{load:?}").to_lowercase()])
             .args(&self.seed)
             .stdin(Stdio::piped())
@@ -76,7 +77,7 @@ impl Cluster {
         let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
         self.processes.push(Process(child));
         let first = lines.next().ok_or("a node has ended")??;
-        let port = first.strip_prefix("listening ").ok_or("a node names no port")?;
+        let port = first.strip_prefix("listening ").ok_or(format!("node {id}: {first}"))?;
         self.seed.get_or_insert(format!("127.0.0.1:{port}"));
         let sender = self.sender.clone();
         std::thread::spawn(move || {
@@ -148,7 +149,7 @@ fn run(programs: &[PathBuf; 2], survivors: &[Build], killed: &[Build], load: Loa
 
 fn run_all() -> Outcome {
     let args: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();
-    let programs = &args.try_into().map_err(|_| "RELEASED_SURVIVOR SURVIVOR")?;
+    let programs = &args.try_into().map_err(|_| "RELEASED_PROCESS PROCESS")?;
     // Idle clusters cost no CPU, so they run at the same time. Busy ones take turns.
     std::thread::scope(|scope| {
         let idle = OUTAGES.map(|(survivors, killed)| {

@@ -1,8 +1,9 @@
-//! Upgrades a cluster of three processes (`node.rs`) one node at a time, and takes it back.
+//! Upgrades a cluster of three processes (`process/node.rs`) one at a time, and takes it back.
 //!
-//! Arguments: `FOLDER RELEASED_NODE RELEASED_TOOL NODE TOOL`. With
-//! `FOLDER RELEASED_REPLICA REPLICA`, it runs `keepers.rs` instead.
+//! Arguments: `nodes|keepers|groups FOLDER`. The last two run the modules of these names instead.
+//! The folder has the programs `release-process`, `release-tool`, `tree-process` and `tree-tool`.
 
+mod groups;
 mod keepers;
 
 use std::collections::BTreeMap;
@@ -21,10 +22,17 @@ const IDS: [u8; 3] = [1, 2, 3];
 /// Writes that a node misses while it is stopped, at least.
 const WRITES_MISSED: usize = 6;
 
-/// The node program of one side of the upgrade.
-struct Build {
+/// One side of the upgrade, and the role in which its program runs.
+struct Build<'a> {
     name: &'static str,
-    node: PathBuf,
+    role: &'static str,
+    folder: &'a Path,
+}
+
+impl Build<'_> {
+    fn command(&self, program: &str) -> Command {
+        Command::new(self.folder.join(format!("{}-{program}", self.name)))
+    }
 }
 
 /// A running node. Dropping it kills the process.
@@ -60,7 +68,9 @@ impl Cluster {
     /// Starts a node, and returns the number of entries that it found in its file.
     fn start(&mut self, id: u8, build: &Build) -> Outcome<usize> {
         let others = self.ports.iter().filter(|(other, _)| **other != id);
-        let mut child = Command::new(&build.node)
+        let mut child = build
+            .command("process")
+            .arg(build.role)
             .args([id.to_string(), self.ports.get(&id).unwrap_or(&0).to_string()])
             .arg(&self.folder)
             .args(others.map(|(_, port)| format!("127.0.0.1:{port}")))
@@ -152,7 +162,7 @@ impl Cluster {
     }
 
     /// Has a tool join through a node and question it.
-    fn question(&self, (build, tool): (&Build, &Path), id: u8) -> Outcome {
+    fn question(&self, build: &Build, id: u8) -> Outcome {
         let (seed, node) = (format!("127.0.0.1:{}", self.ports[&id]), self.processes[&id].build);
         for (command, key, lines_min) in [
             ("members".to_owned(), "\"alive\"", 3),
@@ -162,7 +172,7 @@ impl Cluster {
             (format!("why {id}"), "\"event\"", 1),
             ("keys list".to_owned(), "\"key\"", 1),
         ] {
-            let mut ask = Command::new(tool);
+            let mut ask = build.command("tool");
             ask.args(["--json", "--cluster", "rolling", "--timeout", "60s", "--seed", &seed])
                 .arg("--secret")
                 .arg(self.folder.join("secret"))
@@ -190,26 +200,35 @@ impl Cluster {
     }
 }
 
-fn roll() -> Outcome {
-    let args: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();
-    let build = |name, node: &PathBuf| Build { name, node: node.clone() };
-    if let [folder, released, tree] = &args[..] {
-        let (released, tree) = (build("release", released), build("tree", tree));
-        keepers::roll(folder, &released, &tree)?;
-        return keepers::roll(folder, &tree, &released);
+fn run() -> Outcome {
+    const USAGE: &str = "nodes|keepers|groups FOLDER";
+    let args = Vec::from_iter(std::env::args().skip(1));
+    let [story, folder] = &args[..] else { return Err(USAGE.into()) };
+    let folder = Path::new(folder);
+    let released = |role| Build { name: "release", role, folder };
+    let tree = |role| Build { name: "tree", role, folder };
+    match story.as_str() {
+        "nodes" => roll(folder, &released("node"), &tree("node")),
+        "keepers" => {
+            keepers::roll(folder, &released("replica"), &tree("replica"))?;
+            keepers::roll(folder, &tree("replica"), &released("replica"))
+        }
+        "groups" => {
+            groups::roll(folder, &released("voter"), &tree("voter"))?;
+            groups::roll(folder, &tree("voter"), &released("voter"))
+        }
+        _ => Err(USAGE.into()),
     }
-    let [folder, released_node, released_tool, node, tool] = &args[..] else {
-        return Err("FOLDER RELEASED_NODE RELEASED_TOOL NODE TOOL".into());
-    };
-    let (released, tree) = (build("release", released_node), build("tree", node));
+}
 
-    let mut cluster = Cluster::new(folder.clone());
+fn roll(folder: &Path, released: &Build, tree: &Build) -> Outcome {
+    let mut cluster = Cluster::new(folder.into());
     for id in IDS {
-        cluster.start(id, &released)?;
+        cluster.start(id, released)?;
     }
     cluster.command(&IDS, "load")?;
     cluster.check()?;
-    for (next, other) in [(&tree, (&released, &**released_tool)), (&released, (&tree, &**tool))] {
+    for (next, other) in [(tree, released), (released, tree)] {
         for id in IDS {
             cluster.replace(id, next)?;
             cluster.question(other, id)?;
@@ -219,7 +238,7 @@ fn roll() -> Outcome {
 }
 
 fn main() -> ExitCode {
-    match roll() {
+    match run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("compat: the rolling upgrade failed: {error}");

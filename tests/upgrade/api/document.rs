@@ -1,5 +1,6 @@
 //! [`Library`]: a crate for users, and rustdoc's JSON of it. `cargo doc` would check all
-//! dependencies again for each choice of features; this checks them once, and runs rustdoc itself.
+//! dependencies again for each choice of features; this runs rustdoc itself, on dependencies that
+//! are compiled once.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,6 +13,10 @@ use crate::{Outcome, list, string};
 
 /// The folders in which a release can have a workspace.
 const WORKSPACES: [&str; 3] = [".", "integrations", "adapters/compio"];
+
+/// The file in which a checkout can have cargo's messages of a build. In that build, each library
+/// on which another one depends has all its features.
+const BUILT: &str = "built.json";
 
 /// The packages that are not for users. The first release marks none as published.
 const PRIVATE: [&str; 7] = ["agent", "benches", "checks", "examples", "fuzz", "hosts", "tests"];
@@ -32,14 +37,17 @@ pub struct Library {
 }
 
 impl Library {
-    /// Checks all libraries of a checkout that are for users, and returns them.
+    /// Returns all libraries of a checkout that are for users.
     pub fn all(checkout: &Path) -> Outcome<Vec<Self>> {
+        let file = checkout.join(BUILT);
+        let built = if file.exists() { values(&fs::read(file)?)? } else { Vec::new() };
         let manifests = WORKSPACES.map(|folder| checkout.join(folder).join("Cargo.toml"));
-        let found = manifests.iter().filter(|it| it.exists()).map(|it| Self::of_workspace(it));
+        let found =
+            manifests.iter().filter(|it| it.exists()).map(|it| Self::of_workspace(it, &built));
         Ok(found.collect::<Outcome<Vec<_>>>()?.into_iter().flatten().collect())
     }
 
-    fn of_workspace(manifest: &Path) -> Outcome<Vec<Self>> {
+    fn of_workspace(manifest: &Path, built: &[Value]) -> Outcome<Vec<Self>> {
         let metadata = cargo(manifest, &["metadata", "--no-deps", "--format-version=1"])?.remove(0);
         let is_for_users = |it: &&Value| {
             let name = string(&it["name"]).strip_prefix("chinwag");
@@ -47,15 +55,28 @@ impl Library {
                 && library_of(it).is_some()
         };
         let packages = Vec::from_iter(list(&metadata["packages"]).iter().filter(is_for_users));
-        let mut check = vec!["check", "--all-features", "--message-format=json-render-diagnostics"];
-        packages.iter().for_each(|it| check.extend(["--package", string(&it["name"])]));
-        let artifacts = cargo(manifest, &check)?;
-        let resolved = cargo(manifest, &["metadata", "--all-features", "--format-version=1"])?;
-        let library = |package: &Value| {
+        let resolve =
+            ["metadata", "--all-features", "--filter-platform=host-tuple", "--format-version=1"];
+        let resolved = cargo(manifest, &resolve)?;
+        let dependencies = |package: &Value| {
             let nodes = list(&resolved[0]["resolve"]["nodes"]);
             let node = nodes.iter().find(|it| it["id"] == package["id"]).expect("it is resolved");
-            let externs = list(&node["deps"]).iter().filter_map(|it| {
-                Some(format!("--extern={}={}", string(&it["name"]), compiled(&artifacts, it)?))
+            list(&node["deps"]).iter().filter(|it| is_normal(it))
+        };
+        let mut check = vec!["check", "--message-format=json-render-diagnostics"];
+        if built.is_empty() {
+            check.push("--all-features");
+            packages.iter().for_each(|it| check.extend(["--package", string(&it["name"])]));
+        } else {
+            let all = packages.iter().flat_map(|it| dependencies(it));
+            let missing = all.filter(|it| compiled(built, it).is_none());
+            missing.for_each(|it| check.extend(["--package", string(&it["pkg"])]));
+        }
+        let checked = if check.contains(&"--package") { cargo(manifest, &check)? } else { vec![] };
+        let library = |package: &Value| {
+            let externs = dependencies(package).filter_map(|it| {
+                let file = compiled(built, it).or_else(|| compiled(&checked, it))?;
+                Some(format!("--extern={}={file}", string(&it["name"])))
             });
             let target = string(&metadata["target_directory"]).into();
             Self { package: package.clone(), externs: externs.collect(), target }
@@ -119,9 +140,16 @@ fn cargo(manifest: &Path, arguments: &[&str]) -> Outcome<Vec<Value>> {
     if !output.status.success() {
         return Err(format!("`cargo {}` failed on {}", arguments[0], manifest.display()).into());
     }
-    Ok(serde_json::Deserializer::from_slice(&output.stdout)
-        .into_iter()
-        .collect::<Result<_, _>>()?)
+    values(&output.stdout)
+}
+
+fn values(json: &[u8]) -> Outcome<Vec<Value>> {
+    Ok(serde_json::Deserializer::from_slice(json).into_iter().collect::<Result<_, _>>()?)
+}
+
+/// Returns whether the library itself has this dependency, and not only its tests or its build.
+fn is_normal(dependency: &Value) -> bool {
+    list(&dependency["dep_kinds"]).iter().any(|it| it["kind"].is_null())
 }
 
 /// Returns the compiled file of a dependency. If macros use it too, cargo has also built it for

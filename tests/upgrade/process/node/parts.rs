@@ -1,48 +1,20 @@
 //! Traffic that needs b9e977b3: the registry, topics, leases and a Raft group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use chinwag_leases::{Lease, Leases, Slots};
-use chinwag_openraft::{RedbLog, Replicated, Settings, StateMachine};
+use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_share::{Item, Registry, RegistryExtension, Subscription, Topics, TopicsExtension};
 use chinwag_tokio::{Node, NodeId, Status, View, message, service};
 
-use crate::{Met, Outcome, PATIENCE, PAUSE, Traffic, until};
+use super::{Met, Outcome, PATIENCE, PAUSE, Traffic, until};
+use crate::keys::{Add, Keys};
 
 const VOTERS: [u64; 3] = [1, 2, 3];
 const SLOTS: u32 = 16;
-
-/// The state of the Raft group: all keys that were written.
-#[derive(Default)]
-struct Keys(BTreeSet<String>);
-
-impl StateMachine for Keys {
-    const NAME: &'static str = "keys";
-    type Command = String;
-    type Output = ();
-    type Query = ();
-    type Answer = BTreeSet<String>;
-    type Snapshot = BTreeSet<String>;
-
-    fn apply(&mut self, key: String) {
-        self.0.insert(key);
-    }
-
-    fn query(&self, (): ()) -> BTreeSet<String> {
-        self.0.clone()
-    }
-
-    fn snapshot(&self) -> BTreeSet<String> {
-        self.0.clone()
-    }
-
-    fn restore(&mut self, keys: BTreeSet<String>) {
-        self.0 = keys;
-    }
-}
 
 #[message]
 struct Tick {
@@ -135,8 +107,9 @@ impl Parts {
 
     /// Adds a key to the Raft group. A change of leader can fail one write, which is repeated.
     pub async fn write(&self, key: &str) -> Outcome {
-        if self.group.write(key.to_owned()).await.is_err() {
-            self.group.write(key.to_owned()).await?;
+        let add = Add { key: key.to_owned(), ..Add::default() };
+        if self.group.write(add.clone()).await.is_err() {
+            self.group.write(add).await?;
         }
         Ok(())
     }
@@ -156,7 +129,7 @@ impl Parts {
 
     /// Fails if the Raft group lacks an acknowledged key. Each begins with `+` or `-`.
     pub async fn check(&self, acked: &[&str]) -> Outcome {
-        let keys = self.group.read(()).await?;
+        let keys = self.group.read(()).await?.keys;
         match acked.iter().find(|key| !keys.contains(&key[1..])) {
             Some(key) => Err(format!("the Raft group has lost the acknowledged {key}").into()),
             None => Ok(()),

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 
 use chinwag_tokio::{Context, NodeId, Status, View, message, service};
 
-use crate::{Outcome, Traffic, Worker};
+use super::{Outcome, Traffic, Worker};
 
 /// Letters in one round.
 const COUNT: u32 = 20;

@@ -19,7 +19,6 @@ mod letters;
 mod parts;
 
 use std::collections::BTreeSet;
-use std::error::Error;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -34,7 +33,7 @@ use chinwag_tokio::{
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+use crate::Outcome;
 
 /// The longest wait for anything. The host may be very busy.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -218,7 +217,7 @@ impl Worker {
     async fn write(&self, round: u64) -> Outcome {
         let key = format!("{}.{}.{round}", self.node.id(), self.node.epoch());
         self.keyspace.put(key.as_str(), value_of(&key), Consistency::Quorum).await?;
-        let is_deleted = round % 4 == 0;
+        let is_deleted = round.is_multiple_of(4);
         if is_deleted {
             self.keyspace.delete(key.as_str(), Consistency::Quorum).await?;
         }
@@ -339,9 +338,8 @@ async fn follow(mut watch: Watch, met: Met) {
     }
 }
 
-async fn start() -> Outcome<Worker> {
-    let args: Vec<String> = std::env::args().skip(1).collect();
-    let [id, port, folder, seeds @ ..] = &args[..] else { return Err("ID PORT FOLDER".into()) };
+async fn start(args: &[String]) -> Outcome<Worker> {
+    let [id, port, folder, seeds @ ..] = args else { return Err("ID PORT FOLDER".into()) };
     let (folder, met) = (PathBuf::from(folder), Met::default());
     let secret = folder.join("secret");
     if !secret.exists() {
@@ -379,8 +377,10 @@ async fn start() -> Outcome<Worker> {
     })
 }
 
-async fn run() -> Outcome {
-    let (worker, mut tasks) = (start().await?, JoinSet::new());
+#[tokio::main(worker_threads = 2)]
+pub async fn run(args: &[String]) -> Outcome {
+    let worker = start(args).await?;
+    let mut tasks = JoinSet::new();
     // This blocks the main thread alone. The end of stdin ends the node.
     for line in std::io::stdin().lines() {
         let line = line?;
@@ -402,15 +402,4 @@ async fn run() -> Outcome {
         println!("done {}", stats.documents + stats.tombstones);
     }
     Ok(())
-}
-
-#[tokio::main(worker_threads = 2)]
-async fn main() {
-    std::panic::set_hook(Box::new(|panic| {
-        println!("failed {}", panic.to_string().replace('\n', " "));
-        std::process::exit(1);
-    }));
-    if let Err(error) = run().await {
-        println!("failed {error}");
-    }
 }

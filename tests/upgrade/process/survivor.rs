@@ -5,13 +5,14 @@
 //! `listening PORT`, `settled COUNT` once it has known that many members for a while, and
 //! `died ID CAUSE`. The end of stdin ends it.
 
-use std::error::Error;
 use std::time::Duration;
 
 use chinwag_tokio::{
     Context, Event, Handler, Message, Methods, Node, Secret, Service, Status, View,
 };
 use tokio::time::{sleep, timeout};
+
+use crate::Outcome;
 
 /// The time without a change of the view after which observers have connected and pinged.
 const SETTLES_FOR: Duration = Duration::from_secs(2);
@@ -52,9 +53,8 @@ async fn call_everybody(node: Node) {
 }
 
 #[tokio::main(worker_threads = 1)]
-async fn main() -> Result<(), Box<dyn Error>> {
-    let args: Vec<String> = std::env::args().skip(1).collect();
-    let [id, load, seeds @ ..] = &args[..] else { return Err("ID idle|busy [SEED]".into()) };
+pub async fn run(args: &[String]) -> Outcome {
+    let [id, load, seeds @ ..] = args else { return Err("ID idle|busy [SEED]".into()) };
     std::thread::spawn(|| {
         std::io::stdin().lines().for_each(drop);
         std::process::exit(0);

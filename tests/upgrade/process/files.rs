@@ -3,20 +3,20 @@
 //! Its arguments are a step and a folder. The tree runs `create`. A release then runs `open` if it
 //! knows the journal, and otherwise `refuse`.
 
-use std::error::Error;
 use std::fs;
 use std::path::Path;
 
 use chinwag_openraft::{LogFault, RedbLog};
 use chinwag_store::{RedbError, RedbStorage, Storage};
 
+use crate::Outcome;
+
 const NAMES: [&str; 2] = ["closed", "unclosed"];
 const MARK: &str = "in the journal";
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
-    let args = Vec::from_iter(std::env::args().skip(1));
-    let [step, folder] = &args[..] else { return Err("STEP FOLDER".into()) };
+pub async fn run(args: &[String]) -> Outcome {
+    let [step, folder] = args else { return Err("STEP FOLDER".into()) };
     let file = |name: &str, extension| Path::new(folder).join(name).with_extension(extension);
     match step.as_str() {
         "create" => {

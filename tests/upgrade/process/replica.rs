@@ -11,23 +11,22 @@
 //! | `blocked` | waits until two more purges have been put off |
 //! | `leave` | leaves the cluster |
 
-use std::error::Error;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use chinwag_store::{RedbStorage, Storage, StoreExtension};
 use chinwag_tokio::{Config, Consistency, Node};
 
-type Outcome = Result<(), Box<dyn Error>>;
+use crate::Outcome;
 
 /// The longest wait for anything. The host may be very busy.
 const PATIENCE: Duration = Duration::from_secs(90);
 const INTERVAL: Duration = Duration::from_millis(200);
 const KEYSPACE: &str = "keepers";
 
-async fn run() -> Outcome {
-    let args: Vec<String> = std::env::args().skip(1).collect();
-    let [id, port, folder, seeds @ ..] = &args[..] else { return Err("ID PORT FOLDER".into()) };
+#[tokio::main(worker_threads = 2)]
+pub async fn run(args: &[String]) -> Outcome {
+    let [id, port, folder, seeds @ ..] = args else { return Err("ID PORT FOLDER".into()) };
     let file = Path::new(folder).join(format!("{id}.redb"));
     // The release will open this file too.
     #[cfg(feature = "without-journal")]
@@ -81,11 +80,4 @@ async fn run() -> Outcome {
         println!("done 0");
     }
     Ok(())
-}
-
-#[tokio::main(worker_threads = 2)]
-async fn main() {
-    if let Err(error) = run().await {
-        println!("failed {error}");
-    }
 }
