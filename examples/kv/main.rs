@@ -118,7 +118,7 @@ pub(crate) fn main() -> ExitCode {
         Ok(Mode::Demo(args)) => return demo::main(Program::this_as("node"), args),
         Err(exit) => return exit,
     };
-    agent::run(args.agent, start, async move |node: &Node, output: &Output| {
+    agent::run(args.agent, start, async |node: &Node, output: &Output| {
         let (store, held) = open(node, args.data, args.replicas_at_least.get()).await?;
         output
             .event("opened", json!({ "documents": held.documents, "tombstones": held.tombstones }))

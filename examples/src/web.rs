@@ -43,13 +43,18 @@ pub async fn serve<F>(
     other: impl Fn(Request<Incoming>) -> F + Send + Sync + 'static,
 ) -> io::Result<SocketAddr>
 where
-    F: Future<Output = Answer> + Send + 'static,
+    F: Future<Output = Answer> + Send,
 {
     let listener = TcpListener::bind(addr).await.map_err(|error| {
         io::Error::new(error.kind(), format!("cannot serve HTTP on {addr}: {error}"))
     })?;
     let bound = listener.local_addr()?;
-    spawn_server(node, listener, Arc::new(move |request| Box::pin(other(request))));
+    let other = Arc::new(other);
+    let boxed: Other = Arc::new(move |request| {
+        let other = other.clone();
+        Box::pin(async move { other(request).await })
+    });
+    spawn_server(node, listener, boxed);
     Ok(bound)
 }
 

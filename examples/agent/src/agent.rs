@@ -99,7 +99,7 @@ pub type Started = Result<(Node, Watch), Box<dyn Error>>;
 /// Parses the command line `args`, has `start` create the node, and serves commands until the end.
 pub fn main(
     args: impl IntoIterator<Item = OsString>,
-    start: impl AsyncFnOnce(Args, Arc<dyn Runtime>) -> Started + 'static,
+    start: impl AsyncFnOnce(Args, Arc<dyn Runtime>) -> Started,
 ) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
     match Generate::parse(&args) {
@@ -120,25 +120,25 @@ pub fn main(
 
 /// Runs an agent with extra commands. `begin` is called once the node has started, and returns the
 /// handler for those commands.
-pub fn run<M: AsyncFn(&str) -> Option<Value> + 'static>(
+pub fn run<M: AsyncFn(&str) -> Option<Value>>(
     args: Args,
-    start: impl AsyncFnOnce(Args, Arc<dyn Runtime>) -> Started + 'static,
-    begin: impl AsyncFnOnce(&Node, &Output) -> Result<M, String> + 'static,
+    start: impl AsyncFnOnce(Args, Arc<dyn Runtime>) -> Started,
+    begin: impl AsyncFnOnce(&Node, &Output) -> Result<M, String>,
 ) -> ExitCode {
-    let start: Start = Box::new(|args, runtime| Box::pin(start(args, runtime)));
-    let begin: Begin = Box::new(|node, output| {
-        Box::pin(async move { Ok(Box::new(begin(node, output).await?) as Box<dyn More>) })
+    let start: Start<'_> = Box::new(|args, runtime| Box::pin(start(args, runtime)));
+    let begin: Begin<'_> = Box::new(|node, output| {
+        Box::pin(async move { Ok(Box::new(begin(&node, &output).await?) as Box<dyn More>) })
     });
     run_boxed(args, start, begin)
 }
 
-type Start = Box<dyn FnOnce(Args, Arc<dyn Runtime>) -> Boxed<'static, Started>>;
+type Start<'a> = Box<dyn FnOnce(Args, Arc<dyn Runtime>) -> Boxed<'a, Started> + 'a>;
 
-type Begin =
-    Box<dyn for<'a> FnOnce(&'a Node, &'a Output) -> Boxed<'a, Result<Box<dyn More>, String>>>;
+type Begin<'a> =
+    Box<dyn FnOnce(Node, Arc<Output>) -> Boxed<'a, Result<Box<dyn More + 'a>, String>> + 'a>;
 
 /// [`run`] without type parameters, so that the agent is not compiled again for each example.
-fn run_boxed(args: Args, start: Start, begin: Begin) -> ExitCode {
+fn run_boxed(args: Args, start: Start<'_>, begin: Begin<'_>) -> ExitCode {
     // A demo kills its agents on purpose, and their warnings would clutter its output.
     if !args.tethered {
         let log = tracing_subscriber::fmt().with_writer(io::stderr).log_internal_errors(false);
@@ -160,8 +160,8 @@ fn failed(reason: &str) -> ExitCode {
 async fn live(
     args: Args,
     runtime: Arc<dyn Runtime>,
-    start: Start,
-    begin: Begin,
+    start: Start<'_>,
+    begin: Begin<'_>,
 ) -> Result<(), String> {
     let termination =
         termination().map_err(|error| format!("cannot listen for signals: {error}"))?;
@@ -170,7 +170,7 @@ async fn live(
     let is_tethered = args.tethered;
     let (node, watch) = start(args, runtime.clone()).await.map_err(|error| explain(&*error))?;
     output.listening(&node).await;
-    let more = begin(&node, &output).await?;
+    let more = begin(node.clone(), output.clone()).await?;
     let reported = spawned(&*runtime, output::report(watch, output.clone()));
 
     let asked = async {
