@@ -138,8 +138,8 @@ impl Outlet {
         message: Message<'a>,
     ) -> BoxFuture<'a, Result<(), PublishError>> {
         Box::pin(async move {
-            let (number, waker) =
-                (self.waits.fetch_add(1, Ordering::Relaxed), TaskWaker::default());
+            let number = self.waits.fetch_add(1, Ordering::Relaxed);
+            let waker = TaskWaker::default();
             let mut call =
                 WaitingCall { outlet: self, number, waker: waker.clone(), waits_for: None };
             loop {

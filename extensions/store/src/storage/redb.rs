@@ -109,25 +109,31 @@ impl RedbStorage {
     /// # Errors
     /// As [`RedbStorage::open`].
     pub async fn open_with(path: impl Into<PathBuf>, cache_len: usize) -> Result<Self, RedbError> {
-        let opening = Self::open_file(path.into(), cache_len, Some(Head::random(HALF_LEN)))?;
-        opening.await
+        Self::open_file(path.into(), cache_len, Some(Head::random(HALF_LEN))).await
     }
 
     /// Like [`RedbStorage::open`], but a new file gets the format of release 0.1.6. For tests.
     #[doc(hidden)]
     pub async fn open_without_journal(path: impl Into<PathBuf>) -> Result<Self, RedbError> {
-        let opening = Self::open_file(path.into(), CACHE_LEN_DEFAULT, None)?;
-        opening.await
+        Self::open_file(path.into(), CACHE_LEN_DEFAULT, None).await
     }
 
-    #[inline(never)]
-    fn open_file(
+    async fn open_file(
         path: PathBuf,
         cache_len: usize,
         head: Option<Head>,
-    ) -> Result<Task<Result<Self, RedbError>>, RedbError> {
+    ) -> Result<Self, RedbError> {
         check_real_files_allowed("RedbStorage::open_simulated")?;
-        Ok(unblock(move || {
+        Self::open_on_thread(path, cache_len, head).await
+    }
+
+    #[inline(never)]
+    fn open_on_thread(
+        path: PathBuf,
+        cache_len: usize,
+        head: Option<Head>,
+    ) -> Task<Result<Self, RedbError>> {
+        unblock(move || {
             if path.exists() {
                 // The process that created the file may have died before it synced the directory.
                 sync_folder_of(&path)?;
@@ -135,7 +141,7 @@ impl RedbStorage {
                 create(&path, head)?;
             }
             Self::start(Medium::file(&path)?, cache_len, path)
-        }))
+        })
     }
 
     /// Opens the storage, and starts its writer thread.
