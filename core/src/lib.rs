@@ -98,6 +98,8 @@ mod hash;
 pub mod id;
 pub mod layout;
 pub mod membership;
+#[doc(hidden)]
+pub mod queue;
 pub mod rng;
 pub mod rpc;
 pub mod seal;
