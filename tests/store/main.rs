@@ -24,6 +24,7 @@ mod operator;
 mod oracle;
 mod pressure;
 mod purging;
+mod queues;
 mod removal;
 mod roster;
 mod sick_voters;

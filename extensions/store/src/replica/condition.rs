@@ -79,7 +79,7 @@ impl Replica {
     pub(super) async fn probe_storage(&self) -> Result<Duration, StorageError> {
         let _saving = self.saving.lock().await;
         let began = self.runtime().now().mono;
-        self.tracked(self.storage()?.save_mark(join::MARK, self.state().join.to_mark())).await?;
+        self.tracked(1, self.storage()?.save_mark(join::MARK, self.state().join.to_mark())).await?;
         Ok(self.runtime().now().mono.since(began))
     }
 

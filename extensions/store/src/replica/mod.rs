@@ -12,7 +12,7 @@ mod golden;
 mod hearing;
 pub(crate) mod index;
 pub(crate) mod members;
-mod queue;
+pub(crate) mod queue;
 pub(crate) mod repair;
 mod saving;
 mod shelf;

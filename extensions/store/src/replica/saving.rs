@@ -154,7 +154,7 @@ impl Replica {
         // After a failed or cancelled save, any stored mark may differ from the state in memory.
         let saves_all = std::mem::replace(&mut *is_unsure, true);
         let save = async |name, mark| {
-            let saved = self.tracked(self.storage()?.save_mark(name, mark)).await;
+            let saved = self.tracked(1, self.storage()?.save_mark(name, mark)).await;
             self.counted(saved)
         };
         let floor = state.ledger.floor;
@@ -180,7 +180,7 @@ impl Replica {
 
     /// Saves the mark of [`vetting`]. An empty one voids an earlier one.
     pub(crate) async fn save_vetting(&self, mark: Bytes) -> Result<(), StorageError> {
-        let saved = self.tracked(self.storage()?.save_mark(vetting::MARK, mark)).await;
+        let saved = self.tracked(1, self.storage()?.save_mark(vetting::MARK, mark)).await;
         self.counted(saved)
     }
 

@@ -48,8 +48,8 @@ impl<'a> Waiting<'a> {
         Self { all, number }
     }
 
-    /// Records that the write, which `took` this time, has completed.
-    fn complete(self, took: Duration, now: Instant) -> Completion {
+    /// Records that the write of `keys` keys, which `took` this time, has completed.
+    fn complete(self, keys: usize, took: Duration, now: Instant) -> Completion {
         let mut writes = lock(self.all);
         if writes.waiting.front() == Some(&self.number) {
             writes.first_since = Some(now);
@@ -57,7 +57,7 @@ impl<'a> Waiting<'a> {
         let transaction = now.since(writes.stuck_since.replace(now).unwrap_or(now)).min(took);
         let calls = u32::try_from(writes.stuck_count).unwrap_or(u32::MAX);
         writes.stuck_count = writes.waiting.len() - 1;
-        Completion { took, transaction, calls }
+        Completion { took, transaction, calls, keys }
     }
 }
 
@@ -75,14 +75,14 @@ impl Drop for Waiting<'_> {
 }
 
 impl Replica {
-    /// Awaits `write`, which is a call of the storage, and records its progress.
-    pub(super) async fn tracked<T>(&self, write: impl Future<Output = T>) -> T {
+    /// Awaits `write`, which is a call of the storage for `keys` keys, and records its progress.
+    pub(super) async fn tracked<T>(&self, keys: usize, write: impl Future<Output = T>) -> T {
         let runtime = self.runtime();
         let began = runtime.now().mono;
         let waiting = Waiting::begin(&self.writes, began);
         let result = write.await;
         let now = runtime.now().mono;
-        let completion = waiting.complete(now.since(began), now);
+        let completion = waiting.complete(keys, now.since(began), now);
         self.queue.note_completion(completion, now);
         self.note_speed(completion);
         result

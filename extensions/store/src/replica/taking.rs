@@ -4,12 +4,13 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
+use chinwag::protocol::id::{fnv1a, fnv1a_from};
 use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::error::{LimitError, WriteError};
-use super::queue::{Entered, Turn};
+use super::queue::{Caller, Entered, Turn};
 use super::{Failure, Gate, Replica};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
@@ -172,29 +173,32 @@ impl Replica {
     /// stopped waiting. In that case the result of `kept` is dropped.
     pub(crate) async fn write<T: Send + 'static>(
         self: &Arc<Self>,
-        keyspace: &str,
+        name: &str,
         batch: Batch,
+        caller: &mut Caller<'_>,
         kept: impl FnOnce(&[(Key, Document)]) -> T + Send + 'static,
     ) -> Result<(Kept, T), WriteError> {
         let value_of = |value: &(Key, Option<Bytes>)| value.1.as_ref().map_or(0, Bytes::len);
         let len = room_for(batch.values.iter().map(|it| (&it.0, value_of(it))));
         let replica = self.clone();
-        let keyspace = keyspace.to_owned();
-        let write = move |turn: Turn| async move {
-            let written = replica.write_down(&keyspace, batch).await?;
+        let keyspace = name.to_owned();
+        let write = move |batch: Batch, mut turn: Turn| async move {
+            let written = replica.write_down(&keyspace, batch, &mut turn).await?;
             turn.finish();
             let kept = kept(&written.documents);
             Ok((written, kept))
         };
         let in_turn = async {
-            match self.queue.enter(len as usize) {
-                Entered::Begun(turn) => self.with_room(len, write(turn)).await,
+            let hash = |(key, _): &(Key, _)| fnv1a_from(fnv1a(name.as_bytes()), key.as_bytes());
+            let entered = caller.enter(len as usize, &mut batch.values.iter().map(hash));
+            match entered {
+                Entered::Begun(turn) => self.with_room(len, write(batch, turn)).await,
                 Entered::Waiting(place) => {
                     // Wait in a node task: a caller that stops polling would keep its turn.
                     let replica = self.clone();
                     let queued = async move {
                         let turn = place.turn().await;
-                        Box::pin(replica.with_room(len, write(turn))).await
+                        Box::pin(replica.with_room(len, write(batch, turn))).await
                     };
                     self.while_wanted(Box::pin(queued)).await?
                 }
@@ -227,7 +231,12 @@ impl Replica {
         self.while_wanted(Box::pin(queued)).await?
     }
 
-    async fn write_down(&self, keyspace: &str, mut batch: Batch) -> Result<Kept, WriteError> {
+    async fn write_down(
+        &self,
+        keyspace: &str,
+        mut batch: Batch,
+        turn: &mut Turn,
+    ) -> Result<Kept, WriteError> {
         self.become_keeper().await?;
         let _gate = self.enter(keyspace).await?;
         // The gate is held, so no purge happens between taking the turn and reading the index.
@@ -242,6 +251,7 @@ impl Replica {
         let cancelled = batch.drop_cancelled();
         let chosen = self.shelf(keyspace, |shelf| self.choose(shelf, wall, batch.values));
         let documents = chosen.ok_or(WriteError::Exhausted)?;
+        turn.note_versions();
         let stored = self.store(keyspace, &documents).await;
         self.shelf(keyspace, |shelf| {
             documents.iter().for_each(|(key, document)| shelf.release(key, document.version));
@@ -288,7 +298,7 @@ impl Replica {
         let storage = self.storage()?;
         let _change = self.changing.begin(documents);
         let merged = storage.merge(keyspace.to_owned(), documents.to_vec());
-        if let Err(error) = self.counted(self.tracked(merged).await) {
+        if let Err(error) = self.counted(self.tracked(documents.len(), merged).await) {
             self.note_failed_write(keyspace, &error);
             return Err(error);
         }
@@ -378,7 +388,7 @@ impl Replica {
         let storage = self.storage()?;
         let _change = self.changing.begin(&entries);
         let purged = storage.purge(keyspace.to_owned(), entries.clone());
-        if let Err(error) = self.counted(self.tracked(purged).await) {
+        if let Err(error) = self.counted(self.tracked(entries.len(), purged).await) {
             self.note_failed_write(keyspace, &error);
             return Err(error);
         }
@@ -426,7 +436,7 @@ impl Replica {
         let _gate = self.gate.write().await;
         if self.is_doubtful(keyspace) {
             // Writes wait for the rebuild, so it counts as one long write.
-            let (index, _) = self.tracked(self.read_index(keyspace)).await?;
+            let (index, _) = self.tracked(0, self.read_index(keyspace)).await?;
             self.watched(keyspace, |shelf, watching| {
                 watching.replace(&mut shelf.index, index);
                 shelf.is_doubtful = false;

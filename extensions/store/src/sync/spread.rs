@@ -11,6 +11,7 @@ use chinwag::{Code, NodeId, Status};
 use crate::model::key::Key;
 use crate::model::limits::{BATCH_MAX, QUEUE_MAX};
 use crate::model::lock;
+use crate::replica::queue::Background;
 use crate::replica::wire::{ArchivedReplicateReply, Replicate};
 use crate::replica::{Failure, Replica};
 use crate::sync::peers;
@@ -130,11 +131,12 @@ impl Spread {
     /// Sends the queue of `peer` in batches until it is empty. If a batch fails, drops the queue
     /// and requests an exchange instead.
     async fn work(&self, replica: &Replica, peer: NodeId) {
+        let background = replica.queue.background();
         while let Some((keyspace, keys)) = self.next_batch(peer) {
             // The keyspaces that wait now share one pause.
             let is_last = lock(&self.queues).get(&peer).is_none_or(Queue::is_empty);
             let (count, begun) = (keys.len(), replica.runtime().now().mono);
-            match self.send(replica, peer, &keyspace, keys).await {
+            match self.send(replica, peer, &keyspace, keys, &background).await {
                 Ok(()) => replica.counters().spread += count as u64,
                 Err(_) => {
                     let left = lock(&self.queues).remove(&peer).map_or(0, |queue| queue.len());
@@ -170,19 +172,21 @@ impl Spread {
         peer: NodeId,
         keyspace: &str,
         mut keys: Vec<Key>,
+        background: &Background<'_>,
     ) -> Result<(), Status> {
         let (mut is_again, mut ticket) = (false, None);
         while !keys.is_empty() {
             let node = replica.node()?;
             let (origin, badge) = (replica.freshness(ticket)?, replica.badge());
-            let part = &keys[..keys.len().min(replica.queue.background_batch_max())];
+            let part = &keys[..keys.len().min(background.batch_max())];
             let got = replica.get_some(keyspace, part).await.map_err(Failure::Storage)?;
             let documents = replica.docs(&got)?;
             let message = Replicate { origin, keyspace: keyspace.to_owned(), documents };
             let client = node.client::<StoreService>(peer).timeout(self.timeout);
             // Drop the handle, so that waiting for the reply does not keep the node alive.
             drop(node);
-            match *peers::send(&client, &message, badge).await?.body {
+            let sent = background.timed(got.len(), peers::send(&client, &message, badge));
+            match *sent.await?.body {
                 ArchivedReplicateReply::Kept { .. } => {
                     keys.drain(..got.len());
                     is_again = false;

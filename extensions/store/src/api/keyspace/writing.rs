@@ -11,6 +11,7 @@ use crate::model::key::Key;
 use crate::model::limits::{BATCH_LEN_MAX, VALUE_LEN_MAX};
 use crate::replica::Failure;
 use crate::replica::error::{LimitError, TooFew, WriteError};
+use crate::replica::queue::Caller;
 use crate::replica::taking::{Batch, Kept};
 use crate::replica::wire::{ArchivedReplicateReply, Doc, FreshnessClaim, Replicate, Ticket};
 use crate::roster::badge::Badge;
@@ -79,15 +80,15 @@ impl Keyspace {
         let shared = &self.shared;
         let node = self.shared.replica.node_for_user().await?;
         // Select the replicas before writing, so that an error for too few replicas has no effect.
-        let began = node.now().mono;
-        let until = began + shared.config.timeout;
+        let until = node.now().mono + shared.config.timeout;
         let plan = shared.plan(&node, (level, Access::Write), until);
         let plan = plan.await.map_err(WriteError::Select)?;
         if self.must_announce(&plan) {
             Box::pin(self.announce(until)).await?;
         }
-        let caller = shared.replica.queue.caller(began);
-        let written = match self.store(node, Batch { values, callers: Vec::new() }).await {
+        let mut caller = shared.replica.queue.caller();
+        let batch = Batch { values, callers: Vec::new() };
+        let written = match self.store(node, batch, &mut caller).await {
             Ok((stored, mut rest)) => {
                 stored.sending(self, &stored.documents).finish(level, plan, &mut rest).await
             }
@@ -109,12 +110,11 @@ impl Keyspace {
         let shared = &self.shared;
         let count = batch.values.len();
         let node = shared.replica.node().ok()?;
-        let began = node.now().mono;
-        let until = began + shared.config.timeout;
+        let until = node.now().mono + shared.config.timeout;
         let plan = shared.plan(&node, (level, Access::Write), until).now_or_never()?;
         let plan = plan.ok().filter(|it| !self.must_announce(it))?;
-        let caller = shared.replica.queue.caller(began);
-        let results = match self.store(node, batch).await {
+        let mut caller = shared.replica.queue.caller();
+        let results = match self.store(node, batch, &mut caller).await {
             Ok((stored, rest)) => {
                 let mut results = self.send_each(&stored, level, plan, rest).await;
                 for at in stored.cancelled {
@@ -195,11 +195,16 @@ impl Keyspace {
     }
 
     /// Gives the values of `batch` their versions, and stores them locally.
-    async fn store(&self, node: Node, batch: Batch) -> Result<(Stored, Rest), WriteError> {
+    async fn store(
+        &self,
+        node: Node,
+        batch: Batch,
+        caller: &mut Caller<'_>,
+    ) -> Result<(Stored, Rest), WriteError> {
         let keyspace = self.clone();
         let kept = move |documents: &[_]| Rest::new(keyspace, documents);
         let (Kept { origin, documents, cancelled }, rest) =
-            self.shared.replica.write(&self.name, batch, kept).await?;
+            self.shared.replica.write(&self.name, batch, caller, kept).await?;
         let until = node.now().mono + self.shared.config.timeout;
         Ok((Stored { node, until, origin, documents, cancelled }, rest))
     }

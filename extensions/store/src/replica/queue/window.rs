@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 
+use super::costs::{Costs, Transactions, Work};
 use crate::model::limits::{DOCUMENT_LEN_MIN, TAKEN_LEN_MAX};
 
 /// The size before any write was measured. It is small, because all replicas may begin a burst at
@@ -19,7 +20,7 @@ const LEN_FIRST: usize = 16 * DOCUMENT_LEN_MIN;
 const LEN_OF_SLOW_DISK: usize = 512 * DOCUMENT_LEN_MIN;
 
 /// The largest size. The rest of `TAKEN_LEN_MAX` is for the writes of peers.
-const LEN_MAX: usize = TAKEN_LEN_MAX / 3;
+pub(crate) const LEN_MAX: usize = TAKEN_LEN_MAX / 3;
 
 /// The factor by which each call's share of a transaction exceeds all recent writes if the disk has
 /// become slower. A burst makes a transaction longer too, but not that share.
@@ -28,7 +29,11 @@ const SUDDEN: u32 = 4;
 /// The number of late writes in a row, each of the smallest load, that shows a higher latency.
 const FUTILE_MAX: u32 = 3;
 
+/// The time of a write, in syncs, at which its two syncs take only a tenth of it.
+const SYNCS_MAX: u32 = 20;
+
 pub(super) struct Window {
+    timeout: Duration,
     /// The size, in bytes.
     len: usize,
     /// The time that a write may spend behind others in a storage without latency.
@@ -41,6 +46,9 @@ pub(super) struct Window {
     slowest_until: Instant,
     /// The count towards `FUTILE_MAX`.
     futile: u32,
+    transactions: Transactions,
+    /// The time of a transaction without documents, as far as it is proven.
+    sync: Duration,
 }
 
 /// The times of a call of the storage that has completed.
@@ -51,11 +59,15 @@ pub(crate) struct Completion {
     pub(crate) transaction: Duration,
     /// The number of calls that may have shared that transaction.
     pub(crate) calls: u32,
+    /// The number of keys that the call has written.
+    pub(crate) keys: usize,
 }
 
 /// A write of documents that has succeeded.
 #[derive(Clone, Copy)]
 pub(super) struct Sample {
+    /// The time in the queue, and the time after it.
+    pub(super) waited: Duration,
     pub(super) took: Duration,
     /// The bytes of the write, and of those that were ahead of it.
     pub(super) load: usize,
@@ -66,12 +78,15 @@ pub(super) struct Sample {
 impl Window {
     pub(super) fn new(timeout: Duration) -> Self {
         Self {
+            timeout,
             len: LEN_FIRST,
             target: timeout / 8,
             latency: Duration::ZERO,
             slowest: Duration::ZERO,
             slowest_until: Instant::ZERO,
             futile: 0,
+            transactions: Transactions::default(),
+            sync: Duration::ZERO,
         }
     }
 
@@ -80,7 +95,7 @@ impl Window {
     }
 
     pub(super) fn handle_completion(&mut self, completion: Completion, now: Instant) {
-        let Completion { took, transaction, calls } = completion;
+        let Completion { took, transaction, calls, keys } = completion;
         if transaction / calls.max(1) > SUDDEN * self.slowest {
             self.latency = transaction;
             if transaction > self.target {
@@ -92,12 +107,23 @@ impl Window {
             self.slowest_until = now + 2 * took;
         }
         self.latency = self.latency.min(self.slowest);
+        self.sync = self.sync.min(self.slowest);
+        // If more keys have hardly lengthened a transaction, the window need not grow in steps.
+        if let Some(Costs { sync, extra }) =
+            self.transactions.handle_call(Work { keys, time: transaction })
+        {
+            self.sync = sync;
+            self.len =
+                self.len.max(scaled(extra.keys * DOCUMENT_LEN_MIN, extra.time, self.target + sync));
+        }
     }
 
     /// Resizes the window. `patience` is the time after which callers give up, if they do.
     pub(super) fn handle_write(&mut self, sample: Sample, patience: Option<Duration>) {
-        // A write needs the running transaction and its own. The third lets the window grow.
-        let mut time_max = self.target + 3 * self.latency;
+        // Longer transactions lose less time to slow syncs, if the callers are known to wait.
+        let affordable = (sample.waited / 2).max(patience.unwrap_or_default() / 8 * 3);
+        let efficient = (SYNCS_MAX * self.sync).min(affordable).min(self.timeout / 4 * 3);
+        let mut time_max = self.time_max().max(efficient);
         if sample.took > time_max {
             self.len = scaled(sample.load, sample.took, time_max);
             self.futile = if sample.is_smallest { self.futile + 1 } else { 0 };
@@ -109,11 +135,22 @@ impl Window {
         self.futile = 0;
         if let Some(patience) = patience {
             // The caller also waits for its turn, and for another replica's storage.
-            time_max = time_max.min(patience / 4).max(self.target);
+            time_max = time_max.min(patience / 4).max(self.target + 3 * self.sync).max(efficient);
         }
         // A write that has just caught a transaction makes the storage seem faster than it is.
         let took = sample.took.max(self.slowest);
         self.len = self.len.max(scaled(sample.load, took, time_max));
+    }
+
+    /// Returns the size for a storage in which `load` bytes `took` that long.
+    pub(super) fn len_at_speed(&self, load: usize, took: Duration) -> usize {
+        scaled(load, took, self.time_max())
+    }
+
+    /// Returns the time from which a write is late.
+    fn time_max(&self) -> Duration {
+        // A write needs the running transaction and its own. The third lets the window grow.
+        self.target + 3 * self.latency
     }
 }
 

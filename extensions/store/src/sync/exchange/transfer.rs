@@ -11,6 +11,7 @@ use crate::model::document::Document;
 use crate::model::key::Key;
 use crate::model::limits::{EXCHANGE_IDLE_MAX, EXCHANGE_TIMEOUTS_MAX};
 use crate::model::range::{Range, hash_of};
+use crate::replica::queue::Background;
 use crate::replica::taking::Sender;
 use crate::replica::wire::{
     self, ArchivedFetched, ArchivedReplicateReply, Fetch, Freshness, Invalid, Replicate,
@@ -47,6 +48,9 @@ pub(super) struct Transfer<'a> {
     deadline: Instant,
     /// The number of requests since a transfer last gave either side a newer document.
     idle: AtomicUsize,
+    /// The batches for the local storage, and for the peer's.
+    fetches: Background<'a>,
+    pushes: Background<'a>,
 }
 
 impl<'a> Transfer<'a> {
@@ -59,7 +63,9 @@ impl<'a> Transfer<'a> {
         let time_max = replica.config.timeout.saturating_mul(EXCHANGE_TIMEOUTS_MAX);
         let node = replica.node()?;
         let (client, deadline) = (node.client(peer).timeout(time_max), node.now().mono + time_max);
-        Ok(Self { replica, client, badge, deadline, idle: 0.into() })
+        let fetches = replica.queue.background();
+        let pushes = replica.queue.background();
+        Ok(Self { replica, client, badge, deadline, idle: 0.into(), fetches, pushes })
     }
 
     /// Fetches and stores the peer's documents in `ranges` of the keyspace `name`.
@@ -76,8 +82,9 @@ impl<'a> Transfer<'a> {
             let origin = self.replica.checked(reply.origin.check_answer(ticket))?;
             let more = self.replica.checked(rest_of(&reply, ranges, after.as_ref()))?;
             loop {
-                let count = documents.len().min(self.replica.queue.background_batch_max());
-                match self.take(name, origin, documents.drain(..count).collect()).await? {
+                let count = documents.len().min(self.fetches.batch_max());
+                let taken = self.take(name, origin, documents.drain(..count).collect());
+                match self.fetches.timed(count, taken).await? {
                     ReplicateReply::Kept { .. } => self.replica.counters().fetched += count as u64,
                     _ => return Err(not_allowed("to take in what it gave")),
                 }
@@ -115,12 +122,13 @@ impl<'a> Transfer<'a> {
         while !keys.is_empty() {
             self.may_ask()?;
             let (origin, badge) = (self.replica.freshness(ticket)?, self.replica.badge());
-            let part = &keys[..keys.len().min(self.replica.queue.background_batch_max())];
+            let part = &keys[..keys.len().min(self.pushes.batch_max())];
             let got = self.replica.get_some(name, part).await.map_err(Failure::Storage)?;
             let documents = self.replica.docs(&got)?;
             let count = documents.len();
             let message = Replicate { origin, keyspace: name.to_owned(), documents };
-            match *self.body_of(peers::send(&self.client, &message, badge).await?)? {
+            let sent = self.pushes.timed(count, peers::send(&self.client, &message, badge));
+            match *self.body_of(sent.await?)? {
                 ArchivedReplicateReply::Kept { newer } => {
                     if (newer.to_native() as usize) < count {
                         self.idle.store(0, Relaxed);
