@@ -7,7 +7,7 @@ use chinwag::Status;
 use chinwag_openraft::Settings;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
-use futures_lite::future::zip;
+use futures_lite::future::{poll_once, zip};
 use futures_util::future::join_all;
 
 use super::{CLIENT, Group, add};
@@ -88,5 +88,21 @@ fn a_write_that_never_gets_a_turn_names_the_limit() {
         let (result, _) = zip(add(&client, 100), join_all((0..20).map(rival))).await;
         let error = result.expect_err("each of its sessions is forgotten");
         assert!(error.message.contains("forgets new sessions"), "{error}");
+    });
+}
+
+/// The first write opens the session, and the second waits for it.
+#[test]
+fn writes_that_are_not_polled_block_no_other() {
+    check(0..1, |world| async move {
+        let group = Group::start(&world).await;
+        let client = group.on(CLIENT);
+        let mut paused = [0, 1].map(|id| Box::pin(add(&client, id)));
+        assert!(poll_once(join_all(&mut paused)).await.is_none());
+        for result in join_all((2..5).map(|id| add(&client, id))).await {
+            result.expect("it needs no other write");
+        }
+        assert!(join_all(paused).await.iter().all(Result::is_ok));
+        assert_eq!(group.commands_sent(), 5 + 1, "they share one session");
     });
 }

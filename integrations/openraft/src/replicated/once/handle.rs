@@ -3,15 +3,20 @@
 use std::fmt;
 use std::num::NonZeroU32;
 use std::ops::Deref;
+use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Cbor, Code, NodeRuntime, Status};
+use futures_lite::future::or;
+use futures_util::FutureExt as _;
+use tokio::sync::oneshot;
 
 use super::slots::SharedSession;
 use super::table::SessionId;
 use super::{Once, SessionCommand, SessionReply};
 use crate::replicated::finder::pause_after;
+use crate::replicated::lock;
 use crate::replicated::peers::ended;
 use crate::replicated::router::is_passing;
 use crate::replicated::wire::Write;
@@ -121,20 +126,48 @@ impl<S: StateMachine> Sessions<S> {
     /// Returns the id of `session`. Opens it first, if it has no id or only a `forgotten` one.
     async fn session_id(
         &self,
+        session: &Arc<SharedSession>,
+        forgotten: &Forgotten,
+        began: Instant,
+    ) -> Result<SessionId, Status> {
+        if let Some(id) = forgotten.usable_id(session) {
+            return Ok(id);
+        }
+        // Wait in a task: a caller that stops polling would keep the lock from the other writes.
+        let (mut sender, receiver) = oneshot::channel();
+        let handle = self.clone();
+        let session = session.clone();
+        let forgotten = forgotten.clone();
+        self.runtime().spawn(async move {
+            let opened = handle.open_shared(&session, &forgotten, began).map(Some);
+            if let Some(result) = or(sender.closed().map(|()| None), opened).await {
+                let _wanted_or_not = sender.send(result);
+            }
+        });
+        let result = receiver.await;
+        // After the node has ended, nothing above waits.
+        self.runtime().cooperate().await;
+        result.unwrap_or_else(|_| Err(ended()))
+    }
+
+    /// Opens `session` and returns its id, unless another write does so first.
+    async fn open_shared(
+        &self,
         session: &SharedSession,
         forgotten: &Forgotten,
         began: Instant,
     ) -> Result<SessionId, Status> {
-        let locked = self.runtime().timeout_at(began + self.group.timeout, session.lock()).await;
-        let mut current = locked.map_err(|_| self.no_session())?;
-        current.take_if(|id| forgotten.0.contains(id));
-        if let Some(id) = *current {
+        let locked = self.runtime().timeout_at(began + self.group.timeout, session.opening.lock());
+        let _opening = locked.await.map_err(|_| self.no_session())?;
+        if let Some(id) = forgotten.usable_id(session) {
             return Ok(id);
         }
         if forgotten.is_table_too_small() {
             self.back_off(began).await;
         }
-        Ok(*current.insert(self.open(began).await?))
+        let id = self.open(began).await?;
+        *lock(&session.id) = Some(id);
+        Ok(id)
     }
 
     /// Sleeps for a random time that grows with the wait so far. Without it, new sessions could
@@ -214,10 +247,17 @@ impl<S: StateMachine> Sessions<S> {
 }
 
 /// The sessions in which the group has refused one write, because it did not know them.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Forgotten(Vec<SessionId>);
 
 impl Forgotten {
+    /// Returns the id of `session`. Removes it instead if it is one of these.
+    fn usable_id(&self, session: &SharedSession) -> Option<SessionId> {
+        let mut id = lock(&session.id);
+        id.take_if(|id| self.0.contains(id));
+        *id
+    }
+
     /// The first session may just have been idle, but a second one was opened during this write.
     fn is_table_too_small(&self) -> bool {
         self.0.len() > 1

@@ -8,8 +8,14 @@ use crate::replicated::lock;
 /// The number of slots in a session. With the number of sessions, it bounds the table's size.
 const SLOTS_PER_SESSION: u8 = 64;
 
-/// The id of a session, once it is open. The write that opens the session holds the lock meanwhile.
-pub(super) type SharedSession = tokio::sync::Mutex<Option<SessionId>>;
+/// A session, as its slots share it.
+#[derive(Default)]
+pub(super) struct SharedSession {
+    /// Its id, once it is open.
+    pub(super) id: Mutex<Option<SessionId>>,
+    /// The lock of the task that opens it.
+    pub(super) opening: tokio::sync::Mutex<()>,
+}
 
 /// The free slots of one handle for one group. The most recently used is taken first, because the
 /// group is the least likely to have forgotten its session.
@@ -47,7 +53,7 @@ pub(super) struct SlotGuard<'a> {
 }
 
 impl SlotGuard<'_> {
-    pub(super) fn session(&self) -> &SharedSession {
+    pub(super) fn session(&self) -> &Arc<SharedSession> {
         &self.slot.session
     }
 
