@@ -20,6 +20,7 @@ mod log;
 mod machine;
 mod overload;
 mod pressure;
+mod queues;
 mod recovery;
 mod rivals;
 mod rollout;

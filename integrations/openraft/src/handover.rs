@@ -102,7 +102,7 @@ pub(crate) async fn abdicate<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>)
             && let Some(client) = member.client(id)
         {
             let transfer = openraft::raft::TransferLeaderRequest::new(last.vote.clone(), id, None);
-            let client = client.timeout(ASK_TIMEOUT);
+            let client = client.urgent().timeout(ASK_TIMEOUT);
             let transfer = Cbor::new(transfer);
             if client.call_method::<crate::methods::Transfer<C>>(&transfer).await.is_ok() {
                 return;
@@ -128,7 +128,7 @@ pub(crate) async fn would_lead<C: RaftGroup, M: Machine<C>>(
     let Some(client) = member.client(id) else {
         return false;
     };
-    match client.timeout(ASK_TIMEOUT).call_method::<MayStand>(&Cbor::new(())).await {
+    match client.urgent().timeout(ASK_TIMEOUT).call_method::<MayStand>(&Cbor::new(())).await {
         Ok(may_stand) => *may_stand,
         // A member of release 0.1.2 lacks this method, so assume that it would.
         Err(status) => status.code == Code::UnknownMethod,

@@ -284,10 +284,14 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         Err(Status::new(Code::Overloaded, "the follower cannot keep up, and gets a snapshot"))
     }
 
-    /// Returns a client with the headers for one call.
-    async fn client(&self) -> Result<Callee, Status> {
+    /// Returns a client with the headers for one call. Heartbeats and votes are urgent. Entries
+    /// have a long timeout, and so do not compete with ordinary calls either.
+    async fn client(&self, is_urgent: bool) -> Result<Callee, Status> {
         let ended = || Status::unsent(Code::Unavailable, "this node has ended");
         let mut client = self.client.clone().ok_or_else(ended)?;
+        if is_urgent {
+            client = client.urgent();
+        }
         if let Some(sender) = &self.sender {
             for (key, value) in sender.headers().await.map_err(unsent)? {
                 client = client.header(key, &value)?;
@@ -301,7 +305,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         K: Method<Reply = Cbor<R>>,
         R: Serialize + DeserializeOwned + Send + Sync + 'static,
     {
-        let client = self.client().await.map_err(unreachable)?.timeout(option.hard_ttl());
+        let client = self.client(true).await.map_err(unreachable)?.timeout(option.hard_ttl());
         Ok(owned(client.call_method::<K>(request).await.map_err(unreachable)?))
     }
 
@@ -358,8 +362,8 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         L: Streaming<Request = Cbor<()>, In = Raw, Reply = Cbor<AppendEntriesResponse<C>>>,
     {
         if len <= C::BATCH_LEN_MAX {
-            let client = self.client().await?;
             let total = len_ahead + len;
+            let client = self.client(total == 0).await?;
             let timeout = TIME_PER_BYTE * u32::try_from(total).unwrap_or(u32::MAX);
             let client = match &self.sender {
                 // The follower answers after its running transaction and the next one.
@@ -387,7 +391,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         K: Streaming<In = Raw, Reply = Cbor<R>>,
         R: Serialize + DeserializeOwned + Send + Sync + 'static,
     {
-        let mut call = self.client().await?.open::<K>(request).await?;
+        let mut call = self.client(false).await?.open::<K>(request).await?;
         loop {
             let chunk = data.read(K::CHUNK_LEN_MAX as usize).await.map_err(unsent)?;
             if chunk.is_empty() {

@@ -8,7 +8,9 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use chinwag::protocol::rpc::config::NAME_LEN_MAX;
-use chinwag::{Client, Code, Method, Methods, Received, Service, Status, StreamCall, Streaming};
+use chinwag::{
+    CallOptions, Client, Code, Method, Methods, Received, Service, Status, StreamCall, Streaming,
+};
 
 use crate::group::RaftGroup;
 
@@ -71,9 +73,20 @@ pub(crate) struct Callee {
 
 impl Callee {
     pub(crate) fn new(client: Client<AnyService>, names: ServiceNames, shard: Option<u64>) -> Self {
-        let Some(number) = shard else { return Self { client, service: names.unnumbered, shard } };
-        let client = client.header(HEADER, &number.to_le_bytes()).expect("one short header fits");
-        Self { client, service: names.shards, shard }
+        let service = if shard.is_some() { names.shards } else { names.unnumbered };
+        Self { client, service, shard }.with_shard_header()
+    }
+
+    /// Lets a small call pass the writes that fill its connection. Its handler must call no other
+    /// node. This resets the timeout and the headers, so set them afterwards.
+    pub(crate) fn urgent(self) -> Self {
+        let client = self.client.with_options(CallOptions::new().urgent());
+        Self { client, ..self }.with_shard_header()
+    }
+
+    fn with_shard_header(self) -> Self {
+        let Some(number) = self.shard else { return self };
+        self.header(HEADER, &number.to_le_bytes()).expect("one short header fits")
     }
 
     pub(crate) fn timeout(self, timeout: Duration) -> Self {

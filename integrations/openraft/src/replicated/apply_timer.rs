@@ -6,7 +6,7 @@ use std::time::Duration;
 use chinwag::NodeRuntime;
 use futures_lite::future::yield_now;
 
-use super::backlog::Backlog;
+use super::gate::Gate;
 
 /// The time for which commands may occupy a thread. Heartbeats and replies may need that thread.
 const SLICE: Duration = Duration::from_millis(40);
@@ -16,21 +16,21 @@ const PAUSE: Duration = Duration::from_micros(100);
 /// The clock of one replica's state machine.
 pub(super) struct ApplyTimer {
     runtime: NodeRuntime,
-    backlog: Arc<Backlog>,
+    gate: Arc<Gate>,
     /// The time that commands have taken since the last pause.
     busy: Duration,
 }
 
 impl ApplyTimer {
-    pub(super) fn new(runtime: NodeRuntime, backlog: Arc<Backlog>) -> Self {
-        Self { runtime, backlog, busy: Duration::ZERO }
+    pub(super) fn new(runtime: NodeRuntime, gate: Arc<Gate>) -> Self {
+        Self { runtime, gate, busy: Duration::ZERO }
     }
 
     /// Runs `apply`, and records its time. That may include a pause, in which other shards on this
     /// thread take their turns.
     pub(super) async fn measure<T>(&mut self, apply: impl FnOnce() -> T) -> T {
         let began = self.runtime.now().mono;
-        self.backlog.begin_apply(began);
+        self.gate.backlog(|it| it.handle_apply_start(began));
         let output = apply();
         let mut now = self.runtime.now().mono;
         // A simulated clock advances only between polls.
@@ -44,7 +44,7 @@ impl ApplyTimer {
             self.runtime.sleep(PAUSE).await;
             now = self.runtime.now().mono;
         }
-        self.backlog.record_apply(now.since(began), now);
+        self.gate.backlog(|it| it.handle_apply_end(now));
         output
     }
 }

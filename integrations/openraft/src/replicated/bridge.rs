@@ -105,7 +105,7 @@ pub(super) fn machine_of(
     state: AnyMachine,
     runtime: NodeRuntime,
 ) -> Machine<AnyMachine> {
-    let timer = ApplyTimer::new(runtime, replica.backlog.clone());
+    let timer = ApplyTimer::new(runtime, replica.gate.clone());
     let machine = Machine::with_codec(state, replica.log.clone(), replica.shell.snapshots);
     Machine { replica: Some(replica), timer: Some(timer), ..machine }
 }

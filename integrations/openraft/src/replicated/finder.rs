@@ -143,6 +143,12 @@ impl Finder {
         lock(&self.known).leader.take_if(|(known, _)| *known == leader);
     }
 
+    /// Returns the leader, if it has answered in the second half of the wait since `began`.
+    pub(super) fn answering_since(&self, began: Instant) -> Option<u64> {
+        let (leader, answered) = lock(&self.known).leader?;
+        (self.now().since(answered) < answered.since(began)).then_some(leader)
+    }
+
     /// Returns why the running search has found no leader yet.
     pub(super) fn reasons(&self) -> Reasons {
         let search = lock(&self.running).upgrade();

@@ -7,7 +7,7 @@
 //!
 //!   openraft of the leader ~~~> follower: checks the group's identity --> openraft
 //!
-//!   finder: searches for the leader    write, gate, backlog: let writes wait before the log
+//!   finder: searches for the leader    write, gate: let writes wait before the log
 //!   snapshots: takes and compares them    rivals: other groups of this name
 //!   catch_up: how far behind the state is    monitor: readiness, metrics and log
 //!   founders: keeps a handle out of the wrong group    non_voters: learners and removed replicas
@@ -18,7 +18,6 @@
 
 mod admission;
 mod apply_timer;
-mod backlog;
 mod backup;
 pub mod bridge;
 mod catch_up;

@@ -56,7 +56,7 @@ impl Peers {
     }
 
     pub(super) async fn probe(&self, id: u64, timeout: Duration) -> Result<Standing, Status> {
-        let mut client = self.client(id)?.timeout(timeout);
+        let mut client = self.client(id)?.urgent().timeout(timeout);
         if let Some((key, value)) = self.group.map(|id| Claim::Saved(id).header()) {
             client = client.header(key, &value)?;
         }
@@ -65,7 +65,8 @@ impl Peers {
 
     /// Returns whether a probe that fills a packet gets no answer from `id` within `timeout`.
     pub(super) async fn loses_large_probe(&self, id: u64, timeout: Duration) -> bool {
-        let padded = self.client(id).and_then(|client| client.header("raft padding", PADDING));
+        let padded =
+            self.client(id).and_then(|client| client.urgent().header("raft padding", PADDING));
         let Ok(client) = padded else { return false };
         let answer = client.timeout(timeout).call_method::<Probe>(&Cbor::new(())).await;
         answer.is_err_and(|status| status.code == Code::DeadlineExceeded)

@@ -9,25 +9,34 @@ use chinwag::{Cbor, Code, Method, Status};
 use futures_lite::future::or;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::Semaphore;
 
 use super::erased::AnyValue;
 use super::finder::{Finder, Found, ROUND_TIME, Reasons, pause_after};
-use super::gate::{Capacity, Gate, Load, Wait};
+use super::gate::{Gate, Limit};
 use super::lock;
 use super::name::GroupName;
 use super::once::Slots;
 use super::peers::{Peers, ended};
 use super::service::Replica;
-use super::wire::{Describe, Ids, OVERLOADED, Outcome, Report, SetVoters, uses_state};
+use super::wire::{Describe, Ids, Kind, OVERLOADED, Outcome, Report, SetVoters};
 use crate::network::BoxFuture;
 use crate::service::owned;
 use crate::shards::Callee;
 
 /// The time that a replaced leader gets to answer the requests that it has accepted.
 const GRACE_TIME: Duration = Duration::from_millis(250);
-/// The number of reads and writes that one handle sends to one shard at once. A slow shard must
-/// not use up the open calls of a connection (`docs/rpc.md`, "Limits"), which all shards share.
+/// The number of writes, and of reads, that one handle sends to one shard at once. A slow shard
+/// must not use up the open calls of a connection (`docs/rpc.md`, "Limits"), which shards share.
 const SHARD_REQUESTS_MAX: u32 = 128;
+/// The number of writes that one handle sends to an unsharded group at once. It leaves room for
+/// [`PASSING_READS_MAX`] among the 11,520 long calls of a connection.
+const WRITES_MAX: u32 = 10_240;
+/// The number of a handle's reads that travel as long calls, and so pass the waiting writes.
+/// Further reads are an overload of their own, and wait for the connection.
+const PASSING_READS_MAX: usize = 768;
+/// A timeout with which a connection counts a call as long.
+const LONG_TIMEOUT: Duration = Duration::from_secs(20);
 /// The number of shards above which [`Routers`] forgets those that no handle uses.
 const IDLE_ROUTERS_MAX: usize = 4_096;
 
@@ -58,15 +67,17 @@ impl Routers {
 pub(super) struct Router {
     pub(super) peers: Arc<Peers>,
     finder: Arc<Finder>,
-    /// The queue for reads and writes, if the group is a shard.
-    gate: Option<Arc<Gate>>,
+    writes: Arc<Gate>,
+    /// The queue for reads, if the group is a shard.
+    reads: Option<Arc<Gate>>,
+    passing_reads: Semaphore,
     /// The free slots of the handle's sessions, if the group runs [`Once`](crate::Once).
     pub(super) slots: Slots,
 }
 
 /// A request to the leader, without the types of its method.
 struct Request<'a> {
-    uses_state: bool,
+    kind: Kind,
     is_idempotent: bool,
     send: &'a (dyn Fn(Callee) -> Attempt<'a> + Sync),
 }
@@ -74,21 +85,16 @@ struct Request<'a> {
 /// One call of a request, to the node that seems to lead.
 type Attempt<'a> = BoxFuture<'a, Result<Outcome<AnyValue>, Status>>;
 
-/// Room for [`SHARD_REQUESTS_MAX`] requests.
-struct ShardRequests;
-
-impl Capacity for ShardRequests {
-    fn has_room(&self, load: Load, _: Wait, _: Instant) -> bool {
-        load.count < SHARD_REQUESTS_MAX
-    }
-}
-
 impl Router {
     pub(super) fn new(peers: Peers, named: Ids, local: Weak<Replica>) -> Self {
-        let gate = peers.shard.map(|_| Gate::new(peers.runtime.clone(), Arc::new(ShardRequests)));
+        let gate = |count_max| Gate::new(peers.runtime.clone(), Limit::Count(count_max));
+        let is_shard = peers.shard.is_some();
+        let writes = gate(if is_shard { SHARD_REQUESTS_MAX } else { WRITES_MAX });
+        let reads = is_shard.then(|| gate(SHARD_REQUESTS_MAX));
+        let passing_reads = Semaphore::new(PASSING_READS_MAX);
         let peers = Arc::new(peers);
         let finder = Arc::new(Finder::new(peers.clone(), named, local));
-        Self { peers, finder, gate, slots: Slots::default() }
+        Self { peers, finder, writes, reads, passing_reads, slots: Slots::default() }
     }
 
     pub(super) fn name(&self) -> GroupName {
@@ -130,8 +136,7 @@ impl Router {
                 Ok(owned(leader.call_method::<K>(request).await?).map(AnyValue::new))
             })
         };
-        let request =
-            Request { uses_state: uses_state::<K>(), is_idempotent: K::IDEMPOTENT, send: &send };
+        let request = Request { kind: Kind::of::<K>(), is_idempotent: K::IDEMPOTENT, send: &send };
         Ok(self.route_boxed(request, began, timeout).await?.downcast())
     }
 
@@ -168,12 +173,12 @@ impl Router {
         let mut refusals = Reasons::new();
         let deadline = began + timeout;
         let mut may_have_run = false;
-        let permit = match &self.gate {
-            Some(gate) if request.uses_state => {
-                let remaining = deadline.since(self.now());
-                Some(gate.enter(0, remaining).await.ok_or_else(|| self.no_permit(timeout))?)
+        let turn = match self.gate(request.kind) {
+            Some(gate) => {
+                let turn = gate.enter(0, deadline.since(self.now())).await;
+                Some(turn.ok_or_else(|| self.no_turn(began, timeout))?)
             }
-            _ => None,
+            None => None,
         };
         let failure = loop {
             if self.peers.runtime.has_ended() {
@@ -184,32 +189,44 @@ impl Router {
                 Ok(Some(found)) if self.now() < deadline => found,
                 _ if self.peers.runtime.has_ended() => break ended(),
                 _ => {
+                    if refusals.is_empty()
+                        && let Some(leader) = self.finder.answering_since(began)
+                    {
+                        break overloaded(leader, timeout);
+                    }
                     refusals.extend(self.finder.reasons());
                     break gave_up(self.name(), timeout, &refusals);
                 }
             };
-            if is_foreign && request.uses_state {
+            if is_foreign && request.kind.uses_state() {
                 break self.finder.founders.refusal(self.name());
             }
-            let call = async {
-                let client = self.peers.client(leader)?.timeout(deadline.since(self.now()));
-                (request.send)(client).await
-            };
+            let call = self.attempt(&request, leader, deadline);
             let reason = match or(call, self.replaced(leader)).await {
                 Ok(Outcome::Done(value)) => {
                     self.finder.confirm(Found { leader, is_foreign });
-                    if let Some(permit) = permit {
-                        permit.finish();
+                    if let Some(turn) = turn {
+                        turn.caller.finish();
                     }
                     return Ok(value);
                 }
                 Ok(Outcome::Refused(why)) => break Status::never_ran(Code::AppError, why),
                 Ok(Outcome::NotNow(why)) if why == OVERLOADED => {
+                    self.finder.confirm(Found { leader, is_foreign });
                     let why = format!("the leader, node {leader}, has not begun the write: {why}");
                     break Status::never_ran(Code::Overloaded, why);
                 }
                 Ok(Outcome::NotNow(why)) => why,
                 Err(status) if !is_passing(status.code) => break explained(status, leader),
+                // A leader that answers other requests is only busy, so no search is needed.
+                Err(status) if self.is_busy(leader, &status, began) => {
+                    if status.may_have_run() {
+                        break explained(status, leader);
+                    }
+                    let pause = pause_after(self.now().since(began));
+                    self.peers.runtime.sleep_until(deadline.min(self.now() + pause)).await;
+                    continue;
+                }
                 Err(status) => {
                     may_have_run |= status.may_have_run();
                     if may_have_run && !request.is_idempotent {
@@ -229,14 +246,54 @@ impl Router {
         Err(if may_have_run { failure.having_run() } else { failure })
     }
 
-    fn no_permit(&self, timeout: Duration) -> Status {
+    fn gate(&self, kind: Kind) -> Option<&Arc<Gate>> {
+        match kind {
+            Kind::Write => Some(&self.writes),
+            Kind::Read => self.reads.as_ref(),
+            Kind::Report | Kind::Other => None,
+        }
+    }
+
+    /// Calls `leader` once.
+    ///
+    /// Writes that wait at the leader can use all of a connection's short calls. So a read travels
+    /// as a long call, and is cancelled at its deadline. As urgent calls, slow reads would use up
+    /// the room of heartbeats and leases.
+    async fn attempt(
+        &self,
+        request: &Request<'_>,
+        leader: u64,
+        deadline: Instant,
+    ) -> Result<Outcome<AnyValue>, Status> {
+        let client = self.peers.client(leader)?;
+        let remaining = deadline.since(self.now());
+        if matches!(request.kind, Kind::Read | Kind::Report)
+            && let Ok(_permit) = self.passing_reads.try_acquire()
+        {
+            let call = (request.send)(client.timeout(remaining.max(LONG_TIMEOUT)));
+            let late = |_| Status::new(Code::DeadlineExceeded, "it has not answered").having_run();
+            return self.peers.runtime.timeout_at(deadline, call).await.map_err(late)?;
+        }
+        (request.send)(client.timeout(remaining)).await
+    }
+
+    /// Returns whether a call has run out of time or room while `leader` has answered others.
+    fn is_busy(&self, leader: u64, failure: &Status, began: Instant) -> bool {
+        matches!(failure.code, Code::DeadlineExceeded | Code::Overloaded)
+            && self.finder.answering_since(began) == Some(leader)
+    }
+
+    /// Returns the error of a request that has waited at its gate until its deadline.
+    fn no_turn(&self, began: Instant, timeout: Duration) -> Status {
         if self.peers.runtime.has_ended() {
             return ended();
         }
+        if let Some(leader) = self.finder.answering_since(began) {
+            return overloaded(leader, timeout);
+        }
+        let name = self.name();
         let why = format!(
-            "{:?} is slow or has no leader: the request has waited {timeout:?} behind \
-             {SHARD_REQUESTS_MAX} others",
-            self.name()
+            "{name:?} is slow or has no leader: the request has waited {timeout:?} behind others"
         );
         Status::never_ran(Code::Unavailable, why)
     }
@@ -295,6 +352,11 @@ fn explained(mut status: Status, leader: u64) -> Status {
         _ => {}
     }
     status
+}
+
+fn overloaded(leader: u64, waited: Duration) -> Status {
+    let why = format!("the leader, node {leader}, is busy: the request got no turn in {waited:?}");
+    Status::never_ran(Code::Overloaded, why)
 }
 
 fn gave_up(group: GroupName, timeout: Duration, reasons: &Reasons) -> Status {

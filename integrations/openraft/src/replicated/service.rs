@@ -85,7 +85,7 @@ impl Replica {
             waits_for: String::new(),
             differs: shared.snapshots.differs(),
             is_catching_up: !leads && !shared.catch_up.is_done(now),
-            lag: shared.backlog.lag(now, shared.stalls.stall_max),
+            lag: shared.gate.backlog(|it| it.lag(now, shared.stalls.stall_max)),
             activity: Some(Activity {
                 transactions: shared.log.transactions(),
                 received_len: self.received_len.load(Ordering::Relaxed),

@@ -11,11 +11,10 @@ use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, NodeRuntime};
 use openraft::raft::AppendEntriesRequest;
 
-use super::backlog::Backlog;
 use super::catch_up::CatchUp;
 use super::erased::AnyTypes;
 use super::founders::Founders;
-use super::gate::Gate;
+use super::gate::{Gate, Limit};
 use super::identity::{Claim, Identity};
 use super::lock;
 use super::metrics::Metrics;
@@ -44,7 +43,6 @@ pub(super) struct Shared {
     pub(super) catch_up: CatchUp,
     pub(super) rivals: Rivals,
     pub(super) stalls: Stalls,
-    pub(super) backlog: Arc<Backlog>,
     /// The queue in which writes wait for room in the backlog.
     pub(super) gate: Arc<Gate>,
     /// See [`Settings::sync_time_max`].
@@ -70,7 +68,6 @@ impl Shared {
         metrics: Metrics,
         founders: Founders,
     ) -> Self {
-        let backlog = Arc::<Backlog>::default();
         Self {
             shell,
             name: GroupName { machine: shell.names.unnumbered, shard: settings.shard },
@@ -83,8 +80,7 @@ impl Shared {
             catch_up: CatchUp::new(settings.silence_max()),
             rivals: Rivals::default(),
             stalls: Stalls::new(settings.stall_max()),
-            gate: Gate::new(runtime, backlog.clone()),
-            backlog,
+            gate: Gate::new(runtime, Limit::Measured),
             sync_time_max: settings.sync_time_max(),
             silence_max: settings.silence_max(),
             leader_heard: Mutex::default(),

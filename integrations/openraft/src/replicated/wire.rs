@@ -63,9 +63,29 @@ methods! {
     Probe "probe" if true: () => Standing;
 }
 
-/// Returns whether the method `K` reads or writes the state machine.
-pub(super) fn uses_state<K: Method>() -> bool {
-    [Write::<AnyMachine>::NAME, Read::<AnyMachine>::NAME].contains(&K::NAME)
+/// The kinds of requests to a leader, which wait in different places.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Write,
+    Read,
+    Report,
+    Other,
+}
+
+impl Kind {
+    pub(super) fn of<K: Method>() -> Self {
+        match K::NAME {
+            Write::<AnyMachine>::NAME => Self::Write,
+            Read::<AnyMachine>::NAME => Self::Read,
+            Describe::NAME => Self::Report,
+            _ => Self::Other,
+        }
+    }
+
+    /// Returns whether the request reads or writes the state machine.
+    pub(super) const fn uses_state(self) -> bool {
+        matches!(self, Self::Write | Self::Read)
+    }
 }
 
 /// The state of a group, as its leader sees it.

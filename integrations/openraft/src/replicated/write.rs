@@ -10,6 +10,7 @@ use openraft::impls::ProgressResponder;
 
 use super::bridge::Proposal;
 use super::erased::AnyValue;
+use super::gate::Turn;
 use super::leader::{Leader, deposed, unknown};
 use super::service::{RaftMember, Replica};
 use super::wire::{OVERLOADED, Outcome};
@@ -45,27 +46,26 @@ pub(super) async fn write(
         }
         None
     };
-    let permit = or(replica.shared.gate.enter(len, wait_max), loses_leadership).await;
+    let turn = or(replica.shared.gate.enter(len, wait_max), loses_leadership).await;
     if replica.leader().is_none() {
         return Ok(deposed());
     }
-    let Some(permit) = permit else { return Ok(Outcome::NotNow(OVERLOADED.into())) };
+    let Some(Turn { caller, permit }) = turn else { return Ok(Outcome::NotNow(OVERLOADED.into())) };
     let (responder, committed, applied) = ProgressResponder::new();
     member.raft.client_write_ff(Proposal(command), Some(responder)).await.map_err(unknown)?;
 
-    let backlog = replica.shared.backlog.clone();
     // The write is in the backlog until it is applied, even if this handler is cancelled.
     let in_backlog = Box::pin(async move {
         let is_committed = committed.await.is_ok();
         let committed_at = runtime.now().mono;
         let result = applied.await;
         if is_committed {
-            backlog.record_write(permit.start, committed_at, runtime.now().mono);
+            permit.finish(committed_at);
         }
-        (result, permit)
+        result
     });
-    let (result, permit) = run_to_end(member.node.runtime(), in_backlog).await;
-    permit.finish();
+    let result = run_to_end(member.node.runtime(), in_backlog).await;
+    caller.finish();
     match result {
         Ok(Ok(written)) => Ok(Outcome::Done(written.data.expect("a command has an output"))),
         Ok(Err(ClientWriteError::ForwardToLeader(_))) => Ok(deposed()),
