@@ -67,6 +67,11 @@ jobs:
           cargo test --locked --profile whole
           -p chinwag-tests --test raft -- --include-ignored clients_see admission:: failover::
           acknowledged_entries histories:: shards::moves sessions::seeded
+      - name: The model of the queues, on more workloads
+        run: |
+          model="cargo test --locked --release -p chinwag-tests --test queues -- --include-ignored"
+          QUEUE_SEEDS=0..100000 $model no_write
+          QUEUE_SEEDS=0..3000 $model --skip no_write
       - name: The promises of calls and messages, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}999
