@@ -20,7 +20,7 @@ fn no_write_fails_that_the_reference_finishes_in_half_its_timeout() {
         let cluster = workload.cluster;
         let mut failed = run(&workload, Queues::Real);
         failed.retain(|it| it.took.is_none() && it.client.is_patient(cluster));
-        let Some(first) = failed.first() else { return Ok(()) };
+        let first = failed.first()?;
         let what = format!(
             "harm: {} writes fail, from client {} at {:?}",
             failed.len(),
@@ -36,7 +36,7 @@ fn no_write_fails_that_the_reference_finishes_in_half_its_timeout() {
         } else {
             slow_store(&workload)
         };
-        Err(Breach { what, excuse, workload })
+        Some(Breach { what, excuse, workload })
     });
 }
 
@@ -89,10 +89,10 @@ fn a_lone_burst_that_fits_its_deadline_succeeds_whole() {
         workload.clients[0].timeout = (took * 5 / 4).max(patience_min(workload.cluster));
         let failed = run(&workload, Queues::Real).iter().filter(|it| it.took.is_none()).count();
         if failed == 0 {
-            return Ok(());
+            return None;
         }
         let what = format!("burst: {failed} writes fail");
-        Err(Breach { what, excuse: slow_store(&workload), workload })
+        Some(Breach { what, excuse: slow_store(&workload), workload })
     });
 }
 
@@ -123,13 +123,13 @@ fn an_overload_leaves_most_of_the_capacity_useful_and_then_ends() {
         let share = (cluster.interval(client) * successes).div_duration_f64(duration);
         if afterwards.is_none_or(|took| took > 2 * cluster.unloaded(client)) {
             let what = format!("afterwards: a write takes {afterwards:?}");
-            return Err(Breach { what, excuse: None, workload });
+            return Some(Breach { what, excuse: None, workload });
         }
         if share > 0.7 {
-            return Ok(());
+            return None;
         }
         let what = format!("use: {share:.2} of the capacity");
-        Err(Breach { what, excuse: slow_store(&workload), workload })
+        Some(Breach { what, excuse: slow_store(&workload), workload })
     });
 }
 

@@ -59,7 +59,7 @@ impl Model for Raft {
         let len = client.size as usize;
         match step {
             Step::Call => {
-                self.handle.enter(number, Request { len, timeout: client.timeout }, events)
+                self.handle.enter(number, Request { len, timeout: client.timeout }, events);
             }
             Step::Answer => self.handle.end(number, len),
             Step::GiveUp => {

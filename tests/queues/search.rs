@@ -34,7 +34,7 @@ pub(crate) enum Excuse {
 pub(crate) fn search(
     default: Range<u64>,
     seeds_per_excuse: u64,
-    promise: fn(&mut Rng) -> Result<(), Breach>,
+    promise: fn(&mut Rng) -> Option<Breach>,
 ) {
     let seeds = chosen_seeds().unwrap_or(default);
     let excused_max = (seeds.end - seeds.start).div_ceil(seeds_per_excuse);
@@ -42,8 +42,8 @@ pub(crate) fn search(
     let mut failed = Vec::new();
     for seed in seeds {
         match catch_unwind(|| promise(&mut Rng::new(seed))) {
-            Ok(Ok(())) => {}
-            Ok(Err(Breach { what, excuse, workload })) => {
+            Ok(None) => {}
+            Ok(Some(Breach { what, excuse, workload })) => {
                 println!("{what}, at seed {seed}, excuse {excuse:?}: {workload:?}");
                 match excuse {
                     Some(_) => excused += 1,

@@ -40,12 +40,11 @@ impl Client {
         let write = async |number| {
             self.world.run_for(interval * number).await;
             let command = self.command.clone();
-            match self.world.seed() % 2 {
-                0 => drop(self.handle.timeout(time).write(command).await),
-                _ => {
-                    or(async { drop(self.handle.write(command).await) }, self.world.run_for(time))
-                        .await
-                }
+            if self.world.seed() % 2 == 1 {
+                let write = async { drop(self.handle.write(command).await) };
+                or(write, self.world.run_for(time)).await;
+            } else {
+                drop(self.handle.timeout(time).write(command).await);
             }
         };
         join_all((0..count).map(write)).await;
@@ -170,7 +169,6 @@ async fn assert_overload_hurts_only_writes(world: &World, handles: &[Replicated<
     let failed = reads.iter().filter(|it| !it.1).count();
     let slowest = reads.iter().map(|it| it.2).max().expect("it has read");
     let untrue = errors.iter().filter(|it| it.message.contains("no leader")).count();
-    println!("{} writes fail, and the slowest read takes {slowest:?}", errors.len());
     assert_eq!([unready, failed, untrue], [0; 3], "unready, failed reads, \"no leader\"");
     assert!(shares > 1 || slowest < secs(2), "a read takes {slowest:?}");
     assert!((1..3_600 - 1_800 * 7 / 10).contains(&errors.len()), "{} writes fail", errors.len());
