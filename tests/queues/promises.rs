@@ -33,6 +33,8 @@ fn no_write_fails_that_the_reference_finishes_in_half_its_timeout() {
             Some(Excuse::LongStall)
         } else if is_hasty && has_full_link(&workload) {
             Some(Excuse::FullLink)
+        } else if failed.iter().all(|it| is_late_worker(it, &workload)) {
+            Some(Excuse::LateWorker)
         } else {
             slow_store(&workload)
         };
@@ -62,6 +64,16 @@ fn meets_long_stall(write: &Write, cluster: Cluster) -> bool {
     let overlaps = called < cluster.stall_at + cluster.stall && cluster.stall_at < called + timeout;
     let timeout = if cluster.part == Part::Store { timeout.min(store::TIMEOUT) } else { timeout };
     overlaps && cluster.stall > timeout / 2
+}
+
+fn is_late_worker(write: &Write, workload: &Workload) -> bool {
+    let called = Duration::from_nanos(write.called_at.as_nanos());
+    let is_just_ahead = |other: &Client| {
+        other.start > write.client.start
+            && (other.start..other.start + Duration::from_millis(200)).contains(&called)
+            && other.cost * other.count > write.client.timeout
+    };
+    matches!(write.client.pattern, Pattern::Pool(_)) && workload.clients.iter().any(is_just_ahead)
 }
 
 fn has_full_link(workload: &Workload) -> bool {

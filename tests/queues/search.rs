@@ -27,6 +27,9 @@ pub(crate) enum Excuse {
     /// A stream of large commands nearly fills Raft's link. The link idles while they wait for
     /// `apply` or a disk, and catches up too slowly for a timeout of 300 ms or less.
     FullLink,
+    /// The steps of a burst have delayed a worker by up to 200 ms. So its next write arrives just
+    /// behind more work than its timeout covers, and not just ahead of it.
+    LateWorker,
 }
 
 /// Checks `promise` for each seed, and prints all breaches. Each needs an excuse, and only one of
