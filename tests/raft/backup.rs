@@ -4,8 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use chinwag::Node;
-use chinwag_openraft::{BackupError, RedbLog, Replicated};
+use chinwag_openraft::{BackupError, RedbLog, Replicated, StateMachine};
 use chinwag_sim::{check, millis, secs};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::group::{FILE, Group, id, limit_batches, restart_empty, throttle};
 use crate::machine::{Map, put};
@@ -197,4 +198,47 @@ fn a_flipped_flag_in_the_log_of_a_killed_replica_loses_no_write() {
             }
         }
     });
+}
+
+/// A state machine whose snapshot panics when it is encoded.
+#[derive(Deserialize)]
+struct Unencodable;
+
+impl Serialize for Unencodable {
+    fn serialize<S: Serializer>(&self, _: S) -> Result<S::Ok, S::Error> {
+        panic!("a planted defect")
+    }
+}
+
+impl StateMachine for Unencodable {
+    const NAME: &'static str = "unencodable";
+    type Command = ();
+    type Output = ();
+    type Query = ();
+    type Answer = ();
+    type Snapshot = Self;
+
+    fn apply(&mut self, (): ()) {}
+
+    fn query(&self, (): ()) {}
+
+    fn snapshot(&self) -> Self {
+        Self
+    }
+
+    fn restore(&mut self, _: Self) {}
+}
+
+/// It needs a real runtime, because a task's panic fails a simulation.
+#[tokio::test]
+async fn a_panic_in_the_encoding_of_a_backup_is_named() {
+    let builder = chinwag_tokio::Node::builder(1, ([127, 0, 0, 1], 0).into());
+    let node = builder.start().await.expect("started");
+    let group = Replicated::start(&node, [1], RedbLog::in_memory(), Unencodable).await;
+    let group = group.expect("started").timeout(secs(60));
+    group.write(()).await.expect("written");
+    let folder = tempfile::tempdir().expect("a folder");
+    let error = group.backup(folder.path().join("backup")).await.expect_err("it panics");
+    assert!(error.to_string().contains("has panicked"), "{error}");
+    group.write(()).await.expect("the replica goes on");
 }

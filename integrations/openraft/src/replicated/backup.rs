@@ -1,11 +1,13 @@
 //! [`Replicated::backup`], and the checks that its state is worth saving.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use chinwag::Bytes;
+use chinwag::node_runtime::JoinError;
 use chinwag::part::Backup;
 use futures_lite::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -75,7 +77,13 @@ pub(super) fn backup(
         };
         // Work on a blocking thread cannot be cancelled, so a task holds the turn until it ends.
         let written = runtime.spawn(write(replica.clone(), path, turn));
-        let mut backup = written.await.map_err(|_| BackupError::NoReplica)??;
+        let mut backup = match written.await {
+            Ok(backup) => backup?,
+            Err(JoinError::Panicked) => {
+                return Err(io::Error::other("the snapshot's serde code has panicked").into());
+            }
+            Err(_) => return Err(BackupError::NoReplica),
+        };
         backup.is_confirmed = survey.has_leader();
         if !backup.is_confirmed {
             tracing::warn!(

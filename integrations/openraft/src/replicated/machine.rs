@@ -11,8 +11,9 @@ use serde::de::DeserializeOwned;
 /// again.
 ///
 /// The methods run one at a time in a task of the node, and must not block. A panic in `query`
-/// fails that read. A panic in another method [stops the replica](crate::Replicated::stopped), and
-/// in `apply` it does so again at each start, until the program is corrected.
+/// fails that read, and one during a backup fails that backup. Any other panic [stops the
+/// replica](crate::Replicated::stopped), and in `apply` it does so again at each start, until the
+/// program is corrected.
 ///
 /// A snapshot that CBOR cannot carry, such as one nested over 256 deep, stops the replica too.
 ///

@@ -96,6 +96,8 @@ impl Settings {
     /// A log keeps the number with which it was first used. Clients name it with
     /// [`Replicated::shard`](crate::Replicated::shard).
     ///
+    /// Until a node ends, all its shards of one name must have the same type of state machine.
+    ///
     /// Consecutive shards prefer different voters as their leaders. Another leader hands over when
     /// the preferred voter has been ready for 10 s, or at once in a shard's first minute. The wait
     /// doubles, up to 640 s, each time that voter loses the leadership again within five minutes.
