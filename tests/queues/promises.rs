@@ -15,7 +15,7 @@ const WRITES_MAX: u32 = 20_000;
 #[test]
 #[ignore = "slow"]
 fn no_write_fails_that_the_reference_finishes_in_half_its_timeout() {
-    search(0..150, 500, |rng| {
+    search(0..150, |rng| {
         let workload = easy_workload(rng);
         let cluster = workload.cluster;
         let mut failed = run(&workload, Queues::Real);
@@ -33,10 +33,12 @@ fn no_write_fails_that_the_reference_finishes_in_half_its_timeout() {
             Some(Excuse::LongStall)
         } else if is_hasty && has_full_link(&workload) {
             Some(Excuse::FullLink)
-        } else if failed.iter().all(|it| is_late_worker(it, &workload)) {
-            Some(Excuse::LateWorker)
+        } else if failed.iter().all(|it| is_beside_long_job(it, &workload)) {
+            Some(Excuse::LongJob)
+        } else if has_slow_store(cluster) {
+            Some(Excuse::SlowStore)
         } else {
-            slow_store(&workload)
+            None
         };
         Some(Breach { what, excuse, workload })
     });
@@ -66,14 +68,13 @@ fn meets_long_stall(write: &Write, cluster: Cluster) -> bool {
     overlaps && cluster.stall > timeout / 2
 }
 
-fn is_late_worker(write: &Write, workload: &Workload) -> bool {
+fn is_beside_long_job(write: &Write, workload: &Workload) -> bool {
     let called = Duration::from_nanos(write.called_at.as_nanos());
-    let is_just_ahead = |other: &Client| {
-        other.start > write.client.start
-            && (other.start..other.start + Duration::from_millis(200)).contains(&called)
-            && other.cost * other.count > write.client.timeout
-    };
-    matches!(write.client.pattern, Pattern::Pool(_)) && workload.clients.iter().any(is_just_ahead)
+    workload.clients.iter().any(|job| {
+        job.start > write.client.start
+            && job.start.abs_diff(called) < Duration::from_millis(250)
+            && job.cost * job.count >= write.client.timeout / 2
+    })
 }
 
 fn has_full_link(workload: &Workload) -> bool {
@@ -83,28 +84,28 @@ fn has_full_link(workload: &Workload) -> bool {
     })
 }
 
-fn slow_store(workload: &Workload) -> Option<Excuse> {
-    let Workload { cluster, clients } = workload;
-    let is_misled = !cluster.stall.is_zero() && cluster.key_cost >= Duration::from_millis(2);
-    let is_slow = is_misled
-        || cluster.sync >= Duration::from_millis(100)
-        || clients.iter().any(|it| it.cost >= Duration::from_secs(1));
-    (cluster.part == Part::Store && is_slow).then_some(Excuse::SlowStore)
+fn has_slow_store(cluster: Cluster) -> bool {
+    let has_slow_keys = cluster.key_cost >= Duration::from_millis(2);
+    let has_slow_syncs = cluster.sync >= Duration::from_millis(400) || !cluster.stall.is_zero();
+    cluster.part == Part::Store && has_slow_keys && has_slow_syncs
 }
 
-/// A burst fits if the reference needs four fifths of its timeout.
+/// A burst fits if the reference needs four fifths of its timeout. A store that has just started
+/// also has four syncs to measure its disk.
 #[test]
 #[ignore = "slow"]
 fn a_lone_burst_that_fits_its_deadline_succeeds_whole() {
-    search(0..100, 15, |rng| {
+    search(0..100, |rng| {
         let (mut workload, took) = burst(rng);
-        workload.clients[0].timeout = (took * 5 / 4).max(patience_min(workload.cluster));
+        let cluster = workload.cluster;
+        let measuring = if cluster.part == Part::Store { 4 * cluster.sync } else { Duration::ZERO };
+        workload.clients[0].timeout = (took * 5 / 4 + measuring).max(patience_min(cluster));
         let failed = run(&workload, Queues::Real).iter().filter(|it| it.took.is_none()).count();
         if failed == 0 {
             return None;
         }
         let what = format!("burst: {failed} writes fail");
-        Some(Breach { what, excuse: slow_store(&workload), workload })
+        Some(Breach { what, excuse: None, workload })
     });
 }
 
@@ -125,7 +126,7 @@ fn burst(rng: &mut Rng) -> (Workload, Duration) {
 #[test]
 #[ignore = "slow"]
 fn an_overload_leaves_most_of_the_capacity_useful_and_then_ends() {
-    search(0..20, 50, |rng| {
+    search(0..20, |rng| {
         let (workload, duration) = overload(rng);
         let cluster = workload.cluster;
         let client = workload.clients[0];
@@ -141,7 +142,7 @@ fn an_overload_leaves_most_of_the_capacity_useful_and_then_ends() {
             return None;
         }
         let what = format!("use: {share:.2} of the capacity");
-        Some(Breach { what, excuse: slow_store(&workload), workload })
+        Some(Breach { what, excuse: None, workload })
     });
 }
 

@@ -7,6 +7,9 @@ use chinwag::protocol::rng::Rng;
 
 use crate::workload::Workload;
 
+/// A search fails if more than one of this many seeds needs an excuse.
+const SEEDS_PER_EXCUSE: u64 = 500;
+
 /// A workload in which a promise does not hold.
 pub(crate) struct Breach {
     pub(crate) what: String,
@@ -14,33 +17,27 @@ pub(crate) struct Breach {
     pub(crate) workload: Workload,
 }
 
-/// A known limit of the queues.
+/// A case in which the wait that protects against overload harms a write.
 #[derive(Debug)]
 pub(crate) enum Excuse {
     /// The disks stall for over half of the write's timeout. The reference has finished the write
     /// just before, so any delay fails it.
     LongStall,
-    /// The store's syncs take 100 ms or more, one batch takes a second, or a disk that saves at
-    /// most 500 keys a second stalls. The window needs a few transactions to tell these apart, and
-    /// must keep each within the peers' `timeout`.
+    /// The store's disk saves at most 500 keys a second, and also stalls or takes 400 ms for a sync.
+    /// Near its capacity, a transaction is then either inefficient, or too long for the peers.
     SlowStore,
     /// A stream of large commands nearly fills Raft's link. The link idles while they wait for
     /// `apply` or a disk, and catches up too slowly for a timeout of 300 ms or less.
     FullLink,
-    /// The steps of a burst have delayed a worker by up to 200 ms. So its next write arrives just
-    /// behind more work than its timeout covers, and not just ahead of it.
-    LateWorker,
+    /// A job that takes half of the write's timeout or more begins within 250 ms of it. The steps
+    /// of a burst have delayed the write, which the reference has finished just before that job.
+    LongJob,
 }
 
-/// Checks `promise` for each seed, and prints all breaches. Each needs an excuse, and only one of
-/// `seeds_per_excuse` seeds may use one.
-pub(crate) fn search(
-    default: Range<u64>,
-    seeds_per_excuse: u64,
-    promise: fn(&mut Rng) -> Option<Breach>,
-) {
+/// Checks `promise` for each seed, and prints all breaches. Each needs an excuse.
+pub(crate) fn search(default: Range<u64>, promise: fn(&mut Rng) -> Option<Breach>) {
     let seeds = chosen_seeds().unwrap_or(default);
-    let excused_max = (seeds.end - seeds.start).div_ceil(seeds_per_excuse);
+    let excused_max = (seeds.end - seeds.start).div_ceil(SEEDS_PER_EXCUSE);
     let mut excused = 0;
     let mut failed = Vec::new();
     for seed in seeds {

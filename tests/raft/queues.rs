@@ -183,6 +183,23 @@ fn reads_and_probes_pass_the_waiting_writes_of_a_follower() {
     });
 }
 
+/// With their timeout, the writes are long calls as reads are, and more than a connection takes.
+#[test]
+#[ignore = "slow"]
+fn a_read_passes_a_far_burst_of_long_writes_that_succeeds_whole() {
+    check(0..1, |world| async move {
+        let (group, [_, follower, _]) = Group::formed(&world).await;
+        slow_down(&world).await;
+        set_round_trip(&world, millis(100)).await;
+        let client = Client::new(&world, group.on(follower).timeout(secs(90)), Command::Work(5));
+        let read = async {
+            world.run_for(secs(1)).await;
+            group.on(follower).timeout(secs(2)).read("a".into()).await.expect("the read passes");
+        };
+        assert_none(&zip(client.stream(13_000, Duration::ZERO), read).await.0);
+    });
+}
+
 #[test]
 #[ignore = "slow"]
 fn reads_pass_the_waiting_writes_of_a_shard() {

@@ -133,3 +133,24 @@ fn a_burst_on_slow_syncs_needs_few_of_them() {
         assert!(took < secs(3), "the burst takes {took:?}");
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_hasty_caller_does_not_keep_the_window_of_a_slow_disk_small() {
+    check(0..1, |world| async move {
+        let speed = Speed { sync: millis(400), key: Duration::ZERO, commits: Commits::Grouped };
+        let keyspace = start(&world, speed).await.get(0).expect("it runs");
+        let batch = async |number: u32| {
+            let values = (0..10).map(|key| (u64::from(10 * number + key), "1"));
+            keyspace.put_many(values, Consistency::Quorum).await.expect("written");
+        };
+        let hasty = async {
+            for number in 1_000..1_040 {
+                or(batch(number), world.run_for(millis(250))).await;
+            }
+            0
+        };
+        let patient = async { join_all((0..200).map(batch)).await.len() };
+        assert_eq!(or(hasty, patient).await, 200, "the burst outlasts 10 s of hasty calls");
+    });
+}

@@ -74,7 +74,8 @@ impl Keyspace {
                 return written;
             }
         }
-        self.write(vec![put], level).await
+        // This future is large, and a grouped write must not allocate room for it.
+        self.write_boxed(vec![put], level).await
     }
 
     pub(super) async fn read_one(

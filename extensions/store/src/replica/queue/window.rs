@@ -16,8 +16,10 @@ use crate::model::limits::{DOCUMENT_LEN_MIN, TAKEN_LEN_MAX};
 /// once. On a fast disk, the first write raises it.
 const LEN_FIRST: usize = 16 * DOCUMENT_LEN_MIN;
 
-/// The least size once the disk has become slow. Each step of growth then takes seconds.
-const LEN_OF_SLOW_DISK: usize = 512 * DOCUMENT_LEN_MIN;
+/// The time that a key is assumed to take once the disk has become slow, and the largest size that
+/// follows from it. Each step of growth by measurement then takes a slow sync.
+const KEY_TIME_ASSUMED: Duration = Duration::from_millis(10);
+const LEN_ASSUMED_MAX: usize = 512 * DOCUMENT_LEN_MIN;
 
 /// The largest size. The rest of `TAKEN_LEN_MAX` is for the writes of peers.
 pub(crate) const LEN_MAX: usize = TAKEN_LEN_MAX / 3;
@@ -33,7 +35,8 @@ const FUTILE_MAX: u32 = 3;
 const SYNCS_MAX: u32 = 20;
 
 pub(super) struct Window {
-    timeout: Duration,
+    /// The time that a peer with a similar disk may need for a write.
+    peer_time_max: Duration,
     /// The size, in bytes.
     len: usize,
     /// The time that a write may spend behind others in a storage without latency.
@@ -78,7 +81,7 @@ pub(super) struct Sample {
 impl Window {
     pub(super) fn new(timeout: Duration) -> Self {
         Self {
-            timeout,
+            peer_time_max: timeout / 4 * 3,
             len: LEN_FIRST,
             target: timeout / 8,
             latency: Duration::ZERO,
@@ -98,9 +101,8 @@ impl Window {
         let Completion { took, transaction, calls, keys } = completion;
         if transaction / calls.max(1) > SUDDEN * self.slowest {
             self.latency = transaction;
-            if transaction > self.target {
-                self.len = self.len.max(LEN_OF_SLOW_DISK);
-            }
+            let assumed = scaled(DOCUMENT_LEN_MIN, KEY_TIME_ASSUMED, 3 * self.latency);
+            self.len = self.len.max(assumed.min(LEN_ASSUMED_MAX));
         }
         if took >= self.slowest || now >= self.slowest_until {
             self.slowest = took;
@@ -122,8 +124,8 @@ impl Window {
     pub(super) fn handle_write(&mut self, sample: Sample, patience: Option<Duration>) {
         // Longer transactions lose less time to slow syncs, if the callers are known to wait.
         let affordable = (sample.waited / 2).max(patience.unwrap_or_default() / 8 * 3);
-        let efficient = (SYNCS_MAX * self.sync).min(affordable).min(self.timeout / 4 * 3);
-        let mut time_max = self.time_max().max(efficient);
+        let efficient = (SYNCS_MAX * self.sync).min(affordable).min(self.peer_time_max);
+        let time_max = self.time_max().max(efficient);
         if sample.took > time_max {
             self.len = scaled(sample.load, sample.took, time_max);
             self.futile = if sample.is_smallest { self.futile + 1 } else { 0 };
@@ -133,10 +135,6 @@ impl Window {
             return;
         }
         self.futile = 0;
-        if let Some(patience) = patience {
-            // The caller also waits for its turn, and for another replica's storage.
-            time_max = time_max.min(patience / 4).max(self.target + 3 * self.sync).max(efficient);
-        }
         // A write that has just caught a transaction makes the storage seem faster than it is.
         let took = sample.took.max(self.slowest);
         self.len = self.len.max(scaled(sample.load, took, time_max));
@@ -149,8 +147,9 @@ impl Window {
 
     /// Returns the time from which a write is late.
     fn time_max(&self) -> Duration {
-        // A write needs the running transaction and its own. The third lets the window grow.
-        self.target + 3 * self.latency
+        // A write needs the running transaction and its own. A third lets the window grow.
+        let needed = self.target + 2 * self.latency;
+        (needed + self.latency).min(self.peer_time_max).max(needed)
     }
 }
 
