@@ -1,6 +1,7 @@
 //! Stores and purges documents. Both happen under the gate, the lock that orders writes against
 //! purges.
 
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
@@ -87,7 +88,7 @@ impl Replica {
             replica.enter_sender(&from).await?;
             Ok(replica.take_in(from, &keyspace, documents).await?)
         };
-        self.unless_stalled(self.with_room(len, taken)).await??
+        self.unless_stalled(pin!(self.with_room(len, taken))).await??
     }
 
     /// Saves the term of a sender whose documents arrive before its list of keepers. They could
@@ -188,7 +189,8 @@ impl Replica {
             let kept = kept(&written.documents);
             Ok((written, kept))
         };
-        let in_turn = async {
+        // Passed by value, this future would take its size three times in each waiting write.
+        let in_turn = pin!(async {
             let hash = |(key, _): &(Key, _)| fnv1a_from(fnv1a(name.as_bytes()), key.as_bytes());
             let entered = caller.enter(len as usize, &mut batch.values.iter().map(hash));
             match entered {
@@ -203,7 +205,7 @@ impl Replica {
                     self.while_wanted(Box::pin(queued)).await?
                 }
             }
-        };
+        });
         self.unless_stalled(in_turn).await??
     }
 
