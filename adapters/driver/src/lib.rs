@@ -52,7 +52,7 @@
 //! |---|---|
 //! | the start of a node, and its settings | [`Node::builder`], [`Builder`], [`Config`], [`StartError`] |
 //! | who is in the cluster | [`Node::members`], [`Node::watch`], [`Node::wait_for`], [`Event`] |
-//! | readiness, and the leave | [`Node::ready`], [`Node::leave`], [`Node::work_guard`] |
+//! | readiness, and the leave | [`Node::run`], [`Node::http_response`], [`Node::ready`], [`Node::leave`], [`Node::work_guard`] |
 //! | seeds | [`Builder::seeds`], [`SeedProvider`], [`Node::add_seed`], [`Node::remove_seed`] |
 //! | services | [`#[service]`](service), [`#[message]`](macro@message), [`Node::add_service`], [`Context`], [`View`] |
 //! | services without macros | [`server`], [`Message`] |
@@ -89,8 +89,9 @@
 //! in those formats](codec), and `tower` makes a client a `tower::Service`. `uuid` lets a message
 //! hold a `Uuid`; [`with`] has wrappers for other foreign types. `serde` reads and writes
 //! [`Config`] and [`protocol::rpc::Config`], and writes [`Stats`], [`Member`], [`Event`] and
-//! [`Snapshot`]. `metrics` reports statistics to the crate of that name. `fuzzing` is for chinwag's
-//! own fuzz targets and benches. The crate needs Rust 1.88 or newer.
+//! [`Snapshot`]. `metrics` reports statistics to the crate of that name. `http` adds a server for
+//! health checks and metrics. `fuzzing` is for chinwag's own fuzz targets and benches. The crate
+//! needs Rust 1.88 or newer.
 //!
 //! This crate provides no consensus, so both sides of a partition keep running. A node writes only
 //! the files that you name with `member_file` and `keyring_file`.
@@ -140,6 +141,7 @@ pub mod __private {
     pub use crate::message::archive::explain_payload;
     pub use crate::message::cause::in_wrapped_field;
     pub use crate::message::field::{Checked, is_field, is_field_with, tags};
+    pub use crate::message::member_fault::blame_part;
     pub use crate::message::reply_errors::{ErrorTest, ErrorsOf, Opaque};
     pub use crate::message::width::plan::Of;
     pub use crate::message::width::{Check, TooWide, Widths, check_field, check_named};
@@ -293,6 +295,7 @@ pub mod security {
 pub mod monitoring {
     pub use crate::node::connections::ConnectionStats;
     pub use crate::node::readiness::Readiness;
+    pub use crate::node::routes::HttpResponse;
     pub use crate::stats::condition::{Condition, ConditionState, ConditionStatus, NeedStatus};
     pub use crate::stats::counters::{MethodStats, Stats};
     pub use crate::stats::extension::{Counter, ExtensionMetric, Gauge, LabelledMetric};
@@ -324,6 +327,7 @@ pub mod error {
     pub use crate::node::follower::ConnectError;
     pub use crate::node::leave::LeaveError;
     pub use crate::node::readiness::NotReady;
+    pub use crate::node::run::RunError;
     #[cfg(feature = "secure")]
     pub use crate::node::security::{RemoveKeyError, RequireCertificatesError, RequireError};
     pub use crate::node::start_error::StartError;

@@ -45,11 +45,6 @@ struct SecurityGuide;
 #[doc = include_str!("../../../docs/extensions.md")]
 struct ExtensionsGuide;
 
-/// The program of the guide to running a service, compiled.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/service.md")]
-struct ServiceGuide;
-
 /// How services are written, called and tested.
 ///
 /// [messages.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/messages.md
@@ -60,6 +55,8 @@ struct ServiceGuide;
 pub mod guide {}
 
 mod adapter;
+#[cfg(feature = "signal")]
+mod signal;
 
 pub use adapter::Tokio;
 pub use chinwag;
@@ -78,6 +75,8 @@ pub use chinwag::{
 pub use chinwag_macros::{
     TokioLayout as Layout, tokio_message as message, tokio_service as service,
 };
+#[cfg(feature = "signal")]
+pub use signal::stop_signal;
 
 /// A handle to a cluster node that runs on tokio. It is cheap to clone.
 ///
@@ -113,6 +112,7 @@ pub use chinwag_macros::{
 /// | to | usually | for other cases |
 /// |---|---|---|
 /// | start a node | [`builder`](Builder), then [`start`](Builder::start) | a [`Guest`] makes calls without being a member |
+/// | run a service until SIGTERM | [`run`](chinwag::Node::run), with `stop_signal` | [`http_response`](chinwag::Node::http_response) answers health checks |
 /// | list the members | [`members`](chinwag::Node::members) | [`watch`](chinwag::Node::watch) reports each change, and [`wait_for`](chinwag::Node::wait_for) waits for a condition |
 /// | serve calls | [`#[service]`](crate::service), then [`add_service`](chinwag::Node::add_service) | [`add_interceptor`](chinwag::Node::add_interceptor) runs code around every call |
 /// | call any member | [`balanced`](chinwag::Node::balanced) | [`group`](chinwag::Node::group) defines a subset to call, such as the members with a role |

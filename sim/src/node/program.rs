@@ -47,4 +47,12 @@ impl Process for ProgramProcess {
     fn report_start(&self, member: StartedMember) {
         self.world.state().started_members.push(member);
     }
+
+    fn terminated(&self) -> BoxFuture<()> {
+        let timer = VirtualTimer::new(&self.world, None);
+        let mut state = self.world.state();
+        let process = state.host_state(self.host).process;
+        state.expire_at_termination(self.host, process, timer.id());
+        Box::pin(timer)
+    }
 }

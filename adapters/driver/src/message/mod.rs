@@ -15,6 +15,7 @@ pub mod codec;
 pub(crate) mod field;
 pub(crate) mod layouts;
 pub(crate) mod malformed;
+pub(crate) mod member_fault;
 pub(crate) mod method;
 pub(crate) mod mismatch;
 pub(crate) mod reply_errors;

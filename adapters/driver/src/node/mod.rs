@@ -10,8 +10,13 @@ pub(crate) mod handle;
 pub(crate) mod leave;
 pub(crate) mod membership;
 pub(crate) mod readiness;
+pub(crate) mod run;
 
 mod health;
+pub(crate) mod routes;
+
+#[cfg(feature = "http")]
+mod http_server;
 
 mod find;
 

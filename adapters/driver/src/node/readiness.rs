@@ -70,7 +70,8 @@ impl Node {
         Readiness { health: self.health(), unmet }
     }
 
-    /// Waits until [`Node::readiness`] is met. Call it after adding the extensions.
+    /// Waits until [`Node::readiness`] is met. Call it after adding the extensions. It does not
+    /// wait for the set-up of [`Node::run`], so that the set-up can call it.
     ///
     /// ```
     /// # async fn example(node: chinwag::Node) -> Result<(), chinwag::NotReady> {
@@ -91,7 +92,9 @@ impl Node {
             loop {
                 registration.register(cx.waker());
                 while watch.poll_published(cx) == Poll::Ready(true) {}
-                let (readiness, now) = (self.readiness(), self.now().mono);
+                let unmet = shared.conditions.unmet_beside_set_up();
+                let readiness = Readiness { health: self.health(), unmet };
+                let now = self.now().mono;
                 if readiness.is_ready() {
                     return Poll::Ready(Ok(()));
                 }

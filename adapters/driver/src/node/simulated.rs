@@ -32,6 +32,11 @@ pub trait Process: Send + Sync {
 
     /// Reports a member that has started, and has not sent anything yet.
     fn report_start(&self, member: StartedMember);
+
+    /// Returns a future that completes once the process is asked to terminate.
+    fn terminated(&self) -> BoxFuture<()> {
+        Box::pin(std::future::pending())
+    }
 }
 
 /// A member that a simulated program has started.
@@ -76,6 +81,11 @@ pub fn enter<T>(process: Arc<dyn Process>, work: impl FnOnce() -> T) -> T {
 /// Returns whether `node` has completed a leave.
 pub fn has_left(node: &Node) -> bool {
     node.shared().node.life.leave.has_reached(Phase::Left)
+}
+
+/// Returns [`Process::terminated`] of the caller's process, if that is simulated.
+pub fn terminated() -> Option<BoxFuture<()>> {
+    current().map(|process| process.terminated())
 }
 
 /// Fails in a simulated program, with an error that names the function to call `instead`.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::base::runtime::BoxFuture;
 use crate::link::stream_halves::End;
 use crate::message::answer::Answer;
+use crate::message::member_fault;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::limited::HandlerLimit;
 use crate::serve::registry::{About, Endpoint};
@@ -32,10 +33,12 @@ impl Endpoint for Conditional {
         let caller = *caller;
         // The future owns `self`, because a connection expects a handler to keep its method alive.
         Box::pin(async move {
-            match self.needs.iter().try_for_each(|name| shared.conditions.check(name)) {
-                Ok(()) => self.method.clone().begin(&shared, &caller, request, body, end).await,
-                Err(status) => status.into(),
+            if let Err(status) = self.needs.iter().try_for_each(|it| shared.conditions.check(it)) {
+                return status.into();
             }
+            let mut answer = self.method.clone().begin(&shared, &caller, request, body, end).await;
+            member_fault::mark(&mut answer, &self.needs);
+            answer
         })
     }
 

@@ -10,6 +10,9 @@ use super::outage::Outage;
 use crate::base::runtime::Runtime;
 use crate::base::sync::{WaitList, lock};
 
+/// The name of the condition that waits during the set-up of [`Node::run`](crate::Node::run).
+const SET_UP: &str = "set-up";
+
 /// The state of a [`Condition`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
@@ -98,6 +101,20 @@ impl Condition {
         self.set(ConditionState::Failed, reason.into());
     }
 
+    /// Reports a failure that only a restart repairs, which ends [`Node::run`](crate::Node::run).
+    #[doc(hidden)]
+    pub fn set_failed_fatally(&self, reason: String) {
+        self.set_failed(reason.clone());
+        let mut table = lock(&self.all.table);
+        if table.entries.get(&self.name).is_some_and(|entry| entry.number == self.number) {
+            let name = self.name.to_string();
+            let status = ConditionStatus { name, state: ConditionState::Failed, reason };
+            table.fatal_failure.get_or_insert(status);
+        }
+        drop(table);
+        self.all.waiters.wake_all();
+    }
+
     /// Removes the condition, because the node no longer has the part.
     pub fn remove(&self) {
         let is_own = |entry: &Entry| entry.number == self.number;
@@ -139,6 +156,10 @@ struct Table {
     runtime: Arc<dyn Runtime>,
     entries: BTreeMap<Arc<str>, Entry>,
     added: u64,
+    /// The number of the set-up's condition. A program's own condition may have the same name.
+    set_up: Option<u64>,
+    /// The first failure that only a restart repairs.
+    fatal_failure: Option<ConditionStatus>,
 }
 
 struct Entry {
@@ -151,7 +172,13 @@ struct Entry {
 
 impl Conditions {
     pub(crate) fn new(runtime: Arc<dyn Runtime>) -> Self {
-        let table = Table { runtime, entries: BTreeMap::new(), added: 0 };
+        let table = Table {
+            runtime,
+            entries: BTreeMap::new(),
+            added: 0,
+            set_up: None,
+            fatal_failure: None,
+        };
         Self { table: Mutex::new(table), waiters: WaitList::default() }
     }
 
@@ -167,6 +194,23 @@ impl Conditions {
         outage.handle_state(now, false);
         table.entries.insert(key.clone(), Entry { number, status, outage, is_needed: false });
         Condition { all: self.clone(), name: key, number }
+    }
+
+    pub(crate) fn add_set_up(self: &Arc<Self>) -> Condition {
+        let condition = self.add(SET_UP.to_owned());
+        lock(&self.table).set_up = Some(condition.number);
+        condition
+    }
+
+    /// Returns the unmet conditions other than the set-up's, in the order of their names.
+    pub(crate) fn unmet_beside_set_up(&self) -> Vec<ConditionStatus> {
+        let table = lock(&self.table);
+        let others = table.entries.values().filter(|entry| Some(entry.number) != table.set_up);
+        others.map(|entry| &entry.status).filter(|status| !status.is_ready()).cloned().collect()
+    }
+
+    pub(crate) fn fatal_failure(&self) -> Option<ConditionStatus> {
+        lock(&self.table).fatal_failure.clone()
     }
 
     /// Returns all conditions, in the order of their names.

@@ -122,6 +122,9 @@ impl Life {
         match end {
             // There is no handle whose `stop` could remove the shard's condition later.
             _ if shard.is_some() && !self.signals.started.initialized() => self.condition.remove(),
+            ReplicaError::Failed(_) if self.signals.started.initialized() => {
+                self.condition.set_failed_fatally(end.to_string());
+            }
             ReplicaError::Failed(_) | ReplicaError::OtherGroup { .. } => {
                 self.condition.set_failed(end.to_string());
             }

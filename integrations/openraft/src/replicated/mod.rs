@@ -279,8 +279,8 @@ impl<S: StateMachine> Replicated<S> {
     }
 
     /// Waits until this node's replica has ended, and returns why. A replica ends by itself when
-    /// its disk fails or is full, and logs that. The others go on, so await this to notice. For a
-    /// handle without a replica it never returns.
+    /// its disk fails or is full, and logs that. The others go on, so await this to notice, unless
+    /// you use [`Node::run`]. For a handle without a replica it never returns.
     pub async fn stopped(&self) -> ReplicaError {
         match &self.signals {
             Some(signals) => signals.ended.wait().await.clone(),

@@ -12,6 +12,7 @@ use super::Balanced;
 use super::chooser::Chooser;
 use crate::base::limits::{RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN};
 use crate::base::runtime::{Alarm, Runtime};
+use crate::message::member_fault;
 use crate::serve::inbound::LEAVING;
 
 /// The number of members that a call may ask without using an attempt, because they are leaving or
@@ -32,6 +33,8 @@ pub(super) struct Attempts {
     overloaded: u32,
     /// The status of the last attempt.
     last: Status,
+    /// The status of the latest attempt before the last whose member did not lack the method.
+    earlier: Option<Box<Status>>,
     /// Whether the last attempt failed with a status that must not be retried.
     is_final: bool,
     /// Whether a handler may have run in any attempt.
@@ -51,6 +54,7 @@ impl Attempts {
             was_connected: false,
             overloaded: 0,
             last: Status::unsent(Code::Unavailable, why),
+            earlier: None,
             is_final: false,
             may_have_run: false,
         }
@@ -101,18 +105,20 @@ impl Attempts {
         self.may_have_run |= status.may_have_run();
         self.is_final = !is_worth_another(&status, is_idempotent);
         self.skipped += u32::from(self.is_skip(&status));
-        self.last = status;
+        let before = std::mem::replace(&mut self.last, status);
+        if self.count > 1 && !lacks_method(&before) {
+            self.earlier = Some(Box::new(before));
+        }
     }
 
     /// Returns whether `status` shows that the member is leaving, or lacks the method. Other
     /// refusals use an attempt, so that an outage of all members does not multiply the calls.
     fn is_skip(&self, status: &Status) -> bool {
         match status.code {
-            Code::UnknownService | Code::UnknownMethod => true,
             // The member's connection has gone away under the call, and no other could be made.
             Code::Unavailable | Code::PeerGone if status.never_sent() => self.was_connected,
             Code::Unavailable => status.message == LEAVING && !status.may_have_run(),
-            _ => false,
+            _ => lacks_method(status),
         }
     }
 
@@ -121,8 +127,17 @@ impl Attempts {
     /// does not block the thread.
     pub(super) async fn give_up<S>(self, client: &Balanced<S>) -> Status {
         client.target.shared.node.quick_calls.extend().await;
-        if self.may_have_run { self.last.having_run() } else { self.last }
+        let status = match self.earlier {
+            // A member that is still starting must not hide why the others have failed.
+            Some(earlier) if lacks_method(&self.last) && !self.is_final => *earlier,
+            _ => self.last,
+        };
+        if self.may_have_run { status.having_run() } else { status }
     }
+}
+
+fn lacks_method(status: &Status) -> bool {
+    matches!(status.code, Code::UnknownService | Code::UnknownMethod)
 }
 
 /// Returns whether a call that failed with `status` may be retried on another member.
@@ -132,6 +147,7 @@ fn is_worth_another(status: &Status, is_idempotent: bool) -> bool {
         Code::ConnectionLost | Code::PeerGone | Code::Unavailable | Code::Overloaded => {
             is_idempotent || !status.may_have_run()
         }
+        Code::AppError if member_fault::is_marked(status) => is_idempotent,
         _ => !status.may_have_run(),
     }
 }

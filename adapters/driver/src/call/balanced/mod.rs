@@ -28,6 +28,7 @@ use crate::call::stream_call::{self, StreamCall};
 use crate::call::target::{OutboundRequest, Target};
 use crate::link::call::Call;
 use crate::message::answer::ReplyParts;
+use crate::message::member_fault;
 use crate::message::method::{Message, Method, Received, Streaming, stream_fingerprint};
 use crate::serve::service::{Handler, Service, StreamHandler};
 use crate::stats::balancer::Outcome;
@@ -110,9 +111,11 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// * if it is certain that no handler has run ([`Status::may_have_run`] is `false`): the member was
 ///   gone, overloaded, going away, or has no such service or method;
 /// * if the method is [`IDEMPOTENT`](Message::IDEMPOTENT) and the connection or the member was lost
-///   while it was under way.
+///   while it was under way;
+/// * if the method is idempotent, [needs](Service::NEEDS) the store, and has returned an error of
+///   the store that is due to the member. Such an `AppError` also counts towards an ejection.
 ///
-/// A call is not retried if the handler answered (even with an error), if its deadline has passed,
+/// A call is not retried after any other answer of the handler, if its deadline has passed,
 /// or if it is too large. After `Overloaded`, it must have as much time left as the quickest reply
 /// has taken. [`attempts`](Balanced::attempts) limits the number of attempts, which all share one
 /// deadline. The retry budget limits them too: each call adds a fifth of a retry to it, so the load
@@ -199,7 +202,8 @@ impl<S: Service> Balanced<S> {
     /// the reply.
     ///
     /// # Errors
-    /// The status of the last attempt. `Unavailable` if there is no other member at all.
+    /// The status of the last attempt, not counting members that lack the method unless all do.
+    /// `Unavailable` if there is no other member at all.
     /// [`Status::may_have_run`] is `true` if that holds for any attempt.
     pub async fn call<M: Message>(&self, message: &M) -> Result<Received<M::Reply>, Status>
     where
@@ -228,6 +232,7 @@ impl<S: Service> Balanced<S> {
             let result = result.and_then(|arrived| receive::<M>(arrived.body));
             if let Some(observation) = observation {
                 observation.end(match (&result, M::__IS_ERROR) {
+                    (Err(status), _) if member_fault::is_marked(status) => Outcome::Failure,
                     (Err(status), _) => Outcome::of(status),
                     (Ok(_), None) => Outcome::OpaqueReply,
                     (Ok(reply), Some(is_error)) if is_error(reply) => Outcome::RequestError,

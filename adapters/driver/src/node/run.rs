@@ -1,0 +1,114 @@
+//! [`Node::run`]: a node's life, from the program's set-up to the leave.
+
+use std::error::Error;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
+
+use crate::base::debug_as_display;
+use crate::base::runtime::Boxed;
+use crate::node::handle::Node;
+use crate::stats::condition::ConditionStatus;
+
+/// # Running a service
+impl Node {
+    /// Awaits `set_up`, and serves until `stop` completes or the process needs a restart. Then the
+    /// node [leaves](Node::leave) and shuts down.
+    ///
+    /// ```
+    /// # async fn fill_cache() -> std::io::Result<()> { Ok(()) }
+    /// # async fn example(node: chinwag::Node, stop: impl Future) -> Result<(), chinwag::RunError> {
+    /// let set_up = async {
+    ///     fill_cache().await?; // also open files, and add extensions and services
+    ///     Ok(())
+    /// };
+    /// node.run(set_up, stop).await
+    /// # }
+    /// ```
+    ///
+    /// Call it right after the node's start. Until `set_up` has returned, the condition `set-up`
+    /// waits, so [`Node::readiness`] is not met. [`Node::ready`] ignores that condition, so `set_up`
+    /// can await it. The value that `set_up` returns is kept until the node has left. If the run
+    /// ends earlier, `set_up` is dropped.
+    ///
+    /// The process needs a restart when a started Raft replica ends with `Failed`, or when the
+    /// store's file has a disk error other than a lack of space. A failed condition alone does not
+    /// end the run. Nor does an eviction or an operator's leave, which a restart would undo.
+    ///
+    /// # Errors
+    /// See [`RunError`]. Exit with a failure then, so that the process is restarted.
+    pub fn run<T>(
+        &self,
+        set_up: impl Future<Output = Result<T, Box<dyn Error + Send + Sync>>>,
+        stop: impl Future,
+    ) -> impl Future<Output = Result<(), RunError>> {
+        let condition = self.shared().conditions.add_set_up();
+        let mut set_up = Box::pin(set_up);
+        async move {
+            let mut stop = pin!(stop);
+            let mut failure = self.failure();
+            let mut kept = None;
+            let outcome = poll_fn(|cx| {
+                if let Poll::Ready(error) = failure.as_mut().poll(cx) {
+                    return Poll::Ready(Err(error));
+                }
+                if kept.is_none()
+                    && let Poll::Ready(result) = set_up.as_mut().poll(cx)
+                {
+                    kept = Some(result.map_err(RunError::SetUp)?);
+                    condition.remove();
+                }
+                stop.as_mut().poll(cx).map(|_| Ok(()))
+            })
+            .await;
+            // An unfinished set-up may hold guards, for which the leave would wait.
+            drop(set_up);
+            self.end_run(outcome).await
+        }
+    }
+
+    /// Waits until a part needs a restart, or the node has ended.
+    #[inline(never)]
+    fn failure(&self) -> Boxed<'_, RunError> {
+        let shared = self.shared();
+        let mut at_change = shared.conditions.waiters.registration();
+        let mut at_end = shared.node.life.owned.registration();
+        Box::pin(poll_fn(move |cx| {
+            at_change.register(cx.waker());
+            at_end.register(cx.waker());
+            match shared.conditions.fatal_failure() {
+                Some(condition) => Poll::Ready(RunError::Failed(condition)),
+                None if shared.node.life.is_closed() => Poll::Ready(RunError::Ended),
+                None => Poll::Pending,
+            }
+        }))
+    }
+
+    /// Leaves and shuts down. An error in `outcome` takes precedence over one of the leave.
+    #[inline(never)]
+    fn end_run(&self, outcome: Result<(), RunError>) -> Boxed<'_, Result<(), RunError>> {
+        Box::pin(async move {
+            let left = self.leave().await;
+            self.shutdown().await;
+            outcome?;
+            left.map(drop).map_err(|_| RunError::Ended)
+        })
+    }
+}
+
+/// The error of [`Node::run`]. The node has shut down.
+#[derive(thiserror::Error)]
+#[non_exhaustive]
+pub enum RunError {
+    /// The set-up has returned this error.
+    #[error(transparent)]
+    SetUp(Box<dyn Error + Send + Sync>),
+    /// The part with this condition has failed, and works again only after a restart.
+    #[error("{0}")]
+    Failed(ConditionStatus),
+    /// Other code has shut the node down, its task has panicked, or its runtime has ended.
+    #[error("the node has ended unexpectedly: it was shut down, or its task has panicked")]
+    Ended,
+}
+
+debug_as_display!(RunError);

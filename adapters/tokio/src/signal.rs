@@ -1,0 +1,45 @@
+//! [`stop_signal`]: the request that a process should end.
+
+use std::io;
+
+use chinwag::__private::simulated;
+use chinwag::runtime::{Ambient as _, BoxFuture};
+
+use crate::Tokio;
+
+/// Returns a future that completes at SIGTERM or ctrl-C, for [`Node::run`](chinwag::Node::run).
+/// Requires the feature `signal`.
+///
+/// From this call on, these signals no longer end the process, and the future misses none. On
+/// Windows, it waits for ctrl-C. In a program of the simulator, it waits for the request to
+/// terminate.
+///
+/// # Errors
+/// The caller is not on a tokio runtime with I/O and time enabled, or the system refuses a handler.
+pub fn stop_signal() -> io::Result<impl Future<Output = ()> + Send + Unpin> {
+    if let Some(terminated) = simulated::terminated() {
+        return Ok(terminated);
+    }
+    // Without a suitable runtime, tokio would panic.
+    Tokio::current()?;
+    listen()
+}
+
+#[cfg(unix)]
+fn listen() -> io::Result<BoxFuture<()>> {
+    use std::task::Poll;
+
+    use tokio::signal::unix::{SignalKind, signal};
+
+    let mut signals = [signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?];
+    Ok(Box::pin(std::future::poll_fn(move |cx| {
+        let has_arrived = signals.iter_mut().any(|signal| signal.poll_recv(cx).is_ready());
+        if has_arrived { Poll::Ready(()) } else { Poll::Pending }
+    })))
+}
+
+#[cfg(windows)]
+fn listen() -> io::Result<BoxFuture<()>> {
+    let mut ctrl_c = tokio::signal::windows::ctrl_c()?;
+    Ok(Box::pin(async move { _ = ctrl_c.recv().await }))
+}
