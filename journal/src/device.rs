@@ -84,21 +84,44 @@ fn open_synchronous(_: &Path, _: &File) -> io::Result<Option<File>> {
 /// A file that repeats its first error for all later operations.
 #[derive(Debug)]
 pub(crate) struct Device {
-    pub(crate) medium: Medium,
+    pub(crate) medium: Arc<Medium>,
     failure: OnceLock<io::Error>,
+    /// The first operation that has lacked space.
+    refused: OnceLock<Operation>,
     /// Held during a sync. The system reports a lost write only once for each opening, so of two
     /// concurrent syncs the wrong one could succeed.
     sync: Mutex<()>,
 }
 
+/// An operation that can lack space.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Operation {
+    Write { offset: u64, len: usize },
+    SetLen(u64),
+    Sync,
+}
+
 impl Device {
-    pub(crate) fn new(medium: Medium) -> Arc<Self> {
-        Arc::new(Self { medium, failure: OnceLock::new(), sync: Mutex::new(()) })
+    pub(crate) fn new(medium: Arc<Medium>) -> Arc<Self> {
+        Arc::new(Self {
+            medium,
+            failure: OnceLock::new(),
+            refused: OnceLock::new(),
+            sync: Mutex::new(()),
+        })
     }
 
     /// Returns the first error, if there was one.
     pub(crate) fn check(&self) -> io::Result<()> {
         self.failure.get().map_or(Ok(()), |error| Err(copy(error)))
+    }
+
+    /// Returns the first operation that has lacked space, unless the disk has had another error.
+    pub(crate) fn refused(&self) -> Option<Operation> {
+        match self.failure.get() {
+            Some(error) if !is_lack_of_space(error) => None,
+            _ => self.refused.get().copied(),
+        }
     }
 
     pub(crate) fn fail(&self, error: &io::Error) {
@@ -110,19 +133,31 @@ impl Device {
     }
 
     pub(crate) fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.attempt(|| self.medium.file.write(offset, data))
+        self.attempt(|| self.write_to(&*self.medium.file, offset, data))
     }
 
     pub(crate) fn sync(&self) -> io::Result<()> {
         let _alone = self.sync.lock();
-        self.attempt(|| self.medium.file.sync_data())
+        self.attempt(|| self.noted(Operation::Sync, self.medium.file.sync_data()))
     }
 
     pub(crate) fn write_and_sync(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         match &self.medium.synchronous {
-            Some(file) => self.attempt(|| file.write(offset, data)),
+            Some(file) => self.attempt(|| self.write_to(file, offset, data)),
             None => self.write(offset, data).and_then(|()| self.sync()),
         }
+    }
+
+    fn write_to(&self, file: &dyn StorageBackend, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.noted(Operation::Write { offset, len: data.len() }, file.write(offset, data))
+    }
+
+    /// Returns the `result` of `operation`, and records a lack of space.
+    fn noted(&self, operation: Operation, result: io::Result<()>) -> io::Result<()> {
+        if result.as_ref().is_err_and(is_lack_of_space) {
+            self.refused.get_or_init(|| operation);
+        }
+        result
     }
 
     fn attempt<T>(&self, operation: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
@@ -141,7 +176,8 @@ impl Device {
     }
 }
 
-pub(crate) fn is_lack_of_space(error: &io::Error) -> bool {
+/// Returns whether `error` reports a full disk, a quota, or a limit on the size of files.
+pub fn is_lack_of_space(error: &io::Error) -> bool {
     use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
     matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)
 }
@@ -198,7 +234,10 @@ impl StorageBackend for DatabasePart {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let len = self.start.saturating_add(len);
-        self.device.attempt_growth(|| self.device.medium.file.set_len(len))
+        let device = &self.device;
+        device.attempt_growth(|| {
+            device.noted(Operation::SetLen(len), device.medium.file.set_len(len))
+        })
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -207,7 +246,7 @@ impl StorageBackend for DatabasePart {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let offset = self.start.saturating_add(offset);
-        self.device.attempt_growth(|| self.device.medium.file.write(offset, data))
+        self.device.attempt_growth(|| self.device.write_to(&*self.device.medium.file, offset, data))
     }
 
     forward_locks!(device.medium.file);

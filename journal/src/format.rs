@@ -25,7 +25,7 @@ pub(crate) const HEADER_LEN: usize = 28;
 pub(crate) const SECTOR_LEN: usize = 512;
 
 /// The constants of one file with a journal.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
     half_len: u32,
     salt: u64,

@@ -4,6 +4,7 @@ mod checkpoint;
 mod device;
 pub mod field;
 mod format;
+mod full_file;
 mod header_last;
 mod held;
 mod name;
@@ -20,9 +21,9 @@ use bytes::Bytes;
 use redb::{Database, Error, ReadTransaction, WriteTransaction};
 
 use crate::device::Device;
-pub use crate::device::Medium;
+pub use crate::device::{Medium, is_lack_of_space};
 pub use crate::format::{FORMAT, Head};
-use crate::name::Name;
+pub use crate::full_file::FullFile;
 pub use crate::open::{OpenError, create};
 use crate::state::State;
 use crate::writer::{Room, Writer};
@@ -56,7 +57,8 @@ pub struct Journal<C> {
     /// `None` for a plain redb file.
     halves: Option<Halves<C>>,
     state: Arc<State<C>>,
-    name: Option<Name>,
+    /// `None` for a database from [`Journal::plain`].
+    device: Option<Arc<Device>>,
 }
 
 struct Halves<C> {
@@ -70,7 +72,7 @@ impl<C: Changes> Journal<C> {
     /// Wraps a database that has no journal.
     pub fn plain(database: Database) -> Self {
         let state = Arc::new(State::new(database, None, None, C::default()));
-        Self { halves: None, state, name: None }
+        Self { halves: None, state, device: None }
     }
 
     /// Makes the changes in `body` durable, and then visible to reads.
@@ -185,7 +187,7 @@ impl<C: Changes> Journal<C> {
     /// Returns a warning for the log, once, if the path given to [`Medium::file`] no longer leads
     /// to this file. It works only on Unix.
     pub fn take_warning(&self) -> Option<String> {
-        self.name.as_ref()?.take_warning()
+        self.device.as_ref()?.medium.name.as_ref()?.take_warning()
     }
 
     /// Passes the changes in memory to `visit`, newest first, and returns redb as of the same

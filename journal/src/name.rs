@@ -22,12 +22,18 @@ impl Name {
         Some(Self { inode: inode(&path).ok()?, path, is_reported: AtomicBool::new(false) })
     }
 
-    /// See [`Journal::take_warning`](crate::Journal::take_warning).
-    pub(crate) fn take_warning(&self) -> Option<String> {
+    /// Returns the path, if it no longer leads to the file.
+    pub(crate) fn lost_path(&self) -> Option<&Path> {
         let is_lost = match inode(&self.path) {
             Ok(inode) => inode != self.inode,
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         };
+        is_lost.then_some(&self.path)
+    }
+
+    /// See [`Journal::take_warning`](crate::Journal::take_warning).
+    pub(crate) fn take_warning(&self) -> Option<String> {
+        let is_lost = self.lost_path().is_some();
         let was_reported = self.is_reported.swap(is_lost, Ordering::Relaxed);
         if !is_lost || was_reported {
             return None;

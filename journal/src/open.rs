@@ -52,7 +52,7 @@ pub fn create(
             file.write(index * u64::from(PAGE_LEN), page)?;
         }
     }
-    let part = DatabasePart { device: Device::new(Medium::inline(file)), start };
+    let part = DatabasePart { device: Device::new(Arc::new(Medium::inline(file))), start };
     Ok(Database::builder().set_cache_size(cache_len).create_with_backend(part)?)
 }
 
@@ -76,7 +76,15 @@ impl<C: Changes> Journal<C> {
         if head.is_none() {
             medium.synchronous = None;
         }
-        let name = medium.name.take();
+        Self::open_medium(Arc::new(medium), head, cache_len, check)
+    }
+
+    pub(crate) fn open_medium<E>(
+        medium: Arc<Medium>,
+        head: Option<Head>,
+        cache_len: usize,
+        check: impl FnOnce(&Database) -> Result<(), E>,
+    ) -> Result<Self, OpenError<E>> {
         let device = Device::new(medium);
         let start = head.map_or(0, Head::database_offset);
         let part = DatabasePart { device: device.clone(), start };
@@ -92,7 +100,7 @@ impl<C: Changes> Journal<C> {
         check(&database).map_err(OpenError::Refused)?;
         let Some(head) = head else {
             held.release()?;
-            return Ok(Self { name, ..Self::plain(database) });
+            return Ok(Self { device: Some(device), ..Self::plain(database) });
         };
 
         let mut recovery = Recovery::read(&device, head, state::next(&database)?)?;
@@ -104,8 +112,8 @@ impl<C: Changes> Journal<C> {
         let state = Arc::new(State::new(database, Some(held), full, current));
         let writer = Writer::new(head, cursor, device.clone(), state.clone());
         writer.seal()?;
-        let halves = Halves { writer: Mutex::new(writer), device, is_compacting };
-        Ok(Self { halves: Some(halves), state, name })
+        let halves = Halves { writer: Mutex::new(writer), device: device.clone(), is_compacting };
+        Ok(Self { halves: Some(halves), state, device: Some(device) })
     }
 }
 

@@ -46,6 +46,11 @@ impl<C: Changes> Writer<C> {
         Self { head, cursor, checkpoint: None, has_failed: false, device, state }
     }
 
+    /// Returns the file's head, and the number of the next commit.
+    pub(crate) fn position(&self) -> (Head, u64) {
+        (self.head, self.cursor.number)
+    }
+
     /// Returns whether `body` is short enough for a record. Longer ones would need a checkpoint so
     /// often that writing them twice gains nothing.
     pub(crate) fn takes(&self, body: &[u8]) -> bool {

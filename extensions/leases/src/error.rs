@@ -43,6 +43,17 @@ pub enum LeasesError {
     /// work guards from after the extension was added.
     #[error("it is too late for leases: the node is leaving, or has ended")]
     Leaving,
+    /// [`Slots::needs`](crate::Slots::needs) names a condition that the node lacks.
+    #[error(
+        "slots need the condition {name:?}, but the node has only {known:?}; add its part first"
+    )]
+    #[non_exhaustive]
+    UnknownCondition {
+        /// The name that was given.
+        name: String,
+        /// The names of the node's conditions.
+        known: Vec<String>,
+    },
 }
 
 /// The reason why [`Lease::hand_over`](crate::Lease::hand_over) did not move the state. The lease

@@ -15,6 +15,7 @@ use crate::conflict::{self, Conflicts};
 use crate::error::HandOverError;
 use crate::machine::{Holder, Takeover, Term, Ticket};
 use crate::marks::{Competitors, Marks, Role};
+use crate::needs::Needs;
 use crate::peers::Peers;
 use crate::service::{Candidacy, Inheritance, Outcome};
 use crate::shared::{Shared, lock};
@@ -45,6 +46,7 @@ pub(crate) struct State {
     pub(crate) holder: Holder,
     /// The placement that the program has asked for, or `None` if this node does not compete.
     pub(crate) placement: Option<Placement>,
+    pub(crate) needs: Needs,
     pub(crate) others: Competitors,
     /// The nodes to which slots can be assigned: the other candidates, and this node if it is one.
     ranking: Topology,
@@ -109,10 +111,14 @@ impl State {
         self.active_until.is_none() && self.placement == Some(Placement::Election)
     }
 
-    /// Returns whether this node wants leases. It does not if they would go unused in an election,
-    /// or if it would be the newcomer beside nodes that get the same slots from other voters.
+    /// Returns whether this node wants leases. It does not if it lacks a condition, if they would
+    /// go unused in an election, or if it would be the newcomer beside nodes that get the same
+    /// slots from other voters.
     fn wants_leases(&self) -> bool {
-        self.placement.is_some() && !self.is_idle() && (self.has_held || self.conflicts.is_empty())
+        self.placement.is_some()
+            && self.needs.are_met()
+            && !self.is_idle()
+            && (self.has_held || self.conflicts.is_empty())
     }
 
     /// Returns whether slots can be assigned to this node: it wants leases, and is not cut off from
@@ -129,7 +135,7 @@ impl State {
     /// Returns the role that this node has if it competes with `placement`.
     pub(crate) fn role_with(&self, placement: Placement) -> Role {
         Role {
-            is_candidate: self.placement.is_none() || self.is_candidate(),
+            is_candidate: (self.placement.is_none() && self.needs.are_met()) || self.is_candidate(),
             leads: (placement == Placement::Election).then_some(self.leads),
         }
     }
@@ -140,6 +146,7 @@ impl Set {
         let state = Mutex::new(State {
             holder: Holder::new(shared.term, count, shared.runtime.seed()),
             placement: None,
+            needs: Needs::default(),
             others: Competitors::default(),
             ranking: topology(shared.runtime.id(), false, &[]),
             conflicts: Conflicts::default(),

@@ -9,7 +9,7 @@ use chinwag::protocol::rng::mix;
 use chinwag::{NodeId, Service};
 
 use crate::client::SlotClient;
-use crate::error::NotHolder;
+use crate::error::{LeasesError, NotHolder};
 use crate::lease::Lease;
 use crate::set::Set;
 
@@ -41,6 +41,43 @@ impl Slots {
 
     pub(crate) fn set(&self) -> &Arc<Set> {
         &self.user.0
+    }
+
+    /// Adds `conditions` to those without which this node cannot work on the slots, and returns the
+    /// handle. They apply to all of the node's handles of the name.
+    ///
+    /// ```
+    /// # fn example(leases: chinwag_leases::Leases) -> Result<(), chinwag_leases::LeasesError> {
+    /// let slots = leases.spread("jobs", 8)?.needs(["raft jobs"])?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// While a method with these [needs](Service::NEEDS) would be refused, the node's leases end,
+    /// and [`Slots::next`] waits. Afterwards the node competes again, unless the program has
+    /// [withdrawn](Slots::withdraw).
+    ///
+    /// If all nodes lack a condition, as when Raft has no majority, no node holds the slots. State
+    /// that is only in their memory is lost then.
+    ///
+    /// # Errors
+    /// The node has no condition of such a name, or has ended.
+    pub fn needs(
+        self,
+        conditions: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<Self, LeasesError> {
+        self.add_needs(conditions.into_iter().map(Into::into).collect())?;
+        Ok(self)
+    }
+
+    fn add_needs(&self, conditions: Vec<String>) -> Result<(), LeasesError> {
+        let node = self.set().shared.node.upgrade().ok_or(LeasesError::Leaving)?;
+        let known = Vec::from_iter(node.stats().conditions.into_iter().map(|it| it.name));
+        if let Some(name) = conditions.iter().find(|name| !known.contains(name)) {
+            return Err(LeasesError::UnknownCondition { name: name.clone(), known });
+        }
+        self.set().update(|state, _| state.needs.conditions.extend(conditions));
+        Ok(())
     }
 
     /// Waits for this node's next lease. Returns `None` once no lease is queued and the node does
@@ -129,6 +166,9 @@ impl Drop for User {
     fn drop(&mut self) {
         self.0.withdraw_if(|state| {
             state.users -= 1;
+            if state.users == 0 {
+                state.needs.conditions.clear();
+            }
             state.users == 0
         });
     }

@@ -8,11 +8,12 @@ use std::sync::{Arc, Mutex};
 use chinwag::protocol::time::Instant;
 use chinwag::{NodeId, Status, Watch};
 use futures_lite::future::or;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::hand_over::Passing;
 use crate::machine::{Answer, Event, Request, Ticket, Verdict, VoterState};
 use crate::marks::Role;
+use crate::needs::Change;
 use crate::peers;
 use crate::readiness::describe;
 use crate::service::{Candidacy, Cargo, Inheritance, Outcome, vote};
@@ -99,6 +100,7 @@ impl Task {
     /// Advances the `Holder`, handles its events, and sends its requests to the voters. Returns the
     /// time at which the next step is due.
     fn step(&mut self) -> Option<Instant> {
+        self.check_needs();
         let set = self.set.clone();
         let mut effects = Effects::default();
         let shared = &set.shared;
@@ -144,12 +146,32 @@ impl Task {
         let (held, asking) = state.holder.counts();
         // Each step makes a waiting `Slots::next` renew `active_until`.
         let renewal = state.active_until.map(|at| at.min(now.mono + shared.term.0 / 2));
+        let next_check = state.needs.next_check(now.mono);
         drop(state);
         self.set_held(held);
         self.warn_of_vacancies(now.mono, asking);
         self.warn_of(&effects);
         self.perform(effects);
-        deadline.into_iter().chain(renewal).min()
+        deadline.into_iter().chain(renewal).chain(next_check).min()
+    }
+
+    /// Stops or resumes competing if the conditions that the slots need have changed.
+    fn check_needs(&self) {
+        let Some(node) = self.set.shared.node.upgrade() else { return };
+        let mut state = self.set.state();
+        let Some(change) = state.needs.check(&node) else { return };
+        if state.placement.is_none() {
+            return;
+        }
+        self.set.rank(&mut state);
+        drop(state);
+        let name = &self.set.name;
+        match change {
+            Change::Met => info!(target: LOG, name, "this node competes for its slots again"),
+            Change::Unmet(error) => {
+                warn!(target: LOG, name, %error, "this node gives up its slots")
+            }
+        }
     }
 
     fn apply(&mut self, state: &mut State, event: Event, effects: &mut Effects) {
@@ -203,7 +225,10 @@ impl Task {
             // The state is with the application, which must get the lease for it.
             Cargo::Pushed => !state.is_idle(),
             // If no node is left to take the state, the application may want to save it.
-            Cargo::State { .. } => next.is_none() && state.placement.is_none() && state.users > 0,
+            Cargo::State { .. } => {
+                let has_withdrawn = state.placement.is_none() || !state.needs.are_met();
+                next.is_none() && has_withdrawn && state.users > 0
+            }
         };
         if !stays_queued && let Some(inheritance) = state.untaken.remove(&ticket) {
             effects.unused.push((ticket, inheritance));

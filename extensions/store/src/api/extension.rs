@@ -36,7 +36,8 @@ impl StoreExtension {
 
     /// Sets how long a read or write waits for other replicas, and for a local storage that does
     /// not advance. Default 5 s. Just after the start, or while the voters change, it may first
-    /// wait as long again for enough replicas.
+    /// wait as long again for enough replicas. It waits only 0.5 s for a replica whose connections
+    /// have been refused or silent for 5 s.
     ///
     /// A write waits for its turn for as long as the storage completes earlier ones, so it can take
     /// longer than this. Once the storage has completed no write for this long, all writes fail
@@ -197,6 +198,8 @@ impl StoreExtension {
             let shared = shared.clone();
             node.spawn(async move { _ = departure::on_leave(&shared, guard).await });
         }
+        let watching = upkeep::watch_connections(shared.clone());
+        node.spawn(async move { _ = watching.await });
         node.spawn(async move { _ = upkeep::run(shared).await });
         Ok(store)
     }

@@ -1,11 +1,13 @@
 //! Converts the store's errors into a `Status`, so that `?` works on them in a handler.
 
+use chinwag::__private::blame_part;
 use chinwag::protocol::__into_status;
+use chinwag::{Code, Status};
 
 use super::backup::{ExportError, ImportError};
 use crate::model::key::KeyError;
-use crate::replica::OpenError;
 use crate::replica::error::{ForgetError, LimitError, ReadError, RetireError, TooFew, WriteError};
+use crate::replica::{OpenError, condition};
 use crate::storage::any::StorageError;
 
 __into_status!(
@@ -15,20 +17,51 @@ __into_status!(
     KeyError,
     LimitError,
     OpenError,
-    ReadError,
     RetireError,
     StorageError,
     TooFew,
-    WriteError,
 );
 
 #[cfg(feature = "redb")]
 __into_status!(crate::storage::redb::RedbError);
 
+impl From<WriteError> for Status {
+    fn from(error: WriteError) -> Self {
+        use WriteError::{Clock, Closed, Exhausted, Limit, Replicas, Select, Storage};
+        match &error {
+            Select(_) | Clock | Storage(_) | Closed => member_fault(error),
+            Replicas { few, .. } if lacks_connection(few) => member_fault(error),
+            Limit(_) | Exhausted | Replicas { .. } => Self::from_error(error),
+        }
+    }
+}
+
+impl From<ReadError> for Status {
+    fn from(error: ReadError) -> Self {
+        use ReadError::{Closed, Limit, Replicas, Select, Storage};
+        match &error {
+            Select(_) | Storage(_) | Closed => member_fault(error),
+            Replicas(few) if lacks_connection(few) => member_fault(error),
+            Limit(_) | Replicas(_) => Self::from_error(error),
+        }
+    }
+}
+
+/// Returns a status which tells a balanced caller that another member may do better.
+fn member_fault(error: impl std::error::Error + Send + Sync + 'static) -> Status {
+    blame_part(Status::from_error(error), condition::NAME)
+}
+
+/// Returns whether a replica was out of this node's reach. One that is slow or refuses a request
+/// would treat every member alike, so a retry would only add load.
+fn lacks_connection(few: &TooFew) -> bool {
+    few.failures.iter().any(|(_, status)| {
+        matches!(status.code, Code::Unavailable | Code::ConnectionLost | Code::PeerGone)
+    })
+}
+
 #[cfg(test)]
 mod tests {
-    use chinwag::{Code, Status};
-
     use super::*;
 
     #[test]

@@ -12,7 +12,7 @@ use crate::roster::join;
 use crate::storage::any::StorageError;
 
 /// The name of the condition.
-const NAME: &str = "store";
+pub(crate) const NAME: &str = "store";
 
 /// The time between two writes that find out whether a storage that has failed works again.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -59,7 +59,14 @@ impl Replica {
         }
         while self.storage_failure().is_some() {
             self.keep_advertised();
-            let Ok(took) = self.probe_storage().await else { return };
+            let took = match self.probe_storage().await {
+                Ok(took) => took,
+                Err(error) => return self.report_failed_probe(&error),
+            };
+            // The storage may have kept a write that has failed.
+            for keyspace in self.keyspaces() {
+                let Ok(()) = self.make_sure(&keyspace).await else { return };
+            }
             if took < STALL_MAX {
                 *lock(&self.failure) = None;
                 self.keep_advertised();
@@ -86,10 +93,21 @@ impl Replica {
     pub(super) fn report_failure(&self, error: &StorageError) {
         // A refusal follows an error of the disk, and only that error names the cause.
         let has_cause = self.storage_failure().is_some_and(|it| it.needs_reopening());
-        if !(has_cause && error.is_refusal()) {
+        if !(has_cause && error.lacks_cause()) {
             *lock(&self.failure) = Some(error.clone());
         }
         self.report();
+    }
+
+    /// Reports the `error` of a probe, and asks for a restart if the storage will not recover.
+    fn report_failed_probe(&self, error: &StorageError) {
+        self.report_failure(error);
+        if error.is_permanent()
+            && let Some(condition) = self.condition.get()
+            && let Some(cause) = self.storage_failure()
+        {
+            condition.set_failed_fatally(cause.to_string());
+        }
     }
 
     /// Returns the latest error of the storage, unless it is known to work again.

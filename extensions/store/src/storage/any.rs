@@ -33,8 +33,27 @@ impl StorageError {
         self.is_refusal()
     }
 
+    /// Returns whether this error of a `save_mark` shows that the storage will not recover. That is
+    /// known only of a `RedbStorage`.
+    pub(crate) fn is_permanent(&self) -> bool {
+        #[cfg(feature = "redb")]
+        if let Some(error) = self.0.downcast_ref::<super::redb::RedbError>() {
+            return !error.is_recoverable();
+        }
+        false
+    }
+
     /// Returns whether the storage has refused the call without trying it.
     pub(crate) fn is_refusal(&self) -> bool {
+        #[cfg(feature = "redb")]
+        if let Some(super::redb::RedbError::Gone(_)) = self.0.downcast_ref() {
+            return true;
+        }
+        self.lacks_cause()
+    }
+
+    /// Returns whether the error only says that an earlier call has failed.
+    pub(crate) fn lacks_cause(&self) -> bool {
         #[cfg(feature = "redb")]
         if let Some(super::redb::RedbError::Failed) = self.0.downcast_ref() {
             return true;

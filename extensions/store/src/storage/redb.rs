@@ -12,6 +12,7 @@
 //! thread, and reads on a thread pool. This module is the only one in the crate that does real I/O.
 
 mod error;
+mod file;
 mod layout;
 mod lease;
 mod reads;
@@ -42,8 +43,9 @@ use crate::model::key::Key;
 use crate::storage::Storage;
 
 pub use error::RedbError;
+use file::StoreFile;
 use lease::Lease;
-use recent::{Database, Recent};
+use recent::Database;
 use writer::{Job, Write};
 
 /// The default size of redb's page cache, in bytes; [`RedbStorage::open_with`] sets another. It
@@ -68,8 +70,12 @@ const READS_MAX: usize = 256;
 ///
 /// After a disk error every call fails until the storage is reopened, because only reopening shows
 /// which writes the disk has kept. [`Store::close`](crate::Store::close) says how to do that while
-/// the node keeps running. If the disk is merely full, the documents of a file with a journal stay
-/// readable. [`load_mark`](Storage::load_mark) fails then too, so it shows when to reopen.
+/// the node keeps running.
+///
+/// If the disk is merely full, the documents of a file with a journal stay readable, but
+/// [`load_mark`](Storage::load_mark) fails. Once there is room, the storage reopens its file at the
+/// next [`save_mark`](Storage::save_mark), which a store tries each second. Other calls wait
+/// meanwhile.
 ///
 /// Opening reads and checks the whole file, so damage is an error then and not a wrong result
 /// later. That includes the last commit, unless a crash came just after it and took the journal's
@@ -152,20 +158,16 @@ impl RedbStorage {
     }
 
     fn without_threads(medium: Medium, cache_len: usize, path: PathBuf) -> Result<Self, RedbError> {
-        let mut database =
-            Database::open(medium, cache_len, layout::prepare).map_err(RedbError::at_open)?;
-        // A checkpoint does not record its progress, so writes would wait while it is repeated.
-        database.empty(Recent::removals_first)?;
-        database.compact_if(layout::is_nearly_empty)?;
-        if database.is_merely_full() {
+        let file = StoreFile::open(medium, cache_len)?;
+        if file.is_merely_full() {
             tracing::warn!(
                 target: "chinwag::store",
                 file = %path.display(),
-                "the disk is full: puts fail until you free space, and then open the file again",
+                "the disk is full: puts fail until you free space",
             );
         }
         let (open, closed) = async_channel::bounded(1);
-        let lease = Lease::new(database, open);
+        let lease = Lease::new(file, open);
         Ok(Self {
             jobs: None,
             #[cfg(feature = "sim")]
@@ -184,18 +186,22 @@ impl RedbStorage {
 
     async fn write(&self, write: Write) -> Result<(), RedbError> {
         let (answers, answer) = async_channel::bounded(1);
-        let Some(jobs) = &self.jobs else {
-            let lease = self.lease.as_ref().expect("taken by `drop` alone");
-            let commit =
-                || lease.write(|database| writer::commit(database, &[Job { write, answers }]));
-            #[cfg(feature = "sim")]
-            if let Some(disk) = &self.disk {
-                return disk.unblock(commit).await;
-            }
-            return commit();
-        };
-        jobs.send(Job { write, answers }).await.map_err(|_| RedbError::Stopped)?;
+        let job = Job { write, answers };
+        match &self.jobs {
+            Some(jobs) => jobs.send(job).await.map_err(|_| RedbError::Stopped)?,
+            None => self.write_without_thread(job).await,
+        }
         answer.recv().await.map_err(|_| RedbError::Stopped)?
+    }
+
+    async fn write_without_thread(&self, job: Job) {
+        let lease = self.lease.as_ref().expect("taken by `drop` alone");
+        let perform = || writer::perform(lease, vec![job]);
+        #[cfg(feature = "sim")]
+        if let Some(disk) = &self.disk {
+            return disk.unblock(perform).await;
+        }
+        perform();
     }
 
     async fn read<T: Send + 'static>(

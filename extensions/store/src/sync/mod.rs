@@ -3,6 +3,7 @@
 
 mod acceptor;
 pub(crate) mod collector;
+mod cuts;
 pub(crate) mod departure;
 mod evidence;
 pub(crate) mod exchange;

@@ -6,10 +6,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chinwag::protocol::endpoint::Reach;
 use chinwag::protocol::time::Instant;
 use chinwag::select::Candidate;
 use chinwag::{Code, Consistency, Node, NodeId, SelectError, Status, Topology};
+use futures_lite::future::or;
 
+use super::cuts::CUT_WAIT;
 use super::gather::{Gathered, Quota, gather};
 use super::shared::Shared;
 use super::{nearest, peers};
@@ -66,7 +69,12 @@ impl Plan {
             if self.joining.contains(&peer) {
                 Box::pin(self.wait_for_vote(shared, peer, until)).await?;
             }
-            let answer = ask(peer).await;
+            let is_cut = lock(&shared.cuts).has(node.now().mono, peer);
+            let answer = if is_cut {
+                Box::pin(or(ask(peer), fail_unless_connected(node, peer, until))).await
+            } else {
+                ask(peer).await
+            };
             if answer.as_ref().is_err_and(|status| status.message == DOES_NOT_COUNT) {
                 has_news.store(true, Ordering::Relaxed);
             }
@@ -151,6 +159,16 @@ impl Plan {
         }
         Err(Status::new(Code::AppError, DOES_NOT_COUNT))
     }
+}
+
+/// Fails after a short wait, well before `until`. Never returns if `peer` is connected by then.
+async fn fail_unless_connected<T>(node: &Node, peer: NodeId, until: Instant) -> Result<T, Status> {
+    node.sleep(CUT_WAIT.min(until.since(node.now().mono) / 2)).await;
+    if node.probe_reach(peer) == Reach::Connected {
+        return std::future::pending().await;
+    }
+    let why = "this node's connections to it are refused or silent";
+    Err(Status::new(Code::Unavailable, why).having_run())
 }
 
 /// Chooses the replicas that a read or write asks, by the node's selector or by distance.

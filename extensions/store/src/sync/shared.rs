@@ -10,6 +10,7 @@ use chinwag::{Consistency, Node, NodeId, SelectError};
 use futures_lite::future::or;
 use tokio::sync::futures::Notified;
 
+use super::cuts::Cuts;
 use super::exchange::Walk;
 use super::gather::Patience;
 use super::readiness::Readiness;
@@ -42,6 +43,8 @@ pub(crate) struct Shared {
     pub(crate) walks: Mutex<BTreeMap<NodeId, Walk>>,
     /// No other lock is taken while this one is held.
     pub(crate) setbacks: Mutex<Setbacks>,
+    /// No other lock is taken while this one is held.
+    pub(super) cuts: Mutex<Cuts>,
     /// The lock that limits the replica to one transferring exchange at a time while it catches up.
     pub(crate) catching_up: tokio::sync::Mutex<()>,
     pub(crate) survey: Arc<Survey>,
@@ -71,6 +74,7 @@ impl Shared {
             write_patience: Patience::default(),
             walks: Mutex::default(),
             setbacks: Mutex::default(),
+            cuts: Mutex::default(),
             catching_up: tokio::sync::Mutex::default(),
             survey,
             intent: Mutex::default(),

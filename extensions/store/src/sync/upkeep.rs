@@ -55,6 +55,18 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
     }
 }
 
+/// Samples the connections to the other replicas until the store is closed. Unlike [`run`], it
+/// never waits for the disk.
+pub(crate) async fn watch_connections(shared: Arc<Shared>) -> Result<(), Failure> {
+    loop {
+        shared.replica.runtime().sleep(UPKEEP_EVERY).await;
+        let node = shared.replica.node()?;
+        let peers = shared.replica.peers().into_iter();
+        let sample = Vec::from_iter(peers.map(|peer| (peer, node.probe_reach(peer))));
+        lock(&shared.cuts).handle_sample(node.now().mono, &sample);
+    }
+}
+
 /// Contacts `peer`, with back-off, until each side knows the other's roster and phase. Also stops
 /// if the peer is no longer a live replica, or the local roster or phase changes.
 async fn stay_in_touch(shared: &Shared, peer: NodeId) -> Result<(), Failure> {

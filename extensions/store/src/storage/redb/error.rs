@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use chinwag_journal::{FORMAT, OpenError};
@@ -35,15 +36,28 @@ pub enum RedbError {
     /// storage shows whether a failed write reached the file.
     Io(Arc<io::Error>),
     /// An earlier call had a disk error. This one had no effect, and fails until the storage is
-    /// reopened.
+    /// reopened, or has recovered from a full disk.
     Failed,
     /// The writer thread has ended, so the storage cannot write.
     Stopped,
     /// Any other error from redb.
     Other(Arc<redb::Error>),
+    /// The disk has filled, and the storage does not recover while this path does not lead to its
+    /// file. The call had no effect.
+    Gone(Arc<Path>),
 }
 
 impl RedbError {
+    /// Returns whether another attempt to recover may succeed after one has had this error.
+    pub(crate) fn is_recoverable(&self) -> bool {
+        match self {
+            Self::Io(error) => chinwag_journal::is_lack_of_space(error),
+            // A restart would discard the open file, which may be the only copy of its documents.
+            Self::Gone(_) => true,
+            _ => false,
+        }
+    }
+
     /// Converts an error from opening the database. A file that is not a redb database gives
     /// `NotAStore`.
     pub(super) fn at_open(error: OpenError<Self>) -> Self {
@@ -120,11 +134,15 @@ impl fmt::Display for RedbError {
             ),
             Self::Corrupt(what) => write!(f, "the file is damaged: {what}"),
             Self::Io(error) => error.fmt(f),
-            Self::Failed => {
-                f.write_str("the disk failed earlier: the storage has to be opened again")
-            }
+            Self::Failed => f.write_str(
+                "the disk failed earlier: free space if it is full, or else the storage has to be \
+                 opened again",
+            ),
             Self::Stopped => f.write_str("the thread that writes is gone"),
             Self::Other(error) => error.fmt(f),
+            Self::Gone(path) => {
+                write!(f, "{} is gone; move it back, or restart the node", path.display())
+            }
         }
     }
 }

@@ -111,13 +111,24 @@ pub(super) fn start(lease: Lease, jobs_max: usize) -> Result<Sender<Job>, RedbEr
 
 fn run(lease: &Lease, jobs: &Receiver<Job>) {
     while let Ok(first) = jobs.recv_blocking() {
-        let group = gather(first, jobs);
-        let done = lease.write(|database| commit(database, &group));
-        for job in group {
-            // Sending fails if the caller has stopped waiting. The write's outcome stands anyway.
-            let _ = job.answers.try_send(done.clone());
-        }
+        perform(lease, gather(first, jobs));
         lease.warn_if_deleted();
+    }
+}
+
+/// Commits `group`, and answers its jobs.
+///
+/// A replica tests a failed storage by saving a mark each second. So a mark first tries to recover
+/// the file, and gets the error of that attempt. This also works through a user's wrapper.
+pub(super) fn perform(lease: &Lease, group: Vec<Job>) {
+    let is_mark = |job: &Job| matches!(job.write, Write::Mark { .. });
+    let is_test = lease.check().is_err() && group.iter().any(is_mark);
+    let recovered = if is_test { lease.recover() } else { Ok(()) };
+    let done = lease.write(|database| commit(database, &group));
+    for job in group {
+        let result = if is_mark(&job) && recovered.is_err() { &recovered } else { &done };
+        // Sending fails if the caller has stopped waiting. The write's outcome stands anyway.
+        let _ = job.answers.try_send(result.clone());
     }
 }
 
@@ -140,7 +151,7 @@ fn gather(first: Job, jobs: &Receiver<Job>) -> Vec<Job> {
 /// Commits all jobs of `group` in one transaction. If one job fails, none is committed: the cause
 /// is the disk, so the others would fail too. Only one call may run at a time, because it compares
 /// versions before it commits.
-pub(super) fn commit(database: &Database, group: &[Job]) -> Result<(), RedbError> {
+fn commit(database: &Database, group: &[Job]) -> Result<(), RedbError> {
     if group.is_empty() {
         return Ok(());
     }

@@ -119,6 +119,67 @@ fn a_full_disk_is_read_while_writes_arrive_and_both_halves_fill() {
     write(&storage, 0..1, &value(2)).expect("there is room again");
 }
 
+/// Saves the mark of [`start`] again, as a replica does to test its storage.
+fn probe(storage: &RedbStorage) -> Result<(), RedbError> {
+    block_on(storage.save_mark("term", vec![0; 300].into()))
+}
+
+/// Returns a storage that has filled a small disk, and the number of its keys.
+fn full_storage(disk: &LimitedDisk) -> (RedbStorage, u64) {
+    let used = disk.used();
+    disk.state().capacity = Some(used + (256 << 10));
+    let storage = start(disk, 0);
+    let count = write_until_full(&storage, 0..u64::MAX, &value(1));
+    (storage, count)
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_full_storage_recovers_only_once_it_has_room() {
+    for (format, disk) in formats() {
+        let (storage, count) = full_storage(&disk);
+        disk.state().largest_sync = 0;
+        for _ in 0..1_000 {
+            assert!(probe(&storage).expect_err("it is full").is_recoverable(), "{format}");
+        }
+        if format == "journal" {
+            assert_eq!(disk.state().largest_sync, 0, "it is neither reopened nor written");
+            free_a_tenth(&disk);
+            assert!(probe(&storage).expect_err("that is too little").is_recoverable());
+            assert_holds(&storage, 0..count, &value(1));
+        }
+        let used = disk.used();
+        disk.state().capacity = Some(used + (20 << 20));
+        probe(&storage).expect("it recovers");
+        write(&storage, count..count + 9, &value(1)).expect("there is room again");
+        assert_holds(&disk.after_kill().open(), 0..count + 9, &value(1));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_storage_that_was_opened_on_a_full_disk_fails_no_put_once_it_has_room() {
+    let disk = LimitedDisk::new(head());
+    drop(full_storage(&disk));
+    let storage = start(&disk, 1);
+    disk.state().capacity = None;
+    write(&storage, 0..1, &value(2)).expect("there is room again");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_full_storage_adopts_neither_another_file_nor_an_older_copy() {
+    for is_own_copy in [false, true] {
+        let disk = LimitedDisk::new(head());
+        let other = if is_own_copy { disk.after_kill() } else { LimitedDisk::new(head()) };
+        let (storage, _) = full_storage(&disk);
+        *disk.state() = other.state().clone();
+        let error = probe(&storage).expect_err("its documents are gone");
+        assert!(!error.is_recoverable() && error.to_string().contains("overwritten"), "{error}");
+        block_on(storage.keyspaces()).expect_err("nothing is read from it");
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_file_grows_little_by_overwrites_and_shrinks_after_a_purge() {

@@ -1,0 +1,44 @@
+//! [`Needs`]: the conditions without which a node does not compete for the slots of a name.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chinwag::protocol::time::Instant;
+use chinwag::{Node, Status};
+
+/// The time between two checks. No event reports that an outage has lasted long enough to count.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+pub(crate) struct Needs {
+    pub(crate) conditions: BTreeSet<String>,
+    /// Whether the last check has failed.
+    is_lacking: bool,
+}
+
+/// A result of a check that differs from the last one.
+pub(crate) enum Change {
+    Met,
+    Unmet(Status),
+}
+
+impl Needs {
+    pub(crate) fn are_met(&self) -> bool {
+        !self.is_lacking
+    }
+
+    pub(crate) fn check(&mut self, node: &Node) -> Option<Change> {
+        let result = self.conditions.iter().try_for_each(|name| node.check_need(name));
+        let was_lacking = std::mem::replace(&mut self.is_lacking, result.is_err());
+        match result {
+            Ok(()) if was_lacking => Some(Change::Met),
+            Err(refusal) if !was_lacking => Some(Change::Unmet(refusal)),
+            _ => None,
+        }
+    }
+
+    /// Returns the time of the check that follows one at `now`.
+    pub(crate) fn next_check(&self, now: Instant) -> Option<Instant> {
+        (!self.conditions.is_empty()).then(|| now + CHECK_INTERVAL)
+    }
+}

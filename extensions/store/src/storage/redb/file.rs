@@ -1,0 +1,154 @@
+//! [`StoreFile`]: refuses calls after an error of the disk, and recovers from a full one.
+
+use std::io;
+use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard};
+
+use chinwag_journal::{FullFile, Medium, OpenError};
+
+use super::error::RedbError;
+use super::layout;
+use super::recent::{Database, Recent};
+use crate::model::lock;
+
+/// The file of a storage. Only one thread may write to it or recover it at a time.
+pub(super) struct StoreFile {
+    /// Only a reopening locks this for writing, so reads wait for it and do not fail.
+    state: RwLock<State>,
+    /// The error for calls after a failure of the disk.
+    refusal: Mutex<Option<RedbError>>,
+    cache_len: usize,
+}
+
+enum State {
+    Open(Database),
+    /// The last reopening has lacked space.
+    Full(FullFile),
+    /// The last reopening has failed in another way.
+    Broken(RedbError),
+}
+
+impl StoreFile {
+    pub(super) fn open(medium: Medium, cache_len: usize) -> Result<Self, RedbError> {
+        let database = finish_opening(Database::open(medium, cache_len, layout::prepare))?;
+        let state = RwLock::new(State::Open(database));
+        Ok(Self { state, refusal: Mutex::default(), cache_len })
+    }
+
+    /// Fails after a disk error from which the file has not recovered.
+    pub(super) fn check(&self) -> Result<(), RedbError> {
+        lock(&self.refusal).clone().map_or(Ok(()), Err)
+    }
+
+    /// Runs `read`, unless the disk has failed in another way than by filling. redb alone would
+    /// still serve reads from its cache, which may lack a commit that the disk has kept.
+    pub(super) fn read<T>(
+        &self,
+        read: impl FnOnce(&Database) -> Result<T, RedbError>,
+    ) -> Result<T, RedbError> {
+        let State::Open(database) = &*self.state() else { return Err(RedbError::Failed) };
+        if !database.is_merely_full() {
+            self.check()?;
+        }
+        read(database).inspect_err(|error| self.note(error))
+    }
+
+    /// Runs `write`, unless the disk has failed. `RedbError::Failed` means that it has not run.
+    pub(super) fn write(
+        &self,
+        write: impl FnOnce(&Database) -> Result<(), RedbError>,
+    ) -> Result<(), RedbError> {
+        self.check()?;
+        // A checkpoint may have lacked space that is free by now. If not, deletes can still work.
+        if let Err(error) = self.recover()
+            && !self.is_merely_full()
+        {
+            *lock(&self.refusal) = Some(RedbError::Failed);
+            return Err(error);
+        }
+        let State::Open(database) = &*self.state() else { return Err(RedbError::Failed) };
+        match write(database).inspect_err(|error| self.note(error)) {
+            Err(RedbError::Failed) => Err(io::Error::other(RedbError::Failed).into()),
+            result => result,
+        }
+    }
+
+    /// Opens the file again if its disk was full and has room now. Succeeds if it takes writes.
+    pub(super) fn recover(&self) -> Result<(), RedbError> {
+        let file = match &*self.state() {
+            State::Open(database) => {
+                let Some(file) = database.full_file() else { return self.check() };
+                self.check_path(&file)?;
+                file.check_room()?;
+                file
+            }
+            State::Full(file) => {
+                self.check_path(file)?;
+                file.clone()
+            }
+            State::Broken(error) => return Err(error.clone()),
+        };
+        self.reopen(&file)
+    }
+
+    /// Fails if the next start would not find `file`, because its new writes would then be lost.
+    fn check_path(&self, file: &FullFile) -> Result<(), RedbError> {
+        let gone = file.lost_path().map(|path| RedbError::Gone(path.into()));
+        if let Some(refusal) = &mut *lock(&self.refusal) {
+            *refusal = gone.clone().unwrap_or(RedbError::Failed);
+        }
+        gone.map_or(Ok(()), Err)
+    }
+
+    fn reopen(&self, file: &FullFile) -> Result<(), RedbError> {
+        let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        *state = State::Full(file.clone()); // closes the database
+        match finish_opening(file.reopen(self.cache_len, layout::prepare)) {
+            Ok(database) => {
+                let space = database.check_space();
+                *state = State::Open(database);
+                // Writes stay refused while the disk is full, or they would use up the reserve.
+                space?;
+                *lock(&self.refusal) = None;
+                Ok(())
+            }
+            Err(error) => {
+                *lock(&self.refusal) = Some(RedbError::Failed);
+                if !error.is_recoverable() {
+                    *state = State::Broken(error.clone());
+                }
+                Err(error)
+            }
+        }
+    }
+
+    pub(super) fn is_merely_full(&self) -> bool {
+        matches!(&*self.state(), State::Open(database) if database.is_merely_full())
+    }
+
+    pub(super) fn warn_if_deleted(&self) {
+        if let State::Open(database) = &*self.state()
+            && let Some(warning) = database.take_warning()
+        {
+            tracing::warn!(target: "chinwag::store", "{warning}");
+        }
+    }
+
+    fn note(&self, error: &RedbError) {
+        if matches!(error, RedbError::Io(_) | RedbError::Failed) {
+            *lock(&self.refusal) = Some(RedbError::Failed);
+        }
+    }
+
+    fn state(&self) -> RwLockReadGuard<'_, State> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Saves the journal's records in a database that has just opened, as far as the disk has space.
+fn finish_opening(opened: Result<Database, OpenError<RedbError>>) -> Result<Database, RedbError> {
+    let mut database = opened.map_err(RedbError::at_open)?;
+    // A checkpoint does not record its progress, so writes would wait while it is repeated.
+    database.empty(Recent::removals_first)?;
+    database.compact_if(layout::is_nearly_empty)?;
+    Ok(database)
+}
