@@ -28,8 +28,8 @@ pub mod machine;
 #[allow(unreachable_pub, reason = "the feature `fuzzing` exports it")]
 mod machine;
 mod marks;
-pub mod needs;
-mod operator;
+mod needs;
+pub mod operator;
 mod peers;
 mod readiness;
 mod service;
