@@ -1,4 +1,5 @@
 # Three nodes of the example `shards`. docs/recipes.md explains it.
+# Its pods have no disk. For the store or Raft, start from queue/kubernetes.yaml.
 apiVersion: v1
 kind: Service
 metadata:

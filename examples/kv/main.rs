@@ -35,9 +35,6 @@ mod args;
 mod backup;
 mod commands;
 mod demo;
-#[path = "../queue/src/reopening.rs"]
-#[allow(unreachable_pub, reason = "the library of `queue` exports it")]
-mod reopening;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -54,7 +51,6 @@ use serde_json::json;
 
 use args::Mode;
 use commands::Commands;
-use reopening::Reopening;
 
 /// The number of entries read from the storage at a time.
 const PAGE_LEN: usize = 1_024;
@@ -86,8 +82,6 @@ async fn open(
             let cannot = |error: RedbError| format!("cannot open {}: {error}", file.display());
             let storage = RedbStorage::open(&file).await.map_err(cannot)?;
             let held = held(&storage).await.map_err(cannot)?;
-            let storage = Reopening::new(storage);
-            node.spawn(storage.clone().keep_open(file));
             (StoreExtension::new(storage), held)
         }
         None => (StoreExtension::new(MemoryStorage::new()), InitialContents::default()),

@@ -4,6 +4,9 @@
 //! `/live` and `/ready` follow [`Node::health`], and give its reason. Restart a node that is not
 //! live, and send requests to one that is ready. A node that lost its network is live and not
 //! ready, because a restart would not help it. `/health` is an older name for `/live`.
+//!
+//! These routes suit only a program without files, because `/ready` ignores conditions that wait.
+//! In a new program, use [`Node::http_response`].
 
 use std::convert::Infallible;
 use std::io;

@@ -170,21 +170,38 @@ async fn live(
     let is_tethered = args.tethered;
     let (node, watch) = start(args, runtime.clone()).await.map_err(|error| explain(&*error))?;
     output.listening(&node).await;
-    let more = begin(node.clone(), output.clone()).await?;
-    let reported = spawned(&*runtime, output::report(watch, output.clone()));
 
+    let (handler_sender, handler) = async_channel::bounded(1);
+    let mut reported = None;
+    let set_up = async {
+        _ = handler_sender.try_send(begin(node.clone(), output.clone()).await?);
+        reported = Some(spawned(&*runtime, output::report(watch, output.clone())));
+        Ok(())
+    };
+    let commands = async {
+        let more = handler.recv().await.expect("the sender outlives this future");
+        commands::serve(&node, &output, is_tethered, &*more).await
+    };
     let asked = async {
         is_asked().await;
         Ended::Asked
     };
-    if or(commands::serve(&node, &output, is_tethered, &*more), asked).await == Ended::Asked {
-        // The node shuts down even if the leave fails or a second signal interrupts it.
-        or(async { _ = node.leave().await }, is_asked()).await;
-    }
+    let (stop_sender, stop) = async_channel::bounded(1);
+    // A second signal, or the loss of the parent, ends the node without waiting for a leave.
+    let interrupted = async {
+        if or(commands, asked).await == Ended::Asked {
+            _ = stop_sender.try_send(());
+            is_asked().await;
+        }
+        Ok(())
+    };
+    let result = or(node.run(set_up, stop.recv()), interrupted).await;
     node.shutdown().await;
-    // The watch ends when the node has shut down.
-    or(reported, node.sleep(LAST_LINES_TIMEOUT)).await;
-    Ok(())
+    if let Some(reported) = reported {
+        // The watch ends when the node has shut down.
+        or(reported, node.sleep(LAST_LINES_TIMEOUT)).await;
+    }
+    result.map_err(|error| error.to_string())
 }
 
 /// Runs `task` on the runtime, so that it can outlive the node. The returned future waits for its

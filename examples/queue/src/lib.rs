@@ -3,31 +3,30 @@
 #![forbid(unsafe_code)]
 
 mod cache;
+mod deprecated;
 mod jobs;
-mod reopening;
-mod serve;
 mod start;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{Code, Consistency, Node, NodeRuntime, Status, WeakNode, service};
+use chinwag::{Code, Consistency, Node, NodeRuntime, Status, service};
 use chinwag_leases::{Lease, Leases, Slots};
-use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Settings};
+use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_share::{Registry, RegistryExtension, Topics, TopicsExtension};
-use chinwag_store::{Keyspace, ReadError, Storage, Store, StoreExtension, WriteError};
+use chinwag_store::{Keyspace, Storage, Store, StoreExtension};
 use futures_lite::future::{Boxed, or};
 
 use crate::cache::LimitCache;
+#[expect(deprecated, reason = "programs name them here")]
+pub use crate::deprecated::{Reopening, serve, start, start_with};
 use crate::jobs::{Command, Jobs};
-pub use crate::reopening::Reopening;
-pub use crate::serve::serve;
-pub use crate::start::{Mode, NodeSettings, recover, start, start_with};
+pub use crate::start::{Mode, NodeSettings, recover, start_node};
 
 /// Any error of the start.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// The future of [`Queue::start`].
+/// The future of [`Queue::set_up`].
 pub type Starting = Boxed<Result<Arc<Queue>, Error>>;
 
 /// The nodes that vote for Raft and for leases. Further nodes only work.
@@ -74,11 +73,7 @@ impl Queue {
     /// Sets how many open jobs a tenant may have.
     #[method(name = "set limit", idempotent, needs = ["store"])]
     pub async fn set_limit(&self, tenant: String, limit: u64) -> Result<(), Status> {
-        let write = self.limits.put(&*tenant, limit.to_string(), Consistency::Quorum);
-        self.unless_cut_off(write).await?.map_err(|error| match error {
-            WriteError::Limit(_) | WriteError::Exhausted => Status::from_error(error),
-            _ => unavailable(&error),
-        })?;
+        self.limits.put(&*tenant, limit.to_string(), Consistency::Quorum).await?;
         Ok(self.topics.publish("limits", &()).await?)
     }
 
@@ -96,29 +91,17 @@ impl Queue {
 }
 
 impl Queue {
-    /// Adds the extensions, waits until all are ready, and then offers the service.
+    /// Adds the extensions, waits until all are ready, and then offers the service. Await it in the
+    /// set-up of [`Node::run`].
     ///
     /// # Errors
-    /// An extension does not start, Raft fails, or the node leaves before it is ready.
-    pub fn start(node: &Node, log: RedbLog, disk: impl Storage) -> Starting {
-        Self::start_in_mode(node.clone(), log, StoreExtension::new(disk), Mode::Found)
+    /// An extension does not start, or the node leaves before it is ready.
+    pub fn set_up(node: &Node, log: RedbLog, disk: impl Storage, mode: Mode) -> Starting {
+        Self::set_up_boxed(node.clone(), log, StoreExtension::new(disk), mode)
     }
 
-    /// Waits until this node's Raft replica has failed, as it does on a full disk. The process
-    /// should then end, so that it is restarted. A disk that only hangs is no such failure.
-    pub async fn failed(&self) -> Error {
-        match self.jobs.stopped().await {
-            error @ ReplicaError::Failed(_) => error.into(),
-            // An operator has ended the node, or must choose between two groups. A restart would
-            // undo the first, and hide the second from `chinwag status`.
-            _ => std::future::pending().await,
-        }
-    }
-
-    fn start_in_mode(node: Node, log: RedbLog, store: StoreExtension, mode: Mode) -> Starting {
-        // The node must not be ready before every extension has added its own condition.
-        node.condition("queue");
-        Box::pin(async move { Self::assemble(&node, log, store, mode).await })
+    fn set_up_boxed(node: Node, log: RedbLog, store: StoreExtension, mode: Mode) -> Starting {
+        Box::pin(async move { Self::assemble(&node, log, store, mode).await?.offer(&node).await })
     }
 
     async fn assemble(
@@ -133,7 +116,7 @@ impl Queue {
         let leases = node.add_extension(Leases::voters(VOTERS)).await?;
         let queue = Arc::new(Self {
             jobs: Replicated::start_with(node, VOTERS, log, Jobs::default(), raft).await?,
-            slots: leases.spread("jobs", SLOT_COUNT)?,
+            slots: leases.spread("jobs", SLOT_COUNT)?.needs([RAFT])?,
             registry: node.add_extension(RegistryExtension::new()).await?,
             topics: node.add_extension(TopicsExtension::new()).await?,
             limits: store.keyspace("limits")?,
@@ -152,12 +135,14 @@ impl Queue {
             // The subscription ends during a leave, while handlers still run.
             own.cached_limits.disable();
         });
-        node.spawn(queue.clone().compete(node.downgrade()));
-        node.condition("queue").set_ready();
-        let ready = async { Ok(node.ready(Duration::from_secs(3_600)).await?) };
-        or(ready, async { Err(queue.failed().await) }).await?;
-        node.add_service(queue.clone())?;
+        node.spawn(queue.clone().take_slots());
         Ok(queue)
+    }
+
+    async fn offer(self: Arc<Self>, node: &Node) -> Result<Arc<Self>, Error> {
+        node.ready(Duration::from_secs(3_600)).await?;
+        node.add_service(self.clone())?;
+        Ok(self)
     }
 
     async fn limit(&self, tenant: &str) -> Result<u64, Status> {
@@ -170,52 +155,14 @@ impl Queue {
     }
 
     async fn stored_limit(&self, tenant: &str) -> Result<u64, Status> {
-        let read = self.limits.get(tenant, Consistency::Quorum);
-        let stored = self.unless_cut_off(read).await?.map_err(|error| match error {
-            ReadError::Limit(_) => Status::from_error(error),
-            _ => unavailable(&error),
-        })?;
+        let stored = self.limits.get(tenant, Consistency::Quorum).await?;
         Ok(stored.and_then(|it| str::from_utf8(&it).ok()?.parse().ok()).unwrap_or(LIMIT_DEFAULT))
     }
 
-    /// Awaits an operation of the store. Gives up early if this node's streams from most replicas
-    /// are broken, so that the caller has time to try another node. Slow disks break no stream.
-    async fn unless_cut_off<T>(&self, operation: impl Future<Output = T>) -> Result<T, Status> {
-        let cut_off = async {
-            loop {
-                self.runtime.sleep(POLL_INTERVAL).await;
-                let replicas = self.store.replicas();
-                let mut unheard = self.topics.missing_publishers();
-                unheard.retain(|member| replicas.contains(&member.id));
-                if 2 * unheard.len() > replicas.len() {
-                    return Err(unavailable(
-                        &"this node is cut off from most of the store's replicas",
-                    ));
-                }
-            }
-        };
-        or(async { Ok(operation.await) }, cut_off).await
-    }
-
-    /// Takes slots until the node leaves, except while it cannot use Raft to run their jobs.
-    async fn compete(self: Arc<Self>, node: WeakNode) {
-        let runtime = node.runtime();
-        let raft_error = || node.upgrade()?.check_need(RAFT).err();
-        loop {
-            match runtime.timeout(POLL_INTERVAL, self.slots.next()).await {
-                Ok(Some(lease)) => _ = runtime.spawn(self.clone().work(lease)),
-                Ok(None) => return,
-                Err(_no_new_lease) => {}
-            }
-            let Some(error) = raft_error() else { continue };
-            tracing::warn!(%error, "this node gives up its slots");
-            self.slots.withdraw();
-            while raft_error().is_some() {
-                runtime.sleep(POLL_INTERVAL).await;
-            }
-            if self.leases.spread("jobs", SLOT_COUNT).is_err() {
-                return; // the node is leaving
-            }
+    /// Works on each slot that this node gets, until it leaves.
+    async fn take_slots(self: Arc<Self>) {
+        while let Some(lease) = self.slots.next().await {
+            self.runtime.spawn(self.clone().work(lease));
         }
     }
 
@@ -236,10 +183,4 @@ impl Queue {
         or(lease.ending(), run_jobs).await;
         self.registry.remove(key);
     }
-}
-
-/// Returns an error with which a balanced client repeats an idempotent call on another node. A
-/// failed write may have been kept, so the error says that the call may have run.
-fn unavailable(cause: &impl ToString) -> Status {
-    Status::new(Code::Unavailable, cause.to_string()).having_run()
 }

@@ -3,19 +3,15 @@
 mod logs;
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
 
 use chinwag_openraft::RedbLog;
 use chinwag_store::RedbStorage;
-use chinwag_tokio::{Node, OPENMETRICS_END, OPENMETRICS_TYPE, Secret};
+use chinwag_tokio::{Secret, stop_signal};
 use clap::Parser;
 use clap::builder::BoolishValueParser;
-use queue::{Error, Mode, NodeSettings, Reopening};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::signal;
+use queue::{Error, Mode, NodeSettings, Queue};
 use tracing_subscriber::filter::{ParseError, Targets};
 
 use crate::logs::{Logs, print_before_exit};
@@ -80,71 +76,36 @@ fn main() -> ExitCode {
 #[tokio::main]
 async fn run(settings: Settings, logs: &Logs) -> Result<(), Error> {
     let Settings { id, listen, seeds, secret_file, data, http, join, recover, .. } = settings;
-    #[cfg(unix)]
-    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
-    #[cfg(windows)]
-    let mut terminate = signal::windows::ctrl_c()?;
+    let stop = stop_signal()?;
     let secret = Secret::from_file(secret_file)?;
-    let listener = TcpListener::bind(http)
-        .await
-        .map_err(|error| format!("cannot serve HTTP on {http}: {error}"))?;
-    if data.is_file() {
-        return Err(format!("the data folder {} is a file, not a directory", data.display()).into());
-    }
-    std::fs::create_dir_all(&data)
-        .map_err(|error| format!("cannot create the data folder {}: {error}", data.display()))?;
-    let limits = data.join("limits");
-    let disk = RedbStorage::open(&limits)
-        .await
-        .map_err(|error| format!("cannot open {}: {error}", limits.display()))?;
-    let disk = Reopening::new(disk);
-    let jobs = data.join("jobs");
-    let mode = match recover {
-        Some(from) => {
-            let recovered = queue::recover(&from, &jobs, id).await;
-            recovered.map_err(|error| format!("cannot recover {}: {error}", from.display()))?;
-            Mode::Recover
-        }
-        None if join => Mode::Join,
-        None => Mode::Found,
-    };
-    let log = RedbLog::open(jobs).await?;
-    let settings = NodeSettings { id, listen, seeds, secret };
-    let (node, starting) = queue::start_with(settings, log, disk.clone(), mode).await?;
-    node.spawn(disk.keep_open(limits));
-    logs.count_on(&node)?;
-    tokio::spawn(serve_http(listener, node.clone()));
-    queue::serve(&node, starting, terminate.recv()).await
-}
-
-async fn serve_http(listener: TcpListener, node: Node) {
-    loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            node.sleep(Duration::from_millis(100)).await;
-            continue;
+    let node = queue::start_node(NodeSettings { id, listen, seeds, secret }).await?;
+    let set_up = async {
+        logs.count_on(&node)?;
+        node.serve_http(http).await?;
+        create_folder(&data)?;
+        let limits = data.join("limits");
+        let disk = RedbStorage::open(&limits)
+            .await
+            .map_err(|error| format!("cannot open {}: {error}", limits.display()))?;
+        let jobs = data.join("jobs");
+        let mode = match recover {
+            Some(from) => {
+                let recovered = queue::recover(&from, &jobs, id).await;
+                recovered.map_err(|error| format!("cannot recover {}: {error}", from.display()))?;
+                Mode::Recover
+            }
+            None if join => Mode::Join,
+            None => Mode::Found,
         };
-        tokio::spawn(tokio::time::timeout(Duration::from_secs(5), answer(stream, node.clone())));
-    }
+        Queue::set_up(&node, RedbLog::open(jobs).await?, disk, mode).await
+    };
+    Ok(node.run(set_up, stop).await?)
 }
 
-/// Answers one request. A real program adds these routes to the HTTP server that it has.
-async fn answer(mut stream: TcpStream, node: Node) -> std::io::Result<()> {
-    let mut request = [0; 4096];
-    let mut page = String::new();
-    let len = stream.read(&mut request).await?;
-    let health = node.health();
-    let readiness = node.readiness();
-    let status = |is_ok| if is_ok { "200 OK" } else { "503 Service Unavailable" };
-    let (status, kind, body) = match request[..len].split(|byte| *byte == b' ').nth(1) {
-        Some(b"/live") => (status(health.is_live()), "text/plain", format!("{health}\n")),
-        Some(b"/health") => (status(health.is_ready()), "text/plain", format!("{health}\n")),
-        Some(b"/ready") => (status(readiness.is_ready()), "text/plain", format!("{readiness}\n")),
-        Some(b"/metrics") => {
-            node.stats().to_openmetrics(&mut page);
-            (status(true), OPENMETRICS_TYPE, page + OPENMETRICS_END)
-        }
-        _ => ("404 Not Found", "text/plain", page),
-    };
-    let head = format!("HTTP/1.0 {status}\r\nContent-Type: {kind}\r\n\r\n");
-    stream.write_all((head + &body).as_bytes()).await
+fn create_folder(data: &Path) -> Result<(), String> {
+    if data.is_file() {
+        return Err(format!("the data folder {} is a file, not a directory", data.display()));
+    }
+    std::fs::create_dir_all(data)
+        .map_err(|error| format!("cannot create the data folder {}: {error}", data.display()))
 }

@@ -4,12 +4,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use chinwag_admin::Admin;
-use chinwag_openraft::{RedbLog, Replicated};
-use chinwag_store::{Storage, StoreExtension};
+use chinwag_openraft::Replicated;
 use chinwag_tokio::{Nearest, Node, Secret};
 
+use crate::Error;
 use crate::jobs::Jobs;
-use crate::{Error, Queue, Starting};
 
 /// The settings with which a node joins its cluster.
 pub struct NodeSettings {
@@ -34,36 +33,16 @@ pub enum Mode {
     Recover,
 }
 
-/// Calls [`start_with`] for a first deployment.
-///
-/// # Errors
-/// As [`start_with`].
-pub async fn start(
-    settings: NodeSettings,
-    log: RedbLog,
-    disk: impl Storage,
-) -> Result<(Node, Starting), Error> {
-    start_with(settings, log, disk, Mode::Found).await
-}
-
-/// Starts the node, and returns it with the future that starts its queue. That future waits for a
-/// majority, so the caller can answer health checks meanwhile.
+/// Starts the node, which joins in the background.
 ///
 /// # Errors
 /// A setting is invalid, or the port is taken.
-pub async fn start_with(
-    settings: NodeSettings,
-    log: RedbLog,
-    disk: impl Storage,
-    mode: Mode,
-) -> Result<(Node, Starting), Error> {
+pub async fn start_node(settings: NodeSettings) -> Result<Node, Error> {
     let NodeSettings { id, listen, seeds, secret } = settings;
     let builder = Node::builder(id, listen).cluster("queue").seeds([seeds]);
     let node = builder.selector(Nearest).secret(secret).start().await?;
-    let store = StoreExtension::new(disk);
-    let starting = Queue::start_in_mode(node.clone().into(), log, store, mode);
     node.add_extension(Admin::default()).await?; // for the tool `chinwag`
-    Ok((node, starting))
+    Ok(node)
 }
 
 /// Copies the jobs from a backup or a stopped node's log into the new log `to`. That log belongs to

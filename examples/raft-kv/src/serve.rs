@@ -6,13 +6,16 @@ use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
 use chinwag_admin::Admin;
-use chinwag_openraft::{LogFault, RedbLog, ReplicaError, Replicated, Settings, StateMachine as _};
-use chinwag_tokio::{Config, Node};
-use futures_util::future::{join_all, select_all};
+use chinwag_openraft::{LogFault, RedbLog, Replicated, Settings, StateMachine as _};
+use chinwag_tokio::{Config, Node, stop_signal};
+use futures_util::future::join_all;
 use raft_kv::Kv;
 
 use crate::backups::Backups;
 use crate::{CLUSTER, Result, SHARDS_KEY, VOTERS, old_file};
+
+/// The file of each group, by its shard.
+type Files = BTreeMap<Option<u64>, Option<PathBuf>>;
 
 #[derive(clap::Args)]
 pub(crate) struct Serve {
@@ -35,42 +38,42 @@ pub(crate) struct Serve {
 }
 
 impl Serve {
-    /// Serves until a running replica fails, which a restart can repair, or until all have ended.
+    /// Serves until SIGTERM or ctrl-C, or until a running replica fails.
     pub(crate) async fn run(self, shards: Option<NonZeroU64>) -> Result<()> {
         // Logs and backups hold all keys, so they are private from the moment of their creation.
         #[cfg(unix)]
         rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
         let files = self.files(shards)?;
-        let logs = join_all(files.values().cloned().map(open)).await;
+        let stop = stop_signal()?;
 
         let config = Config { refusals: !self.no_refusals, ..Config::lan() };
         let mut builder = Node::builder(self.id, self.listen).cluster(CLUSTER).config(config);
         if let Some(count) = shards {
             builder = builder.metadata_entry(SHARDS_KEY, &count.to_string());
         }
-        let node = builder.seeds(self.seed).start().await?;
-        // The node must not be ready before every replica has added its own condition.
-        let loading = node.condition("loading");
+        let node = builder.seeds(&self.seed).start().await?;
+        Ok(node.run(self.set_up(&node, files), stop).await?)
+    }
+
+    /// Starts a replica on each of the `files`. Fails only if none starts.
+    async fn set_up(&self, node: &Node, files: Files) -> Result<()> {
         // This example has no secret, so any caller can read all keys and change the voters anyway.
         node.add_extension(Admin::Open).await?;
 
+        let logs = join_all(files.values().cloned().map(open)).await;
         let settings = Settings::default().may_found(!self.join);
         let started = join_all(files.keys().zip(logs).map(async |(shard, log)| {
             let settings = shard.map_or(settings, |shard| settings.shard(shard));
-            Result::Ok(Replicated::start_with(&node, VOTERS, log?, Kv::default(), settings).await?)
+            Result::Ok(Replicated::start_with(node, VOTERS, log?, Kv::default(), settings).await?)
         }));
         let mut started = started.await;
         if started.iter().all(Result::is_err) {
             return started.swap_remove(0).map(drop);
         }
-        let mut groups = Vec::new();
         let mut backups = BTreeMap::new();
         for ((shard, file), started) in files.into_iter().zip(started) {
             match started {
-                Ok(kv) => {
-                    backups.extend(file.map(|file| (shard, (kv.clone(), file))));
-                    groups.push(kv);
-                }
+                Ok(kv) => backups.extend(file.map(|file| (shard, (kv, file)))),
                 // One damaged file must not keep the other shards down.
                 Err(error) => {
                     tracing::error!(shard, "{error}");
@@ -81,20 +84,11 @@ impl Serve {
             }
         }
         node.add_service(Backups(backups))?;
-        loading.remove();
         println!("{}", node.local_addr());
-        let mut running = Vec::from_iter(groups.iter().map(|group| Box::pin(group.stopped())));
-        loop {
-            let (error, _, others) = select_all(running).await;
-            if others.is_empty() || matches!(error, ReplicaError::Failed(_)) {
-                return Err(error.into());
-            }
-            running = others;
-        }
+        Ok(())
     }
 
-    /// Returns the file of each group, by its shard.
-    fn files(&self, shards: Option<NonZeroU64>) -> Result<BTreeMap<Option<u64>, Option<PathBuf>>> {
+    fn files(&self, shards: Option<NonZeroU64>) -> Result<Files> {
         let Some(count) = shards else { return Ok([(None, self.data.clone())].into()) };
         if let Some(folder) = &self.data {
             prepare(folder, count)

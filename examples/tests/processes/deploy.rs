@@ -145,18 +145,29 @@ fn run_pod(file: &str, kind: &str) -> (Value, Value, String) {
 
 #[test]
 fn systemd_accepts_the_unit() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let unit = dir.path().join("chinwag-shards.service");
     let text = read("chinwag-shards.service");
     assert!(text.contains("ExecStart=/usr/local/bin/chinwag-shards "));
     // systemd before 251 ignores a line with `%d`, and the node would start without its secret.
     assert!(text.contains("\nLoadCredential=cluster.key:") && !text.contains("%d"));
     assert!(text.contains("\nEnvironment=SHARDS_SECRET=/run/credentials/%n/cluster.key\n"));
-    std::fs::write(&unit, text.replace("/usr/local/bin/chinwag-shards", PROGRAM)).expect("written");
+    verify_unit("chinwag-shards.service", &text.replace("/usr/local/bin/chinwag-shards", PROGRAM));
+}
+
+/// The package `queue` tests the command line. Here, any program that exists will do.
+#[test]
+fn systemd_accepts_the_unit_of_the_queue() {
+    let text = read("queue/chinwag-queue.service").replace("/usr/local/bin/queue", PROGRAM);
+    verify_unit("chinwag-queue.service", &text);
+}
+
+fn verify_unit(name: &str, text: &str) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let unit = dir.path().join(name);
+    std::fs::write(&unit, text).expect("written");
     match Command::new("systemd-analyze").arg("verify").arg(&unit).output() {
         Ok(output) => {
             let said = String::from_utf8_lossy(&output.stderr).into_owned();
-            let is_about_it = said.lines().any(|line| line.contains("chinwag-shards"));
+            let is_about_it = said.lines().any(|line| line.contains(name));
             assert!(output.status.success() && !is_about_it, "{said}");
         }
         Err(_) => crate::common::skipped("systemd-analyze is not installed"),

@@ -25,15 +25,10 @@ impl Tickets {
     }
 }
 
-/// Hands out tickets until `stop` completes, or the disk fails.
-pub async fn serve(node: Node, log: RedbLog, stop: impl Future) -> Result<(), Error> {
+/// Lets `node` hand out tickets.
+pub async fn set_up(node: &Node, log: RedbLog) -> Result<(), Error> {
     let state = Once::new(Counter::default());
-    let counter = Sessions::new(Replicated::start(&node, [1, 2, 3], log, state).await?);
-    node.add_service(Tickets { counter: counter.clone() })?;
-    tokio::select! {
-        _ = stop => {}
-        error = counter.stopped() => return Err(error.into()),
-    }
-    node.leave().await?;
+    let counter = Sessions::new(Replicated::start(node, [1, 2, 3], log, state).await?);
+    node.add_service(Tickets { counter })?;
     Ok(())
 }

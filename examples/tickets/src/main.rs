@@ -1,5 +1,5 @@
 use chinwag_openraft::RedbLog;
-use chinwag_tokio::{Event, Node, Secret, Watch};
+use chinwag_tokio::{Event, Node, Secret, Watch, stop_signal};
 
 #[tokio::main]
 async fn main() -> Result<(), tickets::Error> {
@@ -11,8 +11,12 @@ async fn main() -> Result<(), tickets::Error> {
     let node = builder.secret(Secret::from_file("tickets.key")?).start().await?;
     node.add_extension(chinwag_admin::Admin::default()).await?;
     tokio::spawn(print_events(node.watch()));
-    let log = RedbLog::open(format!("tickets-{id}.raft")).await?;
-    tickets::serve(node, log, tokio::signal::ctrl_c()).await
+    let set_up = async {
+        let log = RedbLog::open(format!("tickets-{id}.raft")).await?;
+        tickets::set_up(&node, log).await
+    };
+    node.run(set_up, stop_signal()?).await?;
+    Ok(())
 }
 
 async fn print_events(mut watch: Watch) {

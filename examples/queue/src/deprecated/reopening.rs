@@ -20,6 +20,7 @@ type Result<T> = std::result::Result<T, RedbError>;
 /// After one error of the disk, a [`RedbStorage`] fails every write. The store keeps trying its
 /// storage, so it becomes ready again once [`Reopening::keep_open`] has opened the file anew.
 /// Calls wait for that opening, so that the reads and exports of a full disk do not fail.
+#[deprecated(note = "`RedbStorage` recovers from a full disk by itself")]
 #[derive(Clone)]
 pub struct Reopening(Arc<RwLock<Result<RedbStorage>>>);
 

@@ -1,32 +1,31 @@
 //! The whole life of the queue's processes under random faults, with their real shutdown.
 
-use std::future::ready;
-
 use chinwag_openraft::RedbLog;
 use chinwag_sim::{Chaos, Process, Supervisor, World, check, secs};
 use chinwag_store::RedbStorage;
 use chinwag_tests::keys;
-use chinwag_tokio::Node;
+use chinwag_tokio::{Node, stop_signal};
 use futures_lite::future::or;
-use futures_util::future::{FutureExt, TryFutureExt, join_all};
-use queue::{Error, NodeSettings, QueueClient, Reopening};
+use futures_util::future::{FutureExt, join_all};
+use queue::{Error, Mode, NodeSettings, Queue, QueueClient};
 
 /// Does on a simulated host what `main` does on a real one.
 async fn program(process: Process<Node>) -> Result<(), Error> {
-    let disk = process.disk();
-    let log = RedbLog::open_simulated(&disk, "jobs")?;
-    let open = move || ready(RedbStorage::open_simulated(&disk, "limits"));
-    let storage = Reopening::new(open().await?);
     let settings = NodeSettings {
         id: u64::from(process.host()) + 1,
         listen: "0.0.0.0:7000".parse()?,
         seeds: "queue:7000".into(),
         secret: keys::secret(1),
     };
-    let (node, starting) = queue::start(settings, log, storage.clone()).await?;
-    node.spawn(storage.keep_open_with(open));
-    let starting = starting.inspect_ok(|_| process.ready(node.clone()));
-    queue::serve(&node, starting, process.terminated()).await
+    let node = queue::start_node(settings).await?;
+    let set_up = async {
+        let disk = RedbStorage::open_simulated(&process.disk(), "limits")?;
+        let log = RedbLog::open_simulated(&process.disk(), "jobs")?;
+        Queue::set_up(&node, log, disk, Mode::Found).await?;
+        process.ready(node.clone());
+        Ok(())
+    };
+    Ok(node.run(set_up, stop_signal()?).await?)
 }
 
 #[test]

@@ -9,5 +9,8 @@ mod files;
 mod outages;
 #[cfg(unix)]
 mod processes;
+#[cfg(target_os = "linux")]
+mod recipes;
+mod shop;
 mod simulated;
 mod slow_reads;

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Command, ExitStatus};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -34,11 +34,7 @@ impl Deployment {
         let folder = tempfile::tempdir().expect("a folder");
         let secret = Secret::generate().expect("a secret");
         secret.write_new(folder.path().join("secret")).expect("written");
-        // Outgoing sockets use 127.0.0.1, so on 127.0.0.2 they cannot take a restarting node's
-        // port.
-        let ip = if cfg!(target_os = "linux") { "127.0.0.2" } else { "127.0.0.1" };
-        let free = [(); 8].map(|()| TcpListener::bind((ip, 0)).expect("a port"));
-        let addrs = free.map(|listener| listener.local_addr().expect("bound"));
+        let addrs = free_addresses();
         let processes = [1, 2, 3].map(|id| Process::start(id, &addrs, folder.path(), &adjust));
         join_all(processes.iter().map(Process::ready)).await;
         let guest = Guest::builder(addrs[..3].iter().map(ToString::to_string)).cluster("queue");
@@ -52,6 +48,13 @@ impl Deployment {
         worker.ready().await;
         worker
     }
+}
+
+pub(crate) fn free_addresses() -> [SocketAddr; 8] {
+    // Outgoing sockets use 127.0.0.1, so on 127.0.0.2 they cannot take a restarting node's port.
+    let ip = if cfg!(target_os = "linux") { "127.0.0.2" } else { "127.0.0.1" };
+    let free = [(); 8].map(|()| TcpListener::bind((ip, 0)).expect("a port"));
+    free.map(|listener| listener.local_addr().expect("bound"))
 }
 
 /// One process, which is killed when this is dropped.
@@ -81,6 +84,10 @@ impl Process {
             .env("QUEUE_DATA", folder.join(id.to_string()))
             .stdout(File::create(folder.join(format!("{id}.log"))).expect("a file"));
         adjust(&mut command);
+        Self::spawn(command, http)
+    }
+
+    pub(crate) fn spawn(mut command: Command, http: SocketAddr) -> Self {
         Self { child: KillOnDrop::spawn(&mut command), command, http }
     }
 
@@ -99,7 +106,11 @@ impl Process {
     }
 
     pub(crate) async fn stop(&mut self) {
-        let sent = Command::new("kill").args(["-TERM", &self.child.0.id().to_string()]).status();
+        self.stop_by("-TERM").await;
+    }
+
+    async fn stop_by(&mut self, signal: &str) {
+        let sent = Command::new("kill").args([signal, &self.child.0.id().to_string()]).status();
         assert!(sent.expect("`kill` runs").success());
         assert!(self.ended().await.success(), "it ends well");
     }
@@ -188,6 +199,27 @@ async fn a_rollout_fails_no_call_and_loses_no_job() {
         Ok(count) => assert_eq!(roll_out(count.parse().expect("a number")).await, [""; 0]),
         Err(_) => _ = roll_out(1).await,
     }
+}
+
+#[tokio::test]
+async fn the_shop_without_a_majority_is_live_and_unready_and_ends_at_ctrl_c() {
+    let folder = tempfile::tempdir().expect("a folder");
+    Secret::generate().expect("a secret").write_new(folder.path().join("key")).expect("written");
+    let [listen, http, ..] = free_addresses();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_shop"));
+    command.args(format!("1 {listen} {http} {listen} key .").split(' '));
+    command.current_dir(&folder).stdout(Stdio::null());
+    let mut shop = Process::spawn(command, http);
+    let answers = |path, text| shop.get(path).is_ok_and(|answer| answer.contains(text));
+    assert!(until(async || answers("/ready", "leases is waiting")).await);
+    assert!(answers("/ready", " 503 ") && answers("/live?probe=1", " 200 "));
+    assert!(answers("/other", " 404 ") && answers("/not HTTP", " 400 "));
+
+    let idle = Vec::from_iter((0..150).map(|_| TcpStream::connect(http).expect("it listens")));
+    assert!(answers("/metrics", "# EOF\n"), "idle clients keep no request out");
+    idle[0].set_read_timeout(Some(PATIENCE)).expect("set");
+    assert_eq!((&idle[0]).read(&mut [0]).expect("it is closed"), 0);
+    shop.stop_by("-INT").await;
 }
 
 #[test]

@@ -14,7 +14,7 @@ use chinwag_tests::log::Log;
 use chinwag_tests::{keys, seeds};
 use futures_lite::future::or;
 use futures_util::future::{FutureExt, join, join_all};
-use queue::{Error, NodeSettings, Queue, QueueClient};
+use queue::{Error, Mode, NodeSettings, Queue, QueueClient};
 
 /// The id on each host. The first three vote.
 const IDS: [u64; 4] = [3, 1, 2, 900];
@@ -29,8 +29,8 @@ async fn program(world: World, host: u32) -> Result<Node, Error> {
         seeds: "queue:7000".into(),
         secret: keys::secret(1),
     };
-    let (node, starting) = queue::start(settings, log, disk).await?;
-    starting.await?;
+    let node = queue::start_node(settings).await?;
+    Queue::set_up(&node, log, disk, Mode::Found).await?;
     Ok(node.into())
 }
 
@@ -90,7 +90,8 @@ struct Hosted(Arc<Queue>, NodeRuntime);
 
 impl App for Hosted {
     async fn start(node: &Node) -> Result<(Self, Parts), Error> {
-        let queue = Queue::start(node, RedbLog::in_memory(), MemoryStorage::new()).await?;
+        let queue =
+            Queue::set_up(node, RedbLog::in_memory(), MemoryStorage::new(), Mode::Found).await?;
         let Queue { store, leases, registry, topics, .. } = &*queue;
         let parts =
             Parts::on(node, store.clone(), leases.clone(), registry.clone(), topics.clone())?;
@@ -143,7 +144,9 @@ fn a_worker_with_a_broken_link_becomes_ready_and_bypasses_its_cache() {
         world.spare_hosts(1);
         // `cluster_of_with` puts hosts 3 and 4 into different data centres. If they shared one, the
         // cut link would keep host 4 from joining the store.
-        let boot = |node: Node| Queue::start(&node, RedbLog::in_memory(), MemoryStorage::new());
+        let boot = |node: Node| {
+            Queue::set_up(&node, RedbLog::in_memory(), MemoryStorage::new(), Mode::Found)
+        };
         let (nodes, _) = world.cluster_of_with(4, Config::lan(), life::encrypt, boot).await;
         world.now_goes_wrong().partition([3], [4]);
         let worker = world.start(4).await;

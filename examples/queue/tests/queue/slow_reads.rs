@@ -9,7 +9,7 @@ use chinwag_openraft::RedbLog;
 use chinwag_sim::{check, millis, secs};
 use chinwag_store::{Document, Entry, Key, MemoryStorage, Storage, Version};
 use futures_util::future::join;
-use queue::Queue;
+use queue::{Mode, Queue};
 
 use crate::cache::LimitCache;
 
@@ -25,7 +25,7 @@ fn a_slow_read_delays_no_other_tenant() {
                 runtime: node.runtime(),
                 is_slow: shared.clone(),
             };
-            Queue::start(&node, RedbLog::in_memory(), storage)
+            Queue::set_up(&node, RedbLog::in_memory(), storage, Mode::Found)
         };
         let (_nodes, queues) = world.cluster_of(3, boot).await;
         let queue = queues.get(0).expect("it runs");

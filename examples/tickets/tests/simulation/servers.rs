@@ -1,6 +1,6 @@
 use chinwag_openraft::RedbLog;
 use chinwag_sim::{Handles, Process, Supervisor, World, secs};
-use chinwag_tokio::Node;
+use chinwag_tokio::{Node, stop_signal};
 
 /// Runs servers 1, 2 and 3 on hosts 0, 1 and 2.
 pub async fn start(world: &World) -> Handles<Node> {
@@ -14,6 +14,10 @@ async fn main(process: Process<Node>) -> Result<(), tickets::Error> {
     let builder = Node::builder(id, "0.0.0.0:7200".parse()?).cluster("tickets");
     let node = builder.seeds(["tickets:7200"]).start().await?;
     process.ready(node.clone()); // hands the node to the test
-    let log = RedbLog::open_simulated(&process.disk(), "tickets.raft")?;
-    tickets::serve(node, log, process.terminated()).await
+    let set_up = async {
+        let log = RedbLog::open_simulated(&process.disk(), "tickets.raft")?;
+        tickets::set_up(&node, log).await
+    };
+    node.run(set_up, stop_signal()?).await?;
+    Ok(())
 }

@@ -1,7 +1,6 @@
 //! [`Cluster`]: simulated processes of the queue, with a manager that restarts those that fail.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::ready;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -12,7 +11,8 @@ use chinwag_store::RedbStorage;
 use chinwag_tests::keys;
 use futures_lite::future::or;
 use futures_util::future::join_all;
-use queue::{Error, Mode, NodeSettings, Queue, QueueClient, Reopening};
+use queue::{Error, Mode, NodeSettings, Queue, QueueClient};
+use tokio::sync::Notify;
 
 /// The name of Raft's condition and part.
 pub(super) const RAFT: &str = "raft queue.jobs";
@@ -50,6 +50,7 @@ struct Process {
     error: OnceLock<Error>,
     /// Set when the process is told to end.
     stopping: OnceLock<()>,
+    stop_signal: Notify,
 }
 
 /// The disk that the next process of a host finds.
@@ -68,11 +69,6 @@ impl Process {
         host: u32,
         state: DiskState,
     ) -> Result<(), Error> {
-        let disk = world.disk(host);
-        let log = RedbLog::open_simulated(&disk, format!("jobs.{}", state.times_emptied))?;
-        let limits = format!("limits.{}", state.times_emptied);
-        let open = move || ready(RedbStorage::open_simulated(&disk, &limits));
-        let storage = Reopening::new(open().await?);
         let settings = NodeSettings {
             id: id_of(host),
             listen: "0.0.0.0:7000".parse()?,
@@ -80,16 +76,21 @@ impl Process {
             secret: keys::secret(1),
         };
         let mode = if state.has_been_used { Mode::Join } else { Mode::Found };
-        let (node, starting) = queue::start_with(settings, log, storage.clone(), mode).await?;
-        node.spawn(storage.keep_open_with(open));
+        let node = queue::start_node(settings).await?;
         _ = self.node.set(node.clone().into());
-        node.spawn(async move {
-            let error = match starting.await {
-                Ok(queue) => self.queue.get_or_init(|| queue).failed().await,
-                Err(error) => error,
+        let disk = world.disk(host);
+        world.runtime(host).spawn(Box::pin(async move {
+            let set_up = async {
+                let path = |name| format!("{name}.{}", state.times_emptied);
+                let storage = RedbStorage::open_simulated(&disk, path("limits"))?;
+                let log = RedbLog::open_simulated(&disk, path("jobs"))?;
+                _ = self.queue.set(Queue::set_up(&node, log, storage, mode).await?);
+                Ok(())
             };
-            _ = self.error.set(error);
-        });
+            if let Err(error) = node.run(set_up, self.stop_signal.notified()).await {
+                _ = self.error.set(error.into());
+            }
+        }));
         Ok(())
     }
 }
@@ -117,6 +118,7 @@ impl Cluster {
         };
         let processes = world.programs(count as usize, program).await;
         let node = |host| world.node(host).expect("it runs");
+        world.run_for(POLL_INTERVAL).await; // the set-ups add their conditions
         for host in 0..count {
             node(host).ready(secs(60)).await.expect("nothing has failed yet");
         }
@@ -140,7 +142,7 @@ impl Cluster {
     /// Returns the queue of `host`, if its process has been ready and is not ending.
     pub(super) fn queue(&self, host: u32) -> Option<Arc<Queue>> {
         let process = self.processes.get(host)?;
-        if process.stopping.get().is_some() || process.error.get().is_some() {
+        if process.stopping.get().is_some() || process.node.get()?.is_leaving() {
             return None;
         }
         process.queue.get().cloned()
@@ -180,6 +182,7 @@ impl Cluster {
     pub(super) async fn stop(&self, host: u32) {
         let Some(process) = self.processes.get(host) else { return };
         _ = process.stopping.set(());
+        process.stop_signal.notify_one();
         let Some(node) = process.node.get() else { return };
         let leave = async {
             _ = node.leave().await;
@@ -241,7 +244,7 @@ pub(super) fn id_of(host: u32) -> u64 {
     u64::from(host) + 1
 }
 
-pub(super) fn leads(node: &Node) -> bool {
+pub(crate) fn leads(node: &Node) -> bool {
     let metrics = node.stats().extensions;
     metrics.iter().any(|it| it.name == "chinwag_raft_replicas_leading" && it.value == 1)
 }

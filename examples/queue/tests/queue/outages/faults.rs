@@ -7,7 +7,7 @@ use chinwag_sim::secs;
 
 use super::cluster::{Cluster, Hosts};
 
-pub(super) const HANGS: DiskFault = DiskFault::SlowSyncs(Duration::MAX);
+pub(crate) const HANGS: DiskFault = DiskFault::SlowSyncs(Duration::MAX);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Failure {

@@ -10,3 +10,6 @@ mod oracle;
 mod plan;
 mod seeded;
 mod stories;
+
+pub(crate) use self::cluster::leads;
+pub(crate) use self::faults::HANGS;

@@ -155,7 +155,8 @@ fn a_restarted_node_is_unready_until_its_replica_has_loaded() {
         world.now_goes_wrong().lasting(secs(10)).disk(0, DiskFault::Slow(millis(100)));
         world.restart(0).await;
         let node = world.node(0).expect("it runs");
-        node.ready(secs(60)).await.expect("it is back");
+        let ready = cluster.until(|| node.readiness().is_ready());
+        cluster.within(secs(60), ready).await.expect("it is back");
         assert!(node.stats().conditions.iter().any(|it| it.name == "raft queue.jobs"));
         cluster.assert_serves().await;
     });
@@ -216,7 +217,7 @@ fn a_limit_that_only_one_replica_keeps_is_not_reported_as_never_set() {
         Failure { host: 0, kind: Kind::NoTcp }.begin(&cluster);
         let queue = QueueClient(cluster.guest.client(1).timeout(secs(20)));
         let failure = queue.set_limit("acme".into(), 0).await.expect_err("it has no quorum");
-        assert!(failure.code == Code::Unavailable && failure.may_have_run(), "{failure:?}");
+        assert!(failure.code == Code::AppError && failure.may_have_run(), "{failure:?}");
     });
 }
 
@@ -256,7 +257,7 @@ fn a_leader_without_descriptors_leads_until_that_shuts_out_a_voter() {
         cluster.load(secs(5)).await;
         assert!(leads(&cluster.node(cluster.leader)));
         cluster.restart(cluster.follower).await;
-        let ready = cluster.node(cluster.follower).ready(secs(20)).await;
-        assert!(ready.is_ok(), "{}", cluster.describe());
+        let ready = cluster.until(|| cluster.queue(cluster.follower).is_some());
+        assert!(cluster.within(secs(20), ready).await.is_some(), "{}", cluster.describe());
     });
 }

@@ -23,10 +23,8 @@ impl Tickets {
     }
 }
 
-/// Hands out tickets until `stop` completes.
-pub async fn serve(node: Node, stop: impl Future) -> Result<(), Error> {
+/// Lets `node` hand out tickets.
+pub async fn set_up(node: &Node) -> Result<(), Error> {
     node.add_service(Tickets { next: AtomicU64::new(node.id().get()) })?;
-    stop.await;
-    node.leave().await?;
     Ok(())
 }
