@@ -259,7 +259,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A Raft replica on {{ $labels.instance }} has another state than its leader"
-          description: "chinwag status names the group. Its apply is probably not deterministic: docs/raft.md."
+          description: "chinwag status names the group. Its apply is probably not deterministic: docs/raft-operations.md."
 
       - alert: ChinwagPurgesStopped
         expr: >-

@@ -23,7 +23,7 @@
 //! | a healthy majority fails | it serves beside sick voters, and no waiting replica prevents that |
 //! | a jam | after the faults, every replica is ready, reads and writes, with no further `forget` |
 //!
-//! The operator does every task of the guide, and keeps to its limits:
+//! The operator does every task of `docs/store-operations.md`, and keeps to the guide's limits:
 //!
 //! - It loses one disk or host at a time, while no voter is stopped for good.
 //! - It empties no store's only disk, and replaces a host only while the others are a majority.

@@ -111,7 +111,7 @@ struct OldSnapshot {
     map: Value,
 }
 
-/// Follows the steps of "Backup and recovery" in `docs/raft.md`.
+/// Follows the steps of "Backup and recovery" in `docs/raft-operations.md`.
 #[test]
 fn a_backup_revives_a_group_that_has_lost_all_its_files() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -140,8 +140,8 @@ fn a_backup_revives_a_group_that_has_lost_all_its_files() {
     assert_eq!(run(&["get", &replicas[0].1, "colour"]).trim(), "green");
 }
 
-/// Moves a shard to another node as in `docs/raft.md`. The key `colour` is in shard 2 of 4, and
-/// `shape` is in another shard.
+/// Moves a shard to another node as in `docs/raft-operations.md`. The key `colour` is in shard 2 of
+/// 4, and `shape` is in another shard.
 #[test]
 #[ignore = "slow"]
 fn a_shard_moves_to_another_node_with_only_its_keys() {

@@ -12,6 +12,7 @@
 /// The guide to the store and its guarantees.
 ///
 /// [data-centres.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/data-centres.md
+/// [store-operations.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/store-operations.md
 #[doc = include_str!("../docs/store.md")]
 pub mod rules {}
 

@@ -37,7 +37,7 @@ pub enum ReplicaError {
     Stopped,
     /// A leader with a majority and another history has called this replica: a second group of the
     /// same name was founded or recovered. The log has kept its entries. This replica may belong to
-    /// the group that you want to keep: see "Two groups of one name" in `docs/raft.md`.
+    /// the group that you want to keep: see "Two groups of one name" in `docs/raft-operations.md`.
     // `chinwag status` looks for the words "leads another group of the same name".
     #[error(
         "node {leader} leads another group of the same name, whose history differs from this \
