@@ -23,7 +23,7 @@ const SUMMARY: [(&str, &str, &str, &str); 11] = [
     ("mesh-p99", "8 nodes", "chinwag", "their p99 (µs)"),
     ("mesh-memory", "8 nodes", "chinwag", "their memory (MB)"),
     ("store-single", "puts, 64 tasks", "chinwag, in memory", "store writes per second, in memory"),
-    ("store-single", "puts, 64 tasks", "chinwag, durable", "store writes per second, durable"),
+    ("store-single", "puts, 64 tasks", "chinwag, durable", "store writes in a 1 s burst, durable"),
 ];
 
 /// A table's id, one of its columns, two of its rows, and the name of their ratio.
