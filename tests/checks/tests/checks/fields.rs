@@ -95,6 +95,45 @@ fn a_foreign_type_takes_one_attribute_or_feature() {
     assert_eq!(why, "in `Foreign.times`, a time lies before 1970");
 }
 
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct OldExtras {}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct NewExtras {
+    #[serde(default)]
+    priority: u32,
+}
+
+#[message]
+struct OldOrder {
+    price: u64,
+    #[rkyv(with = AsEncoded<CborCodec>)]
+    extras: OldExtras,
+}
+
+#[message]
+struct NewOrder {
+    price: u64,
+    #[rkyv(with = AsEncoded<CborCodec>)]
+    extras: NewExtras,
+}
+
+#[test]
+fn old_and_new_messages_read_each_other_after_an_encoded_field_has_grown() {
+    assert_eq!(TypeLayout::of::<OldOrder>().hash(), TypeLayout::of::<NewOrder>().hash());
+
+    let old = OldOrder { price: 5, extras: OldExtras {} };
+    let as_new = View::<NewOrder>::new(old.encode().expect("encoded")).expect("valid");
+    assert_eq!(as_new.price.to_native(), 5);
+    assert_eq!(as_new.extras.decode().expect("decoded"), NewExtras { priority: 0 });
+
+    let new = NewOrder { price: 7, extras: NewExtras { priority: 3 } };
+    let as_old = View::<OldOrder>::new(new.encode().expect("encoded")).expect("valid");
+    assert_eq!(as_old.price.to_native(), 7);
+    assert_eq!(as_old.extras.decode().expect("decoded"), OldExtras {});
+    assert_eq!(received(&new).extras.decode().expect("decoded"), new.extras);
+}
+
 #[message]
 #[derive(Debug)]
 struct Address {
