@@ -16,19 +16,27 @@ concurrency:
 jobs:
   run:
     runs-on: ubuntu-24.04
+    # As root on Debian, `.ci/run` installs the programs that tests need, and fails if a test is
+    # skipped. Network namespaces need `--privileged`, and `--init` reaps orphaned processes. The
+    # tests of TCP's backoff need Linux 6.15 on the runner.
+    container:
+      image: rust:1.95.0-bookworm
+      options: --privileged --init
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v6
         with:
           # The releases are built from the history.
           fetch-depth: 0
+      - name: Let root use the runner's checkout
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Toolchains
         run: .github/toolchains tested
       - uses: actions/cache@v5
         with:
           path: |
-            ~/.cargo/bin
-            ~/.cargo/registry
+            /usr/local/cargo/bin
+            /usr/local/cargo/registry
             ~/.cache/chinwag
             target
           key: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}

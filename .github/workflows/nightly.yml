@@ -116,7 +116,27 @@ jobs:
             target/sim
             target/chinwag-sim
 
+  planted-folders:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      patterns: ${{ steps.list.outputs.patterns }}
+    steps:
+      - uses: actions/checkout@v6
+      - name: One pattern for each folder that has patches
+        id: list
+        shell: bash
+        run: |
+          patterns=$(find tests/planted -name '*.patch' -printf '"%h/*.patch"\n' | jq -cs unique)
+          echo "patterns=$patterns" >>"$GITHUB_OUTPUT"
+
+  # Each defect needs a build, so one job has no time for all of them.
   planted:
+    needs: planted-folders
+    strategy:
+      fail-fast: false
+      matrix:
+        patches: ${{ fromJSON(needs.planted-folders.outputs.patterns) }}
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
@@ -124,14 +144,14 @@ jobs:
       - name: Toolchains
         run: .github/toolchains stable
       - name: The tests notice each planted defect
-        run: tests/planted/run
+        run: tests/planted/run ${{ matrix.patches }}
       - name: The same commands pass without a defect
-        run: tests/planted/run --control
+        run: tests/planted/run --control ${{ matrix.patches }}
       - name: Logs
         if: failure()
         uses: actions/upload-artifact@v6
         with:
-          name: planted
+          name: planted-${{ strategy.job-index }}
           path: target/scratch/logs
 
   versions:

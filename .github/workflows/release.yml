@@ -12,6 +12,10 @@ permissions:
 jobs:
   publish:
     runs-on: ubuntu-24.04
+    # As in ci.yml, so that no test is skipped.
+    container:
+      image: rust:1.95.0-bookworm
+      options: --privileged --init
     # The checks, and ten minutes for each new crate after the fifth. A job that stops halfway can
     # be run again.
     timeout-minutes: 300
@@ -21,10 +25,14 @@ jobs:
         with:
           # `.ci/compat` builds the releases from the history.
           fetch-depth: 0
+      - name: Let root use the runner's checkout
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Toolchains
         run: .github/toolchains tested
       - name: Tools
-        run: .github/tools cargo-deny
+        run: |
+          .github/tools cargo-deny
+          .ci/tools install # `.ci/release` needs jq
       - name: The tag, the version and the changelog agree
         run: .ci/release check "$GITHUB_REF_NAME"
       - name: Everything that has to hold
