@@ -9,9 +9,12 @@ mod guests;
 mod hand_overs;
 mod late_guards;
 mod leave;
+mod member_faults;
 mod own_work;
 mod readiness;
 mod revocation;
+mod run;
+mod slot_needs;
 
 use chinwag_tests::{life, seeds};
 

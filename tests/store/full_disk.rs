@@ -66,3 +66,16 @@ fn a_replica_on_a_full_disk_is_read_while_its_peers_write() {
         assert_eq!(warnings.len(), 2, "one for each start, and no recovery: {warnings:?}");
     });
 }
+
+#[test]
+fn a_store_that_waits_for_room_releases_its_file_at_once() {
+    check(0..1, |world| async move {
+        let (stores, count) = fill_and_restart(&world, 1).await;
+        keyspace(&stores, 0).put(count, VALUE, Consistency::All).await.expect_err("it is full");
+        world.run_for(secs(20)).await;
+        let began = world.now();
+        stores.get(0).expect("it runs").close().await;
+        assert!(world.now() < began + secs(1));
+        RedbStorage::open_simulated(&world.disk(0), "store").expect("it is free");
+    });
+}

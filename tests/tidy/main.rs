@@ -135,6 +135,12 @@ fn the_example_hello_is_the_program_of_the_readme() {
 }
 
 #[test]
+fn the_example_shop_is_the_program_of_the_guide_to_services() {
+    let program = read(&root().join("examples/queue/shop/program.rs"));
+    assert!(read(&root().join("docs/service.md")).contains(&program));
+}
+
+#[test]
 fn the_example_tickets_is_the_program_of_the_tutorial() {
     let page = read(&root().join("docs/tutorial.md"));
     let example = root().join("examples/tickets");

@@ -1,6 +1,9 @@
 //! compio passes the suite of all runtimes, on each of its drivers; and what only a runtime with a
 //! thread per core has.
 
+#[path = "../../../tests/runtimes/all_parts.rs"]
+mod all_parts;
+
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::{Arc, mpsc};
@@ -156,4 +159,9 @@ fn a_node_ends_with_its_runtime() {
 fn a_start_outside_of_a_runtime_says_so() {
     let started = poll_and_drop(Node::builder(1, ([127, 0, 0, 1], 0).into()).start());
     assert!(matches!(started, std::task::Poll::Ready(Err(StartError::NoRuntime(_)))));
+}
+
+#[test]
+fn all_parts_work_across_a_restart() {
+    all_parts::work_across_a_restart(&OnCompio::new(None));
 }

@@ -1,5 +1,7 @@
 //! async-std passes the suite of all runtimes.
 
+#[path = "../../../../tests/runtimes/all_parts.rs"]
+mod all_parts;
 mod hosts;
 mod mixed;
 
@@ -9,4 +11,10 @@ mod in_clear {
 
 mod encrypted {
     chinwag_conformance::suite!(ignore = "slow", crate::hosts::host(true));
+}
+
+#[test]
+#[ignore = "slow"]
+fn all_parts_work_across_a_restart() {
+    all_parts::work_across_a_restart(&hosts::host(false));
 }

@@ -1,5 +1,7 @@
 //! smol passes the suite of all runtimes in clear, with encryption, and on a program's executor.
 
+#[path = "../../../../tests/runtimes/all_parts.rs"]
+mod all_parts;
 mod hosts;
 
 use std::sync::Arc;
@@ -31,4 +33,10 @@ mod encrypted {
 
 mod on_an_executor_of_its_own {
     chinwag_conformance::suite!(ignore = "slow", crate::Own(std::sync::Arc::default()));
+}
+
+#[test]
+#[ignore = "slow"]
+fn all_parts_work_across_a_restart() {
+    all_parts::work_across_a_restart(&hosts::global(false));
 }

@@ -2,10 +2,10 @@
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
 use chinwag_tests::child::{KillOnDrop, command_with_fillable_disk};
@@ -51,8 +51,12 @@ impl Deployment {
 }
 
 pub(crate) fn free_addresses() -> [SocketAddr; 8] {
-    // Outgoing sockets use 127.0.0.1, so on 127.0.0.2 they cannot take a restarting node's port.
-    let ip = if cfg!(target_os = "linux") { "127.0.0.2" } else { "127.0.0.1" };
+    // Outgoing sockets use 127.0.0.1. On an address of its own, neither they nor another test can
+    // take the port of a node that is starting.
+    static NEXT_HOST: AtomicU8 = AtomicU8::new(2);
+    let host =
+        if cfg!(target_os = "linux") { NEXT_HOST.fetch_add(1, Ordering::Relaxed) } else { 1 };
+    let ip = Ipv4Addr::new(127, 0, 0, host);
     let free = [(); 8].map(|()| TcpListener::bind((ip, 0)).expect("a port"));
     free.map(|listener| listener.local_addr().expect("bound"))
 }
