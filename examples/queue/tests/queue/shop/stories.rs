@@ -132,15 +132,13 @@ fn a_holder_that_is_cut_from_the_leader_gives_up_its_slots() {
 
 /// Cuts the TCP of host 0 to its peers, and returns the errors of 1,000 calls from 15 s later.
 async fn failures_without_tcp(cluster: &Cluster, is_refused: bool) -> Vec<Status> {
-    let dropped = Quality { no_streams: true, ..Quality::default() };
-    let refused = Quality { opens_refused: true, ..Quality::default() };
+    let quality = if is_refused {
+        Quality { opens_refused: true, reset: 1_000_000, ..Quality::default() }
+    } else {
+        Quality { no_streams: true, ..Quality::default() }
+    };
     for (from, to) in [(vec![0], vec![1, 2]), (vec![1, 2], vec![0])] {
-        let link = |quality| Fault::Link { from: from.clone(), to: to.clone(), quality };
-        if is_refused {
-            // This time suffices to end the open connections.
-            cluster.world.now_goes_wrong().lasting(secs(14)).fault(link(dropped));
-        }
-        cluster.world.now_goes_wrong().fault(link(if is_refused { refused } else { dropped }));
+        cluster.world.now_goes_wrong().fault(Fault::Link { from, to, quality });
     }
     let shop = cluster.balanced();
     let call = async |number: u64| match number % 5 {
