@@ -162,13 +162,18 @@ impl Oracle<'_> {
         reachable.retain(|peer| plan.spares(&[host, *peer].into()));
         let has_majority = plan.leaves_majority(&reachable, &self.all_lists());
         let is_empty = !matches!(plan.step, Step::Restart(_));
-        for condition in cluster.node(host).stats().conditions {
+        let mut unmet = cluster.node(host).readiness().unmet;
+        // The set-up waits for the other conditions, so it needs a cause only if they are met.
+        if unmet.len() > 1 {
+            unmet.retain(|condition| condition.name != "set-up");
+        }
+        for condition in unmet {
             // Without a majority, only an emptied replica that has found its store must explain.
             let must_explain = has_majority
                 || (matches!(plan.step, Step::EmptyDisk(_))
                     && condition.name == STORE
                     && reachable.len() > 1);
-            if condition.is_ready() || !must_explain {
+            if !must_explain {
                 continue;
             }
             let mut others = self.lists(&condition.name);
