@@ -31,6 +31,18 @@
 //!
 //! Operations take no time unless the disk or its syncs are [slow](crate::fault::DiskFault).
 //!
+//! # A slow sync
+//!
+//! In a [strict](crate::World::strict) world, a slow sync saves its data only when it returns. A
+//! power cut before that can lose the data, and loses all later changes of the disk.
+//!
+//! The simulator cannot stop your code inside a call, so it waits at its next `await`. Therefore
+//! sync in [`Disk::unblock`], and treat the data as saved only after you have awaited that.
+//!
+//! After a sync outside of `unblock`, the process sends nothing until the sync has returned, but it
+//! could already tell the story that the data is saved. So a random power cut lets such a sync
+//! finish, and only one that the story names interrupts it.
+//!
 //! # A failed sync
 //!
 //! As on Linux, a failed sync drops the file's unsynced writes from the queue of the disk. They
@@ -68,13 +80,13 @@ impl Disk {
 
     /// Opens an existing file, positioned at its start.
     pub fn open(&self, path: impl AsRef<Path>) -> io::Result<File> {
-        let id = self.access(Access::Read, |files| files.open(path.as_ref()))?;
+        let id = self.access(Access::Open, |files| files.open(path.as_ref()))?;
         Ok(self.file(id))
     }
 
     /// Opens a file, positioned at its start. Creates the file if it does not exist.
     pub fn open_or_create(&self, path: impl AsRef<Path>) -> io::Result<File> {
-        let id = self.access(Access::Write, |files| files.open_or_create(path.as_ref()))?;
+        let id = self.access(Access::Create, |files| files.open_or_create(path.as_ref()))?;
         Ok(self.file(id))
     }
 

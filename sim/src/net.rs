@@ -17,7 +17,8 @@
 //!     let boot = |_: Node| async {
 //!         let listener = TcpListener::bind("0.0.0.0:80").await?;
 //!         tokio::spawn(async move {
-//!             while let Ok((mut stream, _)) = listener.accept().await {
+//!             loop {
+//!                 let Ok((mut stream, _)) = listener.accept().await else { continue };
 //!                 _ = stream.write_u32(42).await;
 //!             }
 //!         });
@@ -79,7 +80,8 @@ impl TcpListener {
     /// Waits for the next connection, and returns it with the peer's address. It is cancel safe.
     ///
     /// # Errors
-    /// If the process has ended, or has no file descriptors left.
+    /// If the process has ended, or has no file descriptors left. After an
+    /// [`AcceptError`](crate::FaultKind::AcceptError), the next call works again.
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         let _first = self.acceptors.lock().await;
         poll_fn(|cx| self.poll_accept(cx)).await

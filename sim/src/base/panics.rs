@@ -59,6 +59,11 @@ pub(crate) fn take_last() -> Option<Panic> {
     LAST.take()
 }
 
+/// Returns the panic that [`take_last`] would take.
+pub(crate) fn last() -> Option<Panic> {
+    LAST.with_borrow(Clone::clone)
+}
+
 /// Takes the last panic inside [`caught`] by which tokio has reported a misuse.
 pub(crate) fn take_tokio_misuse() -> Option<Panic> {
     MISUSE.take()

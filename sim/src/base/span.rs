@@ -31,3 +31,12 @@ pub(crate) fn span_text(span: Duration) -> String {
         units.into_iter().find(|(of, _)| count.is_multiple_of(*of)).unwrap_or((1, "ns"));
     format!("{}{unit}", count / of)
 }
+
+/// Rounds `span` for a report: to whole milliseconds, unless it is shorter than one.
+pub(crate) fn rounded(span: Duration) -> Duration {
+    if span < Duration::from_millis(1) {
+        return span;
+    }
+    let later = span.saturating_add(Duration::from_micros(500));
+    Duration::new(later.as_secs(), later.subsec_millis() * 1_000_000)
+}

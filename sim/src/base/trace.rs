@@ -5,7 +5,7 @@ pub mod frames;
 pub mod record;
 pub mod timeline;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufWriter};
 use std::path::Path;
 use std::{fmt, fs};
@@ -79,11 +79,28 @@ pub(crate) fn short_digest(bytes: &[u8]) -> u32 {
     u32::from_le_bytes([a, b, c, d])
 }
 
-/// A bounded buffer of the last log lines of a run, which a failure report shows.
+/// The number of lines with one message that a full [`Story`] keeps in preference to older lines.
+const REPEATS_KEPT: usize = 3;
+
+/// A bounded buffer of the last log lines of a run, which a failure report shows. A line is a time,
+/// a space and a message.
 #[derive(Debug, Default)]
 pub struct Story {
-    lines: VecDeque<String>,
+    lines: VecDeque<Line>,
     lines_max: usize,
+}
+
+#[derive(Debug)]
+struct Line {
+    text: String,
+    /// The number of later lines with the same message that were dropped.
+    repeats: u64,
+}
+
+impl Line {
+    fn message(&self) -> &str {
+        self.text.trim_start().split_once(' ').map_or(&self.text, |(_, message)| message)
+    }
 }
 
 impl Story {
@@ -92,15 +109,31 @@ impl Story {
         Self { lines: VecDeque::new(), lines_max }
     }
 
-    /// Adds a line, and drops the oldest one if full. Calls `line` only if lines are kept.
+    /// Adds a line. A full buffer drops a repeat of a frequent message, or else its oldest line.
+    /// Calls `line` only if lines are kept.
     pub fn record(&mut self, line: impl FnOnce() -> String) {
         if self.lines_max == 0 {
             return;
         }
-        if self.lines.len() == self.lines_max {
+        self.lines.push_back(Line { text: line(), repeats: 0 });
+        if self.lines.len() > self.lines_max && !self.drop_repeat() {
             self.lines.pop_front();
         }
-        self.lines.push_back(line());
+    }
+
+    /// Drops the second line of a frequent message, and counts it in the first. Returns whether
+    /// there is such a message.
+    fn drop_repeat(&mut self) -> bool {
+        let mut positions = BTreeMap::<_, Vec<_>>::new();
+        for (position, line) in self.lines.iter().enumerate() {
+            positions.entry(line.message()).or_default().push(position);
+        }
+        let Some(equal) = positions.into_values().find(|it| it.len() > REPEATS_KEPT) else {
+            return false;
+        };
+        self.lines[equal[0]].repeats += 1;
+        self.lines.remove(equal[1]);
+        true
     }
 
     /// A deprecated alias of [`Story::record`].
@@ -110,8 +143,13 @@ impl Story {
     }
 
     /// Returns the kept lines, oldest first.
-    pub fn into_lines(self) -> Vec<String> {
-        self.lines.into()
+    pub fn into_lines(mut self) -> Vec<String> {
+        while self.drop_repeat() {}
+        let texts = self.lines.into_iter().map(|Line { text, repeats }| match repeats {
+            0 => text,
+            _ => format!("{text} (repeats not shown: {repeats})"),
+        });
+        texts.collect()
     }
 }
 

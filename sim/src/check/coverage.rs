@@ -17,6 +17,7 @@ pub(super) struct Coverage {
     kinds: BTreeMap<FaultKind, Count>,
     /// The terminations of each host.
     terminations: BTreeMap<usize, Terminations>,
+    is_strict: bool,
 }
 
 #[derive(Default)]
@@ -27,6 +28,7 @@ struct Count {
 
 impl Coverage {
     pub(super) fn add(&mut self, outcome: &StoryOutcome) {
+        self.is_strict |= outcome.is_strict;
         for (&kind, &faults) in &outcome.begun {
             let count = self.kinds.entry(kind).or_default();
             count.faults += faults;
@@ -57,6 +59,9 @@ impl fmt::Display for Coverage {
         for kind in FaultKind::all() {
             write!(f, "\n  {:<16}", format!("{kind:?}"))?;
             match self.kinds.get(&kind) {
+                None if kind.needs_strict() && !self.is_strict => {
+                    f.write_str("  not tested: needs `World::strict`")?;
+                }
                 None => f.write_str("  not tested: left out")?,
                 Some(Count { faults: 0, .. }) => f.write_str("  not tested: never happened")?,
                 Some(Count { faults, seeds }) => write!(f, "{faults:>8}{seeds:>8}")?,

@@ -2,14 +2,19 @@
 //! (a simulated cluster), once for each of many seeds.
 //!
 //! ```
-//! use chinwag::{AddServiceError, Node};
-//! use chinwag_sim::check::{check, secs, step};
+//! use chinwag_sim::{Chaos, Process, Supervisor, check, secs};
+//!
+//! async fn run(process: Process<()>) -> std::io::Result<()> {
+//!     process.disk().write("state", "started")?;
+//!     process.ready(());
+//!     process.terminated().await;
+//!     Ok(())
+//! }
 //!
 //! check(0..3, |world| async move {
-//!     let nodes = world.cluster(5, |_: &Node| Ok::<(), AddServiceError>(())).await;
-//!     assert_eq!(nodes.len(), 5);
-//!     world.at(secs(10)).partition([0, 1], [2, 3, 4]);
-//!     world.at(secs(20)).clock(4, step(secs(5)).drift_ppm(200));
+//!     world.strict();
+//!     world.chaos(Chaos::lasting(secs(30)));
+//!     world.processes(3, Supervisor::restarting_after(secs(1)), run).await;
 //!     world.run_for(secs(30)).await; // invariants hold at every step
 //!     world.calm().converges_within(secs(60)).await;
 //! });
@@ -40,6 +45,7 @@ mod seeds;
 mod shrink;
 mod starts;
 mod story;
+mod strict;
 mod token;
 mod world;
 

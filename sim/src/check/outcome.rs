@@ -1,6 +1,6 @@
 //! The result of one run of a story.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::base::trace::TraceHash;
@@ -40,9 +40,9 @@ impl Failed {
         self.violation.oracle == "determinism"
     }
 
-    /// Returns whether the failure is that a blocking job did not end.
-    pub(super) fn is_of_blocking_job(&self) -> bool {
-        self.violation.oracle == "blocking"
+    /// Returns whether each run with this failure takes long: a job does not end, or a task spins.
+    pub(super) fn is_slow_to_repeat(&self) -> bool {
+        matches!(self.violation.oracle, "blocking" | "spin")
     }
 
     /// Returns the key that is equal for two runs with the same failure: the oracle, and either the
@@ -73,6 +73,9 @@ pub(super) struct StoryOutcome {
     pub(super) hash: TraceHash,
     /// The faults that were scheduled, by number. Those that the replay token omits are absent.
     pub(super) faults: BTreeMap<usize, Scheduled>,
+    /// The numbers of the random ones among them that have not begun.
+    pub(super) unused: BTreeSet<usize>,
+    pub(super) is_strict: bool,
     /// The records of the run, or none if it was not traced.
     pub(super) trace: Vec<Record>,
     /// The last lines of the run's log.

@@ -32,6 +32,7 @@ impl World {
     /// - The story ends while a program still fails to start, 10 s or more after [`World::calm`].
     ///   An error in its first 2 s counts as that, even if it was ready. This is not checked if a
     ///   fault has outlasted or followed the calm, or the story has stopped a process since.
+    /// - A [strict](World::strict) world finds a crash loop, or a shutdown that fails.
     pub async fn processes<T, E, F>(
         &self,
         count: usize,

@@ -13,6 +13,7 @@ use std::time::Duration;
 use super::coverage::Coverage;
 use super::outcome::{Failed, StoryOutcome};
 use super::seeds::variable;
+use super::shrink::{Needed, Shrunk};
 use super::story::RunInput;
 use super::token::{Chance, Token};
 use crate::base::pool::lock;
@@ -118,36 +119,17 @@ impl Test {
         self.leave(outcome, what, None, run)
     }
 
-    /// Reports a reproducible failure, and panics. With `may_prove_nothing`, the report warns that
-    /// shrinking has removed faults that the test may rely on.
+    /// Reports a reproducible failure, and panics. `shrunk` is `None` for a replay.
     pub(super) fn report(
         &self,
         input: &RunInput,
         outcome: &StoryOutcome,
         failed: &Failed,
-        may_prove_nothing: bool,
+        shrunk: Option<&Shrunk>,
     ) {
         let mut text = format!("seed {} fails: {failed}\n", input.token.seed);
         lines_of(&mut text, outcome);
-        for fault in outcome.faults.values() {
-            let timed = &fault.timed;
-            let at = Duration::from_nanos(timed.at);
-            let until = if timed.until == u64::MAX {
-                "the calm".into()
-            } else {
-                format!("{:?}", Duration::from_nanos(timed.until))
-            };
-            let kind = fault.of_chaos.map(|it| format!(" ({:?})", it.kind)).unwrap_or_default();
-            writeln!(text, "  it needs: {at:?} to {until}: {fault}{kind}").expect(TAKES_ALL);
-        }
-        let chance: Vec<&str> = Chance::ALL
-            .iter()
-            .filter(|kind| !input.token.calm.contains(kind))
-            .map(|kind| kind.name())
-            .collect();
-        if !chance.is_empty() {
-            writeln!(text, "  by chance it needs: {}", chance.join(", ")).expect(TAKES_ALL);
-        }
+        causes_of(&mut text, &input.token, outcome, shrunk.map(|it| &it.needed));
         // The token's suffix `.v2` only affects packet loss that the test has scheduled itself.
         // Omit it if the run has no such loss.
         let is_v2 = input.token.is_v2 && outcome.has_own_loss();
@@ -156,7 +138,7 @@ impl Test {
         let replay = self.command(&format!("SIM_REPLAY={}", token.text()), "--nocapture");
         writeln!(text, "  repeat it with: {replay}").expect(TAKES_ALL);
         let seed = input.token.seed;
-        let note = if may_prove_nothing {
+        let note = if shrunk.is_some_and(|it| it.may_prove_nothing) {
             format!(
                 "\n  This simplified run lacks or weakens faults that the test schedules. If the \
                  test relies on them, use `SIM_REPLAY={seed}`, which repeats the original run."
@@ -276,6 +258,37 @@ impl Test {
 fn lines_of(text: &mut String, outcome: &StoryOutcome) {
     for line in &outcome.lines {
         writeln!(text, "    {line}").expect(TAKES_ALL);
+    }
+}
+
+/// Lists the faults of a run by their start, and its sources of randomness. It says "needs" only of
+/// those that shrinking has found to be `needed`.
+fn causes_of(text: &mut String, token: &Token, outcome: &StoryOutcome, needed: Option<&Needed>) {
+    let verb = |is_needed| if is_needed { "needs" } else { "has" };
+    let mut faults = Vec::from_iter(&outcome.faults);
+    faults.retain(|(number, it)| it.trigger().is_none() || !outcome.unused.contains(number));
+    faults.sort_by_key(|(_, fault)| fault.timed.at);
+    let mut is_minimal = true;
+    for (number, fault) in faults {
+        let is_needed = needed.is_some_and(|it| it.faults.contains(number));
+        is_minimal &= is_needed;
+        let at = Duration::from_nanos(fault.timed.at);
+        let time = match fault.timed.until {
+            u64::MAX => format!("{at:?} to the calm"),
+            until => format!("{at:?} to {:?}", Duration::from_nanos(until)),
+        };
+        let kind = fault.of_chaos.map(|it| format!(" ({:?})", it.kind)).unwrap_or_default();
+        writeln!(text, "  it {}: {time}: {fault}{kind}", verb(is_needed)).expect(TAKES_ALL);
+    }
+    let chance = Vec::from_iter(Chance::ALL.into_iter().filter(|it| !token.calm.contains(it)));
+    if !chance.is_empty() {
+        let is_needed = needed.is_some_and(|it| chance.iter().all(|kind| it.chance.contains(kind)));
+        is_minimal &= is_needed;
+        let names = Vec::from_iter(chance.into_iter().map(Chance::name)).join(", ");
+        writeln!(text, "  by chance it {}: {names}", verb(is_needed)).expect(TAKES_ALL);
+    }
+    if needed.is_some() && !is_minimal {
+        text.push_str("  shrinking has reached its limit, so it may not need all that it has\n");
     }
 }
 

@@ -90,7 +90,7 @@ fn replay(test: &Test, input: &RunInput, story: &BoxedStory<'_>) {
     test.warn(input.token.seed, &outcome);
     for outcome in [Some(outcome), first].iter().flatten() {
         if let Some(failed) = &outcome.failed {
-            test.report(input, outcome, failed, false);
+            test.report(input, outcome, failed, None);
         }
     }
     say(&format!(
@@ -107,8 +107,7 @@ fn examine(test: &Test, seed: u64, first: &Failed, story: &BoxedStory<'_>) {
         let input = RunInput { traces: true, ..input.clone() };
         isolated(|| quietly(|| run_story(&input, story)))
     };
-    if first.is_of_blocking_job() {
-        // Do not rerun the seed: each run would wait for the blocking job again, in real time.
+    if first.is_slow_to_repeat() {
         return test.report_without_trace(seed, first);
     }
     let what = first.clone().what();
@@ -127,7 +126,7 @@ fn examine(test: &Test, seed: u64, first: &Failed, story: &BoxedStory<'_>) {
     let outcome = traced(&small.input);
     match &outcome.failed {
         Some(failed) if fails_alike(&outcome) => {
-            test.report(&small.input, &outcome, failed, small.may_prove_nothing);
+            test.report(&small.input, &outcome, failed, Some(&small));
         }
         _ => {
             again.push(outcome);
@@ -138,7 +137,7 @@ fn examine(test: &Test, seed: u64, first: &Failed, story: &BoxedStory<'_>) {
 
 /// Runs the test function `story` once, and reads every random choice from `bytes`
 /// ([`choices::Bytes`](crate::choices::Bytes)). After their end, each choice is "no fault". Use it
-/// as the body of a fuzz target for your services (`docs/simulation.md`): a coverage-guided fuzzer
+/// as the body of a fuzz target for your services (`docs/fuzzing.md`): a coverage-guided fuzzer
 /// finds schedules that seeds reach only by luck.
 ///
 /// It runs on the calling thread. If the story uses `HashMap` or `rand`, use
@@ -182,10 +181,12 @@ fn check_input<S: Future<Output = ()>>(test: &Test, bytes: &[u8], story: impl Fn
     };
     match (&outcome.failed, take_hidden()) {
         (Some(failed), _) => fail(failed.violation.oracle, failed),
-        // A panic that was caught, as in a handler, does not fail the run. Raise it again so that a
-        // fuzzer still sees it.
-        (None, Some(panic)) => _ = catch_unwind(AssertUnwindSafe(|| fail("panic", &panic))),
-        (None, None) => {}
+        // A panic that was caught, as in a handler, fails only a strict run. Raise it again so
+        // that a fuzzer still sees it.
+        (None, Some(panic)) if !outcome.is_strict => {
+            _ = catch_unwind(AssertUnwindSafe(|| fail("panic", &panic)))
+        }
+        (None, _) => {}
     }
 }
 

@@ -6,7 +6,7 @@
 //! seed fail at that assertion.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::outcome::{Failed, FailureKey, SWARM_FIRST};
@@ -27,6 +27,30 @@ pub(super) struct Shrunk {
     /// Whether shrinking dropped or weakened the test's own faults without a passing seed as a
     /// control. The shrunk run may then fail only because the test relies on those faults.
     pub(super) may_prove_nothing: bool,
+    pub(super) needed: Needed,
+}
+
+/// The parts of a run whose removal alone has made its failure vanish. Shrinking may stop before it
+/// has tried every part.
+#[derive(Default)]
+pub(super) struct Needed {
+    pub(super) faults: BTreeSet<usize>,
+    pub(super) chance: Vec<Chance>,
+}
+
+impl Needed {
+    /// Records that the run `failing` has the failure, and the smaller run `passing` does not.
+    fn learn(&mut self, failing: &Token, passing: &Token) {
+        let numbers =
+            |of: &Token| BTreeSet::from_iter(of.kept.iter().flatten().map(|it| it.number));
+        let dropped = &numbers(failing) - &numbers(passing);
+        if dropped.len() == 1 {
+            self.faults.extend(dropped);
+        }
+        if let [switched_off] = passing.calm[failing.calm.len()..] {
+            self.chance.push(switched_off);
+        }
+    }
 }
 
 /// Shrinks a failing run: drops each fault and source of randomness that the failure does not need,
@@ -40,16 +64,28 @@ pub(super) fn shrink(input: &RunInput, story: &BoxedStory<'_>) -> Shrunk {
     let all =
         RunInput { token: Token { kept: Some(kept), ..input.token.clone() }, ..input.clone() };
     let control = Control::find(input.token.seed, what.as_ref(), story, || limit.is_over());
-    let fails = |input: &RunInput| {
+    let mut needed = Needed::default();
+    let mut smallest = all.token.clone();
+    let mut fails = |input: &RunInput| {
         let outcome = run_story(input, story);
         let is_alike = what.is_some() && outcome.failed.map(Failed::what) == what;
         let proves = || control.as_ref().is_none_or(|control| control.passes(&input.token));
-        (is_alike && proves()).then_some(outcome.faults)
+        if !is_alike || !proves() {
+            needed.learn(&smallest, &input.token);
+            return None;
+        }
+        smallest = input.token.clone();
+        Some(outcome.faults)
     };
+    // One run can drop all faults that have not begun.
+    let mut used = all.clone();
+    used.token.kept.get_or_insert_default().retain(|it| !outcome.unused.contains(&it.number));
+    let of_used = if outcome.unused.is_empty() { None } else { fails(&used) };
+    let (first, faults) = of_used.map_or((all.clone(), outcome.faults), |faults| (used, faults));
     let may_run = |best: &Minimised<RunInput, _>| best.runs < RUNS_MAX && limit.allows(best);
-    let small = minimise_while(all.clone(), outcome.faults, may_run, fails).scenario;
+    let small = minimise_while(first, faults, may_run, fails).scenario;
     let may_prove_nothing = control.is_none() && named(&small.token) != named(&all.token);
-    Shrunk { input: small, may_prove_nothing }
+    Shrunk { input: small, may_prove_nothing, needed }
 }
 
 /// Returns the kept faults of `token` that the test schedules itself, without those of a swarm.

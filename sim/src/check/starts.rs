@@ -51,7 +51,7 @@ impl World {
                 Some(Obstacle::Temporary) => deadline = self.now() + secs(60),
                 _ if self.now() < deadline => {}
                 Some(Obstacle::Stopped | Obstacle::Endless) => return,
-                None => panic!("`boot` is not done on node {host} after a minute"),
+                None => panic!("`boot` is not done on host {host} after a minute"),
             }
             self.run_for(LOOK_EVERY).await;
         }

@@ -25,7 +25,7 @@ use crate::checker::{Check, Violation, ensure};
 use crate::fault::swarm;
 use crate::fault::{Concern, Fault, Mistake, Plan, Scheduled};
 use crate::node::bridge::{BLOCKS_MAX, EventLoop, TokioFailure, enter_ended_runtime};
-use crate::node::{Cluster, Setup, Unended};
+use crate::node::{Cluster, Setup, Unended, owner};
 
 /// The virtual time after which a test that nothing has woken fails as stuck: one hour, in
 /// nanoseconds.
@@ -257,6 +257,7 @@ impl<'a> StoryRun<'a> {
             // dropped.
             let turned = caught(|| self.turn(story.as_mut(), until));
             self.check_tokio(matches!(turned, Ok(Ok(_))))?;
+            self.check_caught_panic()?;
             match turned {
                 Ok(Ok(false)) => {}
                 Ok(ended) => {
@@ -277,21 +278,28 @@ impl<'a> StoryRun<'a> {
     /// Prints a warning that a busy loop makes the test seem to hang. The warning bypasses the
     /// harness's capture of output.
     fn warn_of_busy_loop(&self) {
+        let host = self.cluster.engine.inner().state().polled_last;
         _ = writeln!(
             std::io::stderr(),
-            "chinwag-sim: seed {} at {:?}: tasks have run {POLLS_TO_WARN} times without a pause. \
-             If one spins, as in a `select!` on a closed channel, this run will be very slow.",
+            "chinwag-sim: seed {} at {:?}: tasks have run {POLLS_TO_WARN} times without a pause, \
+             the last one of {}. If one spins, as in a `select!` on a closed channel, this run \
+             will be very slow.",
             self.world.seed(),
-            self.world.now()
+            self.world.now(),
+            owner(host)
         );
+    }
+
+    fn check_caught_panic(&mut self) -> Check {
+        let caught = self.cluster.engine.inner().state().caught_panic.take();
+        let Some((host, panic)) = caught else { return Ok(()) };
+        self.cluster.check_caught_panic(host, &panic).inspect_err(|_| self.place = panic.place)
     }
 
     /// Fails if a tokio task has panicked, or a blocking job has not ended. If the last step found
     /// no other failure (`has_passed`), also fails if tokio has panicked over a misuse. Such a
     /// panic in a handler is caught, and would otherwise look like a failed call.
     fn check_tokio(&mut self, has_passed: bool) -> Check {
-        let owner =
-            |host: Option<u32>| host.map_or("the test".into(), |host| format!("node {host}"));
         let (oracle, detail, place) = match self.cluster.engine.take_tokio_failure() {
             Some(TokioFailure::Panic { host, panic }) => (
                 "panic",
@@ -325,9 +333,11 @@ impl<'a> StoryRun<'a> {
     ) -> Result<bool, Violation> {
         if self.cluster.engine.poll_story(story).is_some() {
             self.cluster.check_starts()?;
+            self.cluster.check_crash_loops()?;
             return self.cluster.engine.check_outside().map(|()| true);
         }
-        self.cluster.take_steps();
+        self.cluster.check_spinning()?;
+        self.cluster.take_steps()?;
         self.obey()?;
         if !self.cluster.step(until)? && !self.cluster.engine.is_anybody_woken() {
             return Err(self.stuck(
@@ -422,11 +432,19 @@ impl<'a> StoryRun<'a> {
             self.world.orders(|orders| orders.obstacles.insert(host, obstacle));
         }
         if !looks.is_empty() {
-            let look = self.cluster.unconverged().map_or(Look::Converged, Look::Wrong);
+            let look = match self.cluster.unconverged() {
+                Some(reason) => Look::Wrong(reason),
+                None if self.is_strict() && self.cluster.may_be_in_crash_loop() => Look::Unproven,
+                None => Look::Converged,
+            };
             self.world.orders(|orders| orders.look = Some(look));
             looks.into_iter().for_each(Waker::wake);
         }
         Ok(())
+    }
+
+    fn is_strict(&self) -> bool {
+        self.world.orders(|orders| orders.is_strict)
     }
 
     /// Warns of the test's own faults that have not begun.
@@ -504,8 +522,12 @@ impl<'a> StoryRun<'a> {
         let trace = self.cluster.engine.with(|state| std::mem::take(&mut state.trace));
         let mut warnings = self.world.orders(|orders| std::mem::take(&mut orders.warnings));
         warnings.extend(self.cluster.engine.with(|state| std::mem::take(&mut state.warnings)));
+        let drawn = self.numbers_in_cluster.range(SWARM_FIRST..);
+        let unused = drawn.filter(|(_, in_cluster)| !self.cluster.has_begun(**in_cluster));
         StoryOutcome {
             failed,
+            is_strict: self.is_strict(),
+            unused: unused.map(|(number, _)| *number).collect(),
             hash: self.cluster.engine.hash(),
             faults: std::mem::take(&mut self.faults),
             trace: trace.into_records(),

@@ -26,6 +26,8 @@ use crate::node::{Boot, Configure, Hook, Inner, Obstacle, Startup, Virtual, Virt
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// The longest time that a node may take to shut down, whatever it was doing.
 const ENDS_WITHIN: Duration = secs(2);
+/// The longest time for which a strict world waits to see whether a program fails again.
+const CRASH_LOOP_WATCHED_FOR: Duration = secs(60);
 /// The value of `Key::who` for the test's own random choices, which belong to no host.
 const STORY: u32 = u32::MAX;
 
@@ -94,6 +96,7 @@ pub(super) struct Orders {
     pub(super) look: Option<Look>,
     pub(super) wants_tokio: bool,
     preempts_tasks: bool,
+    pub(super) is_strict: bool,
     pub(super) warnings: Vec<(Concern, String)>,
     /// The DNS names that the test has defined before the hosts exist.
     pub(super) names: BTreeMap<String, Vec<u32>>,
@@ -129,6 +132,8 @@ pub(super) struct ClusterOrder {
 #[derive(Clone)]
 pub(super) enum Look {
     Converged,
+    /// The views are right, but a program has failed recently, and may do so again.
+    Unproven,
     /// The views are still wrong, for this reason.
     Wrong(String),
 }
@@ -142,6 +147,8 @@ impl World {
     pub(super) fn is_made(&self, engine: Arc<Inner>) {
         let preempts_tasks = self.orders(|orders| orders.preempts_tasks);
         engine.state().preempts_tasks = preempts_tasks;
+        let is_strict = self.orders(|orders| orders.is_strict);
+        engine.state().is_strict = is_strict;
         let was_new = self.shared.engine.set(engine);
         debug_assert!(was_new.is_ok(), "a world is made once");
     }
@@ -315,7 +322,7 @@ impl World {
             let own = node.clone();
             node.spawn(async move {
                 let handle = booting.await.unwrap_or_else(|error| {
-                    panic!("`boot` fails on node {host}: {error}");
+                    panic!("`boot` fails on host {host}: {error}");
                 });
                 booted.put(host, &own, handle);
             });
@@ -516,7 +523,7 @@ impl World {
         self.orders(|orders| orders.shut_down.push(index));
         let until = self.now() + ENDS_WITHIN;
         while self.node(index).is_some() || self.is_program_ending(index) {
-            assert!(self.now() < until, "node {index} has not ended within {ENDS_WITHIN:?}");
+            assert!(self.now() < until, "host {index} has not ended within {ENDS_WITHIN:?}");
             self.run_for(millis(1)).await;
         }
     }
@@ -554,6 +561,7 @@ impl World {
 
     async fn converges_within(&self, time: Duration, what: &str) {
         let until = self.now() + time;
+        let watched_until = until.min(self.now() + CRASH_LOOP_WATCHED_FOR);
         loop {
             self.orders(|orders| orders.look = None);
             let look = poll_fn(|cx| {
@@ -565,9 +573,13 @@ impl World {
                     Poll::Ready(look)
                 })
             });
-            let Look::Wrong(reason) = look.await else { return };
-            if self.now() >= until {
-                raise(format!("waited {time:?} for {what}: {reason}"));
+            match look.await {
+                Look::Converged => return,
+                Look::Unproven if self.now() >= watched_until => return,
+                Look::Wrong(reason) if self.now() >= until => {
+                    raise(format!("waited {time:?} for {what}: {reason}"));
+                }
+                Look::Unproven | Look::Wrong(_) => {}
             }
             self.run_for(LOOK_EVERY).await;
         }
@@ -584,6 +596,9 @@ impl Calm {
     /// Waits until every healthy node has a correct view of all others, and every running
     /// [program](World::programs) has returned from its start. The test fails if that takes longer
     /// than `time`.
+    ///
+    /// If a program has just exited with an error, a [strict](World::strict) world uses up to a
+    /// minute of `time` to see whether it does so again.
     pub async fn converges_within(self, time: Duration) {
         // Let the simulator take one step, in which it ends the faults.
         self.world.run_for(Duration::from_nanos(1)).await;

@@ -53,28 +53,28 @@ impl Oracles {
         if let Some((node, view)) = well.iter().find(|(_, view)| view.others() + 1 != well.len()) {
             let sees = view.others();
             let others = well.len() - 1;
-            return Some(format!("node {node} sees {sees} of {others} others"));
+            return Some(format!("host {node} sees {sees} of {others} others"));
         }
         for &(subject, of) in well {
             let truth = of.own();
             if !truth.state.is_live() {
                 // The node is running, so views that agree that it is dead have not converged.
-                return Some(format!("node {subject} is in quarantine"));
+                return Some(format!("host {subject} is in quarantine"));
             }
             for &(observer, view) in well.iter().filter(|(observer, _)| *observer != subject) {
                 let Some(mut seen) = view.member(truth.id) else {
-                    return Some(format!("node {observer} does not see node {subject}"));
+                    return Some(format!("host {observer} does not see host {subject}"));
                 };
                 self.mutation.shows(observer, now, &mut seen);
                 let is_same = seen.metadata == truth.metadata && seen.addr == truth.addr;
                 if !is_same || rank(&seen) != rank(&truth) {
-                    return Some(format!("node {observer} holds {seen:?}, which is {truth:?}"));
+                    return Some(format!("host {observer} holds {seen:?}, which is {truth:?}"));
                 }
                 // The events must be up to date too, because a user may rely on events alone.
                 if self.are_on
                     && self.views.of(observer, self.views.subject_on(subject)) != Some(rank(&truth))
                 {
-                    return Some(format!("node {observer} has not reported {truth:?}"));
+                    return Some(format!("host {observer} has not reported {truth:?}"));
                 }
             }
         }

@@ -63,7 +63,7 @@ pub(crate) trait Simulation {
             return None;
         }
         let (node, _) = well.iter().find(|(_, view)| view.own().has("chinwag.udp", "blocked"))?;
-        Some(format!("node {node} still says that its datagrams are blocked"))
+        Some(format!("host {node} still says that its datagrams are blocked"))
     }
 
     /// Returns whether the only healthy node is in quarantine, and still has live members in its

@@ -71,7 +71,7 @@ impl Clocks {
     pub fn sent(&mut self, node: u32, wall: WallTime, stamp: Timestamp) -> Check {
         let before = std::mem::replace(&mut self.sent[node as usize], stamp);
         ensure(before < stamp, "hlc_rises", || {
-            format!("node {node} stamped {before}, then {stamp}")
+            format!("host {node} stamped {before}, then {stamp}")
         })?;
         self.is_near(node, wall, stamp)
     }
@@ -85,10 +85,10 @@ impl Clocks {
         let Receipt { stamp, wall, after, was_refused, was_dropped } = *receipt;
         let is_far = stamp.micros() > wall.as_micros() + self.drift_max_micros;
         ensure(!was_refused || is_far, "hlc_bound", || {
-            format!("node {node} refused {stamp} at {wall:?}, which is near enough")
+            format!("host {node} refused {stamp} at {wall:?}, which is near enough")
         })?;
         ensure(was_refused || was_dropped || stamp <= after, "hlc_causality", || {
-            format!("node {node} received {stamp} and stands at {after}")
+            format!("host {node} received {stamp} and stands at {after}")
         })?;
         self.is_near(node, wall, after)
     }
@@ -99,7 +99,7 @@ impl Clocks {
         let window = if self.is_resumed[node as usize] { self.drift_max_micros / 2 } else { 0 };
         let most = max + self.drift_max_micros + window + SLACK_MICROS;
         ensure(stamp.micros() <= most, "hlc_bound", || {
-            format!("node {node} is at {stamp}, its wall clock was never past {max}")
+            format!("host {node} is at {stamp}, its wall clock was never past {max}")
         })
     }
 }

@@ -237,7 +237,7 @@ impl Deaths {
                 self.false_suspicions += 1;
                 return ensure(self.has_faulted, "accuracy", || {
                     format!(
-                        "node {observer} suspects node {subject}, and nothing has gone wrong yet"
+                        "host {observer} suspects host {subject}, and nothing has gone wrong yet"
                     )
                 });
             }
@@ -278,7 +278,7 @@ impl Deaths {
         }
         ensure(excuse.is_some(), "accuracy", || {
             format!(
-                "node {observer} declares node {subject} dead, which is {:?}; \
+                "host {observer} declares host {subject} dead, which is {:?}; \
                  {} nodes were touched by faults",
                 self.truth[subject as usize], self.touched_count
             )
@@ -313,7 +313,7 @@ impl Deaths {
             silenced.any(|silent| silent.start < rejected.end && rejected.start < silent.end)
         });
         ensure(is_gone || looks_gone || up <= 2, "refusal", || {
-            format!("node {observer} takes node {subject} for ended, which is {truth:?}")
+            format!("host {observer} takes host {subject} for ended, which is {truth:?}")
         })
     }
 

@@ -57,10 +57,10 @@ impl Machines {
         let (fired, wakes) = (gauge.fired, gauge.wakes);
         let is_past = next.is_some_and(|next| next <= now);
         ensure(!is_past || fired <= FIRED_AT_ONCE_MAX, "poll_contract", || {
-            format!("node {node} has fired {fired} times at {now:?} and wants {next:?}")
+            format!("host {node} has fired {fired} times at {now:?} and wants {next:?}")
         })?;
         ensure(wakes <= WAKES_PER_SECOND_MAX, "poll_contract", || {
-            format!("node {node} woke {wakes} times in the second of {now:?}")
+            format!("host {node} woke {wakes} times in the second of {now:?}")
         })
     }
 
@@ -77,7 +77,7 @@ impl Machines {
         sent: u32,
     ) -> Check {
         ensure(before == after && sent == 0, "poll_contract", || {
-            format!("node {node} was woken early: from {before:?} to {after:?}, {sent} payloads")
+            format!("host {node} was woken early: from {before:?} to {after:?}, {sent} payloads")
         })
     }
 
@@ -88,7 +88,7 @@ impl Machines {
     /// `poll_contract` if the number exceeds `POLLS_MAX`.
     pub fn drained(&self, node: u32, polls: u32) -> Check {
         ensure(polls <= POLLS_MAX, "poll_contract", || {
-            format!("node {node} is not drained by {polls} polls")
+            format!("host {node} is not drained by {polls} polls")
         })
     }
 
@@ -102,14 +102,14 @@ impl Machines {
             Plane::Stream => STREAM_LEN_MAX,
         };
         ensure(len <= len_max, "mtu", || {
-            format!("node {node} sends {len} bytes as one {plane:?}")
+            format!("host {node} sends {len} bytes as one {plane:?}")
         })?;
         let gauge = self.gauge(node, now);
         gauge.sent += 1;
         let Gauge { sent, received, .. } = *gauge;
         ensure(sent <= SENT_PER_SECOND_MAX + 2 * received, "resources", || {
             format!(
-                "node {node} sent {sent} payloads in the second of {now:?}, having received \
+                "host {node} sent {sent} payloads in the second of {now:?}, having received \
                     {received}"
             )
         })
@@ -127,7 +127,7 @@ impl Machines {
     /// after every input.
     pub fn counted(&self, node: u32, stats: &Stats) -> Check {
         ensure(stats.outbox_shed == 0 && stats.events_shed == 0, "resources", || {
-            format!("node {node} shed {} messages, {} events", stats.outbox_shed, stats.events_shed)
+            format!("host {node} shed {} messages, {} events", stats.outbox_shed, stats.events_shed)
         })
     }
 
@@ -137,7 +137,7 @@ impl Machines {
     /// `awareness` if the score is out of its range.
     pub fn is_aware(&self, node: u32, score: u8, most: u8) -> Check {
         ensure(score <= most, "awareness", || {
-            format!("node {node} has a score of {score}, of at most {most}")
+            format!("host {node} has a score of {score}, of at most {most}")
         })
     }
 

@@ -50,7 +50,7 @@ impl Oracles {
     /// Adds a line about an `event` of `node` to the run's log. It names members by their hosts.
     pub(crate) fn note_event(&mut self, now: u64, node: u32, event: &Event) {
         let host = self.subject(event).map(|(host, _)| host);
-        self.note(now, || format!("node {node} {}", describe(event, host)));
+        self.note(now, || format!("host {node} {}", describe(event, host)));
     }
 
     /// Records that the node's own process (not an impostor) has started, with an empty view.
@@ -105,16 +105,16 @@ impl Oracles {
             return Ok(());
         }
         ensure(!(self.rests && are_well) || matches!(event, Event::Updated(_)), "rests", || {
-            format!("all had agreed, no fault is left, and node {node} emits {event:?}")
+            format!("all had agreed, no fault is left, and host {node} emits {event:?}")
         })?;
         self.deaths.event(now, node, event, (subject, member.epoch.get()), self.views.forges())
     }
 }
 
-/// Returns a phrase for `event`, such as `suspects node 1`. `host` runs the event's member.
+/// Returns a phrase for `event`, such as `suspects host 1`. `host` runs the event's member.
 fn describe(event: &Event, host: Option<u32>) -> String {
     let name = |member: &Member| match host {
-        Some(host) => format!("node {host}"),
+        Some(host) => format!("host {host}"),
         None => format!("the member {member}"),
     };
     match event {

@@ -74,7 +74,7 @@ impl Suspicions {
                     "suspicion_time",
                     || {
                         format!(
-                            "node {observer} declares {} dead after a suspicion of {lasted:?}; the \
+                            "host {observer} declares {} dead after a suspicion of {lasted:?}; the \
                                 least is {least:?}",
                             member.id
                         )
@@ -84,7 +84,7 @@ impl Suspicions {
             Event::Quarantined { cause } => {
                 self.quarantined.insert(observer);
                 return ensure(self.may_quarantine, "self_is_alive", || {
-                    format!("node {observer} goes into quarantine ({cause}), which is off")
+                    format!("host {observer} goes into quarantine ({cause}), which is off")
                 });
             }
             Event::Readmitted => _ = self.quarantined.remove(&observer),

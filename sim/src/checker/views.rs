@@ -174,11 +174,11 @@ impl Views {
             (false, false) => State::Alive,
         };
         ensure(local.state == expected, "self_is_alive", || {
-            format!("node {node} holds itself {}, expected {expected}", local.state)
+            format!("host {node} holds itself {}, expected {expected}", local.state)
         })?;
         let before = self.own[node as usize].replace(now);
         ensure(before.is_none_or(|before| before <= now), "self_is_alive", || {
-            format!("node {node} went back from {before:?} to {now:?}")
+            format!("host {node} went back from {before:?} to {now:?}")
         })?;
         let subject = self.subject_on(node);
         let highest = self.issued[subject as usize].entry(now.0).or_insert(0);
@@ -207,7 +207,7 @@ impl Views {
             || before.addr != local.addr
             || is_out(&before) != is_out(local);
         ensure(is_same || (has_cause && !then.has_left), "own_life", || {
-            format!("node {node} went from {before:?} to {local:?}, {then:?} to {word:?}")
+            format!("host {node} went from {before:?} to {local:?}, {then:?} to {word:?}")
         })
     }
 
@@ -257,28 +257,28 @@ impl Views {
                 let name = format!("broadcast {number} of {from} at {stamp}");
                 let is_new = self.given[observer as usize].insert(name.clone().into_bytes());
                 return ensure(is_new || self.forges, "broadcast_once", || {
-                    format!("node {observer} is given {name} twice")
+                    format!("host {observer} is given {name} twice")
                 });
             }
             Event::Broadcast { payload, .. } => return self.was_given(observer, payload),
             Event::Lost(count) => {
                 return ensure(false, "resources", || {
-                    format!("node {observer} lost {count} events")
+                    format!("host {observer} lost {count} events")
                 });
             }
             _ => return Ok(()),
         };
         let Some(subject) = self.index(member.id) else {
             return ensure(self.forges, "no_forged_incarnation", || {
-                format!("node {observer} emits an event about {}, whom nobody started", member.id)
+                format!("host {observer} emits an event about {}, whom nobody started", member.id)
             });
         };
         let now = rank(member);
         let before = self.of(observer, subject);
         let host = self.identities.host_of(member).unwrap_or(subject);
-        let describe = || format!("node {observer} of node {host}: {before:?}, then {event:?}");
+        let describe = || format!("host {observer} of host {host}: {before:?}, then {event:?}");
         ensure(self.subject_on(observer) != subject, "event_order", || {
-            format!("node {observer} emits an event about itself: {event:?}")
+            format!("host {observer} emits an event about itself: {event:?}")
         })?;
         // Of two live nodes with one id, the earlier member keeps its place, whatever their epochs.
         // So ranks are not compared between a twin's run and another run.
@@ -326,7 +326,7 @@ impl Views {
         let seen = self.of(observer, subject);
         let got = got.map(rank);
         let describe =
-            || format!("node {observer} of node {subject}: events say {seen:?}, get says {got:?}");
+            || format!("host {observer} of host {subject}: events say {seen:?}, get says {got:?}");
         match (seen, got) {
             (Some(seen), got) if seen.2.is_live() => {
                 ensure(got == Some(seen), "events_fold", describe)
@@ -353,7 +353,7 @@ impl Views {
         let is_counted = members.len() == live_count;
         ensure(is_equal && is_counted, "events_fold", || {
             format!(
-                "node {observer}: events give {row:?}, the snapshot {members:?}, counted as \
+                "host {observer}: events give {row:?}, the snapshot {members:?}, counted as \
                     {live_count}"
             )
         })
@@ -368,7 +368,7 @@ impl Views {
         let is_known = self.forges || self.broadcasts.contains(payload);
         let is_new = self.given[observer as usize].insert(payload.to_vec()) || self.forges;
         ensure(is_known && is_new, "broadcast_once", || {
-            format!("node {observer} is given {payload:?}: made {is_known}, new {is_new}")
+            format!("host {observer} is given {payload:?}: made {is_known}, new {is_new}")
         })
     }
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::Trigger;
+
 /// The longest time of one [`Chaos`], because all its faults are drawn at once.
 const TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 
@@ -25,7 +27,7 @@ pub struct Chaos {
 
 impl Chaos {
     /// Returns faults that keep coming for `time`, on all hosts. They are of all kinds except
-    /// [`FaultKind::ClockJump`] and [`FaultKind::LostHost`].
+    /// [`FaultKind::ClockJump`], [`FaultKind::LostHost`] and [`FaultKind::DamagedByte`].
     ///
     /// # Panics
     /// If `time` is less than a second, or more than a day.
@@ -36,7 +38,7 @@ impl Chaos {
             "`Chaos::lasting` takes a time from a second to a day, and not {time:?}"
         );
         let all = Self { time, kinds: FaultKind::all().collect(), exempt: BTreeSet::new() };
-        all.without([FaultKind::ClockJump, FaultKind::LostHost])
+        all.without([FaultKind::ClockJump, FaultKind::LostHost, FaultKind::DamagedByte])
     }
 
     /// Adds `kinds` to those from which the seed picks.
@@ -61,7 +63,8 @@ impl Chaos {
     }
 }
 
-/// A kind of fault that a [`Chaos`] can draw.
+/// A kind of fault that a [`Chaos`] can draw. Those from [`FaultKind::CutInSend`] on come only in a
+/// [strict](crate::World::strict) world.
 // The position of a kind is part of the keys of its random choices, so new kinds go last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
@@ -105,8 +108,8 @@ pub enum FaultKind {
     FailingDisk,
     /// A disk is slow, or hangs.
     SlowDisk,
-    /// A clock steps by up to 200 ms, and drifts. If a program sets a lower `drift_max`, the clocks
-    /// stay within that. A `drift_max` that is set through `World::cluster_with` is not noticed.
+    /// A clock steps by up to 200 ms, and drifts. If a node has a lower `drift_max`, the clocks
+    /// stay within that.
     ClockSkew,
     /// Opt-in: a wall clock is wrong by half a second to an hour, and so by more than the default
     /// `drift_max`. Timestamps that it has issued stay wrong after the fault.
@@ -115,6 +118,23 @@ pub enum FaultKind {
     /// [spare host](crate::World::spare_hosts) starts in its place, and its DNS names move there.
     /// So the number of spare hosts limits the losses.
     LostHost,
+    /// A connection breaks in one of a host's next sends, of which nothing, a part or all arrives.
+    /// It is reset up to 8 s later. So a stream is cut, a handler is cancelled halfway, or the
+    /// answer of a completed call is lost.
+    CutInSend,
+    /// A process is killed in one of its next sends, so that perhaps only some peers get a message.
+    /// Its host may lose power instead, if [`FaultKind::PowerOff`] is allowed.
+    CrashInSend,
+    /// A fault comes soon after a process starts or ends, declares a member dead, or begins a slow
+    /// sync. It is a kill, a power cut, a pause or a partition, as far as those kinds are allowed.
+    SecondFault,
+    /// One open, read, write or sync of a disk fails, and the next one works.
+    DiskError,
+    /// One `accept` fails as `ConnectionAborted`, and its connection is reset.
+    AcceptError,
+    /// Opt-in: one byte of a synced file changes for good, without an error. In one run this
+    /// happens only on one host, and once to each file.
+    DamagedByte,
 }
 
 impl FaultKind {
@@ -141,8 +161,18 @@ impl FaultKind {
             Self::ClockSkew,
             Self::ClockJump,
             Self::LostHost,
+            Self::CutInSend,
+            Self::CrashInSend,
+            Self::SecondFault,
+            Self::DiskError,
+            Self::AcceptError,
+            Self::DamagedByte,
         ]
         .into_iter()
+    }
+
+    pub(crate) fn needs_strict(self) -> bool {
+        self >= Self::CutInSend
     }
 }
 
@@ -151,6 +181,7 @@ impl FaultKind {
 pub(crate) struct OfChaos {
     pub(crate) kind: FaultKind,
     pub(crate) action: Action,
+    pub(crate) trigger: Option<Trigger>,
 }
 
 /// The way in which a fault of a [`Chaos`] differs from the same fault in a story. Times are
@@ -170,4 +201,10 @@ pub(crate) enum Action {
     CutInWrite { down_for: u64 },
     /// A power cut from which the host never returns. At its end, `spare` replaces the host.
     Loss { spare: u32 },
+    /// The connection whose send has fired the trigger sends nothing more, and is reset at the end.
+    CutConnection,
+    /// The operation that fires the trigger fails.
+    FailOperation,
+    /// A byte changes. The random number `place` selects it.
+    DamageByte { place: u64 },
 }

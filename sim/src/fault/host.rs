@@ -3,7 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::{Action, Fault, OfChaos, Timed};
+use super::{Action, Fault, OfChaos, Timed, Trigger};
+use crate::base::span::rounded;
 
 /// A way in which a host dies, or a part of it fails. [`At`](crate::check::At) has a method for
 /// each. A host that has died starts again at the end of the fault.
@@ -55,11 +56,15 @@ impl fmt::Display for HostFault {
             Self::PowerOff => f.write_str("loses power"),
             Self::PowerOffInWrite => f.write_str("loses power while it writes"),
             Self::Disk(DiskFault::Full) => f.write_str("has a full disk"),
-            Self::Disk(DiskFault::Slow(time)) => write!(f, "has a disk that takes {time:?}"),
+            Self::Disk(DiskFault::Slow(time)) => {
+                write!(f, "has a disk that takes {:?}", rounded(*time))
+            }
             Self::Disk(DiskFault::Failing) => f.write_str("has a failing disk"),
             Self::Disk(DiskFault::FailingSyncs) => f.write_str("has a disk whose syncs fail"),
             Self::Disk(DiskFault::SlowSyncs(Duration::MAX)) => f.write_str("has a disk that hangs"),
-            Self::Disk(DiskFault::SlowSyncs(time)) => write!(f, "has syncs that take {time:?}"),
+            Self::Disk(DiskFault::SlowSyncs(time)) => {
+                write!(f, "has syncs that take {:?}", rounded(*time))
+            }
             Self::LosesPacketsOver(len) => write!(f, "loses packets of over {len} bytes"),
         }
     }
@@ -91,6 +96,10 @@ impl Scheduled {
         self.of_chaos.map_or(Action::Plain, |it| it.action)
     }
 
+    pub(crate) fn trigger(&self) -> Option<Trigger> {
+        self.of_chaos?.trigger
+    }
+
     /// Returns the same fault, `time` nanoseconds later.
     pub(crate) fn delayed_by(mut self, time: u64) -> Self {
         self.timed.at = self.timed.at.saturating_add(time);
@@ -98,7 +107,31 @@ impl Scheduled {
         if let Some(OfChaos { action: Action::RestartInTurn { before }, .. }) = &mut self.of_chaos {
             *before += time;
         }
+        if let Some(OfChaos { trigger: Some(trigger), .. }) = &mut self.of_chaos {
+            trigger.before += time;
+        }
         self
+    }
+
+    fn describe_effect(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(node) = self.timed.fault.node() else { return write!(f, "{}", self.timed.fault) };
+        match (self.action(), self.of_host) {
+            (Action::LateStart, _) => write!(f, "host {node} starts late"),
+            (Action::RestartInTurn { .. }, _) => {
+                write!(f, "host {node} leaves in a rolling restart")
+            }
+            (Action::CutInWrite { .. }, _) => {
+                write!(f, "host {node} loses power in one of its next writes")
+            }
+            (Action::Loss { spare }, _) => {
+                write!(f, "host {node} is lost, and then replaced by host {spare}")
+            }
+            (Action::CutConnection, _) => write!(f, "a connection of host {node} breaks"),
+            (Action::FailOperation, _) => write!(f, "host {node} gets one error"),
+            (Action::DamageByte { .. }, _) => write!(f, "host {node} has a damaged byte"),
+            (_, Some(of_host)) => write!(f, "host {node} {of_host}"),
+            _ => write!(f, "{}", self.timed.fault),
+        }
     }
 }
 
@@ -110,20 +143,7 @@ impl From<Timed> for Scheduled {
 
 impl fmt::Display for Scheduled {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(node) = self.timed.fault.node() else { return self.timed.fault.fmt(f) };
-        match (self.action(), self.of_host) {
-            (Action::LateStart, _) => write!(f, "node {node} starts late"),
-            (Action::RestartInTurn { .. }, _) => {
-                write!(f, "node {node} leaves in a rolling restart")
-            }
-            (Action::CutInWrite { .. }, _) => {
-                write!(f, "node {node} loses power in one of its next writes")
-            }
-            (Action::Loss { spare }, _) => {
-                write!(f, "node {node} is lost, and then replaced by node {spare}")
-            }
-            (_, Some(of_host)) => write!(f, "node {node} {of_host}"),
-            _ => self.timed.fault.fmt(f),
-        }
+        self.describe_effect(f)?;
+        self.trigger().map_or(Ok(()), |trigger| write!(f, " {trigger}"))
     }
 }

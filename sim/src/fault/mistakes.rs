@@ -17,6 +17,10 @@ pub(crate) enum Concern {
     CalmedChaos,
     /// A process was killed after its grace period, although no fault hindered it.
     GracePeriod,
+    /// A chaos has only kinds that need a strict world.
+    NeedsStrict,
+    /// The oracle with this name would fail the seed in a strict world.
+    Tolerated(&'static str),
     /// The method of a program's builder that has no effect.
     IgnoredSetting(&'static str),
 }

@@ -11,6 +11,7 @@ mod quality;
 #[doc(hidden)]
 pub mod swarm;
 pub(crate) mod text;
+mod trigger;
 mod watched;
 mod weaker;
 mod words;
@@ -29,6 +30,7 @@ pub(crate) use mistakes::{Concern, Mistake};
 pub use odd::{Addresses, Answers, ODD_FAMILIES};
 pub(crate) use odd::{Impostor, Return};
 pub use quality::{HALF_OPEN_FOR, QUEUE_MAX, Quality};
+pub(crate) use trigger::{Cue, Trigger};
 pub use watched::watched_by;
 pub(crate) use weaker::weaker;
 

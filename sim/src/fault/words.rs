@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use super::{Addresses, Answers, Fault, Nodes};
-use crate::base::span::span_text;
+use super::{Addresses, Answers, Fault, Nodes, Quality};
+use crate::base::span::{rounded, span_text};
 
 /// Formats node indices as ranges, such as `0-3,7`. An empty list gives `all`.
 fn side(nodes: &Nodes) -> String {
@@ -19,13 +19,15 @@ fn side(nodes: &Nodes) -> String {
     if text.is_empty() { "all".into() } else { text }
 }
 
-/// Formats the fault as a short description, such as `node 3 paused`.
+/// Formats the fault as a short description, such as `host 3 paused`.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let arrow = |one_way: &bool| if *one_way { "→" } else { "|" };
         match self {
             Self::Link { from, to, quality } => {
-                let ills = serde_json::to_string(quality)
+                let delay = rounded(quality.delay);
+                let jitter = rounded(quality.jitter);
+                let ills = serde_json::to_string(&Quality { delay, jitter, ..*quality })
                     .map_err(|_| fmt::Error)?
                     .replace(['{', '}', '"'], "");
                 write!(
@@ -40,52 +42,52 @@ impl fmt::Display for Fault {
                 write!(f, "{} {} {}", side(from), arrow(one_way), side(to))
             }
             Self::Flap { from, to, one_way, every } => {
-                let every = span_text(*every);
+                let every = span_text(rounded(*every));
                 write!(f, "{} {} {} on and off every {every}", side(from), arrow(one_way), side(to))
             }
-            Self::FullPause(node) => write!(f, "node {node} paused"),
-            Self::IoBlock(node) => write!(f, "node {node} I/O blocked"),
+            Self::FullPause(node) => write!(f, "host {node} paused"),
+            Self::IoBlock(node) => write!(f, "host {node} I/O blocked"),
             Self::SlowReader { node, every } => {
-                write!(f, "node {node} reads once in {}", span_text(*every))
+                write!(f, "host {node} reads once in {}", span_text(rounded(*every)))
             }
             Self::Crash { node, moves, keeps_clock } => {
                 let moves = if *moves { ", back elsewhere" } else { "" };
                 write!(
                     f,
-                    "node {node} crashed{moves}{}",
+                    "host {node} crashed{moves}{}",
                     if *keeps_clock { ", clock kept" } else { "" }
                 )
             }
             Self::RestartBehind { node, behind } => {
-                let behind = span_text(*behind);
-                write!(f, "node {node} crashed, back elsewhere with a clock {behind} behind")
+                let behind = span_text(rounded(*behind));
+                write!(f, "host {node} crashed, back elsewhere with a clock {behind} behind")
             }
             Self::Twin { node, of } => {
-                write!(f, "node {node} crashed, a second node {of} in its place")
+                write!(f, "host {node} crashed, a copy of the node of host {of} in its place")
             }
             Self::Foreign(node) => {
-                write!(f, "node {node} crashed, a node of another cluster in its place")
+                write!(f, "host {node} crashed, a node of another cluster in its place")
             }
             Self::Clock { node, step_ms, drift_ppm } => {
-                write!(f, "clock of node {node} {step_ms:+} ms, {drift_ppm:+} ppm")
+                write!(f, "clock of host {node} {step_ms:+} ms, {drift_ppm:+} ppm")
             }
-            Self::Offset { node, ms } => write!(f, "clock of node {node} off by {ms:+} ms"),
-            Self::LookupFails(node) => write!(f, "node {node} finds no names"),
-            Self::NoDescriptors(node) => write!(f, "node {node} has no descriptors left"),
-            Self::Names { node, answers } => write!(f, "node {node} {answers}"),
-            Self::Addresses { node, odd } => write!(f, "node {node} {odd}"),
+            Self::Offset { node, ms } => write!(f, "clock of host {node} off by {ms:+} ms"),
+            Self::LookupFails(node) => write!(f, "host {node} finds no names"),
+            Self::NoDescriptors(node) => write!(f, "host {node} has no descriptors left"),
+            Self::Names { node, answers } => write!(f, "host {node} {answers}"),
+            Self::Addresses { node, odd } => write!(f, "host {node} {odd}"),
             Self::TakeOver { node, by } => {
-                write!(f, "the address of node {node} reaches node {by}")
+                write!(f, "the address of host {node} reaches host {by}")
             }
-            Self::Ipv6(node) => write!(f, "node {node} has an IPv6 address"),
+            Self::Ipv6(node) => write!(f, "host {node} has an IPv6 address"),
             Self::Suspend { node, wall_stops } => {
                 let clocks = if *wall_stops { "both clocks stop" } else { "monotonic clock stops" };
-                write!(f, "node {node} suspended, {clocks}")
+                write!(f, "host {node} suspended, {clocks}")
             }
-            Self::Leave(node) => write!(f, "node {node} leaves"),
-            Self::Metadata(node) => write!(f, "node {node} sets metadata"),
-            Self::Broadcast(node) => write!(f, "node {node} broadcasts"),
-            Self::EarlyTimers(node) => write!(f, "node {node} wakes early"),
+            Self::Leave(node) => write!(f, "host {node} leaves"),
+            Self::Metadata(node) => write!(f, "host {node} sets metadata"),
+            Self::Broadcast(node) => write!(f, "host {node} broadcasts"),
+            Self::EarlyTimers(node) => write!(f, "host {node} wakes early"),
         }
     }
 }
@@ -97,7 +99,7 @@ impl fmt::Display for Answers {
             Self::Partial => write!(f, "finds every second name"),
             Self::Changing => write!(f, "finds other addresses every time"),
             Self::Foreign => write!(f, "finds its own address and nobody's"),
-            Self::Slow(after) => write!(f, "finds names after {}", span_text(*after)),
+            Self::Slow(after) => write!(f, "finds names after {}", span_text(rounded(*after))),
             Self::Never => write!(f, "waits for names for ever"),
         }
     }
@@ -108,7 +110,7 @@ impl fmt::Display for Addresses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Nat(every) => {
-                write!(f, "sends from a new address every {}", span_text(*every))
+                write!(f, "sends from a new address every {}", span_text(rounded(*every)))
             }
             Self::Other => write!(f, "sends from its other address"),
             Self::Mapped => write!(f, "sees IPv4-mapped sources"),

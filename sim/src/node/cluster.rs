@@ -4,12 +4,15 @@
 #[cfg(feature = "lab")]
 mod calm;
 mod chaos;
+mod crash_loop;
 mod hosts;
 mod impostors;
 mod observe;
 mod obstacles;
 mod programs;
+mod strict;
 mod supervision;
+mod triggered;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +20,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chinwag::__private::simulated;
 use chinwag::protocol::clock::DRIFT_MAX_DEFAULT;
 use chinwag::runtime::BoxFuture;
 use chinwag::{Builder, Config, Node, NodeId, OnRuntime, StartError, Timestamp, Watch};
@@ -37,13 +41,13 @@ use crate::base::choices::{Choices, Site};
 use crate::base::clock::nanos;
 use crate::base::pool::lock;
 use crate::base::trace::record::{RecordKind, Trace};
-use crate::checker::Violation;
 use crate::checker::deaths::Truth;
 use crate::checker::mutant::Mutant;
 use crate::checker::oracles::Oracles;
 use crate::checker::views::id;
+use crate::checker::{Check, Violation};
 use crate::fault::conditions::POWER_CUT;
-use crate::fault::{Fault, HostFault, Plan, Return, Timed};
+use crate::fault::{Action, Cue, Fault, HostFault, Plan, Return, Scheduled, Timed};
 use crate::network::{FIRST_PORT, SEEDS};
 
 /// Nanoseconds by which a leave is postponed each time the `HangsUp` defect finds no call to break.
@@ -267,7 +271,7 @@ impl Cluster {
         let turn = self.engine.turn(until);
         self.engine.check_outside()?;
         // A task can also make a step due: its disk write may trigger a waiting power cut.
-        self.take_steps();
+        self.take_steps()?;
         if let EngineStep::Ran(host) = turn {
             self.observe(host)?;
         }
@@ -275,15 +279,15 @@ impl Cluster {
     }
 
     /// Executes all steps that are due: process starts, and the begin, flap or end of faults.
-    pub(crate) fn take_steps(&mut self) {
+    pub(crate) fn take_steps(&mut self) -> Check {
         loop {
             let step = self.engine.inner().state().steps.pop_front();
-            let Some(step) = step else { return };
-            self.take(step);
+            let Some(step) = step else { return Ok(()) };
+            self.take(step)?;
         }
     }
 
-    fn take(&mut self, step: Step) {
+    fn take(&mut self, step: Step) -> Check {
         let (what, number) = match step {
             Step::Start(host) => (1, u64::from(host)),
             Step::Begin(number) => (2, number as u64),
@@ -291,6 +295,7 @@ impl Cluster {
             Step::Flap(number) => (4, number as u64),
             Step::Crash(number) => (9, number as u64),
             Step::Supervise(host) => (10, u64::from(host)),
+            Step::Fire(number) => (11, number as u64),
         };
         self.engine.with(|state| state.hash.add(state.now, what << 32, number));
         match step {
@@ -298,11 +303,14 @@ impl Cluster {
             Step::Begin(number) => self.begin(number),
             // The fault was postponed, and has another step for its end.
             Step::End(number) if self.engine.now() < self.plan.faults[number].until => {}
+            Step::End(number) if self.chaos.unfired.contains(&number) => {}
             Step::End(number) => self.end(number),
-            Step::Supervise(host) => self.supervise(host),
+            Step::Fire(number) => self.fire(number),
+            Step::Supervise(host) => self.supervise(host)?,
             Step::Flap(number) => self.flap(number),
             Step::Crash(number) => self.crash_if_due(number),
         }
+        Ok(())
     }
 
     /// Toggles the flapping network cut of fault `number` and schedules the next toggle, unless the
@@ -368,12 +376,14 @@ impl Cluster {
         #[cfg(feature = "lab")]
         self.ledger.leaves(host, None);
         let floor = if site.keeps_clock { site.persisted } else { Timestamp::default() };
-        self.record(|| format!("node {host} starts"));
+        self.record(|| format!("host {host} starts"));
         self.arm_power_cut(host);
+        self.cue(host, Cue::Start);
         if let Startup::Program { program, .. } = &self.setup.startup {
             return self.start_program(host, program.clone());
         }
         let builder = self.builder(host, id(host)).clock_floor(floor);
+        self.limit_skew(simulated::drift_max(&builder));
         let on = self.engine.runtime(host);
         self.spawn(host, async move { Post::Started(builder.start_watched_on(on).await) });
     }
@@ -441,6 +451,9 @@ impl Cluster {
             self.engine.with(|state| state.choose(Site::PowerCut, host, 0, POWER_CUT) == 0)
         });
         self.on_crash.iter().for_each(|hook| self.engine.enter(Some(host), || hook(host)));
+        if self.drawn.contains(&number) {
+            self.engine.with(|state| state.save_blocking_syncs(host));
+        }
         let down_until_end_of = self.outlasting_leave(host, number).unwrap_or(number);
         self.kill(host, sends_reset);
         let site = &mut self.sites[host as usize];
@@ -480,11 +493,12 @@ impl Cluster {
     fn kill(&mut self, host: u32, sends_reset: bool) {
         self.sites[host as usize].supervised.termination = None;
         self.engine.kill(host, sends_reset);
+        self.cue(host, Cue::End);
         if !sends_reset {
             self.warn_of_real_disk(host);
         }
         for loss in self.engine.with(|state| std::mem::take(&mut state.disk_losses)) {
-            self.record(|| format!("node {host}: {loss}"));
+            self.record(|| format!("host {host}: {loss}"));
         }
     }
 
@@ -494,6 +508,10 @@ impl Cluster {
     }
 
     // ---- the plan ----
+
+    pub(crate) fn has_begun(&self, number: usize) -> bool {
+        self.has_begun[number]
+    }
 
     fn begin(&mut self, number: usize) {
         if self.is_over[number] || self.has_begun[number] || !self.admit(number) {
@@ -512,7 +530,11 @@ impl Cluster {
             self.begin_host_fault(number, host, of_host);
             return;
         }
-        self.record(|| format!("begins: {}", describe(&fault)));
+        if self.begin_action(number) {
+            return;
+        }
+        let scheduled = self.scheduled(number);
+        self.record(|| format!("begins: {}", describe(&scheduled)));
         self.oracles.deaths.fault(&self.plan.faults[number], self.plan.is_mild());
         let is_up = fault.node().is_some_and(|host| self.has_process(host));
         self.engine.with(|state| {
@@ -573,17 +595,18 @@ impl Cluster {
         }
         self.end_action(number);
         self.crash_if_due(number);
+        let scheduled = self.scheduled(number);
+        if !matches!(scheduled.action(), Action::FailOperation | Action::DamageByte { .. }) {
+            self.record(|| format!("ends: {}", describe(&scheduled)));
+        }
         if let Some(host) = fault.node()
             && self.host_faults.contains_key(&number)
         {
-            let scheduled = self.scheduled(number);
-            self.record(|| format!("ends: {scheduled}"));
             self.engine.with(|state| {
                 state.end_disk_fault(host, number);
                 state.network.end(number);
             });
         } else {
-            self.record(|| format!("ends: {}", describe(&fault)));
             self.engine.end_fault(number, &fault);
         }
         #[cfg(feature = "lab")]
@@ -611,6 +634,7 @@ impl Cluster {
     /// ended. Permanent clock offsets stay, as do permanent crashes that no swarm has picked.
     pub(crate) fn end_faults(&mut self) {
         self.calm_at = Some(self.engine.now());
+        self.engine.with(|state| state.triggers.disarm_all());
         for number in 0..self.plan.faults.len() {
             let Timed { until, ref fault, .. } = self.plan.faults[number];
             let crashes = fault.comes_back().is_some() && fault.puts_in().is_none();
@@ -653,7 +677,7 @@ impl Cluster {
         if let Some(host) = self.chaos.restarted_last
             && (self.is_ending(host) || self.is_node_starting(host))
         {
-            return Some(format!("node {host} has not completed its restart"));
+            return Some(format!("host {host} has not completed its restart"));
         }
         let reason = self.oracles.unconverged(self.engine.now(), &self.well_views())?;
         let reason = self.describe_twins().unwrap_or(reason);
@@ -675,7 +699,12 @@ impl Cluster {
     }
 }
 
-/// Returns `fault` as the log shows it. The text of a network fault does not name its family.
-fn describe(fault: &Fault) -> String {
-    if fault.is_between_nodes() { format!("{} {fault}", fault.family()) } else { fault.to_string() }
+/// Returns a fault as the log shows it. The text of a network fault does not name its family.
+fn describe(scheduled: &Scheduled) -> String {
+    let fault = &scheduled.timed.fault;
+    if fault.is_between_nodes() {
+        format!("{} {scheduled}", fault.family())
+    } else {
+        scheduled.to_string()
+    }
 }

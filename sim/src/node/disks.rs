@@ -1,14 +1,18 @@
 //! Simulated disks of hosts: access by processes, latency, and faults.
 
+mod syncs;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
+use self::syncs::PendingSyncs;
+use super::moment::Moment;
 use super::state::{State, Step};
 use crate::base::choices::{Odds, Site};
 use crate::base::clock::nanos;
 use crate::base::trace::record::RecordKind;
-use crate::fault::DiskFault;
+use crate::fault::{Cue, DiskFault};
 use crate::node::files::{FileId, Files};
 
 /// The most free bytes left when a `Full` fault begins. A few free bytes allow a short write.
@@ -24,10 +28,24 @@ const SYNC_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 /// The kind of a disk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
+    Open,
+    /// An open that may create the file.
+    Create,
     Read,
     Write,
     /// A sync of the given file, or of a directory if `None`.
     Sync(Option<FileId>),
+}
+
+impl Access {
+    const fn cue(self) -> Cue {
+        match self {
+            Self::Open | Self::Create => Cue::Open,
+            Self::Read => Cue::Read,
+            Self::Write => Cue::Write,
+            Self::Sync(_) => Cue::Sync,
+        }
+    }
 }
 
 /// The disk of one host.
@@ -49,9 +67,18 @@ pub(crate) struct HostDisk {
     fuse: Fuse,
     /// The number of syncs that will still succeed under [`DiskFault::FailingSyncs`].
     good_syncs: u32,
+    pending_syncs: PendingSyncs,
+    /// The true time of the last write or sync, in nanoseconds.
+    pub(super) written_at: Option<u64>,
+    /// Whether a fault has failed an operation of the current process.
+    pub(super) has_failed: bool,
 }
 
 impl HostDisk {
+    pub(super) fn has_lost_power(&self) -> bool {
+        self.fuse == Fuse::Blown
+    }
+
     fn has(&self, fault: DiskFault) -> bool {
         self.faults.values().any(|begun| *begun == fault)
     }
@@ -105,7 +132,8 @@ impl State {
         if self.is_discarding || self.host_state(host).process != process {
             return Err(dead());
         }
-        if access != Access::Read {
+        if !matches!(access, Access::Open | Access::Read) {
+            self.host_state(host).disk.written_at = Some(self.now);
             self.burn_fuse(host);
         }
         if self.has_lost_power(host) {
@@ -115,19 +143,54 @@ impl State {
         if let Access::Sync(_) = access {
             self.wait_for_sync(host);
         }
+        // The story's own look at a disk must not use up a fault that is meant for the program.
+        let is_of_process = Moment::current().is_none_or(|moment| moment.host.is_some());
+        let fails_once = is_of_process && self.cue(host, access.cue()).is_some();
         let disk = &mut self.host_state(host).disk;
-        if disk.fails(access) {
+        if fails_once || disk.fails(access) {
+            disk.has_failed = true;
             if let Access::Sync(Some(id)) = access {
                 disk.files.fail_sync(id);
             }
             return Err(io::Error::other("the simulated disk fails"));
         }
-        act(&mut disk.files)
+        if self.is_strict && matches!(access, Access::Sync(_)) {
+            self.begin_sync(host);
+        }
+        let disk = &mut self.host_state(host).disk;
+        let result = act(&mut disk.files);
+        disk.has_failed |= result.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::StorageFull);
+        result
+    }
+
+    /// Keeps the sync that `host` begins now at risk until it returns.
+    fn begin_sync(&mut self, host: u32) {
+        let now = self.now;
+        let disk = &mut self.host_state(host).disk;
+        let is_unblocked = disk.unblocked > 0;
+        let returns_at = if is_unblocked {
+            disk.idle_at.max(now).saturating_add(disk.sync_time)
+        } else {
+            disk.blocks_until
+        };
+        disk.pending_syncs.begin(now, returns_at, &disk.files);
+        if is_unblocked && returns_at > now {
+            self.cue(host, Cue::SlowSync);
+        }
+    }
+
+    /// Saves the data of the syncs that block the process of `host`. Its code has already seen them
+    /// succeed, and may have told the story.
+    pub(super) fn save_blocking_syncs(&mut self, host: u32) {
+        let disk = &mut self.host_states[host as usize].disk;
+        if self.now < disk.blocks_until {
+            disk.pending_syncs.finish();
+        }
     }
 
     /// Returns whether `host` has lost power during the current poll.
     pub(super) fn has_lost_power(&mut self, host: u32) -> bool {
-        self.host_state(host).disk.fuse == Fuse::Blown
+        self.host_state(host).disk.has_lost_power()
     }
 
     /// Returns whether a real process would still be stuck in a disk operation: the disk is slow,
@@ -187,6 +250,7 @@ impl State {
     fn finish_syncs(&mut self, host: u32) {
         let now = self.now;
         let host_state = self.host_state(host);
+        host_state.disk.pending_syncs.finish();
         if host_state.disk.blocks_until > now {
             host_state.disk.blocks_until = now;
             host_state.stalled_until = now;
@@ -199,8 +263,17 @@ impl State {
     /// Closes all files of `host` after its process has died. If `cuts_power` is set, also loses a
     /// random part of the unsynced data.
     pub(super) fn crash_disk(&mut self, host: u32, cuts_power: bool) {
-        let disk = &mut self.host_state(host).disk;
-        (disk.idle_at, disk.blocks_until, disk.fuse) = (0, 0, Fuse::None);
+        let disk = &mut self.host_states[host as usize].disk;
+        disk.idle_at = 0;
+        disk.blocks_until = 0;
+        disk.fuse = Fuse::None;
+        disk.has_failed = false;
+        if let Some(earlier) = disk.pending_syncs.interrupt(self.now)
+            && cuts_power
+        {
+            disk.files.roll_back(earlier);
+            self.disk_losses.push("power cut: a sync has not returned".into());
+        }
         disk.files.close_all();
         if cuts_power {
             let mut files = std::mem::take(&mut disk.files);

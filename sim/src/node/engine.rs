@@ -12,11 +12,12 @@ use chinwag::Runtime;
 use super::bridge::{Bridge, Entry, EventLoop, TokioFailure};
 use super::program::ProgramProcess;
 use super::runtime::Virtual;
+use super::spin::SPINS_AFTER;
 use super::state::State;
 use super::tasks::{Running, Unended, Wakeups};
-use super::waiting;
+use super::waiting::{self, WaitingTask, owner};
 use crate::base::choices::Choices;
-use crate::base::panics::message;
+use crate::base::panics::{self, message};
 use crate::base::pool::lock;
 use crate::base::system;
 use crate::checker::{Check, Violation};
@@ -123,11 +124,35 @@ impl Engine {
 
     /// Lists the unfinished tasks of user code, with those of tokio.
     pub(crate) fn describe_waiting_tasks(&self) -> String {
+        waiting::describe(&self.waiting_tasks())
+    }
+
+    /// Describes a task that spins. It looks once in each second for which the world stays busy.
+    pub(crate) fn find_spinning_task(&self) -> Option<String> {
+        let mut state = self.inner.state();
+        if state.busy_for < SPINS_AFTER {
+            return None;
+        }
+        state.busy_for = 0;
+        let now = state.now;
+        drop(state);
+        if let Some(task) = self.waiting_tasks().iter().find(|task| task.polls.spins(now)) {
+            return Some(format!(
+                "a task of {}, spawned at {},",
+                owner(task.host),
+                task.spawned_at
+            ));
+        }
+        let host = self.inner.state().tasks.find_spinning_of_driver(now)?;
+        Some(format!("the main function or a handler of host {host}"))
+    }
+
+    fn waiting_tasks(&self) -> Vec<WaitingTask> {
         let mut tasks = self.inner.state().tasks.waiting();
         if let Some(bridge) = self.bridge.get() {
             tasks.extend(lock(bridge).waiting_tasks());
         }
-        waiting::describe(&tasks)
+        tasks
     }
 
     pub(crate) fn inner(&self) -> &Arc<Inner> {
@@ -168,13 +193,23 @@ impl Engine {
             Some(bridge) => lock(bridge).enter(host, entry, work),
             None => work(),
         };
-        self.enter_dead(host, || match host {
+        // Forget a panic from the drop of a dead process's handlers.
+        simulated::take_caught_panic();
+        let done = self.enter_dead(host, || match host {
             Some(host) if runs_programs => {
                 let process = ProgramProcess { world: self.inner.clone(), host };
                 simulated::enter(Arc::new(process), work_in_runtime)
             }
             _ => work_in_runtime(),
-        })
+        });
+        if simulated::take_caught_panic() {
+            let mut state = self.inner.state();
+            // Ignore a panic after a power cut: a real process would not have run that far.
+            if !state.host_states.iter().any(|it| it.disk.has_lost_power()) {
+                state.caught_panic = panics::last().map(|panic| (host, panic));
+            }
+        }
+        done
     }
 
     /// Runs `work` on `host` but outside of its tokio runtime, as for a process that has ended.
@@ -256,7 +291,9 @@ impl Engine {
         }
         let is_active = is_due || self.is_story_woken();
         if is_active {
-            self.inner.state().polls_at_once += 1;
+            let mut state = self.inner.state();
+            state.polls_at_once += 1;
+            state.polled_last = None;
         }
         is_active
     }

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Component, Path, PathBuf};
 
+use chinwag::protocol::rng::Rng;
+
 use self::contents::Contents;
 use crate::base::choices::Odds;
 
@@ -18,7 +20,7 @@ const FILE_LEN_MAX: usize = 1 << 30;
 pub(crate) struct FileId(u64);
 
 /// The files of one disk.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
     files: BTreeMap<FileId, Inode>,
     names: Names,
@@ -33,18 +35,19 @@ pub(crate) struct Files {
 type Names = BTreeMap<PathBuf, FileId>;
 
 /// A change of a file's name. A creation has only `to`, a removal only `from`, and a rename both.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct NameChange {
     id: FileId,
     from: Option<PathBuf>,
     to: Option<PathBuf>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Inode {
     contents: Contents,
     handles: u32,
     is_locked: bool,
+    has_damaged_byte: bool,
 }
 
 impl Files {
@@ -196,6 +199,28 @@ impl Files {
         }
         self.collect();
         losses
+    }
+
+    /// Returns to the `earlier` state of this disk. A limit of its space stays.
+    pub(crate) fn roll_back(&mut self, earlier: Self) {
+        *self = Self { capacity: self.capacity, ..earlier };
+    }
+
+    /// Changes a synced byte, which `place` selects, in a file that has no such damage yet. Returns
+    /// a description, or `None` if there is no such file.
+    pub(crate) fn damage_byte(&mut self, place: u64) -> Option<String> {
+        let is_intact = |file: &Inode| !file.has_damaged_byte && file.contents.synced_len() > 0;
+        let intact = Vec::from_iter(self.names.iter().filter(|(_, id)| is_intact(&self.files[id])));
+        if intact.is_empty() {
+            return None;
+        }
+        let mut rng = Rng::new(place);
+        let (path, id) = intact[rng.index(intact.len())];
+        let file = self.files.get_mut(id).expect("a file with a name is kept");
+        let at = rng.index(file.contents.synced_len());
+        file.contents.flip(at, 1 << rng.below(8));
+        file.has_damaged_byte = true;
+        Some(format!("byte {at} of {} changes", path.display()))
     }
 
     fn file(&mut self, id: FileId) -> &mut Inode {

@@ -171,19 +171,19 @@ impl Books {
     fn runs(&mut self, id: u64, host: u32, is_offered: bool) -> Check {
         let Some(entry) = self.entries.get_mut(&id) else {
             return ensure(false, "rpc_once", || {
-                format!("node {host} answers call {id}, which nobody made")
+                format!("host {host} answers call {id}, which nobody made")
             });
         };
         entry.runs += 1;
         ensure(entry.to == host, "rpc_once", || {
-            format!("node {host} answers call {id}: {entry:?}")
+            format!("host {host} answers call {id}: {entry:?}")
         })?;
         ensure(entry.runs == 1, "rpc_once", || format!("call {id} runs again: {entry:?}"))?;
         ensure(entry.ended != Some(Ending::NeverRan), "rpc_never_ran", || {
             format!("call {id} runs after its caller was told that it never did: {entry:?}")
         })?;
         ensure(is_offered, "rpc_removed", || {
-            format!("node {host} answers call {id} after it removed the service")
+            format!("host {host} answers call {id} after it removed the service")
         })
     }
 
@@ -212,7 +212,7 @@ impl Books {
         ensure(is_right, "rpc_never_ran", || {
             let Entry { from, to, runs, status, .. } = entry;
             format!(
-                "call {id} of node {from} to {to} ends as {ending:?}, having run {runs} times: \
+                "call {id} of host {from} to {to} ends as {ending:?}, having run {runs} times: \
                     {status:?}"
             )
         })

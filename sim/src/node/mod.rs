@@ -20,6 +20,8 @@
 //!   crypto      deterministic TLS algorithms
 //!   files       the files of a disk, and their damage in a power cut
 //!   disks       disk access, latency and faults
+//!   triggers    faults that wait for an act of a process
+//!   spin        the search for a task that never waits
 //!   moment      seed, host and time for log lines
 //!   faults      faults of hosts and of the network
 //! ```
@@ -68,10 +70,12 @@ mod names;
 mod program;
 mod runtime;
 mod signals;
+mod spin;
 mod state;
 mod supervisor;
 mod tasks;
 mod tcp;
+mod triggers;
 mod udp;
 mod waiting;
 #[cfg(feature = "lab")]
@@ -94,6 +98,7 @@ pub(crate) use runtime::{VirtualListener, VirtualStream};
 pub use supervisor::Supervisor;
 pub(crate) use tasks::Unended;
 pub use udp::Captured;
+pub(crate) use waiting::owner;
 
 #[cfg(test)]
 mod tests;

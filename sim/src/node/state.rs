@@ -17,9 +17,11 @@ use super::moment::Moment;
 use super::signals::Signals;
 use super::tasks::{PICKED_FROM_MAX, Running, Tasks, Wakeups, Woken};
 use super::tcp::{Conn, Listening};
+use super::triggers::Triggers;
 use super::udp::{Datagram, Udp};
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::base::clock::HostClock;
+use crate::base::panics::Panic;
 use crate::base::queue::Queue;
 use crate::base::trace::TraceHash;
 use crate::base::trace::record::{RecordKind, Trace};
@@ -76,6 +78,8 @@ pub(crate) enum Step {
     Flap(usize),
     /// The power cut with this fault number happens now, if it still waits for a disk write.
     Crash(usize),
+    /// The trigger of the fault with this number has fired.
+    Fire(usize),
     /// The fault with this number ends.
     End(usize),
     /// The supervisor restarts or kills the process of this host, if that is still due.
@@ -112,6 +116,8 @@ pub(crate) struct HostState {
     /// The true time, in nanoseconds, at which the latest uninterrupted stall began.
     pub(crate) stalled_since: u64,
     pub(crate) disk: HostDisk,
+    /// Whether a send has fired a trigger in the current poll. Later sends wait for its fault.
+    pub(super) is_send_interrupted: bool,
     /// Datagrams queued while the host's I/O is blocked, as `(source, destination, payload)`.
     /// `unsent_len` is the sum of their bytes.
     pub(crate) unsent: Vec<(SocketAddr, SocketAddr, Vec<u8>)>,
@@ -177,6 +183,8 @@ pub(crate) struct State {
     pub(crate) warnings: BTreeMap<Concern, String>,
     /// The host and the message of each task that has panicked.
     pub(crate) panics: Vec<(u32, String)>,
+    /// A panic of user code that chinwag has caught, and its host. `None` means the test itself.
+    pub(crate) caught_panic: Option<(Option<u32>, Panic)>,
     pub(crate) hash: TraceHash,
     pub(crate) trace: Trace,
     /// The number of datagrams and stream writes sent so far. It gives each its id in the trace.
@@ -186,6 +194,13 @@ pub(crate) struct State {
     /// Copies of the sent datagrams, while a test captures them.
     pub(crate) wiretap: Option<Vec<super::Captured>>,
     pub(crate) polls_at_once: u32,
+    /// The host whose task was polled last, or `None` for a tokio task of the test.
+    pub(crate) polled_last: Option<u32>,
+    /// The nanoseconds by which [`State::creep`] has advanced time since no task was ready.
+    pub(super) busy_for: u64,
+    pub(super) triggers: Triggers,
+    /// Whether the story has called `World::strict`.
+    pub(crate) is_strict: bool,
     pub(super) uses_tokio: bool,
     pub(crate) preempts_tasks: bool,
 }
@@ -225,12 +240,17 @@ impl State {
             started_members: Vec::new(),
             warnings: BTreeMap::new(),
             panics: Vec::new(),
+            caught_panic: None,
             hash: TraceHash::default(),
             trace: Trace::default(),
             payloads: 0,
             tally: Tally::default(),
             wiretap: None,
             polls_at_once: 0,
+            polled_last: None,
+            busy_for: 0,
+            triggers: Triggers::default(),
+            is_strict: false,
             uses_tokio: false,
             preempts_tasks: false,
         }
@@ -323,6 +343,7 @@ impl State {
             let Some(running) = self.tasks.begin(host, place as usize, self.now) else { continue };
             self.tally.events += 1;
             self.polls_at_once += 1;
+            self.polled_last = Some(host);
             return Some(running);
         }
     }
@@ -342,6 +363,7 @@ impl State {
         let Some((at, what)) = self.queue.pop(until) else { return false };
         self.now = at.max(self.now);
         self.polls_at_once = 0;
+        self.busy_for = 0;
         self.tally.events += 1;
         match what {
             HostEvent::Datagram(datagram) => self.datagram_arrives(*datagram),
@@ -366,9 +388,11 @@ impl State {
     pub(crate) fn creep(&mut self, until: u64) {
         let to = (self.now + 1_000).min(until);
         let busy = self.polls_at_once;
+        let busy_for = self.busy_for + to.saturating_sub(self.now);
         while self.happen(to) {}
         self.now = to.max(self.now);
         self.polls_at_once = busy;
+        self.busy_for = busy_for;
     }
 
     pub(crate) fn new_timer(&mut self, host: Option<u32>) -> u64 {

@@ -13,6 +13,7 @@ use std::thread::{self, ThreadId};
 
 use chinwag::runtime::BoxFuture;
 
+use super::spin::Polls;
 use super::waiting::WaitingTask;
 use crate::base::pool::lock;
 
@@ -179,9 +180,9 @@ impl TaskWaker {
     fn name(&self) -> String {
         match self.origin {
             Origin::Driver(place) | Origin::User(place) => {
-                format!("a task of node {}, started at {place},", self.host)
+                format!("a task of host {}, started at {place},", self.host)
             }
-            Origin::Pump => format!("a tokio task of node {}", self.host),
+            Origin::Pump => format!("a tokio task of host {}", self.host),
         }
     }
 }
@@ -229,8 +230,7 @@ struct Task {
     host: u32,
     /// The task's future, or `None` while it is being polled.
     future: Option<BoxFuture<()>>,
-    /// The true time of the last poll, in nanoseconds.
-    polled_at: u64,
+    polls: Polls,
     task_waker: Arc<TaskWaker>,
 }
 
@@ -289,7 +289,8 @@ impl Tasks {
             wakeups: self.wakeups.clone(),
         });
         let waker = task_waker.clone().into();
-        self.slots[slot].task = Some(Task { host, future: Some(future), polled_at: 0, task_waker });
+        self.slots[slot].task =
+            Some(Task { host, future: Some(future), polls: Polls::default(), task_waker });
         self.enqueue(id);
         (id, waker)
     }
@@ -321,7 +322,7 @@ impl Tasks {
         }
         let id = id?;
         let task = self.slots[id.slot].task_of(id)?;
-        task.polled_at = now;
+        task.polls.record(now);
         let future = task.future.take()?;
         Some(Running { id, host, future, task_waker: task.task_waker.clone() })
     }
@@ -377,9 +378,16 @@ impl Tasks {
         let waiting = |slot: &Slot| {
             let task = slot.task.as_ref()?;
             let Origin::User(spawned_at) = task.task_waker.origin else { return None };
-            Some(WaitingTask { host: Some(task.host), spawned_at, polled_at: task.polled_at })
+            Some(WaitingTask { host: Some(task.host), spawned_at, polls: task.polls })
         };
         self.slots.iter().filter_map(waiting).collect()
+    }
+
+    /// Returns the host of a spinning task that the driver or the cluster has spawned.
+    pub(super) fn find_spinning_of_driver(&self, now: u64) -> Option<u32> {
+        let mut tasks = self.slots.iter().filter_map(|slot| slot.task.as_ref());
+        let is_of_driver = |task: &Task| matches!(task.task_waker.origin, Origin::Driver(_));
+        tasks.find(|task| is_of_driver(task) && task.polls.spins(now)).map(|task| task.host)
     }
 
     /// Returns a description of each unfinished task on `host`, except the pump, which never ends.

@@ -6,6 +6,7 @@
 //! Bytes are never altered, and only a reset loses any.
 
 mod breaks;
+mod cuts;
 mod way;
 
 use std::collections::VecDeque;
@@ -19,6 +20,7 @@ use crate::base::choices::{Odds, Site};
 use crate::base::trace::digest;
 use crate::base::trace::frames::Frames;
 use crate::base::trace::record::RecordKind;
+use crate::fault::Cue;
 
 /// The initial window: the most bytes in flight or unread in one direction. A writer waits when
 /// they are reached.
@@ -98,6 +100,10 @@ struct Pipe {
     read: usize,
     has_ended: bool,
     has_end_arrived: bool,
+    /// The number of sends since the last one in the other direction.
+    unanswered_sends: u64,
+    /// Whether a fault discards all further packets.
+    is_cut: bool,
 }
 
 impl Pipe {
@@ -192,6 +198,10 @@ impl State {
             listening.waker = Some(waker.clone());
             return Poll::Pending;
         };
+        if self.cue(host, Cue::Accept).is_some() {
+            self.drop_end(id, 1);
+            return Poll::Ready(Err(ErrorKind::ConnectionAborted.into()));
+        }
         let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
         conn.ends[1].phase = Phase::Held;
         Poll::Ready(Ok(id))
@@ -354,7 +364,8 @@ impl State {
         waker: Option<&Waker>,
         wanted: usize,
     ) -> Poll<io::Result<usize>> {
-        if self.is_in_disk(self.hosts_of(id, end)?.0) {
+        let (host, _) = self.hosts_of(id, end)?;
+        if self.is_in_disk(host) || self.host_state(host).is_send_interrupted {
             // Wake the task at once. It is only polled again when its process resumes.
             self.wakers.extend(waker.cloned());
             return Poll::Pending;
@@ -385,12 +396,19 @@ impl State {
         if len == 0 {
             return Poll::Ready(Ok(0));
         }
+        let len = self.interrupt_send(id, end, len).unwrap_or(len);
+        if len == 0 {
+            self.wakers.extend(waker.cloned());
+            return Poll::Pending;
+        }
         let mut bytes = Vec::with_capacity(len);
         for buf in bufs {
             bytes.extend_from_slice(&buf[..buf.len().min(len - bytes.len())]);
         }
         let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
         conn.pipes[end].taken += len;
+        conn.pipes[end].unanswered_sends += 1;
+        conn.pipes[1 - end].unanswered_sends = 0;
         self.tally.stream_bytes += len as u64;
         self.hash.add(self.now, 0x19 << 32 | u64::from(host), digest(&bytes) ^ u64::from(peer));
         self.payloads += 1;

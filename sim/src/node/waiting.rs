@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::Location;
 use std::time::Duration;
 
+use super::spin::Polls;
+
 /// The most spawn locations that a report lists.
 const PLACES_MAX: usize = 20;
 
@@ -13,8 +15,12 @@ pub(super) struct WaitingTask {
     /// The task's host, or `None` for a task of the test itself.
     pub(super) host: Option<u32>,
     pub(super) spawned_at: &'static Location<'static>,
-    /// The true time of the task's last poll, in nanoseconds.
-    pub(super) polled_at: u64,
+    pub(super) polls: Polls,
+}
+
+/// Names the owner of a task on `host`.
+pub(crate) fn owner(host: Option<u32>) -> String {
+    host.map_or("the test".into(), |host| format!("host {host}"))
 }
 
 /// Returns a line for each place at which one of `tasks` was spawned, longest idle first.
@@ -25,15 +31,14 @@ pub(super) fn describe(tasks: &[WaitingTask]) -> String {
     let mut by_place = BTreeMap::new();
     for task in tasks {
         let (since, hosts) = by_place.entry(task.spawned_at).or_insert((u64::MAX, BTreeSet::new()));
-        *since = task.polled_at.min(*since);
+        *since = task.polls.last_at.min(*since);
         hosts.insert(task.host);
     }
     let mut places = Vec::from_iter(by_place);
     places.sort_by_key(|(_, (since, _))| *since);
     let mut lines = vec!["these tasks are waiting, longest idle first".to_owned()];
     for (place, (since, hosts)) in places.iter().take(PLACES_MAX) {
-        let owner = |host: &Option<u32>| host.map_or("the test".into(), |it| format!("node {it}"));
-        let owners = Vec::from_iter(hosts.iter().map(owner)).join(", ");
+        let owners = Vec::from_iter(hosts.iter().copied().map(owner)).join(", ");
         let since = Duration::from_nanos(*since);
         lines.push(format!("spawned at {place} by {owners}, idle since {since:.3?}"));
     }

@@ -395,7 +395,7 @@ pub fn heading(scenario: &Scenario, replay: Option<String>) -> Heading {
             "chinwag-sim: {present} nodes, seed {seed}, {}",
             span_text(Duration::from_nanos(*span))
         ),
-        nodes: (0..*nodes).map(|node| format!("node {node}")).collect(),
+        nodes: (0..*nodes).map(|node| format!("host {node}")).collect(),
         replay,
     }
 }

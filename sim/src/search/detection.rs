@@ -96,7 +96,7 @@ pub(super) fn check(world: &mut World, config: &Config, seed: u64) -> Check {
     while let Some((survivor, lost)) = find_unknown(world, &losses) {
         if world.now() >= deadline {
             let detail = format!(
-                "node {survivor} does not know that node {lost} is dead, {} s after {losses:?}",
+                "host {survivor} does not know that host {lost} is dead, {} s after {losses:?}",
                 seconds(within)
             );
             return Err(Violation { oracle: "detection", detail });

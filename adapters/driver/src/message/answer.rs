@@ -96,6 +96,18 @@ impl<B: Deref<Target = [u8]> + Into<Bytes>> Response<B> {
 thread_local! {
     /// The nesting depth that a call gets if it is made on this thread now: 0 outside a handler.
     static DEPTH: Cell<u8> = const { Cell::new(0) };
+    static HAS_CAUGHT_PANIC: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Records for the simulator that chinwag has caught a panic of user code on this thread.
+#[cold]
+pub fn record_caught_panic() {
+    HAS_CAUGHT_PANIC.set(true);
+}
+
+/// Returns whether [`record_caught_panic`] was called on this thread since the last call.
+pub fn take_caught_panic() -> bool {
+    HAS_CAUGHT_PANIC.take()
 }
 
 /// Returns the nesting depth for a call made now, through any client: 0 unless a handler is being
@@ -138,7 +150,10 @@ impl Future for HandlerFuture {
         let response = match polled {
             Ok(Poll::Pending) => return Poll::Pending,
             Ok(Poll::Ready(response)) => response,
-            Err(_) => Status::new(Code::Internal, "the handler panicked").into(),
+            Err(_) => {
+                record_caught_panic();
+                Status::new(Code::Internal, "the handler panicked").into()
+            }
         };
         self.discard();
         Poll::Ready(response)
@@ -150,6 +165,7 @@ impl HandlerFuture {
     fn discard(&mut self) {
         let Some(done) = self.future.take() else { return };
         if catch_unwind(AssertUnwindSafe(|| drop(done))).is_err() {
+            record_caught_panic();
             tracing::error!(target: "chinwag::call", "a handler panicked while it was dropped");
         }
     }

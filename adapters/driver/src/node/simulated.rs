@@ -10,7 +10,10 @@ use chinwag_core::drain::Phase;
 
 use crate::base::runtime::{Ambient, BoxFuture, Runtime};
 use crate::base::watch::Watch;
+use crate::node::builder::Builder;
 use crate::node::handle::Node;
+
+pub use crate::message::answer::{record_caught_panic, take_caught_panic};
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<dyn Process>>> = const { RefCell::new(None) };
@@ -71,6 +74,11 @@ pub fn enter<T>(process: Arc<dyn Process>, work: impl FnOnce() -> T) -> T {
 
     let _restore = Restore(CURRENT.replace(Some(process)));
     work()
+}
+
+/// Returns the value of [`Builder::drift_max`].
+pub fn drift_max(builder: &Builder) -> Duration {
+    builder.drift_max
 }
 
 /// Returns whether `node` has completed a leave.

@@ -109,7 +109,10 @@ where
 {
     Box::pin(AssertUnwindSafe(work).catch_unwind().map(|done| match done {
         Ok(result) => result.map_err(StorageError::new),
-        Err(panic) => Err(StorageError::new(Panicked(words_of(&*panic)))),
+        Err(panic) => {
+            chinwag::__private::simulated::record_caught_panic();
+            Err(StorageError::new(Panicked(words_of(&*panic))))
+        }
     }))
 }
 

@@ -258,6 +258,7 @@ pub(super) fn stored(meta: &SnapshotMetaOf<AnyTypes>, data: Bytes) -> io::Result
 /// names the method.
 pub(super) fn caught<T>(method: &str, work: impl FnOnce() -> T) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
+        chinwag::__private::simulated::record_caught_panic();
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
         io::Error::other(format!("`StateMachine::{method}` has panicked: {text}"))

@@ -4,7 +4,7 @@ use super::StoryRun;
 use crate::check::hosts::no_host;
 use crate::check::outcome::SWARM_FIRST;
 use crate::checker::{Check, Violation, ensure};
-use crate::fault::{Action, Chaos, FaultKind, Scheduled, swarm};
+use crate::fault::{Action, Chaos, Concern, FaultKind, Scheduled, swarm};
 
 impl StoryRun<'_> {
     /// Draws the faults of the chaos that the story has asked for since the last call.
@@ -12,6 +12,9 @@ impl StoryRun<'_> {
     pub(super) fn draw_chaos(&mut self, mut may_order_starts: bool) -> Check {
         for mut chaos in self.world.orders(|orders| std::mem::take(&mut orders.chaos)) {
             ensure(!chaos.kinds.is_empty(), "test", || "`Chaos::without` leaves no kind".into())?;
+            if !self.is_strict() {
+                self.remove_strict_kinds(&mut chaos);
+            }
             for kind in &chaos.kinds {
                 self.cluster.chaos.begun.entry(*kind).or_default();
             }
@@ -34,6 +37,14 @@ impl StoryRun<'_> {
         Ok(())
     }
 
+    fn remove_strict_kinds(&self, chaos: &mut Chaos) {
+        chaos.kinds.retain(|kind| !kind.needs_strict());
+        if chaos.kinds.is_empty() {
+            let warning = "a chaos draws no fault, because all its kinds need `World::strict`";
+            self.world.orders(|it| it.warnings.push((Concern::NeedsStrict, warning.into())));
+        }
+    }
+
     fn draw_plan(&mut self, chaos: &Chaos) -> Result<Vec<Scheduled>, Violation> {
         let hosts = self.cluster.hosts_for(chaos);
         for &host in &chaos.exempt {
@@ -48,7 +59,11 @@ impl StoryRun<'_> {
         })?;
         let call = self.chaos_calls;
         self.chaos_calls += 1;
-        Ok(self.cluster.engine.with(|it| swarm::chaos::plan(&mut *it.choices, chaos, &hosts, call)))
+        let is_strict = self.is_strict();
+        Ok(self
+            .cluster
+            .engine
+            .with(|it| swarm::chaos::plan(&mut *it.choices, chaos, &hosts, call, is_strict)))
     }
 
     /// Schedules the drawn faults from now on, unless the story waits for a cluster to form.

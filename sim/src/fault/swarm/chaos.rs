@@ -5,7 +5,11 @@
 //! coming at a rate that the draw picks.
 
 mod hosts;
+mod kinds;
 mod network;
+mod triggered;
+
+use std::collections::BTreeSet;
 
 use super::{Draw, MILLI, SECOND};
 use crate::base::choices::{Choices, Key, Odds, Site};
@@ -14,8 +18,6 @@ use crate::fault::{Action, Chaos, Fault, FaultKind, HostFault, Nodes, OfChaos, S
 
 /// The family number of the choices that concern all kinds. Those of the kinds follow it.
 const FAMILY_FIRST: u32 = 200;
-/// The probabilities that a kind is enabled, in millionths. Each draw uses one of them.
-const SHARES: [u32; 3] = [300_000, 500_000, 700_000];
 
 /// The hosts of the world at the time of a draw.
 pub(crate) struct Hosts {
@@ -33,17 +35,19 @@ pub(crate) fn plan(
     chaos: &Chaos,
     hosts: &Hosts,
     call: u32,
+    is_strict: bool,
 ) -> Vec<Scheduled> {
     let draw = Draw { call, ..Draw::new(choices, hosts.count, 0, FAMILY_FIRST) };
     let mut planner = Planner {
         draw,
         hosts,
         span: nanos(chaos.time),
+        allowed: chaos.kinds.clone(),
         kind: FaultKind::StartOrder,
         replacements: Vec::new(),
         faults: Vec::new(),
     };
-    let kinds = planner.enabled_kinds(chaos);
+    let kinds = if is_strict { planner.strict_kinds() } else { planner.usual_kinds() };
     // Faults of any kind come about every 1 to 6 s.
     let mean_gap = planner.draw.scale(SECOND, 6 * SECOND) * kinds.len() as u64;
     // Losses are drawn first, so that later faults can hit the replacements.
@@ -73,6 +77,8 @@ struct Planner<'a> {
     draw: Draw<'a>,
     hosts: &'a Hosts,
     span: u64,
+    /// The kinds that this draw may enable.
+    allowed: BTreeSet<FaultKind>,
     /// The kind that is being drawn.
     kind: FaultKind,
     /// The planned replacements, earliest first.
@@ -81,27 +87,6 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    fn enabled_kinds(&mut self, chaos: &Chaos) -> Vec<FaultKind> {
-        let share = self.pick(&SHARES);
-        let mut enabled = Vec::new();
-        for &kind in &chaos.kinds {
-            // The order of the starts hides no other bug.
-            let share = if kind == FaultKind::StartOrder { 900_000 } else { share };
-            if self.choose(family_of(kind), Odds::chance(share)) > 0 {
-                enabled.push(kind);
-            }
-        }
-        let recurs = |kind: &&FaultKind| **kind != FaultKind::StartOrder;
-        if !enabled.iter().any(|kind| recurs(&kind)) {
-            let allowed = Vec::from_iter(chaos.kinds.iter().filter(recurs).copied());
-            let most = u32::try_from(allowed.len()).unwrap_or(0);
-            // Only a fuzzer's input can answer 0 here, which must mean no fault.
-            let answer = self.choose(FAMILY_FIRST, Odds { per_million: 1_000_000, most });
-            enabled.extend(answer.checked_sub(1).map(|index| allowed[index as usize]));
-        }
-        enabled
-    }
-
     fn choose(&mut self, family: u32, odds: Odds) -> u32 {
         let key = Key { site: Site::Family, who: family, whom: self.draw.call, nth: 0 };
         self.draw.choices.choose(key, odds)
@@ -118,6 +103,9 @@ impl Planner<'_> {
             FaultKind::MassCrash | FaultKind::RollingRestart => 4 * mean_gap,
             // These find a bug only on the right host, at the right moment.
             FaultKind::Partition | FaultKind::Pause | FaultKind::PowerOffInWrite => mean_gap,
+            FaultKind::CrashInSend | FaultKind::SecondFault | FaultKind::DamagedByte => mean_gap,
+            // These are brief, and each tries only one of many operations.
+            FaultKind::CutInSend | FaultKind::DiskError => mean_gap / 2,
             _ => 2 * mean_gap,
         };
         let mut edges = self.edges();
@@ -139,7 +127,7 @@ impl Planner<'_> {
     /// Returns the beginnings and ends of the faults of single hosts so far.
     fn edges(&self) -> Vec<Spot> {
         let mut edges = Vec::new();
-        for Scheduled { timed, .. } in &self.faults {
+        for Scheduled { timed, .. } in self.faults.iter().filter(|it| it.trigger().is_none()) {
             if let Some(host) = timed.fault.node() {
                 edges.extend([timed.at, timed.until].map(|at| Spot { at, host }));
             }
@@ -184,6 +172,12 @@ impl Planner<'_> {
             FaultKind::SlowDisk => self.slow_disk(spot),
             FaultKind::ClockSkew => self.wrong_clock(spot, 10, 200),
             FaultKind::ClockJump => self.wrong_clock(spot, 510, 3_600_000),
+            FaultKind::CutInSend => self.cut_in_send(spot),
+            FaultKind::CrashInSend => self.crash_in_send(spot),
+            FaultKind::SecondFault => self.second_fault(spot),
+            FaultKind::DiskError => self.disk_error(spot),
+            FaultKind::AcceptError => self.accept_error(spot),
+            FaultKind::DamagedByte => self.damaged_byte(spot),
         }
         spot.at
     }
@@ -231,10 +225,17 @@ impl Planner<'_> {
         self.push(Timed { at, until, fault }.into(), Action::Plain);
     }
 
+    /// Adds a fault whose whole effect is `action`. The oracles see it as a lack of descriptors,
+    /// which excuses no death either.
+    fn add_action(&mut self, Spot { at, host }: Spot, lasts: u64, action: Action) {
+        let timed = Timed { at, until: at + lasts, fault: Fault::NoDescriptors(host) };
+        self.push(timed.into(), action);
+    }
+
     /// Adds the part of `fault` that lies within the time of the chaos.
     fn push(&mut self, mut fault: Scheduled, action: Action) {
         fault.timed.until = fault.timed.until.min(self.span);
-        fault.of_chaos = Some(OfChaos { kind: self.kind, action });
+        fault.of_chaos = Some(OfChaos { kind: self.kind, action, trigger: None });
         if fault.timed.at < self.span {
             self.faults.push(fault);
         }

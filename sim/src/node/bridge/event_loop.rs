@@ -16,6 +16,7 @@ use tokio::task::{Id, coop};
 use crate::base::panics::{self, Panic};
 use crate::base::pool::{isolated, lock};
 use crate::base::system;
+use crate::node::spin::Polls;
 use crate::node::waiting::WaitingTask;
 
 /// A seeded tokio runtime whose clock, tasks and blocking jobs advance only when the engine drives
@@ -205,7 +206,8 @@ struct Activity {
 impl Activity {
     fn record_poll(&mut self, task: &TaskMeta<'_>) {
         let spawned_at = task.spawned_at();
-        self.tasks.insert(task.id(), WaitingTask { host: None, spawned_at, polled_at: self.now });
+        let new = WaitingTask { host: None, spawned_at, polls: Polls::default() };
+        self.tasks.entry(task.id()).or_insert(new).polls.record(self.now);
     }
 
     fn record_end(&mut self, task: &TaskMeta<'_>) {

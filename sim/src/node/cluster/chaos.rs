@@ -1,6 +1,6 @@
 //! Carries out the faults of a chaos that differ from those of a story: see [`Action`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chinwag::protocol::clock::DRIFT_MAX_DEFAULT;
@@ -26,8 +26,12 @@ pub(crate) struct ChaosState {
     pub(super) restarted_last: Option<u32>,
     /// The number of the fault that makes each host's clock wrong.
     wrong_clocks: BTreeMap<u32, usize>,
-    /// The lowest `drift_max` of any program's node, if it is below the default.
+    /// The lowest `drift_max` of any node, if it is below the default.
     drift_max: Option<Duration>,
+    /// The numbers of the faults whose triggers have not fired.
+    pub(super) unfired: BTreeSet<usize>,
+    /// The one host on which bytes are damaged.
+    pub(super) damaged_host: Option<u32>,
 }
 
 impl Cluster {
@@ -50,7 +54,7 @@ impl Cluster {
     }
 
     /// Returns whether `host` is neither lost, nor a spare one that has never started.
-    fn is_in_service(&self, host: u32) -> bool {
+    pub(super) fn is_in_service(&self, host: u32) -> bool {
         let is_spare = host as usize >= self.sites.len() - self.spare_hosts;
         !self.is_lost(host) && (!is_spare || self.sites[host as usize].started_in.is_some())
     }
@@ -71,7 +75,15 @@ impl Cluster {
     /// Returns whether fault `number` begins now, and prepares it if so. A fault of chaos may be
     /// postponed or dropped instead.
     pub(super) fn admit(&mut self, number: usize) -> bool {
-        let Some(&OfChaos { kind, action }) = self.chaos.faults.get(&number) else { return true };
+        let Some(&OfChaos { kind, action, trigger }) = self.chaos.faults.get(&number) else {
+            return true;
+        };
+        if let Some(trigger) = trigger
+            && self.chaos.unfired.contains(&number)
+        {
+            self.engine.with(|state| state.triggers.arm(number, trigger));
+            return false;
+        }
         if let Some(host) = self.plan.faults[number].fault.node() {
             let is_possible = match action {
                 _ if !self.is_in_service(host) => false,
@@ -81,6 +93,7 @@ impl Cluster {
                 }
                 Action::RestartInTurn { .. } => self.has_process(host) && !self.is_ending(host),
                 Action::Loss { spare } => self.is_free(spare),
+                Action::DamageByte { place } => self.damage_byte(host, place),
                 _ => true,
             };
             if !is_possible {
@@ -99,12 +112,33 @@ impl Cluster {
         true
     }
 
+    /// Begins fault `number` if its action is its whole effect, and returns whether it is.
+    pub(super) fn begin_action(&mut self, number: usize) -> bool {
+        let family = match self.action_of(number) {
+            Action::CutConnection => {
+                self.engine.with(|state| state.cut_connection(number));
+                "stream_reset"
+            }
+            Action::FailOperation => "error",
+            Action::DamageByte { .. } => "disk",
+            _ => return false,
+        };
+        let scheduled = self.scheduled(number);
+        let fault = &scheduled.timed.fault;
+        self.record(|| format!("begins: {scheduled}"));
+        self.oracles.deaths.fault(&scheduled.timed, false);
+        let record = || RecordKind::begin(number, family, fault.sides(), scheduled.to_string());
+        self.trace(fault.node(), record);
+        true
+    }
+
     /// Undoes or completes the action of fault `number`, which ends now.
     pub(super) fn end_action(&mut self, number: usize) {
         let Some(host) = self.plan.faults[number].fault.node() else { return };
         match self.action_of(number) {
             Action::WrongClock => self.correct_clock(number, host),
             Action::Loss { spare } => self.replace(host, spare),
+            Action::CutConnection => self.engine.with(|state| state.reset_cut_connection(number)),
             Action::CutInWrite { .. } if self.crashes_due.contains(&number) => {
                 self.crashes_due.remove(&number);
                 self.engine.with(|state| state.disarm_power_cut(host, number));
@@ -166,6 +200,21 @@ impl Cluster {
         self.engine.with(|state| state.schedule(timed.until, Step::End(number)));
     }
 
+    // ---- damaged bytes ----
+
+    /// Damages a byte on `host`, and returns whether it could. All damage stays on one host,
+    /// because no program survives the loss of every copy.
+    fn damage_byte(&mut self, host: u32, place: u64) -> bool {
+        if self.chaos.damaged_host.is_some_and(|damaged| damaged != host) {
+            return false;
+        }
+        let damage = self.engine.with(|it| it.host_state(host).disk.files.damage_byte(place));
+        let Some(damage) = damage else { return false };
+        self.chaos.damaged_host = Some(host);
+        self.record(|| format!("host {host}: {damage}"));
+        true
+    }
+
     // ---- clocks ----
 
     /// Ends the earlier fault of the clock of `host`, so that errors do not add up. Scales a skew
@@ -197,6 +246,7 @@ impl Cluster {
 
     /// Keeps skews within the `drift_max` of a new node. Ends those that were drawn for more.
     pub(super) fn limit_skew(&mut self, drift_max: Duration) {
+        self.drift_max = self.drift_max.max(drift_max);
         if drift_max >= self.chaos.drift_max.unwrap_or(DRIFT_MAX_DEFAULT) {
             return;
         }
@@ -236,7 +286,7 @@ impl Cluster {
             let original = state.host_state(lost).replaces.unwrap_or(lost);
             state.host_state(spare).replaces = Some(original);
         });
-        self.trace(spare, || RecordKind::Note { text: format!("it replaces node {lost}") });
+        self.trace(spare, || RecordKind::Note { text: format!("it replaces host {lost}") });
         self.start(spare);
     }
 }

@@ -15,6 +15,9 @@ impl Cluster {
         let number = self.plan.faults.len();
         self.host_faults.extend(of_host.map(|fault| (number, fault)));
         self.chaos.faults.extend(of_chaos.map(|mark| (number, mark)));
+        if of_chaos.is_some_and(|mark| mark.trigger.is_some()) {
+            self.chaos.unfired.insert(number);
+        }
         self.add_fault(timed);
         // The caller is about to schedule the first starts, and must leave out this host.
         if self.action_of(number) == Action::LateStart {
@@ -149,7 +152,7 @@ impl Cluster {
         if self.crashes_due.remove(&number)
             && let Some(host) = self.plan.faults[number].fault.node()
         {
-            self.record(|| format!("node {host} loses power"));
+            self.record(|| format!("host {host} loses power"));
             self.record_power_cut(number);
             self.crash(host, number);
         }

@@ -38,7 +38,7 @@ impl Cluster {
     pub(super) fn take_impostor(&mut self, host: u32, started: Result<Node, StartError>) -> Check {
         let failed = |error: String| Violation {
             oracle: "start",
-            detail: format!("the other process in the place of node {host}: {error}"),
+            detail: format!("the other process in the place of host {host}: {error}"),
         };
         let node = started.map_err(|error| failed(error.to_string()))?;
         if node.id() != id(host) {

@@ -12,7 +12,7 @@ use crate::checker::deaths::Truth;
 use crate::checker::mutant::Defect;
 use crate::checker::views::Word;
 use crate::checker::{Check, Violation, ensure};
-use crate::fault::{Fault, Return};
+use crate::fault::{Cue, Fault, Return};
 
 /// Tolerance of the HLC's upper bound, in microseconds. An HLC that issues more than 4,096
 /// timestamps in a microsecond carries into its time part. No run comes near that rate.
@@ -24,7 +24,7 @@ impl Cluster {
         #[cfg(feature = "lab")]
         self.ledger.watch(self.engine.now(), self.clear.since(), |host| self.is_well(host))?;
         if let Some((host, words)) = self.engine.with(|state| state.panics.pop()) {
-            let detail = format!("a task of node {host}: {words}");
+            let detail = format!("a task of host {host}: {words}");
             return Err(Violation { oracle: "panic", detail });
         }
         self.take_started_members(host)?;
@@ -114,10 +114,10 @@ impl Cluster {
     fn take_started(&mut self, host: u32, started: Result<(Node, Watch), StartError>) -> Check {
         let failed = |detail| Violation { oracle: "start", detail };
         let (node, watch) =
-            started.map_err(|error| failed(format!("node {host} does not start: {error}")))?;
+            started.map_err(|error| failed(format!("host {host} does not start: {error}")))?;
         self.record_start(host, &node);
         let advice = self.advice_on_exits();
-        self.boot(&node, host).map_err(|error| failed(format!("node {host}: {error}{advice}")))?;
+        self.boot(&node, host).map_err(|error| failed(format!("host {host}: {error}{advice}")))?;
         self.adopt(host, node, watch);
         self.arm_power_cut(host);
         Ok(())
@@ -201,13 +201,13 @@ impl Cluster {
         // A restored clock reads zero until it issues its first timestamp, which is past the old
         // one.
         ensure(before <= last || last == Timestamp::default(), "hlc_rises", || {
-            format!("node {host} stood at {before}, then at {last}")
+            format!("host {host} stood at {before}, then at {last}")
         })?;
         let wall_max = self.engine.with(|state| state.wall_max());
         let most = u128::from(wall_max + SLACK_MICROS) + 2 * self.drift_max.as_micros();
         ensure(u128::from(last.micros()) <= most, "hlc_bound", || {
             format!(
-                "node {host} stands at {last}, and no wall clock was ever past {most} less the \
+                "host {host} stands at {last}, and no wall clock was ever past {most} less the \
                     drift allowed"
             )
         })?;
@@ -232,6 +232,9 @@ impl Cluster {
             self.trace(host, || RecordKind::view(subject, member));
         }
         process.known.insert(subject, member.addr);
+        if matches!(event, Event::Died(_)) {
+            self.cue(host, Cue::DeclaredDeath);
+        }
         if matches!(event, Event::Died(_)) && self.has(host, Defect::NeverForgives) {
             self.shun(vec![subject], host);
             // Cut the other direction too, or the peer would still hear that this node is alive.

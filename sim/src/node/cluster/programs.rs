@@ -119,9 +119,11 @@ impl Cluster {
             self.oracles.views.identities.add_duplicate(node.id());
         }
         self.oracles.views.set_id(host, node.id());
-        self.drift_max = self.drift_max.max(drift_max);
         let own = node.members().local().clone();
-        self.record(|| format!("node {host} is the member {own}"));
+        self.record(|| match own.name() {
+            "" => format!("host {host} starts a node with the id {}", own.id),
+            name => format!("host {host} starts a node named {name:?}"),
+        });
         let name = if own.name().is_empty() { own.id.to_string() } else { own.name().to_owned() };
         self.sites[host as usize].member_name = Some(name);
         self.record_start(host, &node);
@@ -135,7 +137,7 @@ impl Cluster {
         (0..self.hosts()).find_map(|host| {
             let id = self.node(host).filter(|node| !node.is_leaving())?.id();
             let other = self.other_host_with(id, host).filter(|other| self.is_well(*other))?;
-            Some(format!("nodes {host} and {other} both have the id {id}"))
+            Some(format!("the nodes on hosts {host} and {other} both have the id {id}"))
         })
     }
 
@@ -148,7 +150,7 @@ impl Cluster {
         let (host, node) = self.well_views().into_iter().find(|it| it.1.members().live() == 1)?;
         let port = node.local_addr().port();
         let names = self.engine.with(|it| Vec::from_iter(it.host_state(host).looked_up.clone()));
-        Some(format!("; node {host} listens on port {port}, and has looked up {names:?}"))
+        Some(format!("; host {host} listens on port {port}, and has looked up {names:?}"))
     }
 
     fn other_host_with(&self, id: NodeId, host: u32) -> Option<u32> {
@@ -159,8 +161,8 @@ impl Cluster {
     /// Returns the label of each host in a timeline, with the newest id that its program chose.
     pub(crate) fn lanes(&self) -> Vec<String> {
         let lanes = self.sites.iter().enumerate().map(|(host, site)| match &site.member_name {
-            Some(name) => format!("node {host}: {name}"),
-            None => format!("node {host}"),
+            Some(name) => format!("host {host}: {name}"),
+            None => format!("host {host}"),
         });
         lanes.collect()
     }

@@ -1,6 +1,7 @@
 //! The work of a [`Supervisor`]: it asks processes to terminate, kills them after their grace
 //! period, and restarts those that end. Times are nanoseconds of true time.
 
+use super::crash_loop::{EXCUSED_FOR, Failure, Failures};
 use super::{Cluster, Startup};
 use crate::base::clock::nanos;
 use crate::base::trace::record::RecordKind;
@@ -10,8 +11,6 @@ use crate::fault::Concern;
 use crate::node::state::Step;
 use crate::node::supervisor::Supervisor;
 
-/// The time after `calm` in which a process may start and fail because of the faults before it.
-const FAILED_STARTS_EXCUSED_FOR: u64 = 10_000_000_000;
 /// The time after its start in which an error of a ready program still counts as a failed start.
 const SETTLES_WITHIN: u64 = 2_000_000_000;
 
@@ -43,6 +42,7 @@ pub(super) struct Supervised {
     /// The time at which the last process has started.
     pub(super) started_at: u64,
     terminations: Terminations,
+    pub(super) failures: Failures,
 }
 
 #[derive(Clone, Copy)]
@@ -50,6 +50,8 @@ pub(super) struct Termination {
     /// The number of the fault at whose end the host restarts.
     pub(super) fault: usize,
     asked_at: u64,
+    /// The result of [`Cluster::is_fit_for_shutdown`] at that time.
+    was_fit: bool,
     /// Whether the program was ready when it was asked, and its node has not begun to leave.
     pub(super) owes_leave: bool,
 }
@@ -87,7 +89,8 @@ impl Cluster {
         let asked_at = self.engine.now();
         let is_member = self.node(host).is_some_and(|node| !node.is_leaving());
         let owes_leave = supervisor.requires_leave && is_member && !self.is_program_starting(host);
-        let termination = Termination { fault, asked_at, owes_leave };
+        let was_fit = self.is_fit_for_shutdown(host);
+        let termination = Termination { fault, asked_at, was_fit, owes_leave };
         self.sites[host as usize].supervised.termination = Some(termination);
         let kill_at = asked_at.saturating_add(nanos(supervisor.grace_period));
         self.engine.with(|state| {
@@ -104,18 +107,24 @@ impl Cluster {
     }
 
     /// Restarts or kills the process of `host`, if that is due.
-    pub(super) fn supervise(&mut self, host: u32) {
-        let Some(Supervisor { grace_period, .. }) = self.supervisor() else { return };
+    pub(super) fn supervise(&mut self, host: u32) -> Check {
+        let Some(Supervisor { grace_period, .. }) = self.supervisor() else { return Ok(()) };
         let now = self.engine.now();
         let supervised = &self.sites[host as usize].supervised;
         if supervised.restart_at.is_some_and(|at| at <= now) {
-            return self.start(host);
+            self.start(host);
+            return Ok(());
         }
-        let Some(Termination { fault, asked_at, .. }) = supervised.termination else { return };
+        let Some(Termination { fault, asked_at, was_fit, .. }) = supervised.termination else {
+            return Ok(());
+        };
         if now - asked_at < nanos(grace_period) {
-            return;
+            return Ok(());
         }
         let text = format!("is killed, because it has not terminated within {grace_period:?}");
+        if was_fit {
+            self.check_failed_shutdown(host, asked_at, &text)?;
+        }
         if self.is_faultless_since(asked_at) {
             let warning = format!("the program on host {host} {text}: see `Process::terminated`");
             self.engine.with(|state| state.warnings.insert(Concern::GracePeriod, warning));
@@ -124,6 +133,7 @@ impl Cluster {
         self.on_crash.iter().for_each(|hook| self.engine.enter(Some(host), || hook(host)));
         self.end_process(host, &text);
         self.restart_after(host, fault);
+        Ok(())
     }
 
     /// Ends the process of `host`, whose program has returned `result`, and plans its restart.
@@ -142,7 +152,10 @@ impl Cluster {
         if is_shut_down {
             return Ok(());
         }
-        if let Some(Termination { fault, owes_leave, .. }) = termination {
+        if let Some(Termination { fault, asked_at, was_fit, owes_leave }) = termination {
+            if was_fit && result.is_err() {
+                self.check_failed_shutdown(host, asked_at, &text)?;
+            }
             ensure(!owes_leave || result.is_err(), "leave", || {
                 format!(
                     "the program on host {host} has terminated without `node.leave()`, so its \
@@ -168,13 +181,16 @@ impl Cluster {
         let has_failed_early = was_ready && result.is_err() && at - started_at < SETTLES_WITHIN;
         supervised.last_exit = Some(Exit { started_at, has_failed_early, process, text });
         supervised.restart_at = Some(restart_at);
+        if let Err(error) = result.clone() {
+            supervised.failures.0.push(Failure { started_at, exited_at: at, restart_at, error });
+        }
         self.engine.with(|state| state.schedule(restart_at, Step::Supervise(host)));
         Ok(())
     }
 
     /// Ends the process of `host` with its node, and logs the phrase `how`.
     fn end_process(&mut self, host: u32, how: &str) {
-        self.record(|| format!("node {host} {how}"));
+        self.record(|| format!("host {host} {how}"));
         self.trace(host, || RecordKind::Note { text: format!("it {how}") });
         self.stop_if_left(host);
         self.kill(host, true);
@@ -229,7 +245,7 @@ impl Cluster {
         }
         for host in 0..self.hosts() {
             if let Some(Exit { started_at, text, .. }) = self.failed_start(host)
-                && *started_at >= calm_at + FAILED_STARTS_EXCUSED_FOR
+                && *started_at >= calm_at + EXCUSED_FOR
             {
                 let detail =
                     format!("the program on host {host} cannot start after `calm`: it {text}");
@@ -240,7 +256,7 @@ impl Cluster {
     }
 
     /// Returns whether no fault has been active after `time`. Leaves do not count.
-    fn is_faultless_since(&self, time: u64) -> bool {
+    pub(super) fn is_faultless_since(&self, time: u64) -> bool {
         self.fault_ended_at <= time && self.active_faults().all(|(_, it)| it.fault.is_operation())
     }
 }

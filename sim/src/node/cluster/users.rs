@@ -112,7 +112,7 @@ impl Cluster {
         ensure((tasks, sockets) == (0, 0), "leaks", || {
             let names = self.engine.with(|state| state.tasks.names_of(host)).join(" ");
             format!(
-                "node {host} was shut down and left {tasks} tasks and {sockets} sockets: {names}"
+                "host {host} was shut down and left {tasks} tasks and {sockets} sockets: {names}"
             )
         })
     }

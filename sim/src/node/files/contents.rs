@@ -12,7 +12,7 @@ pub(super) const SECTOR_LEN: usize = 512;
 const DAMAGE: Odds = Odds { per_million: 900_000, most: 3 };
 
 /// The contents of one file, in the page cache and on the disk.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Contents {
     cached: Image,
     durable: Image,
@@ -23,7 +23,7 @@ pub(super) struct Contents {
     has_dropped_writes: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Change {
     Write {
         at: usize,
@@ -52,6 +52,18 @@ impl Contents {
 
     pub(super) fn sync(&mut self) {
         self.changes.drain(..).for_each(|change| change.apply(&mut self.durable));
+    }
+
+    /// Returns the length of the part of the file that is both on the disk and in the cache.
+    pub(super) fn synced_len(&self) -> usize {
+        self.durable.bytes().len().min(self.cached.bytes().len())
+    }
+
+    /// Flips the `bits` of the byte at offset `at`, on the disk and in the cache.
+    pub(super) fn flip(&mut self, at: usize, bits: u8) {
+        for image in [&mut self.durable, &mut self.cached] {
+            image.write(at, &[image.bytes()[at] ^ bits]);
+        }
     }
 
     /// Drops the unsynced writes from `changes`, but keeps them readable. Linux does the same: it

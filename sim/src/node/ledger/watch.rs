@@ -200,7 +200,7 @@ impl Books {
         let is_early = now < since + DRAIN_TIMEOUT && since >= clear_since && is_well(entry.from);
         ensure(!is_early || entry.from == entry.to, "leave", || {
             format!(
-                "call {id} ends as `ConnectionLost` {} ms after node {} began to leave: {entry:?}",
+                "call {id} ends as `ConnectionLost` {} ms after host {} began to leave: {entry:?}",
                 (now - since) / 1_000_000,
                 entry.to
             )
@@ -215,7 +215,7 @@ impl Books {
         ensure(is_held || self.forges, "who_is_reached", || {
             let held = self.watched.held.get(&(entry.from, entry.to));
             format!(
-                "call {id} of node {} reaches epoch {epoch} of node {}, and its caller held \
+                "call {id} of host {} reaches epoch {epoch} of host {}, and its caller held \
                     {held:?}",
                 entry.from, entry.to
             )

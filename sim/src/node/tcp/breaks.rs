@@ -77,6 +77,15 @@ impl State {
         self.wakers.extend(wakers);
     }
 
+    /// Returns whether `host` still holds a connection that no longer works.
+    pub(in crate::node) fn holds_broken_stream(&self, host: u32) -> bool {
+        self.conns.values().any(|Conn { ends, is_forgotten, .. }| {
+            let has_ended = ends.iter().any(|end| end.error.is_some() || end.phase == Phase::Gone);
+            let is_held = ends.iter().any(|end| end.host == host && end.phase == Phase::Held);
+            is_held && (*is_forgotten || has_ended)
+        })
+    }
+
     /// Returns the number of open connection ends and bound ports on `host`.
     pub(in crate::node) fn sockets_of(&self, host: u32) -> usize {
         let held = |conn: &Conn| {

@@ -25,6 +25,9 @@ const DOUBLINGS_MAX: u32 = 3;
 impl State {
     pub(super) fn send_packet(&mut self, id: u64, pipe: usize, packet: Packet) {
         let Some(conn) = self.conns.get(&id) else { return };
+        if conn.pipes[pipe].is_cut {
+            return;
+        }
         let (from, to) = (conn.ends[pipe].host, conn.ends[1 - pipe].host);
         let is_known =
             (to as usize) < self.host_states.len() && (from as usize) < self.host_states.len();

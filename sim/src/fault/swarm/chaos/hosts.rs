@@ -48,7 +48,7 @@ impl Planner<'_> {
 
     pub(super) fn power_off_in_write(&mut self, spot: Spot) {
         let until = spot.at + ARMED_FOR;
-        for host in self.disks(spot) {
+        for host in self.one_or_all(spot) {
             let cut = Scheduled::of_host(spot.at, until, host, HostFault::PowerOffInWrite);
             let down_for = self.draw.scale(50 * MILLI, 6 * SECOND);
             self.push(cut, Action::CutInWrite { down_for });
@@ -104,6 +104,11 @@ impl Planner<'_> {
         self.spoil_disk(spot, fault);
     }
 
+    pub(super) fn damaged_byte(&mut self, spot: Spot) {
+        let place = self.draw.number(0, 1 << 20);
+        self.add_action(spot, 0, Action::DamageByte { place });
+    }
+
     /// Steps a clock by `ms_min` to `ms_max` in either direction. Its drift adds at most 6 ms.
     pub(super) fn wrong_clock(&mut self, Spot { at, host }: Spot, ms_min: u64, ms_max: u64) {
         let step_ms = i64::from(self.draw.parts(ms_min, ms_max)) * self.pick(&[1, -1]);
@@ -113,7 +118,7 @@ impl Planner<'_> {
     }
 
     fn spoil_disk(&mut self, spot: Spot, fault: DiskFault) {
-        let hosts = self.disks(spot);
+        let hosts = self.one_or_all(spot);
         // A service may do nothing while all its disks fail, which would hide other bugs.
         let longest = if hosts.len() > 1 { 7 * SECOND } else { 30 * SECOND };
         for host in hosts {
@@ -123,8 +128,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Draws the hosts for a fault of disks. Often they are all, because only one host may write.
-    fn disks(&mut self, spot: Spot) -> Nodes {
+    /// Draws the hosts for a fault. Often they are all, because only one host may be doing work.
+    pub(super) fn one_or_all(&mut self, spot: Spot) -> Nodes {
         if self.draw.one_in(2) { self.targets(spot.at) } else { vec![spot.host] }
     }
 

@@ -1,0 +1,35 @@
+//! [`World::strict`]: the switch for all faults and checks.
+
+use super::world::World;
+
+impl World {
+    /// Turns on all faults and checks. **Begin every new story with it.** It is a switch only so
+    /// that the stories and tokens of releases up to 0.1.8 keep their results.
+    ///
+    /// [`World::chaos`] then also draws the kinds from [`CutInSend`](crate::FaultKind::CutInSend)
+    /// on, and has more seeds with few kinds or without restarts. A power cut can lose the data of
+    /// a [sync that has not returned](crate::disk#a-slow-sync).
+    ///
+    /// These findings fail the seed, and are otherwise only warnings:
+    ///
+    /// - **`panic`:** A handler panics, or a state machine of Raft, or a storage of the store. A
+    ///   panic that your own code catches is not meant.
+    /// - **`spin`:** One task runs for a simulated second without waiting. That takes about a
+    ///   million polls, so such a seed is not shrunk.
+    /// - **`crash_loop`:** At the story's end, a program keeps exiting with errors. At least two
+    ///   processes that started after [`World::calm`] have failed, the last one 10 s or more after
+    ///   it, and the next has not lived twice as long. Three failures later than a minute after
+    ///   `calm` count in any case. A fault since then excuses them, as does a host that stays down.
+    /// - **`shutdown`:** A program that is asked to terminate returns an error, or outlasts its
+    ///   grace period. It is excused by a fault in the last 30 s, a peer that is down or has
+    ///   restarted in the last 10 s, or a node that is not ready. A broken connection that the
+    ///   process still holds also excuses it, as does an earlier error of its disk.
+    ///
+    /// # Panics
+    /// After [`World::processes`], or another call that starts the hosts.
+    #[track_caller]
+    pub fn strict(&self) {
+        assert!(!self.has_cluster(), "`World::strict` comes before the hosts start");
+        self.orders(|orders| orders.is_strict = true);
+    }
+}

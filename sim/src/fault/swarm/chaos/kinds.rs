@@ -1,0 +1,78 @@
+//! The choice of the kinds that one chaos enables.
+
+use super::{FAMILY_FIRST, Planner, SECOND, family_of};
+use crate::base::choices::Odds;
+use crate::fault::FaultKind::{self, *};
+
+/// The probabilities that a kind is enabled, in millionths. Each draw uses one of them.
+const SHARES: [u32; 3] = [300_000, 500_000, 700_000];
+/// The same for a strict world, in which some seeds have only two or three kinds.
+const STRICT_SHARES: [u32; 4] = [100_000, 300_000, 500_000, 700_000];
+/// The time from which a chaos is meant to test long outages.
+const LONG_SPAN_MIN: u64 = 120 * SECOND;
+
+/// The kinds that end processes.
+const RESTARTS: [FaultKind; 7] =
+    [Kill, PowerOff, PowerOffInWrite, MassCrash, RollingRestart, LostHost, CrashInSend];
+/// The kinds at which many programs exit.
+const ERRORS: [FaultKind; 4] = [FullDisk, FailingDisk, DiskError, AcceptError];
+
+impl Planner<'_> {
+    pub(super) fn usual_kinds(&mut self) -> Vec<FaultKind> {
+        let share = self.pick(&SHARES);
+        self.enable(share)
+    }
+
+    pub(super) fn strict_kinds(&mut self) -> Vec<FaultKind> {
+        match self.index(10) {
+            // A restart repairs damaged state before a story can notice it.
+            6 => self.forbid(&RESTARTS),
+            7 | 8 => {
+                self.forbid(&RESTARTS);
+                self.forbid(&ERRORS);
+            }
+            // Any other fault would excuse a shutdown that fails.
+            9 if self.allowed.contains(&RollingRestart) => return vec![RollingRestart],
+            _ => {}
+        }
+        let share = self.pick(&STRICT_SHARES);
+        let mut enabled = self.enable(share);
+        let is_long = self.span >= LONG_SPAN_MIN && self.allowed.contains(&LongSilence);
+        if is_long && !enabled.contains(&LongSilence) && self.draw.one_in(2) {
+            enabled.push(LongSilence);
+        }
+        enabled
+    }
+
+    /// Removes `kinds` from the allowed ones, unless no recurring kind would be left.
+    fn forbid(&mut self, kinds: &[FaultKind]) {
+        if self.allowed.iter().any(|kind| recurs(*kind) && !kinds.contains(kind)) {
+            self.allowed.retain(|kind| !kinds.contains(kind));
+        }
+    }
+
+    /// Enables each allowed kind with the probability `share`, and at least one that recurs.
+    fn enable(&mut self, share: u32) -> Vec<FaultKind> {
+        let mut enabled = Vec::new();
+        for kind in self.allowed.clone() {
+            // The order of the starts hides no other bug.
+            let share = if kind == StartOrder { 900_000 } else { share };
+            if self.choose(family_of(kind), Odds::chance(share)) > 0 {
+                enabled.push(kind);
+            }
+        }
+        if !enabled.iter().copied().any(recurs) {
+            let allowed = Vec::from_iter(self.allowed.iter().copied().filter(|it| recurs(*it)));
+            let most = u32::try_from(allowed.len()).unwrap_or(0);
+            // Only a fuzzer's input can answer 0 here, which must mean no fault.
+            let answer = self.choose(FAMILY_FIRST, Odds { per_million: 1_000_000, most });
+            enabled.extend(answer.checked_sub(1).map(|index| allowed[index as usize]));
+        }
+        enabled
+    }
+}
+
+/// Returns whether faults of `kind` keep coming without the help of another kind.
+const fn recurs(kind: FaultKind) -> bool {
+    !matches!(kind, StartOrder | SecondFault)
+}

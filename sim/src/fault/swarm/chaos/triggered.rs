@@ -1,0 +1,98 @@
+//! The faults of a chaos that wait for a [`Trigger`].
+
+use super::{MILLI, Planner, SECOND, Spot};
+use crate::fault::FaultKind::{Kill, Partition, Pause, PowerOff};
+use crate::fault::{Action, Cue, HostFault, Trigger};
+
+const SENDS: [Cue; 4] = [Cue::Send, Cue::SendInStream, Cue::SendAfterWrite, Cue::SendAfterConnect];
+
+impl Planner<'_> {
+    pub(super) fn cut_in_send(&mut self, spot: Spot) {
+        for host in self.one_or_all(spot) {
+            let trigger = self.send_trigger(host);
+            let lasts = self.draw.scale(MILLI / 2, 8 * SECOND);
+            let spot = Spot { host, ..spot };
+            self.add_with(trigger, |it| it.add_action(spot, lasts, Action::CutConnection));
+        }
+    }
+
+    pub(super) fn crash_in_send(&mut self, spot: Spot) {
+        let trigger = self.send_trigger(spot.host);
+        let cuts_power = self.allowed.contains(&PowerOff) && self.draw.one_in(2);
+        let how = if cuts_power { HostFault::PowerOff } else { HostFault::Kill };
+        self.add_with(trigger, |it| it.crash(spot, how));
+    }
+
+    pub(super) fn second_fault(&mut self, spot: Spot) {
+        let mut kinds = vec![Kill, PowerOff, Pause, Partition];
+        kinds.retain(|kind| self.allowed.contains(kind));
+        if kinds.is_empty() {
+            return;
+        }
+        for watched in self.one_or_all(spot) {
+            let kind = self.pick(&kinds);
+            let cue = if kind == PowerOff && self.draw.one_in(2) {
+                Cue::SlowSync
+            } else {
+                self.pick(&[Cue::Start, Cue::Start, Cue::End, Cue::DeclaredDeath])
+            };
+            let hits_any = cue == Cue::End || (cue != Cue::SlowSync && self.draw.one_in(3));
+            let host = if hits_any { self.pick(&self.targets(spot.at)) } else { watched };
+            let spot = Spot { host, ..spot };
+            let delay = self.draw.scale(MILLI, 3 * SECOND);
+            self.add_with(Trigger { delay, ..self.trigger(watched, cue) }, |it| match kind {
+                Kill => it.crash(spot, HostFault::Kill),
+                PowerOff => it.crash(spot, HostFault::PowerOff),
+                Pause => it.pause(spot),
+                _ => it.partition(spot),
+            });
+        }
+    }
+
+    pub(super) fn disk_error(&mut self, spot: Spot) {
+        for host in self.one_or_all(spot) {
+            let cue = self.pick(&[Cue::Open, Cue::Read, Cue::Write, Cue::Sync]);
+            let trigger = Trigger { skips: self.skips(), ..self.trigger(host, cue) };
+            self.fail_operation(spot.at, trigger);
+        }
+    }
+
+    pub(super) fn accept_error(&mut self, spot: Spot) {
+        for host in self.one_or_all(spot) {
+            let skips = self.pick(&[0, 0, 1, 2]);
+            self.fail_operation(spot.at, Trigger { skips, ..self.trigger(host, Cue::Accept) });
+        }
+    }
+
+    fn fail_operation(&mut self, at: u64, trigger: Trigger) {
+        let spot = Spot { at, host: trigger.host };
+        self.add_with(trigger, |it| it.add_action(spot, 0, Action::FailOperation));
+    }
+
+    fn send_trigger(&mut self, host: u32) -> Trigger {
+        let cue = self.pick(&SENDS);
+        let part = 1 + self.index(99);
+        let sent_percent = self.pick(&[0, part, 100]);
+        Trigger { skips: self.skips(), sent_percent, ..self.trigger(host, cue) }
+    }
+
+    /// Returns a trigger that fires at once at the next `cue` of `host`.
+    const fn trigger(&self, host: u32, cue: Cue) -> Trigger {
+        Trigger { host, cue, skips: 0, delay: 0, sent_percent: 0, before: self.span }
+    }
+
+    /// Draws up to 31 skips. It favours few, so that it also hits an operation that is rare.
+    fn skips(&mut self) -> u64 {
+        let halvings = self.draw.number(0, 5);
+        self.draw.number(0, 31 >> halvings)
+    }
+
+    /// Makes the fault that `add` adds wait for `trigger`.
+    fn add_with(&mut self, trigger: Trigger, add: impl FnOnce(&mut Self)) {
+        let first = self.faults.len();
+        add(self);
+        for mark in self.faults[first..].iter_mut().filter_map(|it| it.of_chaos.as_mut()) {
+            mark.trigger = Some(trigger);
+        }
+    }
+}

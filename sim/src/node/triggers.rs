@@ -1,0 +1,43 @@
+//! [`Triggers`]: the armed triggers of a world, which the acts of its processes fire.
+
+use std::collections::BTreeMap;
+
+use super::state::{State, Step};
+use crate::fault::{Cue, Trigger};
+
+#[derive(Default)]
+pub(super) struct Triggers {
+    /// The number of a fault and its trigger, for each host and cue.
+    armed: BTreeMap<(u32, Cue), (usize, Trigger)>,
+    /// The connection and its end whose send has fired each fault.
+    pub(super) sends: BTreeMap<usize, (u64, usize)>,
+}
+
+impl Triggers {
+    /// Arms the `trigger` of fault `number`. It replaces one that waits for the same cue, so that
+    /// the faults for a rare operation do not pile up.
+    pub(super) fn arm(&mut self, number: usize, trigger: Trigger) {
+        self.armed.insert((trigger.host, trigger.cue), (number, trigger));
+    }
+
+    pub(super) fn disarm_all(&mut self) {
+        self.armed.clear();
+    }
+}
+
+impl State {
+    /// Counts a `cue` of `host`. If that fires a trigger, returns it with the number of its fault,
+    /// which the cluster takes up after the current poll.
+    pub(super) fn cue(&mut self, host: u32, cue: Cue) -> Option<(usize, Trigger)> {
+        let (number, trigger) = self.triggers.armed.get_mut(&(host, cue))?;
+        if self.now + trigger.delay >= trigger.before {
+            return None;
+        }
+        if trigger.skips > 0 {
+            trigger.skips -= 1;
+            return None;
+        }
+        self.steps.push_back(Step::Fire(*number));
+        self.triggers.armed.remove(&(host, cue))
+    }
+}
