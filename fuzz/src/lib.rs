@@ -26,7 +26,7 @@
 //!   packet, forge, stream    encode payloads and frames without the code under test
 //! ```
 //!
-//! `docs/testing.md` says how to run the targets, and how to keep what they find.
+//! `docs/fuzzing.md` says how to run the targets, and how to keep what they find.
 #![forbid(unsafe_code)]
 
 pub mod channel;

@@ -9,6 +9,7 @@ use chinwag_sim::disk::Disk;
 use chinwag_sim::fault::{DiskFault, HostFault};
 use chinwag_sim::history::{Completion, History, KeyValue, KeyValueOp};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::{chaos, seeds};
 
 use crate::group::{VOTERS, host};
 use crate::log::open_either;
@@ -109,11 +110,7 @@ async fn clients_under_faults(world: &World, reads_locally: bool) -> History<Key
     }
 
     // The group recovers without help, and has lost nothing.
-    let handle = handle().expect("all run").0.timeout(secs(120));
-    for key in (0..KEYS).map(key) {
-        let pending = workload.history.begin(KeyValueOp::Get(key.clone()));
-        pending.ok(handle.read(key).await.expect("after the faults"));
-    }
+    workload.read_all(&handle().expect("all run").0.timeout(secs(120))).await;
     workload.history
 }
 
@@ -145,6 +142,13 @@ struct Workload {
 }
 
 impl Workload {
+    async fn read_all(&self, handle: &Replicated<Map>) {
+        for key in (0..KEYS).map(key) {
+            let pending = self.history.begin(KeyValueOp::Get(key.clone()));
+            pending.ok(handle.read(key).await.expect("after the faults"));
+        }
+    }
+
     async fn run(self, runtime: NodeRuntime, handle: Replicated<Map>, map: Map) {
         let mut rng = runtime.rng();
         while !self.is_done.load(Ordering::SeqCst) {
@@ -193,5 +197,38 @@ fn a_planted_stale_read_is_found() {
         let history = clients_under_faults(&world, true).await;
         let found = history.check().expect_err("a read of the local map is stale").to_string();
         assert!(found.contains("no order explains"), "{found}");
+    });
+}
+
+/// Runs a client and a replica until the disk fails. Any other end of the replica fails the test.
+async fn serve(world: World, node: Node, workload: Workload) -> chaos::Failure {
+    let map = Map::default();
+    let client = Replicated::client(&node, VOTERS).timeout(secs(1));
+    node.spawn(workload.run(node.runtime(), client, map.clone()));
+    let has_journal = world.seed().is_multiple_of(2) || node.id().get() != 1;
+    let replica = async {
+        let log = open_either(&world.disk_of(&node), has_journal)?;
+        let settings = Settings::default().snapshot_every(20);
+        let replica = Replicated::start_with(&node, VOTERS, log, map, settings).await?;
+        chaos::Failure::Err(replica.stopped().await.into())
+    };
+    replica.await.inspect_err(|end| assert!(end.to_string().contains("simulated disk"), "{end}"))
+}
+
+#[test]
+#[ignore = "slow"]
+fn clients_see_one_order_under_chaos() {
+    check(seeds!(quick: 3, whole: 30), |world| async move {
+        let workload = Workload::default();
+        let own_world = world.clone();
+        let own_workload = workload.clone();
+        let part = move |node| serve(own_world.clone(), node, own_workload.clone());
+        chaos::run(&world, HOSTS, part).await;
+        workload.is_done.store(true, Ordering::SeqCst);
+        world.run_for(secs(3)).await;
+        let node = world.node(0).expect("it runs");
+        workload.read_all(&Replicated::client(&node, VOTERS).timeout(secs(120))).await;
+        workload.history.check().unwrap_or_else(|error| panic!("{error}"));
+        chaos::until_all_are_ready(&world, HOSTS).await;
     });
 }

@@ -1,6 +1,8 @@
 //! Replicas with redb files on simulated disks, under random faults, disk faults and power cuts
 //! during commits.
 
+mod under_chaos;
+
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
@@ -64,6 +66,10 @@ async fn cluster(world: &World, promises: &Promises) -> Handles<Store> {
 /// Begins a write on a host, if its store runs.
 fn write(world: &World, stores: &Handles<Store>, host: u32, promises: &Promises) {
     let (Some(node), Some(store)) = (world.node(host), stores.get(host)) else { return };
+    write_on(world, &node, store, promises);
+}
+
+fn write_on(world: &World, node: &Node, store: Store, promises: &Promises) {
     let (key, promises) = (u64::from(world.choose(KEYS)), promises.clone());
     // Some values span pages, and make the file grow.
     let value = vec![7; [10, 1_000, 20_000][world.choose(3) as usize]];

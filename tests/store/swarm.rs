@@ -43,7 +43,7 @@ pub(crate) struct Met {
 }
 
 /// Runs one read, write or delete, and records its result.
-async fn operate(
+pub(crate) async fn operate(
     keyspace: Keyspace,
     node: Node,
     choice: [u32; 3],

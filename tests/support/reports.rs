@@ -58,6 +58,8 @@ pub fn assert_found_and_replayed<S: Future<Output = ()>>(
     if !is_replay() {
         assert_says(&text, parts);
         let (failure, _) = text.split_once("repeat it with").unwrap_or_else(|| panic!("{text}"));
-        assert_says(&replay(token_of(&text)), &[failure]);
+        // A replay does not know what shrinking has found.
+        let failure = failure.split("shrinking has").next().unwrap_or(failure);
+        assert_says(&replay(token_of(&text)), &[&failure.replace("it needs: ", "it has: ")]);
     }
 }

@@ -89,6 +89,9 @@ pub enum FaultKind {
     Pause,
     /// One host is paused or cut off for 20 s to 5 minutes, so that the others give up on it.
     /// Like every fault, it ends with the chaos at the latest.
+    ///
+    /// In a strict world, half of the draws for three minutes or more have only one such fault,
+    /// for most of their time. It may also be a kill, if [`FaultKind::Kill`] is allowed.
     LongSilence,
     /// A process dies as by `kill -9`, and restarts later.
     Kill,

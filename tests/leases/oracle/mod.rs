@@ -11,7 +11,7 @@ use chinwag_leases::Leases;
 use chinwag_sim::fault::Fault;
 use chinwag_sim::{World, check, millis, secs, step};
 use chinwag_tests::keys::secret;
-use chinwag_tests::seeds;
+use chinwag_tests::{chaos, seeds};
 
 use self::continuity::Slow;
 use self::ledger::{Ledger, OnEnding, SLOTS};
@@ -111,6 +111,24 @@ fn no_slot_is_held_twice_under_a_swarm() {
         world.swarm(secs(40));
         world.run_for(secs(40)).await;
         heal(&world).await;
+        settles(&world, &ledger).await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_slot_is_held_twice_under_chaos() {
+    async fn compete(node: Node, ledger: Ledger) -> chaos::Failure {
+        let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
+        let slots = leases.spread("slots", SLOTS)?;
+        loop {
+            node.spawn(ledger.clone().hold(slots.next().await.expect("the node runs")));
+        }
+    }
+    check(seeds!(quick: 3, whole: 30), |world| async move {
+        let ledger = Ledger::default();
+        let own = ledger.clone();
+        chaos::run(&world, HOSTS, move |node| compete(node, own.clone())).await;
         settles(&world, &ledger).await;
     });
 }

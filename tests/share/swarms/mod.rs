@@ -5,11 +5,14 @@
 mod registry;
 mod topics;
 
+use chinwag::Node;
+use chinwag_share::{RegistryExtension, TopicsExtension};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, millis, secs};
+use chinwag_tests::chaos;
 use futures_lite::future::zip;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, Process};
 use super::drains::in_drain;
 
 const HOSTS: u32 = 4;
@@ -101,6 +104,21 @@ impl Trouble {
         }
         world.calm().converges_within(secs(300)).await;
     }
+}
+
+/// Runs `program` in each process under chaos, and returns when that is over.
+async fn run_under_chaos(
+    world: &World,
+    program: impl Fn(&Process) + Clone + Send + Sync + 'static,
+) {
+    async fn part(node: Node, program: impl Fn(&Process)) -> chaos::Failure {
+        let registry = node.add_extension(RegistryExtension::new()).await?;
+        let settings = TopicsExtension::new().lag_len_max(256 << 10).queue_len_max(256 << 10);
+        let topics = node.add_extension(settings).await?;
+        program(&Process { node: node.downgrade(), registry, topics });
+        std::future::pending().await
+    }
+    chaos::run(world, HOSTS, move |node| part(node, program.clone())).await;
 }
 
 fn thin_links(world: &World) -> Fault {

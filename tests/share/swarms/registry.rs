@@ -19,7 +19,7 @@ use chinwag_tests::seeds;
 use futures_lite::future::or;
 
 use super::super::cluster::{Cluster, Process, lock};
-use super::{HOSTS, SETTLES_WITHIN, Trouble};
+use super::{HOSTS, SETTLES_WITHIN, Trouble, run_under_chaos};
 
 /// For each key, the number of the write that has set it.
 type State = BTreeMap<Arc<str>, usize>;
@@ -214,6 +214,19 @@ fn the_registry_keeps_its_promises() {
         })
         .await;
         trouble.strike(&cluster).await;
+        lock(&oracle).is_over = true;
+        world.run_for(secs(SETTLES_WITHIN)).await;
+        lock(&oracle).assert_settled();
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_registry_keeps_its_promises_under_chaos() {
+    check(seeds!(quick: 3, whole: 30), |world| async move {
+        let oracle = Shared::default();
+        let shared = oracle.clone();
+        run_under_chaos(&world, move |it| program(&shared, it, Trouble::Swarm)).await;
         lock(&oracle).is_over = true;
         world.run_for(secs(SETTLES_WITHIN)).await;
         lock(&oracle).assert_settled();

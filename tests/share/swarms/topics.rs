@@ -18,7 +18,7 @@ use chinwag_sim::{check, millis, secs};
 use chinwag_tests::seeds;
 
 use super::super::cluster::{Cluster, Process, lock};
-use super::{HOSTS, SETTLES_WITHIN, Trouble};
+use super::{HOSTS, SETTLES_WITHIN, Trouble, run_under_chaos};
 
 const TOPICS: [&str; 2] = ["kept", "renewed"];
 
@@ -248,5 +248,19 @@ fn the_topics_keep_their_promises() {
         oracle.assert_no_cache_is_stale();
         assert!(oracle.messages > 100, "the run is no empty one");
         assert!(trouble != Trouble::Keys || oracle.gaps == 0, "new keys have caused a gap");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_topics_keep_their_promises_under_chaos() {
+    check(seeds!(quick: 3, whole: 30), |world| async move {
+        let oracle = Shared::default();
+        let shared = oracle.clone();
+        lock(&oracle).has_begun = world.seed() % 2 == 1;
+        run_under_chaos(&world, move |it| program(&shared, it, Trouble::Swarm)).await;
+        lock(&oracle).is_over = true;
+        world.run_for(secs(SETTLES_WITHIN)).await;
+        lock(&oracle).assert_no_cache_is_stale();
     });
 }

@@ -11,12 +11,12 @@ use chinwag_tests::seeds;
 
 use super::supervised::{Result, start_node};
 
-fn only(seconds: u64, kind: FaultKind) -> Chaos {
+pub(super) fn only(seconds: u64, kind: FaultKind) -> Chaos {
     Chaos::lasting(secs(seconds)).without(FaultKind::all()).with([kind])
 }
 
 /// Starts three programs without nodes. The value of each is the time of its start.
-async fn idle(world: &World) -> Handles<Duration> {
+pub(super) async fn idle(world: &World) -> Handles<Duration> {
     async fn main(process: Process<Duration>, now: Duration) -> Result<()> {
         process.ready(now);
         process.terminated().await;
@@ -27,7 +27,7 @@ async fn idle(world: &World) -> Handles<Duration> {
 }
 
 /// Runs `chaos` for `time`, and returns the host and the offset of each crash.
-async fn crashes(world: &World, chaos: Chaos, time: Duration) -> Vec<(u32, Duration)> {
+pub(super) async fn crashes(world: &World, chaos: Chaos, time: Duration) -> Vec<(u32, Duration)> {
     let crashes = Arc::new(Mutex::new(Vec::new()));
     let own_crashes = crashes.clone();
     let own = world.clone();
@@ -67,9 +67,11 @@ fn seeds_keep_their_faults() {
         });
     }
     let reports = String::from_iter((0..10).map(|seed| replay(&seed.to_string())));
-    let faults = String::from_iter(reports.lines().filter(|line| line.starts_with("  it needs")));
-    assert!(FaultKind::all().all(|kind| faults.contains(&format!("({kind:?})"))));
-    assert_eq!(chinwag::NodeId::from_name(&faults).get(), 8_442_363_278_666_816_555);
+    let faults = String::from_iter(reports.lines().filter(|line| line.starts_with("  it has")));
+    assert!(
+        FaultKind::all().all(|kind| faults.contains(&format!("({kind:?})")) == (kind <= LostHost))
+    );
+    assert_eq!(chinwag::NodeId::from_name(&faults).get(), 13_664_188_499_031_222_918);
 }
 
 #[test]
@@ -141,6 +143,9 @@ fn hosts_start_in_every_order() {
 #[ignore = "slow"]
 fn the_calm_ends_every_kind_and_an_exempt_host_gets_none() {
     check(0..100, |world| async move {
+        if world.seed() % 2 == 1 {
+            world.strict();
+        }
         world.spare_hosts(2);
         world.chaos(Chaos::lasting(secs(600)).with(FaultKind::all()).exempt([0]));
         let hosts = idle(&world).await;
@@ -183,6 +188,19 @@ fn clocks_stay_within_the_drift_max_of_the_program() {
             spread_max = spread_max.max(clock_spread(&world));
         }
         assert!((drift_max / 2..drift_max).contains(&spread_max), "{spread_max:?}");
+    });
+}
+
+#[test]
+fn clocks_stay_within_the_drift_max_of_nodes_that_the_world_builds() {
+    check(0..1, |world| async move {
+        world.chaos(only(30, ClockSkew));
+        let config = chinwag::Config::lan();
+        world.cluster_with(3, config, |builder, _| builder.drift_max(millis(20)), nothing).await;
+        for _ in 0..30 {
+            world.run_for(secs(1)).await;
+            assert!(clock_spread(&world) < millis(20));
+        }
     });
 }
 
@@ -243,6 +261,9 @@ fn a_rolling_restart_stops_one_host_at_a_time() {
 #[ignore = "slow"]
 fn nodes_pass_the_oracles_however_they_are_started() {
     check(seeds!(quick: 4, whole: 30), |world| async move {
+        if world.seed() % 4 >= 2 {
+            world.strict();
+        }
         world.spare_hosts(2);
         world.chaos(Chaos::lasting(secs(60)).with(FaultKind::all()));
         if world.seed().is_multiple_of(2) {

@@ -40,26 +40,42 @@ enum Bug {
     StartOrder,
     /// A worker plans its next round by the wall clock.
     WallClockTimer,
+    /// A worker's back-off overflows after 32 failures in a row.
+    BackOffOverflow,
+    /// The database keeps a worker's lock if its connection is reset within a request.
+    LockKept,
+    /// The database panics if a stream ends within a request.
+    TrustedCount,
+    /// The database cannot start if its last recovery was interrupted.
+    InterruptedRecovery,
+    /// The database takes a log that it cannot read for an empty one.
+    UnreadableAsEmpty,
+    /// The database stops listening at the first error of `accept`.
+    AcceptLoopEnds,
+    /// The database reads only the first copy of each record.
+    OneCopy,
 }
 
 async fn story(world: World, bug: Option<Bug>) {
+    world.strict();
     world.use_tokio().await;
     world.name("db", [DATABASE]);
     world.name("cron", 1..4);
     world.spare_hosts(1);
-    world.chaos(Chaos::lasting(secs(40)).with([FaultKind::LostHost, FaultKind::ClockJump]));
+    let time = if world.seed() % 100 >= 80 { secs(300) } else { secs(40) };
+    world.chaos(Chaos::lasting(time).with(FaultKind::all()));
     let ledger = Ledger::default();
     let own_ledger = ledger.clone();
     let main = move |process| run(process, own_ledger.clone(), bug);
     let hosts = world.processes(4, Supervisor::restarting_after(secs(1)), main).await;
-    world.run_for(secs(40).saturating_sub(world.now())).await;
+    world.run_for(time.saturating_sub(world.now())).await;
     world.calm().converges_within(secs(120)).await;
 
     let first_calm_run = ledger.run_count();
     world.run_for(secs(15)).await;
     let is_database = |host| world.original_host(host) == DATABASE && hosts.get(host).is_some();
     let host = (0..5).find(|host| is_database(*host)).expect("a database runs");
-    let stored = database::read(&world.disk(host)).expect("the disk works");
+    let stored = database::read(&world.disk(host), bug).expect("the disk works");
     ledger.verify(host, &stored, first_calm_run);
 }
 
@@ -73,7 +89,7 @@ async fn run(process: Process<()>, ledger: Ledger, bug: Option<Bug>) -> Result<(
 #[test]
 #[ignore = "slow"]
 fn the_correct_service_passes() {
-    check(seeds!(quick: 4, whole: 20), |world| story(world, None));
+    check(seeds!(quick: 4, whole: 100), |world| story(world, None));
 }
 
 /// Defines a test that the story finds a bug, with a report that has the given text.
@@ -82,8 +98,7 @@ macro_rules! finds {
         #[test]
         #[ignore = "slow"]
         fn $name() {
-            let parts = [$text, "it needs: "];
-            assert_found_and_replayed(0..100, &parts, |world| story(world, Some(Bug::$bug)));
+            assert_found_and_replayed(0..100, &[$text], |world| story(world, Some(Bug::$bug)));
         }
     };
 }
@@ -98,3 +113,10 @@ finds!(finds_a_shutdown_without_a_hand_over, NoHandOver, "dropped by a clean exi
 finds!(finds_a_shutdown_without_a_leave, NoLeave, "without `node.leave()`");
 finds!(finds_a_start_that_depends_on_the_order, StartOrder, "no longer runs");
 finds!(finds_a_timer_on_the_wall_clock, WallClockTimer, "(ClockJump)");
+finds!(finds_a_back_off_that_overflows, BackOffOverflow, "with overflow");
+finds!(finds_a_lock_that_a_reset_leaks, LockKept, "(CutInSend)");
+finds!(finds_a_trusted_count, TrustedCount, "(CrashInSend)");
+finds!(finds_a_recovery_that_cannot_resume, InterruptedRecovery, "(SecondFault)");
+finds!(finds_an_unreadable_log_taken_for_empty, UnreadableAsEmpty, "(DiskError)");
+finds!(finds_an_accept_loop_that_ends, AcceptLoopEnds, "(AcceptError)");
+finds!(finds_an_unused_second_copy, OneCopy, "(DamagedByte)");

@@ -161,7 +161,7 @@ fn a_task_that_another_thread_wakes_fails_the_run() {
         world.run_for(secs(1)).await;
     });
     assert_says(&text, &["seed 0 fails: outside: ", "was woken by a thread outside of the world"]);
-    assert_says(&text, &["a task of node 0", &format!("mistakes.rs:{line}:")]);
+    assert_says(&text, &["a task of host 0", &format!("mistakes.rs:{line}:")]);
 }
 
 /// The thread outlasts the run, so it never wakes the task. The simulator must detect the wait.
@@ -189,7 +189,7 @@ fn a_task_that_waits_for_something_outside_fails_the_run() {
     });
     drop(end);
     let says = "still waits for something outside of the world";
-    assert_says(&text, &["seed 0 fails: outside: a task of node 1", says]);
+    assert_says(&text, &["seed 0 fails: outside: a task of host 1", says]);
     assert_says(&text, &[&format!("mistakes.rs:{line}:")]);
 }
 

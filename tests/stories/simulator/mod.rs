@@ -14,6 +14,7 @@ mod node;
 mod protocol;
 mod register;
 mod starts;
+mod strict;
 mod suite;
 mod supervised;
 mod swarms;

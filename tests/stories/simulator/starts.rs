@@ -73,7 +73,7 @@ fn a_report_names_members_by_their_hosts() {
         world.run_for(secs(3)).await;
         assert_eq!(nodes[2].members().live(), 3);
     });
-    assert_says(&text, &["node 2 sees node 1 join\n", "node 2 declares node 1 dead: refused\n"]);
+    assert_says(&text, &["host 2 sees host 1 join\n", "host 2 declares host 1 dead: refused\n"]);
 }
 
 #[test]

@@ -4,12 +4,12 @@ use chinwag_sim::{Chaos, World, millis, secs};
 use tickets::TicketsClient;
 
 pub async fn story(world: World) {
+    world.chaos(Chaos::lasting(secs(30)));
     let servers = crate::servers::start(&world).await;
     let mut drawn = BTreeSet::new();
     let mut record = |number: u64| assert!(drawn.insert(number), "{number} was drawn twice");
 
     // During the faults, a call may fail, but it must not return a wrong number.
-    world.chaos(Chaos::lasting(secs(30)));
     while world.now() < secs(30) {
         world.run_for(millis(500)).await;
         let Some(node) = servers.get(world.choose(3)) else { continue }; // it is down

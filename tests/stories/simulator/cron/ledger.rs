@@ -1,13 +1,18 @@
 //! [`Ledger`]: the story's record of what the service has done, and its checks.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::JOB_COUNT;
 
-/// All runs of jobs. The id of a run is its index.
 #[derive(Clone, Default)]
-pub(super) struct Ledger(Arc<Mutex<Vec<Run>>>);
+pub(super) struct Ledger {
+    /// All runs of jobs. The id of a run is its index.
+    runs: Arc<Mutex<Vec<Run>>>,
+    /// A lock of the database, as if in a lock service.
+    pub(super) is_recovery_locked: Arc<AtomicBool>,
+}
 
 struct Run {
     job: u8,
@@ -53,6 +58,6 @@ impl Ledger {
     }
 
     fn runs(&self) -> MutexGuard<'_, Vec<Run>> {
-        self.0.lock().expect("a panic ends the story")
+        self.runs.lock().expect("a panic ends the story")
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chinwag::{Event, NodeId, Watch};
 use chinwag_sim::net::TcpStream;
-use chinwag_sim::{Process, secs};
+use chinwag_sim::{Process, millis, secs};
 use chinwag_tokio::{Identity, Node};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{sleep, timeout};
@@ -26,9 +26,14 @@ pub(super) async fn main(process: Process<()>, ledger: Ledger, bug: Option<Bug>)
     let mut unsent = Vec::new();
     process.ready(());
     let work = async {
+        let mut failures = 0;
         loop {
             if database.report(&unsent).await.is_ok() {
                 unsent.clear();
+                failures = 0;
+            } else {
+                failures += 1;
+                sleep(back_off(failures, bug)).await;
             }
             table.update();
             let own_jobs = (0..job_count).filter(|job| table.owner(*job) == node.id());
@@ -48,6 +53,14 @@ pub(super) async fn main(process: Process<()>, ledger: Ledger, bug: Option<Bug>)
     }
     ledger.verify_exit(&unsent);
     Ok(())
+}
+
+fn back_off(failures: u32, bug: Option<Bug>) -> Duration {
+    let factor = match bug {
+        Some(Bug::BackOffOverflow) => 2_u32.pow(failures),
+        _ => 2_u32.saturating_pow(failures),
+    };
+    millis(factor.min(100).into())
 }
 
 async fn wait_for_next_round(node: &Node, bug: Option<Bug>) {

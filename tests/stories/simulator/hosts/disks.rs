@@ -24,14 +24,14 @@ fn a_log_without_its_sync_survives_kills_and_is_caught_by_a_power_cut() {
     check(0..4, |world| no_acknowledged_entry_is_lost(world, Durability::Flush, &CRASHES[..1]));
     let story = |world| no_acknowledged_entry_is_lost(world, Durability::Flush, &CRASHES);
     let text = report(|| check(0..20, story));
-    assert_says(&text, &["acknowledged and lost", "node 1 loses power", "node 1: power cut: "]);
+    assert_says(&text, &["acknowledged and lost", "host 1 loses power", "host 1: power cut: "]);
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_write_that_only_drop_would_flush_is_lost_by_a_kill() {
     let story = |world| no_acknowledged_entry_is_lost(world, Durability::Buffer, &CRASHES[..1]);
-    assert_says(&report(|| check(0..1, story)), &["acknowledged and lost", "node 1 is killed"]);
+    assert_says(&report(|| check(0..1, story)), &["acknowledged and lost", "host 1 is killed"]);
 }
 
 /// A value whose destructor gets a new handle to the disk of host 0, and writes to it.

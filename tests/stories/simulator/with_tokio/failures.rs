@@ -48,7 +48,7 @@ fn assert_fails(parts: &[&str], story: impl AsyncFn(&World, &Node) + Sync) {
 
 #[test]
 fn a_panic_of_a_task_or_job_that_nobody_awaits_fails_the_seed() {
-    let of_node = ["panic: a tokio task of node 0: no table", "failures.rs:"];
+    let of_node = ["panic: a tokio task of host 0: no table", "failures.rs:"];
     assert_fails(&of_node, async |_, node| {
         node.spawn(async { drop(tokio::spawn(async { panic!("no table") })) });
     });
@@ -107,7 +107,7 @@ fn misuses_are_named() {
         world.now_goes_wrong().kill(0);
         timer.await;
     });
-    assert_fails(&["outside: a tokio task of node 0 was woken by a thread"], async |_, node| {
+    assert_fails(&["outside: a tokio task of host 0 was woken by a thread"], async |_, node| {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         node.spawn(async { drop(tokio::spawn(receiver)) });
         sleep(millis(1)).await;

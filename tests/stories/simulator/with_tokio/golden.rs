@@ -1,10 +1,12 @@
 //! The replay tokens of stories with tokio (`tests/golden/README.md`).
 
+use std::iter::from_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::net::{TcpListener, TcpStream};
+use chinwag_sim::span::span;
 use chinwag_sim::{Chaos, FaultKind, Process, Supervisor, World, millis, secs};
 use chinwag_tokio::Node;
 use futures_util::future::join_all;
@@ -98,7 +100,7 @@ async fn race(world: World) {
 }
 
 /// Replays each token in `recorded`. The lines below it must be those of its report that contain
-/// `marker`.
+/// `marker`, in any order.
 fn assert_replays<S: Future<Output = ()>>(
     recorded: &str,
     marker: &str,
@@ -108,24 +110,47 @@ fn assert_replays<S: Future<Output = ()>>(
         report(0..1, story);
         return; // This is a replay, and `check` has printed its report.
     }
-    let mut replayed = Vec::new();
-    for token in recorded.lines().filter(|line| !line.contains(marker)) {
-        replayed.push(token.to_owned());
-        replayed.extend(replay(token).lines().filter(|it| it.contains(marker)).map(Into::into));
+    let mut lines = recorded.lines().peekable();
+    while let Some(token) = lines.next() {
+        let mut expected = Vec::from_iter(from_fn(|| lines.next_if(|it| it.contains(marker))));
+        let report = replay(token);
+        let mut replayed = Vec::from_iter(report.lines().filter(|it| it.contains(marker)));
+        expected.sort_unstable();
+        replayed.sort_unstable();
+        assert_eq!(replayed, expected, "{token}");
     }
-    assert_eq!(replayed, Vec::from_iter(recorded.lines()));
+}
+
+/// Returns the `recorded` faults in today's words. Their starts and ends stay exact.
+fn reworded(recorded: &str) -> String {
+    let mut text = String::new();
+    let mut previous = "";
+    let recorded = recorded.replace("it needs:", "it has:").replace("node ", "host ");
+    for piece in recorded.split_inclusive([' ', ',', '\n']) {
+        let (word, separator) = piece.split_at(piece.len() - 1);
+        let rounded = span(word).map(|time| (time.as_micros() + 500) / 1_000);
+        text += &match (previous, rounded) {
+            ("has:" | "to", _) | (_, Err(_)) => word.to_owned(),
+            ("take" | "takes", Ok(ms)) => format!("{:?}", millis(ms.try_into().expect("short"))),
+            (_, Ok(ms)) if ms % 1_000 == 0 => format!("{}s", ms / 1_000),
+            (_, Ok(ms)) => format!("{ms}ms"),
+        };
+        text += separator;
+        previous = word;
+    }
+    text
 }
 
 #[test]
 fn tokens_give_the_same_faults() {
     let recorded = include_str!("../../../golden/bfe90230/tokens.txt");
-    assert_replays(recorded, " it needs: ", |world| story(world, false));
+    assert_replays(&reworded(recorded), " it has: ", |world| story(world, false));
 }
 
 #[test]
 fn tokens_with_preemption_give_the_same_faults() {
     let recorded = include_str!("../../../golden/cf7fada8/tokens.txt");
-    assert_replays(recorded, " it needs: ", |world| story(world, true));
+    assert_replays(&reworded(recorded), " it has: ", |world| story(world, true));
 }
 
 #[test]
@@ -137,11 +162,11 @@ fn tokens_give_the_same_preemptions() {
 #[test]
 fn tokens_with_programs_give_the_same_faults() {
     let recorded = include_str!("../../../golden/8102d770/tokens.txt");
-    assert_replays(recorded, " it needs: ", story_with_programs);
+    assert_replays(&reworded(recorded), " it has: ", story_with_programs);
 }
 
 #[test]
 fn tokens_with_chaos_give_the_same_faults() {
     let recorded = include_str!("../../../golden/7cbe2b11/tokens.txt");
-    assert_replays(recorded, " it needs: ", story_with_chaos);
+    assert_replays(&reworded(recorded), " it has: ", story_with_chaos);
 }

@@ -265,13 +265,13 @@ fn a_mistaken_program_fails_with_the_cause() {
     let cases: [(&str, Program); 6] = [
         ("host 0 fails: no settings", |_| Box::pin(async { Err("no settings".into()) })),
         ("host 0 has not returned", |_| Box::pin(std::future::pending())),
-        ("by node 0, node 1, idle since", |host| {
+        ("by host 0, host 1, idle since", |host| {
             Box::pin(async move {
                 let node = Node::builder(u64::from(host), "127.0.0.1:0".parse()?).start().await?;
                 Ok(node.runtime().spawn(std::future::pending()).await?)
             })
         }),
-        ("nodes 0 and 1 both have the id 7", |_| Box::pin(start(7))),
+        ("hosts 0 and 1 both have the id 7", |_| Box::pin(start(7))),
         ("a world has one cluster", |host| {
             Box::pin(async move { Ok(builder(7).cluster(host.to_string()).start().await?) })
         }),
@@ -321,7 +321,7 @@ fn the_report_of_a_stuck_story_names_the_tasks_that_wait() {
     let position = |offset| text.find(&format!("programs.rs:{}:", LINE + offset));
     assert_eq!(position(10), None, "{text}");
     assert!(position(12).is_some() && position(12) < position(11), "{text}");
-    assert_says(&text, &["by node 0, idle since 2.00"]);
+    assert_says(&text, &["by host 0, idle since 2.00"]);
 }
 
 /// The warnings bypass the test harness's output capture, so the test runs itself in a child

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{MILLI, Planner, Replacement, SECOND, Spot};
-use crate::fault::{Action, DiskFault, Fault, HostFault, Nodes, Scheduled, Timed};
+use crate::fault::{Action, DiskFault, Fault, FaultKind, HostFault, Nodes, Scheduled, Timed};
 
 /// The time for which a power cut waits for its write.
 const ARMED_FOR: u64 = 60 * SECOND;
@@ -28,8 +28,28 @@ impl Planner<'_> {
         self.add(at, fault);
     }
 
-    pub(super) fn long_silence(&mut self, Spot { at, host }: Spot) -> u64 {
-        let until = at + self.draw.scale(20 * SECOND, 300 * SECOND);
+    pub(super) fn long_silence(&mut self, spot: Spot) -> u64 {
+        let until = spot.at + self.draw.scale(20 * SECOND, 300 * SECOND);
+        self.silence(spot, until);
+        until
+    }
+
+    /// Cuts off one host, or stops it, for most of the chaos. No other fault comes, because a
+    /// restart would also reset the counters and queues that grow meanwhile.
+    pub(super) fn add_long_outage(&mut self) {
+        self.kind = FaultKind::LongSilence;
+        let at = self.draw.number(self.span / 30, self.span / 10);
+        let host = self.pick(&self.targets(at));
+        let until = self.span - self.draw.number(0, self.span / 10);
+        // A host whose process is dead refuses connections, so its peers retry faster.
+        if self.allowed.contains(&FaultKind::Kill) && self.draw.one_in(3) {
+            self.push(Scheduled::of_host(at, until, host, HostFault::Kill), Action::Plain);
+        } else {
+            self.silence(Spot { at, host }, until);
+        }
+    }
+
+    fn silence(&mut self, Spot { at, host }: Spot, until: u64) {
         let from = vec![host];
         let to = self.draw.others(&from);
         let fault = if self.draw.one_in(2) || to.is_empty() {
@@ -38,7 +58,6 @@ impl Planner<'_> {
             Fault::Cut { from, to, one_way: false }
         };
         self.push(Timed { at, until, fault }.into(), Action::Plain);
-        until
     }
 
     pub(super) fn crash(&mut self, Spot { at, host }: Spot, how: HostFault) {

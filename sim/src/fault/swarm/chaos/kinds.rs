@@ -8,22 +8,32 @@ use crate::fault::FaultKind::{self, *};
 const SHARES: [u32; 3] = [300_000, 500_000, 700_000];
 /// The same for a strict world, in which some seeds have only two or three kinds.
 const STRICT_SHARES: [u32; 4] = [100_000, 300_000, 500_000, 700_000];
+/// The kinds whose probability is higher by [`FAVOUR`] in a strict world. They need many tries, or
+/// come only once or twice in a run.
+const FAVOURED: [FaultKind; 6] =
+    [PowerOffInWrite, LostHost, CutInSend, CrashInSend, DiskError, DamagedByte];
+const FAVOUR: u32 = 200_000;
 /// The time from which a chaos is meant to test long outages.
-const LONG_SPAN_MIN: u64 = 120 * SECOND;
+const LONG_SPAN_MIN: u64 = 180 * SECOND;
 
-/// The kinds that end processes.
-const RESTARTS: [FaultKind; 7] =
-    [Kill, PowerOff, PowerOffInWrite, MassCrash, RollingRestart, LostHost, CrashInSend];
+/// The kinds that restart processes.
+const RESTARTS: [FaultKind; 6] =
+    [Kill, PowerOff, PowerOffInWrite, MassCrash, RollingRestart, CrashInSend];
 /// The kinds at which many programs exit.
 const ERRORS: [FaultKind; 4] = [FullDisk, FailingDisk, DiskError, AcceptError];
 
 impl Planner<'_> {
     pub(super) fn usual_kinds(&mut self) -> Vec<FaultKind> {
         let share = self.pick(&SHARES);
-        self.enable(share)
+        self.enable(|_| share)
     }
 
     pub(super) fn strict_kinds(&mut self) -> Vec<FaultKind> {
+        let is_long = self.span >= LONG_SPAN_MIN && self.allowed.contains(&LongSilence);
+        if is_long && self.draw.one_in(2) {
+            self.add_long_outage();
+            return Vec::new();
+        }
         match self.index(10) {
             // A restart repairs damaged state before a story can notice it.
             6 => self.forbid(&RESTARTS),
@@ -36,12 +46,7 @@ impl Planner<'_> {
             _ => {}
         }
         let share = self.pick(&STRICT_SHARES);
-        let mut enabled = self.enable(share);
-        let is_long = self.span >= LONG_SPAN_MIN && self.allowed.contains(&LongSilence);
-        if is_long && !enabled.contains(&LongSilence) && self.draw.one_in(2) {
-            enabled.push(LongSilence);
-        }
-        enabled
+        self.enable(|kind| if FAVOURED.contains(&kind) { share + FAVOUR } else { share })
     }
 
     /// Removes `kinds` from the allowed ones, unless no recurring kind would be left.
@@ -51,12 +56,12 @@ impl Planner<'_> {
         }
     }
 
-    /// Enables each allowed kind with the probability `share`, and at least one that recurs.
-    fn enable(&mut self, share: u32) -> Vec<FaultKind> {
+    /// Enables each allowed kind with its probability, and at least one that recurs.
+    fn enable(&mut self, share_of: impl Fn(FaultKind) -> u32) -> Vec<FaultKind> {
         let mut enabled = Vec::new();
         for kind in self.allowed.clone() {
             // The order of the starts hides no other bug.
-            let share = if kind == StartOrder { 900_000 } else { share };
+            let share = if kind == StartOrder { 900_000 } else { share_of(kind) };
             if self.choose(family_of(kind), Odds::chance(share)) > 0 {
                 enabled.push(kind);
             }

@@ -17,10 +17,12 @@ impl Planner<'_> {
     }
 
     pub(super) fn crash_in_send(&mut self, spot: Spot) {
-        let trigger = self.send_trigger(spot.host);
         let cuts_power = self.allowed.contains(&PowerOff) && self.draw.one_in(2);
         let how = if cuts_power { HostFault::PowerOff } else { HostFault::Kill };
-        self.add_with(trigger, |it| it.crash(spot, how));
+        for host in self.one_or_all(spot) {
+            let trigger = self.send_trigger(host);
+            self.add_with(trigger, |it| it.crash(Spot { host, ..spot }, how));
+        }
     }
 
     pub(super) fn second_fault(&mut self, spot: Spot) {

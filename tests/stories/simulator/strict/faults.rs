@@ -1,0 +1,135 @@
+//! The faults of a strict world. `cron` has a bug for each new kind.
+
+use std::collections::BTreeSet;
+use std::io::Write as _;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use chinwag::{NodeRuntime, service};
+use chinwag_sim::fault::DiskFault;
+use chinwag_sim::{Chaos, FaultKind, Process, World, check, millis, secs};
+use chinwag_tests::reports::{assert_says, report};
+
+use super::super::chaos::{crashes, idle, only};
+use super::{Result, cannot_terminate, two};
+
+/// Returns the number of seeds of 100 in which `story` returns true.
+fn percent(story: impl AsyncFn(World) -> bool + Sync) -> usize {
+    let seeds = Mutex::new(BTreeSet::new());
+    check(0..100, async |world: World| {
+        if story(world.clone()).await {
+            seeds.lock().expect("no panic").insert(world.seed());
+        }
+    });
+    seeds.into_inner().expect("no panic").len()
+}
+
+/// Syncs an entry after a second, and then a commit record. Only host 0 uses `unblock`.
+async fn commits(world: World, process: Process<()>) -> Result<()> {
+    let disk = process.disk();
+    let mut files = [disk.append("entry")?, disk.append("commit")?];
+    disk.sync_dir(".")?;
+    process.ready(());
+    world.run_for(secs(1)).await;
+    let mut commit =
+        || files.iter_mut().try_for_each(|it| it.write_all(b"data").and(it.sync_all()));
+    if process.host() == 0 { disk.unblock(commit).await } else { commit() }?;
+    std::future::pending().await
+}
+
+#[test]
+fn a_power_cut_loses_the_data_of_a_sync_until_it_returns() {
+    let hang = DiskFault::SlowSyncs(Duration::MAX);
+    for (is_strict, fault, cut_at, lost) in [
+        (false, hang, 3, 0..=0),
+        (true, hang, 3, 50..=99),
+        (true, hang, 6, 0..=0),
+        (true, DiskFault::SlowSyncs(millis(1_500)), 2, 50..=99),
+        (true, DiskFault::SlowSyncs(millis(1_500)), 3, 0..=0),
+        (true, DiskFault::Slow(millis(700)), 2, 50..=99),
+    ] {
+        let found = percent(async |world| {
+            if is_strict {
+                world.strict();
+            }
+            two(&world, commits).await;
+            let host = world.choose(2);
+            world.now_goes_wrong().lasting(secs(5)).disk(host, fault);
+            world.at(secs(cut_at)).power_off(host);
+            world.run_for(secs(7)).await;
+            let is_lost = world.disk(host).read("entry").unwrap() != b"data";
+            assert!(!is_lost || world.disk(host).read("commit").unwrap().is_empty());
+            is_lost
+        });
+        assert!(lost.contains(&found), "{fault:?}, cut at {cut_at} s: {found} %");
+    }
+}
+
+#[test]
+fn many_seeds_crash_no_host() {
+    let found = percent(async |world| {
+        world.strict();
+        idle(&world).await;
+        crashes(&world, Chaos::lasting(secs(60)), secs(60)).await.is_empty()
+    });
+    assert!((35..70).contains(&found), "{found} %");
+}
+
+#[test]
+#[ignore = "slow"]
+fn chaos_finds_a_shutdown_that_always_fails() {
+    let text = report(0..100, async |world: World| {
+        world.strict();
+        world.chaos(Chaos::lasting(secs(30)));
+        two(&world, cannot_terminate).await;
+        world.run_for(secs(30)).await;
+        world.calm().converges_within(secs(120)).await;
+    });
+    assert_says(&text, &["fails: shutdown: ", "(RollingRestart)"]);
+}
+
+#[test]
+fn one_byte_of_one_host_is_damaged() {
+    check(0..10, |world| async move {
+        world.strict();
+        idle(&world).await;
+        for disk in [0, 1, 2].map(|host| world.disk(host)) {
+            disk.write("file", [7; 100]).unwrap();
+            disk.open("file").unwrap().sync_all().unwrap();
+        }
+        crashes(&world, only(60, FaultKind::DamagedByte), secs(60)).await;
+        let bytes = (0..3).flat_map(|host| world.disk(host).read("file").unwrap());
+        assert_eq!(bytes.filter(|byte| *byte != 7).count(), 1);
+    });
+}
+
+#[derive(Default)]
+struct Transfers {
+    is_half_done: AtomicBool,
+}
+
+#[service(name = "transfers")]
+impl Transfers {
+    #[method(name = "run")]
+    async fn run(&self) {
+        assert!(!self.is_half_done.swap(true, Relaxed), "a transfer is half done");
+        NodeRuntime::current().sleep(millis(2)).await;
+        self.is_half_done.store(false, Relaxed);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_cut_cancels_a_brief_handler_halfway() {
+    let text = report(0..20, async |world: World| {
+        world.strict();
+        world.chaos(only(30, FaultKind::CutInSend));
+        let nodes = world.cluster(2, |node| node.add_service(Transfers::default())).await;
+        while world.now() < secs(30) {
+            _ = TransfersClient(nodes[0].client(2)).run().await;
+            world.run_for(millis(500)).await;
+        }
+    });
+    assert_says(&text, &["a transfer is half done", "% of a send (CutInSend)"]);
+}
