@@ -58,8 +58,8 @@ jobs:
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
         run: >
-          cargo test --locked --profile whole -p chinwag-tests --test store on_disk::a_file_holds
-          -- --include-ignored
+          cargo test --locked --profile whole -p chinwag-tests --test store
+          -- --include-ignored on_disk::a_file_holds on_disk::under_chaos
       - name: Raft, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499

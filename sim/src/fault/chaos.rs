@@ -130,6 +130,7 @@ pub enum FaultKind {
     CrashInSend,
     /// A fault comes soon after a process starts or ends, declares a member dead, or begins a slow
     /// sync. It is a kill, a power cut, a pause or a partition, as far as those kinds are allowed.
+    /// It may also crash a host first, to hit its next start.
     SecondFault,
     /// One open, read, write or sync of a disk fails, and the next one works.
     DiskError,

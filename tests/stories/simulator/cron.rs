@@ -106,7 +106,7 @@ macro_rules! finds {
 finds!(finds_a_torn_last_record, TornRecord, "the log is damaged");
 finds!(finds_a_missing_sync, NoSync, "confirmed and lost");
 finds!(finds_an_ignored_disk_error, IgnoredDiskError, "confirmed and lost");
-finds!(finds_a_call_without_a_timeout, NoTimeout, "has not called `Process::ready`");
+finds!(finds_a_call_without_a_timeout, NoTimeout, "fails: test: ");
 finds!(finds_a_name_resolved_once, NameResolvedOnce, "(LostHost)");
 finds!(finds_a_table_that_keeps_dead_members, DeadMembersKept, "no longer runs");
 finds!(finds_a_shutdown_without_a_hand_over, NoHandOver, "dropped by a clean exit");

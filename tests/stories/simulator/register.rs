@@ -272,7 +272,7 @@ fn the_environment_has_the_last_word() {
         let lines = text.lines().skip_while(|line| !line.starts_with("chinwag-sim: seed "));
         lines
             .take_while(|line| !line.trim_start().starts_with("look at it in:"))
-            .map(str::to_owned)
+            .map(|line| line.replace("it needs: ", "it has: "))
             .collect()
     };
     let after = |text: &str, words: &str| {

@@ -48,8 +48,10 @@ pub(crate) fn plan(
         faults: Vec::new(),
     };
     let kinds = if is_strict { planner.strict_kinds() } else { planner.usual_kinds() };
-    // Faults of any kind come about every 1 to 6 s.
-    let mean_gap = planner.draw.scale(SECOND, 6 * SECOND) * kinds.len() as u64;
+    // Faults of any kind come about every 1 to 6 s. Those of a strict world come on top, because
+    // most of them are brief, or never fire.
+    let counted = kinds.iter().filter(|kind| !kind.needs_strict()).count().max(1);
+    let mean_gap = planner.draw.scale(SECOND, 6 * SECOND) * counted as u64;
     // Losses are drawn first, so that later faults can hit the replacements.
     let (losses, others): (Vec<_>, Vec<_>) =
         kinds.into_iter().partition(|kind| *kind == FaultKind::LostHost);

@@ -138,7 +138,7 @@ fn the_race_of_the_example_is_found_shrunk_and_replayed() {
     assert_says(&text, &["was sold twice"]);
     assert_eq!(text.matches("\n  it needs: ").count(), 1, "one fault of four is left: {text}");
     let (failure, _) = text.split_once("repeat it with").expect("a command");
-    assert_says(&replay(token_of(&text)), &[failure]);
+    assert_says(&replay(token_of(&text)), &[&failure.replace("it needs: ", "it has: ")]);
 }
 
 #[test]

@@ -8,10 +8,10 @@ use crate::fault::FaultKind::{self, *};
 const SHARES: [u32; 3] = [300_000, 500_000, 700_000];
 /// The same for a strict world, in which some seeds have only two or three kinds.
 const STRICT_SHARES: [u32; 4] = [100_000, 300_000, 500_000, 700_000];
-/// The kinds whose probability is higher by [`FAVOUR`] in a strict world. They need many tries, or
-/// come only once or twice in a run.
-const FAVOURED: [FaultKind; 6] =
-    [PowerOffInWrite, LostHost, CutInSend, CrashInSend, DiskError, DamagedByte];
+/// The kinds whose probability is higher by up to [`FAVOUR`] in a strict world. They need many
+/// tries, or come only once or twice in a run.
+const FAVOURED: [FaultKind; 7] =
+    [PowerOffInWrite, LostHost, CutInSend, CrashInSend, SecondFault, DiskError, DamagedByte];
 const FAVOUR: u32 = 200_000;
 /// The time from which a chaos is meant to test long outages.
 const LONG_SPAN_MIN: u64 = 180 * SECOND;
@@ -46,7 +46,8 @@ impl Planner<'_> {
             _ => {}
         }
         let share = self.pick(&STRICT_SHARES);
-        self.enable(|kind| if FAVOURED.contains(&kind) { share + FAVOUR } else { share })
+        let favoured = share + share.min(FAVOUR);
+        self.enable(|kind| if FAVOURED.contains(&kind) { favoured } else { share })
     }
 
     /// Removes `kinds` from the allowed ones, unless no recurring kind would be left.

@@ -17,8 +17,7 @@ impl Planner<'_> {
     }
 
     pub(super) fn crash_in_send(&mut self, spot: Spot) {
-        let cuts_power = self.allowed.contains(&PowerOff) && self.draw.one_in(2);
-        let how = if cuts_power { HostFault::PowerOff } else { HostFault::Kill };
+        let how = self.way_of_crash();
         for host in self.one_or_all(spot) {
             let trigger = self.send_trigger(host);
             self.add_with(trigger, |it| it.crash(Spot { host, ..spot }, how));
@@ -30,6 +29,10 @@ impl Planner<'_> {
         kinds.retain(|kind| self.allowed.contains(kind));
         if kinds.is_empty() {
             return;
+        }
+        // Other kinds seldom restart the very host that is watched.
+        if kinds.contains(&Kill) && self.draw.one_in(2) {
+            return self.crash_twice(spot);
         }
         for watched in self.one_or_all(spot) {
             let kind = self.pick(&kinds);
@@ -49,6 +52,21 @@ impl Planner<'_> {
                 _ => it.partition(spot),
             });
         }
+    }
+
+    /// Crashes a host, and does so again during its next start.
+    fn crash_twice(&mut self, spot: Spot) {
+        let first = self.way_of_crash();
+        let second = self.way_of_crash();
+        let delay = self.draw.scale(MILLI, SECOND);
+        let trigger = Trigger { delay, ..self.trigger(spot.host, Cue::Start) };
+        self.crash(spot, first);
+        self.add_with(trigger, |it| it.crash(spot, second));
+    }
+
+    fn way_of_crash(&mut self) -> HostFault {
+        let cuts_power = self.allowed.contains(&PowerOff) && self.draw.one_in(2);
+        if cuts_power { HostFault::PowerOff } else { HostFault::Kill }
     }
 
     pub(super) fn disk_error(&mut self, spot: Spot) {
