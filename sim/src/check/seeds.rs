@@ -184,7 +184,7 @@ fn check_input<S: Future<Output = ()>>(test: &Test, bytes: &[u8], story: impl Fn
         // A panic that was caught, as in a handler, fails only a strict run. Raise it again so
         // that a fuzzer still sees it.
         (None, Some(panic)) if !outcome.is_strict => {
-            _ = catch_unwind(AssertUnwindSafe(|| fail("panic", &panic)))
+            _ = catch_unwind(AssertUnwindSafe(|| fail("panic", &panic)));
         }
         (None, _) => {}
     }
