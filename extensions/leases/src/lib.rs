@@ -28,6 +28,7 @@ pub mod machine;
 #[allow(unreachable_pub, reason = "the feature `fuzzing` exports it")]
 mod machine;
 mod marks;
+mod needs;
 pub mod operator;
 mod peers;
 mod readiness;
