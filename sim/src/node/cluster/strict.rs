@@ -65,7 +65,7 @@ impl Cluster {
     }
 
     /// Returns whether the cluster is healthy, and no earlier fault has left the process of `host`
-    /// a broken file or connection. It is for the moment at which the process is asked to terminate.
+    /// a broken file or connection. Call it when the process is asked to terminate.
     pub(super) fn is_fit_for_shutdown(&self, host: u32) -> bool {
         let is_harmed = self.engine.with(|state| {
             state.host_state(host).disk.has_failed || state.holds_broken_stream(host)
