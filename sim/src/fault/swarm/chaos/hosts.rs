@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{MILLI, Planner, Replacement, SECOND, Spot};
-use crate::fault::{Action, DiskFault, Fault, HostFault, Nodes, Scheduled, Timed};
+use crate::fault::{Action, DiskFault, Fault, FaultKind, HostFault, Nodes, Scheduled, Timed};
 
 /// The time for which a power cut waits for its write.
 const ARMED_FOR: u64 = 60 * SECOND;
@@ -28,8 +28,28 @@ impl Planner<'_> {
         self.add(at, fault);
     }
 
-    pub(super) fn long_silence(&mut self, Spot { at, host }: Spot) -> u64 {
-        let until = at + self.draw.scale(20 * SECOND, 300 * SECOND);
+    pub(super) fn long_silence(&mut self, spot: Spot) -> u64 {
+        let until = spot.at + self.draw.scale(20 * SECOND, 300 * SECOND);
+        self.silence(spot, until);
+        until
+    }
+
+    /// Cuts off one host, or stops it, for most of the chaos. No other fault comes, because a
+    /// restart would also reset the counters and queues that grow meanwhile.
+    pub(super) fn add_long_outage(&mut self) {
+        self.kind = FaultKind::LongSilence;
+        let at = self.draw.number(self.span / 30, self.span / 10);
+        let host = self.pick(&self.targets(at));
+        let until = self.span - self.draw.number(0, self.span / 10);
+        // A host whose process is dead refuses connections, so its peers retry faster.
+        if self.allowed.contains(&FaultKind::Kill) && self.draw.one_in(3) {
+            self.push(Scheduled::of_host(at, until, host, HostFault::Kill), Action::Plain);
+        } else {
+            self.silence(Spot { at, host }, until);
+        }
+    }
+
+    fn silence(&mut self, Spot { at, host }: Spot, until: u64) {
         let from = vec![host];
         let to = self.draw.others(&from);
         let fault = if self.draw.one_in(2) || to.is_empty() {
@@ -38,7 +58,6 @@ impl Planner<'_> {
             Fault::Cut { from, to, one_way: false }
         };
         self.push(Timed { at, until, fault }.into(), Action::Plain);
-        until
     }
 
     pub(super) fn crash(&mut self, Spot { at, host }: Spot, how: HostFault) {
@@ -48,7 +67,7 @@ impl Planner<'_> {
 
     pub(super) fn power_off_in_write(&mut self, spot: Spot) {
         let until = spot.at + ARMED_FOR;
-        for host in self.disks(spot) {
+        for host in self.one_or_all(spot) {
             let cut = Scheduled::of_host(spot.at, until, host, HostFault::PowerOffInWrite);
             let down_for = self.draw.scale(50 * MILLI, 6 * SECOND);
             self.push(cut, Action::CutInWrite { down_for });
@@ -104,6 +123,11 @@ impl Planner<'_> {
         self.spoil_disk(spot, fault);
     }
 
+    pub(super) fn damaged_byte(&mut self, spot: Spot) {
+        let place = self.draw.number(0, 1 << 20);
+        self.add_action(spot, 0, Action::DamageByte { place });
+    }
+
     /// Steps a clock by `ms_min` to `ms_max` in either direction. Its drift adds at most 6 ms.
     pub(super) fn wrong_clock(&mut self, Spot { at, host }: Spot, ms_min: u64, ms_max: u64) {
         let step_ms = i64::from(self.draw.parts(ms_min, ms_max)) * self.pick(&[1, -1]);
@@ -113,7 +137,7 @@ impl Planner<'_> {
     }
 
     fn spoil_disk(&mut self, spot: Spot, fault: DiskFault) {
-        let hosts = self.disks(spot);
+        let hosts = self.one_or_all(spot);
         // A service may do nothing while all its disks fail, which would hide other bugs.
         let longest = if hosts.len() > 1 { 7 * SECOND } else { 30 * SECOND };
         for host in hosts {
@@ -123,8 +147,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Draws the hosts for a fault of disks. Often they are all, because only one host may write.
-    fn disks(&mut self, spot: Spot) -> Nodes {
+    /// Draws the hosts for a fault. Often they are all, because only one host may be doing work.
+    pub(super) fn one_or_all(&mut self, spot: Spot) -> Nodes {
         if self.draw.one_in(2) { self.targets(spot.at) } else { vec![spot.host] }
     }
 
