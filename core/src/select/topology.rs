@@ -149,7 +149,8 @@ impl Topology {
     #[must_use]
     pub fn part(&self, before: Option<&Self>, mut is_in: impl FnMut(NodeId) -> bool) -> Self {
         let has_local = self.has_local && is_in(self.local);
-        self.derive(before, has_local, self.candidates().filter(|member| is_in(member.id)))
+        let members = self.candidates().filter(|member| is_in(member.id));
+        self.derive(before, has_local, members.collect())
     }
 
     /// Returns a topology in which the local node is selected like any member, if it
@@ -159,7 +160,7 @@ impl Topology {
     #[must_use]
     pub fn including_local(&self, before: Option<&Self>) -> Self {
         let local = self.has_local.then(|| (self.local, self.local_data_center()).into());
-        self.derive(before, false, self.candidates().chain(local))
+        self.derive(before, false, sorted(self.candidates().chain(local).collect()))
     }
 
     fn candidates(&self) -> impl Iterator<Item = Candidate<'_>> {
@@ -173,21 +174,11 @@ impl Topology {
         })
     }
 
-    fn derive<'a>(
-        &self,
-        before: Option<&Self>,
-        has_local: bool,
-        members: impl Iterator<Item = Candidate<'a>>,
-    ) -> Self {
+    /// Builds a topology of the [`sorted`] `list` that shares the loads of this one.
+    fn derive(&self, before: Option<&Self>, has_local: bool, list: Vec<Candidate<'_>>) -> Self {
         let local_dc = self.local_data_center();
         let local = (self.local, has_local);
-        let mut part = Self::build((before, self.seed), self.version, local, local_dc, members);
-        for member in &mut part.members {
-            if let Some(load) = self.load(member.id) {
-                member.load = Arc::clone(load);
-            }
-        }
-        part
+        Self::of_list((before, self.seed), self.version, local, local_dc, list, Some(self))
     }
 
     fn build<'a>(
@@ -200,22 +191,20 @@ impl Topology {
         // A guest may have the id of a member.
         let is_other = |member: &Candidate<'_>| !has_local || member.id != local;
         let others = members.into_iter().map(Into::into).filter(is_other);
-        let list = others.take(u32::MAX as usize).collect();
-        Self::of_list((before, seed), version, (local, has_local), local_dc, list)
+        let list = sorted(others.take(u32::MAX as usize).collect());
+        Self::of_list((before, seed), version, (local, has_local), local_dc, list, before)
     }
 
-    /// The part of `build` without type parameters, so that its sorts are compiled once.
+    /// Builds a topology of the [`sorted`] `list`. Its members keep the loads that they have in
+    /// `loads`. It has no type parameters, so that its sorts are compiled once.
     fn of_list(
         (before, seed): (Option<&Self>, Option<u64>),
         version: u64,
         (local, has_local): (NodeId, bool),
         local_dc: &str,
-        mut list: Vec<Candidate<'_>>,
+        list: Vec<Candidate<'_>>,
+        loads: Option<&Self>,
     ) -> Self {
-        list.sort_by_key(|member| member.id); // stable: of equal ids the first stays first
-        list.dedup_by_key(|member| member.id);
-        list.sort_by_key(|member| member.data_center); // stable: by id within a data centre
-
         let mut zones: Vec<Zone> = Vec::new();
         for of_zone in list.chunk_by(|one, next| one.data_center == next.data_center) {
             let start = zones.last().map_or(0, |zone| zone.start + zone.len);
@@ -229,7 +218,7 @@ impl Topology {
                 at
             }
         };
-        let load = |id| before.and_then(|topology| topology.load(id)).cloned().unwrap_or_default();
+        let load = |id| loads.and_then(|topology| topology.load(id)).cloned().unwrap_or_default();
         let mut by_id: Vec<_> = list.iter().enumerate().map(|(at, of)| (of.id, at)).collect();
         by_id.sort_unstable();
         let mut by_distance: Vec<u32> = (0..u32_of(zones.len())).collect();
@@ -329,19 +318,27 @@ impl Topology {
 
     /// Returns the members other than `id`, in cyclic order from `id` on.
     #[doc(hidden)]
+    #[inline]
     pub fn after(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
-        self.index(id).into_iter().flat_map(|at| self.around(at, 0..self.len()))
+        self.around(self.index(id).map(|at| (at, 0..self.len())))
     }
 
     /// Returns the members of [`Topology::after`] that are in the data centre of `id`.
     #[doc(hidden)]
+    #[inline]
     pub fn after_in_data_center(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
         let zone = |at| self.zones.iter().map(Zone::range).find(|zone| zone.contains(&at));
-        self.index(id).and_then(|at| Some(self.around(at, zone(at)?))).into_iter().flatten()
+        self.around(self.index(id).and_then(|at| Some((at, zone(at)?))))
     }
 
-    fn around(&self, at: usize, range: Range<usize>) -> impl Iterator<Item = NodeId> {
-        (at + 1..range.end).chain(range.start..at).map(|member| self.id_at(member))
+    /// Returns the other members of a range of indices, in cyclic order from one index on.
+    #[inline]
+    fn around(&self, place: Option<(usize, Range<usize>)>) -> impl Iterator<Item = NodeId> {
+        let (later, earlier) = match place {
+            Some((at, range)) => (at + 1..range.end, range.start..at),
+            None => (0..0, 0..0),
+        };
+        self.members[later].iter().chain(&self.members[earlier]).map(|member| member.id)
     }
 
     fn index(&self, id: NodeId) -> Option<usize> {
@@ -508,6 +505,14 @@ impl Zone {
     fn range(&self) -> Range<usize> {
         self.start as usize..self.start as usize + self.len as usize
     }
+}
+
+/// Returns `list` by data centre and then by id, with only the first of duplicate ids.
+fn sorted(mut list: Vec<Candidate<'_>>) -> Vec<Candidate<'_>> {
+    list.sort_by_key(|member| member.id); // stable: of equal ids the first stays first
+    list.dedup_by_key(|member| member.id);
+    list.sort_by_key(|member| member.data_center); // stable: by id within a data centre
+    list
 }
 
 /// The names that are hashed into the start positions of the two round-robin cursors over data

@@ -481,9 +481,13 @@ impl Connection {
     pub fn flush(&self) -> Flush {
         let open = self.calls.begun_count() + self.inbound.open_count();
         let (ready, len) = (self.scheduler.ready_count(), self.frame_buffer.len());
-        if self.is_grant_due() || self.pending.is_freed {
+        let is_empty = len == 0 && !self.scheduler.is_ready();
+        // Each large request that ends makes a report due, so a report shares the write of the
+        // answers. A stream's sender may be idle until it gets its grant.
+        let must_grant = (is_empty || self.streams.is_grant_due()) && self.is_grant_due();
+        if must_grant || self.pending.is_freed {
             Flush::Now
-        } else if len == 0 && !self.scheduler.is_ready() {
+        } else if is_empty {
             Flush::Nothing
         } else if len + self.scheduler.len() >= FLUSH_LEN
             || self.frame_buffer.batch() + ready >= open

@@ -3,13 +3,14 @@
 //!
 //! ```text
 //!   stream --> slab --> small bodies, copied into the arena
-//!        \--> large body's own buffer, from the pool
+//!        |        \--> medium bodies, each copied into its own buffer from the pool
+//!        \--> longer bodies, each read into its own buffer from the pool
 //! ```
 //!
-//! The *slab* is the main read buffer. One read can put many small frames into it, and it grows
-//! when reads fill it. A body above [`COPY_LEN_MAX`] gets its own buffer, and the rest of the body
-//! is read directly into that. The buffer's size follows the bytes received of this and recent
-//! bodies, not the announced length.
+//! The *slab* is the main read buffer. One read can put many frames into it, and it grows when
+//! reads fill it. A body above [`COPY_LEN_MAX`] is *large*, and gets its own buffer. Above
+//! [`BATCHED_LEN_MAX`], the rest of the body is read directly into that. The buffer's size follows
+//! the bytes received of this and recent bodies, not the announced length.
 //!
 //! A frame's *extension* is the metadata between its header and its body. A *lane* is a slot in
 //! which one fragmented message is reassembled.
@@ -38,9 +39,12 @@ const SLAB_LEN_MIN: usize = 2_048;
 /// The factor by which the read buffer and a large body's buffer grow. With 4, growing copies a
 /// third of a body in total. With 2, it would copy the whole body once.
 const GROWTH: usize = 4;
-/// The byte limit on the read that follows a large frame. It covers the next header, but little of
-/// a large body, which would have to be copied out. If small frames follow instead, that costs one
-/// more read.
+/// The longest body, in bytes, that is read through the main read buffer. One read then brings
+/// several requests, and their answers share a write. That saves more than the copy costs.
+const BATCHED_LEN_MAX: usize = 32 * 1_024;
+/// The byte limit on the read that follows a directly read frame. It covers the next header, but
+/// little of its body, which would have to be copied out. If small frames follow instead, that
+/// costs one more read.
 const AFTER_LARGE_LEN: usize = 4 * 1_024;
 /// Spare bytes at the end of a large body's buffer. Bytes read into them are moved back to the main
 /// read buffer.
@@ -51,6 +55,7 @@ const OVER_LEN: usize = 64;
 /// The largest initial size of a large body's buffer, in bytes, unless large bodies arrived
 /// recently.
 const LARGE_FIRST_LEN: usize = 64 * 1024;
+const _: () = assert!(BATCHED_LEN_MAX <= LARGE_FIRST_LEN, "a batched body's buffer never grows");
 /// The most bytes of consecutive small (fast-path) frames that are copied out of the read buffer at
 /// once, unless the first frame is longer. If one of them leaves the fast path, the rest are copied
 /// again.
@@ -93,8 +98,8 @@ pub struct Receiver {
     has_greeted: bool,
     /// Whether the read buffer is too short: the last read filled it to its end, so it should grow.
     is_short: bool,
-    /// Whether the last frame was large. The next read is then kept short, because another large
-    /// body would have to be copied out of the read buffer.
+    /// Whether the last frame was read directly. The next read is then kept short, because another
+    /// such body would have to be copied out of the read buffer.
     is_after_large: bool,
     /// The start of the unparsed bytes, which are `slab[start..end]`.
     start: usize,
@@ -133,19 +138,19 @@ impl Receiver {
 
     /// Returns the buffer into which to read the next bytes from the socket. It is never empty.
     pub fn buffer(&mut self) -> &mut [u8] {
-        if self.large.is_none() && !self.reassembly.is_reading() {
+        if !self.large.as_ref().is_some_and(Large::is_direct) && !self.reassembly.is_reading() {
             self.make_room();
         }
         let room = self.room();
         match (&mut self.large, self.reassembly.reading()) {
-            (Some(large), _) => large.room(usize::MAX),
-            (None, Some((large, rest))) => large.room(rest),
-            (None, None) => &mut self.slab[self.end..self.end + room],
+            (Some(large), _) if large.is_direct() => large.room(usize::MAX),
+            (_, Some((large, rest))) => large.room(rest),
+            (_, None) => &mut self.slab[self.end..self.end + room],
         }
     }
 
     /// Returns how many bytes the next read may put into the main read buffer: its free space, but
-    /// at most `AFTER_LARGE_LEN` right after a large frame.
+    /// at most `AFTER_LARGE_LEN` right after a directly read frame.
     fn room(&self) -> usize {
         let room = self.slab.len() - self.end;
         if self.is_after_large && self.end == 0 { room.min(AFTER_LARGE_LEN) } else { room }
@@ -219,7 +224,9 @@ impl Receiver {
     /// Records that `len` bytes were read into [`Receiver::buffer`]. Returns `len`, capped at the
     /// length of that buffer.
     pub(crate) fn filled(&mut self, len: usize) -> usize {
-        if let Some(large) = &mut self.large {
+        if let Some(large) = &mut self.large
+            && large.is_direct()
+        {
             let len = len.min(large.room(usize::MAX).len());
             large.fill(len, &mut self.pool);
             return len;
@@ -231,6 +238,9 @@ impl Receiver {
         let len = len.min(room);
         self.is_short = len == self.slab.len() - self.end;
         self.end += len;
+        if let Some(large) = &mut self.large {
+            self.start += large.copy_from(&self.slab[self.start..self.end]);
+        }
         self.discard();
         len
     }
@@ -422,15 +432,14 @@ impl Receiver {
         }
         let extension = self.decode_extension(header)?;
         self.start += body_at;
-        self.is_after_large = true;
         let target = header.body_padded();
         let here = (self.end - self.start).min(target);
         let first = len_of_buffer(target, self.first_len_max().max(here));
-        let mut buffer = self.pool.take(target + OVER_LEN).unwrap_or_else(|| Pool::fresh(first));
-        buffer[..here].copy_from_slice(&self.slab[self.start..self.start + here]);
-        self.start += here;
-        let mut large = Large { header, extension, since: now, buffer, filled: here, target };
+        let buffer = self.pool.take(target + OVER_LEN).unwrap_or_else(|| Pool::fresh(first));
+        let mut large = Large { header, extension, since: now, buffer, filled: 0, target };
+        self.start += large.copy_from(self.waiting());
         large.grow(&mut self.pool);
+        self.is_after_large = large.is_direct();
         self.large = Some(large);
         Ok(self.finished())
     }
@@ -472,6 +481,19 @@ impl Receiver {
 }
 
 impl Large {
+    /// Returns whether an unfragmented body is read from the socket directly into its own buffer.
+    fn is_direct(&self) -> bool {
+        self.target > BATCHED_LEN_MAX
+    }
+
+    /// Appends the front of `bytes`, up to the body's end, and returns the number of bytes taken.
+    fn copy_from(&mut self, bytes: &[u8]) -> usize {
+        let len = bytes.len().min(self.target - self.filled);
+        self.buffer[self.filled..][..len].copy_from_slice(&bytes[..len]);
+        self.filled += len;
+        len
+    }
+
     /// Returns the part of the buffer for the next read, at most `len_max` bytes. For an
     /// unfragmented body it may reach a little past the body's end.
     pub(crate) fn room(&mut self, len_max: usize) -> &mut [u8] {

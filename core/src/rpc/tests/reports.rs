@@ -27,6 +27,18 @@ fn reporting() -> Pair {
     pair_of(tight(), [true; 2])
 }
 
+#[test]
+fn a_report_waits_for_the_write_of_the_answers_but_goes_alone_at_once() {
+    let mut pair = reporting();
+    let (_, first) = pair.call(&[7; 8_300]);
+    pair.call(&[7; 8_300]);
+    pair.call(&[7; 8_300]);
+    assert!(pair.b.is_grant_due());
+    assert_eq!(pair.b.flush(), Flush::Now);
+    pair.b.respond(pair.now, first, Ok(Body::EMPTY)).expect("open");
+    assert_eq!(pair.b.flush(), Flush::AfterTurn);
+}
+
 fn numbered(number: u32, len: usize) -> Vec<u8> {
     let mut body = number.to_le_bytes().to_vec();
     body.resize(len, 0);

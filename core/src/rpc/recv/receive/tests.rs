@@ -127,3 +127,39 @@ fn an_announced_length_is_believed_as_far_as_recent_bodies_reach() {
         kept.push(receiver.finished().expect("whole"));
     }
 }
+
+#[test]
+fn one_read_brings_several_medium_bodies_and_each_holds_only_its_own_buffer() {
+    for body_len in [8_193, 8_300, 16_384, 32_768] {
+        let header =
+            FrameHeader { body_len, extension_len: 16, ..FrameHeader::new(Kind::Request, 1) };
+        let frame =
+            |fill| [&header.encode()[..], &[0; 16], &vec![fill; header.body_padded()]].concat();
+        let bytes: Vec<u8> = (0..64).flat_map(frame).collect();
+        let mut receiver = open();
+        busy(&mut receiver, 10);
+        let mut bodies = Vec::new();
+        let mut rest = &bytes[..];
+        let mut reads = 0;
+        while !rest.is_empty() {
+            let len = receiver.buffer().len().min(rest.len());
+            put(&mut receiver, &rest[..len]);
+            rest = &rest[len..];
+            reads += 1;
+            while let Some(frame) = match receiver.header() {
+                Some(header) => receiver.take(header, Instant::ZERO).expect("an extension"),
+                None => receiver.finished(),
+            } {
+                bodies.push(frame.body);
+            }
+        }
+        assert!(reads <= bytes.len() / Config::default().recv_len + 1, "{reads} of {body_len}");
+        assert_eq!(bodies.len(), 64);
+        receiver.rest();
+        for (fill, body) in (0..).zip(bodies) {
+            assert!(body == vec![fill; body_len as usize]);
+            let held = body.try_into_mut().expect("it shares no buffer").capacity();
+            assert!(held < body_len as usize + 2 * OVER_LEN, "{held} for {body_len}");
+        }
+    }
+}
