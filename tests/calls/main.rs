@@ -20,6 +20,7 @@ mod program;
 mod progress;
 mod reconnect;
 mod sick_members;
+mod traces;
 mod worker;
 mod zeros;
 

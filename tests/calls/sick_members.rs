@@ -2,6 +2,7 @@
 
 mod cluster;
 mod long_polls;
+mod outage;
 mod program;
 mod silence;
 

@@ -35,7 +35,7 @@ use async_io::Async;
 use chinwag::protocol::time::{Instant, Now, WallTime};
 use chinwag::runtime::{
     Listener, Stream, Timer, UdpSocket, WallClock, bind_std_listener, bind_std_udp,
-    limit_tcp_backoff,
+    lift_tcp_unsent_limit, limit_tcp_backoff,
 };
 
 use gate::Gate;
@@ -259,6 +259,10 @@ impl Stream for TcpStream {
 
     fn poll_close(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(self.0.io.get_ref().shutdown(Shutdown::Write))
+    }
+
+    fn lift_unsent_limit(&self) {
+        lift_tcp_unsent_limit(self.0.io.get_ref());
     }
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {

@@ -12,7 +12,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use chinwag::runtime::{
-    Listener, Stream, Timer as _, UdpSocket, bind_std_listener, bind_std_udp, limit_tcp_backoff,
+    Listener, Stream, Timer as _, UdpSocket, bind_std_listener, bind_std_udp,
+    lift_tcp_unsent_limit, limit_tcp_backoff,
 };
 use compio::driver::AsFd;
 use compio::runtime::fd::PollFd;
@@ -221,6 +222,10 @@ impl Stream for Socket<net::TcpStream> {
 
     fn poll_close(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(self.io.shutdown(Shutdown::Write))
+    }
+
+    fn lift_unsent_limit(&self) {
+        lift_tcp_unsent_limit(&*self.io);
     }
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {

@@ -43,6 +43,18 @@ pub fn limit_tcp_backoff(stream: &impl AsFd) {
 #[cfg(not(target_os = "linux"))]
 pub fn limit_tcp_backoff<S>(_stream: &S) {}
 
+/// Removes the limit that [`limit_tcp_backoff`] has set on the unsent bytes of `stream`. An adapter
+/// calls this in [`Stream::lift_unsent_limit`](crate::runtime::Stream::lift_unsent_limit).
+#[cfg(target_os = "linux")]
+pub fn lift_tcp_unsent_limit(stream: &impl AsFd) {
+    // With 0, the host's `net.ipv4.tcp_notsent_lowat` applies.
+    set_option(stream.as_fd(), libc::TCP_NOTSENT_LOWAT, 0);
+}
+
+/// Removes the limit on a stream's unsent bytes on Linux. It does nothing on this system.
+#[cfg(not(target_os = "linux"))]
+pub fn lift_tcp_unsent_limit<S>(_stream: &S) {}
+
 /// Sets an option of TCP, and returns whether the kernel has accepted it.
 #[cfg(target_os = "linux")]
 fn set_option(socket: BorrowedFd<'_>, name: libc::c_int, value: libc::c_int) -> bool {
@@ -61,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernel_takes_little_that_it_cannot_send() {
+    fn the_kernel_takes_little_that_it_cannot_send_until_the_limit_is_lifted() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         socket2::SockRef::from(&listener).set_recv_buffer_size(16 * 1024).expect("it is small");
         let mut stream = TcpStream::connect(listener.local_addr().expect("bound")).expect("open");
@@ -69,5 +81,9 @@ mod tests {
         stream.set_nonblocking(true).expect("a socket");
         let taken: usize = std::iter::from_fn(|| stream.write(&[0; 4096]).ok()).sum();
         assert!((1..300_000).contains(&taken), "{taken}");
+        socket2::SockRef::from(&stream).set_send_buffer_size(1 << 20).expect("a socket");
+        lift_tcp_unsent_limit(&stream);
+        let more: usize = std::iter::from_fn(|| stream.write(&[0; 4096]).ok()).sum();
+        assert!(more > 100_000, "{more}");
     }
 }

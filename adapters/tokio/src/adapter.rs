@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use chinwag::protocol::time::{Instant, Now, WallTime};
 use chinwag::runtime::{
-    Ambient, BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket, WallClock, limit_tcp_backoff,
+    Ambient, BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket, WallClock,
+    lift_tcp_unsent_limit, limit_tcp_backoff,
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::Handle;
@@ -303,6 +304,10 @@ impl Stream for TcpStream {
 
     fn forget_readiness(&mut self) {
         self.is_stale = true;
+    }
+
+    fn lift_unsent_limit(&self) {
+        lift_tcp_unsent_limit(&self.stream);
     }
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {

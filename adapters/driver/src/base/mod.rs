@@ -2,6 +2,7 @@
 //! a node's shared state.
 
 pub(crate) mod guards;
+pub(crate) mod id_map;
 pub(crate) mod inbox;
 pub(crate) mod leave;
 pub(crate) mod life;

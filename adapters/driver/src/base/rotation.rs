@@ -15,37 +15,21 @@ use chinwag_core::select::Topology;
 pub(crate) struct Rotation(ArcSwapOption<Topology>);
 
 impl Rotation {
-    /// Returns the cached subset if it has the same version as `all`. Otherwise calls `derive` with
-    /// the outdated subset, if any, and caches and returns the result.
+    /// Returns the cached subset if it has this `version`. Otherwise calls `derive` with the
+    /// outdated subset, if any, and caches and returns the result.
+    #[inline]
     pub(crate) fn of(
         &self,
-        all: &Topology,
+        version: u64,
         derive: impl FnOnce(Option<&Topology>) -> Topology,
     ) -> Arc<Topology> {
         match self.0.load_full() {
-            Some(latest) if latest.version() == all.version() => latest,
+            Some(latest) if latest.version() == version => latest,
             latest => {
                 let next = Arc::new(derive(latest.as_deref()));
                 self.0.store(Some(next.clone()));
                 next
             }
-        }
-    }
-}
-
-/// The round-robin state of one method's balanced calls, without and with the local node.
-#[derive(Debug, Default)]
-pub(crate) struct MethodRotations {
-    others: Rotation,
-    including_local: Rotation,
-}
-
-impl MethodRotations {
-    /// Returns the members of `all` as a topology with this method's own round-robin cursors.
-    pub(crate) fn of(&self, all: &Topology, includes_local: bool) -> Arc<Topology> {
-        match includes_local {
-            true => self.including_local.of(all, |before| all.including_local(before)),
-            false => self.others.of(all, |before| all.part(before, |_| true)),
         }
     }
 }

@@ -70,7 +70,7 @@ use chinwag_core::time::{Instant, Now, WallTime};
 
 pub use bind::{bind_std_listener, bind_std_udp};
 
-pub use crate::tcp::limit_tcp_backoff;
+pub use crate::tcp::{lift_tcp_unsent_limit, limit_tcp_backoff};
 
 /// A future that owns what it needs and can be moved to another thread.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
@@ -294,6 +294,11 @@ pub trait Stream: Send {
     /// Makes the next reads ask the operating system, even if the runtime has seen no input. It may
     /// not have run for a while. The default does nothing, which suits a stream that always asks.
     fn forget_readiness(&mut self) {}
+
+    /// Lets the kernel hold as many unsent bytes as it likes, with [`lift_tcp_unsent_limit`]. A node
+    /// calls this if [`limit_unsent_bytes`](crate::Builder::limit_unsent_bytes) is off. The default
+    /// does nothing.
+    fn lift_unsent_limit(&self) {}
 
     /// Returns the address of the other end.
     fn peer_addr(&self) -> io::Result<SocketAddr>;

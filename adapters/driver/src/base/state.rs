@@ -45,6 +45,8 @@ pub(crate) struct NodeState {
     /// The encryption of datagrams and streams, or `None` if the node has no secret.
     pub(crate) security: Option<Arc<Security>>,
     pub(crate) rpc: Arc<rpc::Config>,
+    /// As [`Builder::limit_unsent_bytes`](crate::Builder::limit_unsent_bytes).
+    limits_unsent: bool,
     /// The memory budget that all connections share for holding their peers' data.
     pub(crate) budget: Arc<rpc::Budget>,
     /// The number of pending handlers of peers' calls, over all connections.
@@ -89,6 +91,7 @@ pub(crate) struct NodeParts {
     pub(crate) seeds: SeedList,
     /// The maximum number of bytes that all connections together may hold for their peers.
     pub(crate) held_max: usize,
+    pub(crate) limits_unsent: bool,
 }
 
 impl NodeState {
@@ -106,6 +109,7 @@ impl NodeState {
             clock,
             seeds,
             held_max,
+            limits_unsent,
         } = parts;
         // With few handlers, offer fewer call slots. A peer's calls then wait for a slot, instead
         // of being refused for lack of handlers.
@@ -127,6 +131,7 @@ impl NodeState {
             cluster,
             security,
             rpc,
+            limits_unsent,
             budget: rpc::Budget::new(held_max),
             nonce: mix(!seed ^ mix(epoch.get())),
             one_ways_in: Unfinished::new(life.clone()),
@@ -219,9 +224,16 @@ impl NodeState {
         }
     }
 
-    /// Wraps an accepted stream in encryption if the node has a secret, and otherwise returns it
-    /// unchanged.
+    /// Applies the node's socket options to a new stream.
+    pub(crate) fn configure(&self, stream: &dyn Stream) {
+        if !self.limits_unsent {
+            stream.lift_unsent_limit();
+        }
+    }
+
+    /// Configures an accepted stream, and wraps it in encryption if the node has a secret.
     pub(crate) fn accepted(&self, stream: Box<dyn Stream>) -> Box<dyn Stream> {
+        self.configure(&*stream);
         match &self.security {
             Some(security) => security.accept(stream),
             None => stream,

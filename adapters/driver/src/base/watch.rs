@@ -5,7 +5,7 @@ use std::fmt;
 use std::future::poll_fn;
 use std::ops::Deref;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
@@ -43,6 +43,9 @@ impl fmt::Debug for Members {
 /// The current member list. The node task publishes it, and readers take no lock.
 pub(crate) struct SharedView {
     current: ArcSwap<Snapshot>,
+    /// The version of `current`, which is cheaper to read here. It is stored first, so it is never
+    /// older than a list that a reader has seen.
+    version: AtomicU64,
     /// The members grouped for selection. It is rebuilt lazily and may lag `current`, because the
     /// view changes with every suspicion, even if nothing selects members.
     topology: ArcSwap<Topology>,
@@ -76,6 +79,7 @@ impl SharedView {
             topology: ArcSwap::from_pointee(topology.seeded(seed)),
             has_selected: AtomicBool::new(false),
             topology_writer: Mutex::new(()),
+            version: version.into(),
             current: ArcSwap::from_pointee(snapshot),
             ends: Arc::default(),
             watches: Arc::default(),
@@ -86,6 +90,12 @@ impl SharedView {
         Members { snapshot: self.current.load_full() }
     }
 
+    /// Returns the version of the current member list, or of one that is about to be published.
+    #[inline]
+    pub(crate) fn version(&self) -> u64 {
+        self.version.load(Ordering::SeqCst)
+    }
+
     /// Returns the topology for the current member list, and rebuilds it first if the list has
     /// changed. Otherwise it costs two atomic loads.
     pub(crate) fn topology(&self) -> arc_swap::Guard<Arc<Topology>> {
@@ -94,7 +104,7 @@ impl SharedView {
             self.has_selected.store(true, Ordering::Relaxed);
         }
         let topology = self.topology.load();
-        if topology.version() == self.current.load().version() {
+        if topology.version() == self.version() {
             return topology;
         }
         let _writer = lock(&self.topology_writer);
@@ -127,6 +137,7 @@ impl SharedView {
             // events after that view.
             let watches = lock(&self.watches);
             if let Some(snapshot) = snapshot {
+                self.version.store(snapshot.version(), Ordering::SeqCst);
                 self.current.store(Arc::new(snapshot));
             }
             wakers.extend(watches.queues.values().filter_map(|queue| queue.push(events)));

@@ -417,7 +417,7 @@ pub(crate) fn outbound<S: Service, M: Method>(
 /// Encodes `body` into a request for the method `M` of the service `S`. The request may still hold
 /// the encoder's scratch buffer, so use it only in a [`Source`] whose call is polled at once.
 #[cfg_attr(not(debug_assertions), inline(always))]
-fn packed<S: Service, M: Method>(
+pub(super) fn packed<S: Service, M: Method>(
     body: &M::Request,
     headers: Headers,
 ) -> Result<OutboundRequest, Status> {

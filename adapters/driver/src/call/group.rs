@@ -6,8 +6,9 @@ use std::sync::Arc;
 use chinwag_core::membership::Member;
 use chinwag_core::select::{Consistency, Picks, Rendezvous, SelectError, Topology};
 
-use crate::base::rotation::{MethodRotations, Rotation};
+use crate::base::rotation::Rotation;
 use crate::serve::shared::Shared;
+use crate::stats::balancer::CandidateSets;
 use crate::stats::meter::ByName;
 
 /// The members of the cluster that satisfy a condition, such as having a role or a tag; see
@@ -25,8 +26,8 @@ pub struct Group {
 struct Parts {
     is_in: Box<dyn Fn(&Member) -> bool + Send + Sync>,
     members: Rotation,
-    /// The round-robin state of balanced calls within this group, by service and method.
-    by_method: ByName<ByName<MethodRotations>>,
+    /// The members for balanced calls within this group, by service and method.
+    by_method: ByName<ByName<CandidateSets>>,
 }
 
 impl Group {
@@ -42,17 +43,13 @@ impl Group {
     /// whether this node is one of them.
     pub fn topology(&self) -> Arc<Topology> {
         let all = self.shared.view.topology();
-        self.parts.members.of(&all, |before| {
+        self.parts.members.of(all.version(), |before| {
             let members = self.shared.view.members();
             all.part(before, |id| members.get(id).is_some_and(&self.parts.is_in))
         })
     }
 
-    pub(super) fn rotations(
-        &self,
-        service: &'static str,
-        method: &'static str,
-    ) -> &MethodRotations {
+    pub(super) fn candidates(&self, service: &'static str, method: &'static str) -> &CandidateSets {
         self.parts.by_method.of(service).of(method)
     }
 

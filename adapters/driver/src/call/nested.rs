@@ -9,6 +9,7 @@ use crate::call::fan_out::FanOut;
 use crate::call::target::Target;
 use crate::serve::context::Context;
 use crate::serve::service::Service;
+use crate::stats::trace::Parent;
 
 impl Context {
     /// Returns a client for calls from this handler to `peer`. Its calls end by the deadline of the
@@ -38,7 +39,7 @@ impl Context {
 
     fn target(&self, peer: NodeId) -> Target {
         let mut target = Target::new(self.shared().clone(), peer, self.caller_number());
-        target.options.trace = self.trace();
+        target.options.trace = self.trace().map(|it| Parent::of_handler(it, self.headers()).into());
         target.options.deadline = self.deadline();
         target.depth = self.depth_within();
         target

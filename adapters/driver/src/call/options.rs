@@ -1,11 +1,12 @@
 //! [`CallOptions`]: the call settings that all kinds of client have in common.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag_core::rpc::{Headers, HeadersError};
 use chinwag_core::time::Instant;
 
-use crate::stats::trace::TraceContext;
+use crate::stats::trace::{Parent, TraceContext};
 
 /// The time limits, the headers and the parent span of calls.
 ///
@@ -28,7 +29,7 @@ pub struct CallOptions {
     pub(crate) deadline: Option<Instant>,
     pub(crate) headers: Headers,
     /// The parent span of the calls' tracing spans.
-    pub(crate) trace: Option<TraceContext>,
+    pub(crate) trace: Option<Arc<Parent>>,
     pub(crate) is_urgent: bool,
 }
 
@@ -84,7 +85,7 @@ impl CallOptions {
     /// It has no effect if an interceptor supplies the spans, as in the example `opentelemetry`.
     #[must_use]
     pub fn traced(self, parent: TraceContext) -> Self {
-        Self { trace: Some(parent), ..self }
+        Self { trace: Some(self.parent_of(parent)), ..self }
     }
 
     /// Lets calls pass those that wait for room on their connection, by using the room that is
@@ -100,7 +101,12 @@ impl CallOptions {
     /// inherited.
     pub(crate) fn replaced_by(&self, new: Self) -> Self {
         let deadline = earliest(self.deadline, new.deadline);
-        Self { deadline, trace: new.trace.or(self.trace), ..new }
+        let trace = new.trace.map(|parent| self.parent_of(parent.context()));
+        Self { deadline, trace: trace.or_else(|| self.trace.clone()), ..new }
+    }
+
+    fn parent_of(&self, context: TraceContext) -> Arc<Parent> {
+        Arc::new(Parent::replacing(self.trace.as_deref(), context))
     }
 
     /// Returns the deadline of a call that begins at `now`: the earlier of its timeout's end and

@@ -19,7 +19,7 @@ use crate::call::target::{Local, OutboundRequest, Streams, Target};
 use crate::link::call::Call;
 use crate::link::state::Ended;
 use crate::message::answer::ReplyParts;
-use crate::stats::meter::Measured;
+use crate::stats::meter::{Measured, Meter};
 
 /// An optional callback that runs on each poll of an unanswered call that may be waiting for the
 /// peer's capacity. Callers use it to withdraw or detach the call.
@@ -31,6 +31,8 @@ type Outcome = Result<ReplyParts, Status>;
 /// starts at the first poll. Dropping the future cancels the call.
 pub(crate) struct Sending<'a> {
     target: &'a Target,
+    /// The current time and the method's meter, if the caller has just read them.
+    known: Option<(Now, &'a Meter)>,
     stage: Stage<'a>,
 }
 
@@ -45,7 +47,13 @@ enum Stage<'a> {
 impl<'a> Sending<'a> {
     #[inline]
     pub(super) fn new(target: &'a Target, source: Source<'a>, waiting: WhileWaiting<'a>) -> Self {
-        Self { target, stage: Stage::New(Some((source, waiting))) }
+        Self { target, known: None, stage: Stage::New(Some((source, waiting))) }
+    }
+
+    /// Saves the call from reading the clock and looking up its `meter`. Poll it at once.
+    #[inline]
+    pub(super) fn beginning_at(self, now: Now, meter: &'a Meter) -> Self {
+        Self { known: Some((now, meter)), ..self }
     }
 
     fn begin(
@@ -58,9 +66,12 @@ impl<'a> Sending<'a> {
             return self.go_on_when_admitted(cx, source, waiting);
         }
         let (target, request, node) = (self.target, source.request(), &*self.target.shared.node);
-        let now = node.runtime.now();
+        let (now, meter) = match self.known {
+            Some(known) => known,
+            None => (node.runtime.now(), &**target.meter(request)),
+        };
         let deadline = target.deadline(now.mono);
-        let measured = Measured::begin(target.meter(request), &*node.runtime, now.mono);
+        let measured = Measured::begin(meter, &*node.runtime, now.mono);
         measured.sent(request.len());
         if target.is_watched() {
             let transfer = target.transfer_watched(now, deadline, source.keep(), waiting);

@@ -13,7 +13,7 @@ use chinwag_core::rpc::{
     Code, Fingerprint, Headers, MethodName, Request, RequestError, Shape, Status,
 };
 use chinwag_core::time::{Instant, Now};
-use tracing::Instrument;
+use tracing::{Instrument, Span};
 
 use crate::base::limits::CALL_ATTEMPTS_MAX;
 use crate::base::losses::Since;
@@ -37,6 +37,7 @@ use crate::serve::shared::SharedRef;
 use crate::stats::counters::Role;
 use crate::stats::interceptor::{CallInfo, Entered};
 use crate::stats::meter::{Measured, Meter};
+use crate::stats::trace::{self, Parent};
 
 /// The nesting depth that urgent calls declare. A call of at least this depth may use the whole
 /// capacity of its connection (`docs/protocol.md` §5.12.2).
@@ -199,14 +200,30 @@ impl Target {
             headers: std::mem::take(&mut request.headers),
             deadline,
         };
-        let (entered, passed) = self.shared.outbound.enter(begun, call, self.options.trace)?;
+        let parent = self.options.trace.as_deref();
+        let (entered, passed) =
+            self.shared.outbound.enter(begun, call, parent.map(Parent::context))?;
         request.headers = passed.headers;
+        if let Some(context) = passed.trace {
+            let len_max = self.headers_len_max();
+            trace::forward(context, &mut request.headers, len_max);
+            if let Some(parent) = parent {
+                parent.forward_state(&mut request.headers, len_max);
+            }
+        }
         Ok((Some(entered), passed.deadline))
+    }
+
+    /// Returns the peer's limit on the bytes of headers, or this node's until the peer's is known.
+    fn headers_len_max(&self) -> usize {
+        let link = self.shared.links.find(self.peer);
+        let hello = link.as_deref().and_then(Link::peer);
+        hello.map_or(self.shared.node.rpc.headers_len_max, |peer| peer.headers_len_max) as usize
     }
 
     #[inline]
     pub(super) fn is_watched(&self) -> bool {
-        self.shared.outbound.is_watched(self.options.trace.as_ref())
+        self.shared.outbound.is_watched(self.options.trace.as_deref())
     }
 
     // ---- calls ----
@@ -236,7 +253,7 @@ impl Target {
         begun: Now,
         deadline: Option<Instant>,
         request: &OutboundRequest,
-        waiting: WhileWaiting<'_>,
+        mut waiting: WhileWaiting<'_>,
     ) -> Ended {
         let mut request = request.clone();
         let (entered, deadline) = match self.enter(begun.mono, &mut request, deadline, false) {
@@ -244,22 +261,36 @@ impl Target {
             Err(status) => return self.failed(status),
         };
         let transfer = async {
-            match self.shared.node.is_at(self.peer) {
-                true => match self.call_locally(begun, &request, deadline) {
+            if self.shared.node.is_at(self.peer) {
+                return match self.call_locally(begun, &request, deadline) {
                     Local::Ended(ended) => ended,
                     Local::Waits(waiting) => waiting.await,
-                },
-                false => {
-                    // The cast shortens the closure's lifetime to that of the request.
-                    let waiting = waiting.map(|waiting| waiting as _);
-                    RemoteCall::new(self, begun, Source::Kept(&request), deadline, waiting).await
+                };
+            }
+            let mut now = begun;
+            loop {
+                // The cast shortens the closure's lifetime to that of the request.
+                let waiting = waiting.as_deref_mut().map(|waiting| waiting as _);
+                let ended =
+                    RemoteCall::new(self, now, Source::Kept(&request), deadline, waiting).await;
+                let status = ended.1.result.as_ref().err();
+                let is_too_large =
+                    status.is_some_and(|it| it.code == Code::TooLarge && it.never_sent());
+                // The trace may have been added before the peer's hello announced a lower limit.
+                match entered.as_ref().map(Entered::headers) {
+                    Some(untraced) if is_too_large && *untraced != request.headers => {
+                        request.headers = untraced.clone();
+                        now = self.shared.node.runtime.now();
+                    }
+                    _ => return ended,
                 }
             }
         };
-        let Some(mut entered) = entered else { return transfer.await };
-        let span = entered.span().clone();
+        let span = entered.as_ref().map_or_else(Span::none, |entered| entered.span().clone());
         let (at, response) = transfer.instrument(span).await;
-        entered.finish(response.result.as_ref().map(drop), at);
+        if let Some(mut entered) = entered {
+            entered.finish(response.result.as_ref().map(drop), at);
+        }
         (at, response)
     }
 

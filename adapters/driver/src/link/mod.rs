@@ -18,6 +18,7 @@ mod leaving;
 pub(crate) mod local;
 pub(crate) mod one_way;
 pub(crate) mod replaced;
+pub(crate) mod routes;
 pub(crate) mod serve;
 pub(crate) mod state;
 pub(crate) mod stream_halves;

@@ -18,12 +18,14 @@ use chinwag_core::membership::Destination;
 use chinwag_core::rpc::{PeerHello, Receiver};
 use chinwag_core::time::{Instant, Now};
 
+use crate::base::id_map::IdMap;
 use crate::base::runtime::{Alarm, Stream};
 use crate::base::state::NodeState;
 use crate::base::sync::{WaitList, lock};
 use crate::base::warned::Warned;
 use crate::link::handle::{Link, Retired};
 use crate::link::one_way::channels::SharedChannels;
+use crate::link::routes::Routes;
 use crate::link::serve::Serve;
 use crate::stats::counters::Counters;
 
@@ -46,7 +48,7 @@ pub(crate) struct Links {
     has_deferred: AtomicBool,
     retired: Retired,
     /// The link to use for each peer: a copy of the table's routes that calls read without a lock.
-    routes: ArcSwap<BTreeMap<NodeId, Arc<Link>>>,
+    routes: ArcSwap<IdMap<Arc<Link>>>,
     /// The number of large batches of answers received on all connections. A link uses it to learn
     /// whether other links had answers since its own last batch.
     batches: AtomicU64,
@@ -215,18 +217,18 @@ impl Links {
     /// Returns the link to `peer` if one exists and takes new calls. It may still be dialling.
     /// Takes no lock, and starts no dial.
     pub(crate) fn find(&self, peer: NodeId) -> Option<Arc<Link>> {
-        self.routes.load().get(&peer).filter(|link| link.is_usable()).cloned()
+        self.routes().get(peer).cloned()
     }
 
     /// Returns whether a connection to `peer` is established and takes new calls. Takes no lock.
     pub(crate) fn is_connected(&self, peer: NodeId) -> bool {
-        self.find(peer).is_some_and(|link| link.peer().is_some())
+        self.routes().is_connected(peer)
     }
 
-    /// Returns whether the connection that takes new calls to `peer` has stopped answering
-    /// (docs/protocol.md §5.8.3). Takes no lock.
-    pub(crate) fn is_silent(&self, peer: NodeId) -> bool {
-        self.routes.load().get(&peer).is_some_and(|link| link.is_silent() && link.is_usable())
+    /// Returns the current routes, to ask about several peers. Drop them before any `await`.
+    #[inline]
+    pub(crate) fn routes(&self) -> Routes {
+        Routes(self.routes.load())
     }
 
     /// Counts a received batch of answers, and returns its sequence number among all links of the

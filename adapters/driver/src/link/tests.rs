@@ -142,6 +142,7 @@ impl Pair {
                 clock: Arc::new(SharedHlc::new(Duration::from_millis(500))),
                 seeds: crate::base::seeds::SeedList::default(),
                 held_max: if id == 1 { held_max } else { usize::MAX },
+                limits_unsent: true,
             };
             let answerer = Arc::new(Answerer { runtime: runtime.clone(), ..Answerer::default() });
             let serve: Arc<dyn Serve> = answerer.clone();

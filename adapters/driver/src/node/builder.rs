@@ -78,6 +78,7 @@ pub struct Builder<R = OnRuntime> {
     pub(super) call_timeout: Duration,
     pub(super) connections_max: usize,
     pub(super) held_max: usize,
+    pub(super) limits_unsent: bool,
     pub(super) interceptors: Vec<(Role, Arc<dyn Interceptor>)>,
     pub(super) encryption: secure::Wanted,
     pub(super) runtime: PhantomData<fn() -> R>,
@@ -122,6 +123,7 @@ impl<R> Builder<R> {
             call_timeout: CALL_TIMEOUT_DEFAULT,
             connections_max: CONNECTIONS_MAX,
             held_max: HELD_MAX_DEFAULT,
+            limits_unsent: true,
             interceptors: Vec::new(),
             encryption: secure::Wanted::default(),
             runtime: PhantomData,
@@ -361,6 +363,18 @@ impl<R> Builder<R> {
         self
     }
 
+    /// Sets whether Linux holds only 128 KiB of each connection's unsent bytes
+    /// (`TCP_NOTSENT_LOWAT`). The default is `true`, so that small calls overtake bulk data.
+    ///
+    /// Those bytes last 1 ms at 1 Gbit/s. If the node's threads are often busy for longer, its
+    /// streams and large messages leave the link idle. With `false`, they keep their rate, but a
+    /// small call or answer can wait behind a whole send buffer, usually of up to 4 MiB.
+    #[must_use]
+    pub fn limit_unsent_bytes(mut self, is_limited: bool) -> Self {
+        self.limits_unsent = is_limited;
+        self
+    }
+
     /// Sets the timeout of calls whose client sets none. The default is [`CALL_TIMEOUT_DEFAULT`].
     #[must_use]
     pub fn call_timeout(mut self, timeout: Duration) -> Self {
@@ -427,6 +441,7 @@ impl<R> Builder<R> {
             call_timeout: self.call_timeout,
             connections_max: self.connections_max,
             held_max: self.held_max,
+            limits_unsent: self.limits_unsent,
             interceptors: self.interceptors,
             encryption: self.encryption,
             runtime: PhantomData,

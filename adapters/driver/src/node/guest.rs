@@ -410,6 +410,11 @@ impl<R> GuestBuilder<R> {
         self.with(|node| node.selector(selector))
     }
 
+    /// Sets whether Linux holds few unsent bytes, as [`Builder::limit_unsent_bytes`] does.
+    pub fn limit_unsent_bytes(self, is_limited: bool) -> Self {
+        self.with(|node| node.limit_unsent_bytes(is_limited))
+    }
+
     /// Sets the timeout of calls whose client sets none.
     pub fn call_timeout(self, timeout: Duration) -> Self {
         self.with(|node| node.call_timeout(timeout))

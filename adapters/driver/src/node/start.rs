@@ -117,6 +117,7 @@ impl Builder {
                 clock,
                 seeds,
                 held_max: self.held_max,
+                limits_unsent: self.limits_unsent,
             },
             membership,
             view,

@@ -52,7 +52,8 @@ impl Access<Seal<Cipher>> for SharedSeal {
 /// they do not wait for membership. Every lock is held for a few statements, never across an
 /// `await`. Locks nest only in this order: the endpoint; the seal, the table of links, or the table
 /// of shared channels; a shared channel; a link's state; a pipe of its streams, the node's losses,
-/// or the list of retired links.
+/// or the list of retired links. Apart from those, a method's balancer comes before the cached
+/// survey of its members.
 pub(crate) struct Shared {
     pub(crate) node: Arc<NodeState>,
     pub(crate) links: Arc<Links>,

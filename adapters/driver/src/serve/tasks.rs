@@ -242,8 +242,9 @@ impl Home {
             return Poll::Ready(Status::never_ran(Code::UnknownService, why).into());
         }
         // A method that is known to be fast got a task for a reason specific to this call, such as
-        // a large request. Timing this poll would say nothing about the method.
-        if about.pace.is_short() {
+        // a large request. Timing this poll would say nothing about the method. One that is
+        // declared `long` never runs inline, whatever its times.
+        if about.pace.is_long || about.pace.is_short() {
             return Pin::new(&mut begun.future).poll(cx);
         }
         let began = self.shared.node.runtime.now().mono;

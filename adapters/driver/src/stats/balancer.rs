@@ -4,13 +4,18 @@
 //! then. A slow member is not. Its open calls add up, so it gives its turn to a less busy member,
 //! but still gets enough calls to warm a cache or to answer a long poll.
 
-use std::collections::BTreeMap;
+mod candidates;
+
 use std::time::Duration;
 
 use chinwag_core::id::NodeId;
 use chinwag_core::rpc::{Code, Status};
-use chinwag_core::select::Topology;
+use chinwag_core::select::{Preference, Topology};
 use chinwag_core::time::Instant;
+
+use self::candidates::Survey;
+pub(crate) use self::candidates::{CandidateSets, Candidates};
+use crate::base::id_map::IdMap;
 
 /// The number of failed or unanswered calls that make a member sick. Envoy also counts five.
 const BAD_CALLS: u32 = 5;
@@ -25,15 +30,20 @@ const LONGEST_DECAY: u32 = 128;
 const TRIAL_WAIT_MIN: Duration = Duration::from_secs(1);
 const TRIAL_WAIT_MAX: Duration = Duration::from_secs(16);
 
+/// The most members with which one is compared, which bounds the cost in a large cluster.
+const COMPARED_MAX: usize = 8;
+
 /// A member, and the number of a call to it.
 pub(crate) type Call = (NodeId, u64);
 
 /// The recent balanced calls of one method, by member.
 #[derive(Debug, Default)]
 pub(crate) struct Balancer {
-    members: BTreeMap<NodeId, Record>,
-    /// The version of the view from which the members were last pruned.
-    version: u64,
+    members: IdMap<Record>,
+    /// The record of a member that has not been called.
+    blank: Record,
+    /// The members that have been passed over for the first time, until the caller reports them.
+    pub(crate) ejections: Vec<(NodeId, Symptom)>,
     /// The time that the latest reply of any member has taken.
     latest: Option<Duration>,
     /// The shortest time that any reply has taken.
@@ -95,15 +105,6 @@ pub(crate) enum Outcome {
     Abandoned,
 }
 
-/// The decision whether a call may go to a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    Admit,
-    /// The member is passed over for the first time, which the caller reports.
-    Eject(Symptom),
-    StillEjected,
-}
-
 /// The reason why a member is ejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Symptom {
@@ -112,12 +113,15 @@ pub(crate) enum Symptom {
 }
 
 impl Balancer {
-    /// Records the start of a call, and forgets the members outside of `view`, the whole cluster.
-    pub(crate) fn begin(&mut self, now: Instant, member: NodeId, view: &Topology) -> Call {
-        if std::mem::replace(&mut self.version, view.version()) != view.version() {
-            let is_member = |id| id == view.local() || view.load(id).is_some();
-            self.members.retain(|id, record| record.open > 0 || is_member(*id));
-        }
+    /// Forgets the members outside of `view`, the whole cluster, unless they have open calls.
+    pub(crate) fn prune(&mut self, view: &Topology) {
+        let is_member = |id| id == view.local() || view.load(id).is_some();
+        self.members.retain(|id, record| record.open > 0 || is_member(*id));
+    }
+
+    /// Records the start of a call.
+    #[inline]
+    pub(crate) fn begin(&mut self, now: Instant, member: NodeId) -> Call {
         let record = self.members.entry(member).or_default();
         // Failures say nothing about a member that has not been called for long.
         if record.open == 0 && record.trial_at.is_some_and(|at| at + 3 * TRIAL_WAIT_MAX <= now) {
@@ -167,94 +171,171 @@ impl Balancer {
         }
     }
 
-    /// Decides whether a call that could go to any member of `among` may go to `member`. A sick
-    /// member is ejected only while another can be expected to succeed.
-    pub(crate) fn judge(&mut self, now: Instant, member: NodeId, among: &Topology) -> Verdict {
-        let record = self.record(member);
-        let Some(symptom) = record.symptom(now) else { return Verdict::Admit };
-        // Only a call can show that the member has recovered.
-        if record.is_trial_due(now) {
-            return Verdict::Admit;
-        }
-        let has_substitute = match symptom {
-            Symptom::Failing => self.records(among).any(|other| other.may_succeed(now)),
-            Symptom::Silent => self.are_others_quicker(now, record.silence(now), among),
-        };
-        // If no member does better, an ejection would only move the load.
-        if !has_substitute {
-            return Verdict::Admit;
-        }
-        if record.is_reported {
-            return Verdict::StillEjected;
-        }
-        self.members.insert(member, Record { is_reported: true, ..record });
-        Verdict::Eject(symptom)
+    /// Returns whether a call that could go to any member of `among` must pass over `member`. A
+    /// sick member is ejected only while another can be expected to succeed.
+    #[inline]
+    pub(crate) fn ejects(&mut self, now: Instant, member: NodeId, among: &Candidates<'_>) -> bool {
+        let symptom = self.record(member).symptom(now);
+        symptom.is_some_and(|symptom| self.ejects_sick(now, member, symptom, among))
     }
 
-    /// Returns whether enough healthy members of `among` reply within half of `silence` to eject a
-    /// member that has been silent for that long.
-    fn are_others_quicker(&self, now: Instant, silence: Duration, among: &Topology) -> bool {
-        let needed = if self.may_hide_errors {
-            // A few quick members may be replying with errors, so it takes a majority.
-            let serving = self.records(among).filter(|other| !other.has_refused).count();
-            serving / 2 + 1
-        } else {
-            1
-        };
-        let healthy = self.records(among).filter(|other| other.may_succeed(now));
-        let quicker = healthy.filter(|other| other.latest.max(other.silence(now)) < silence / 2);
-        quicker.take(needed).count() == needed
-    }
-
-    /// Returns `member`, or one of `others` that has a smaller backlog.
-    pub(crate) fn less_busy(
-        &self,
-        now: Instant,
-        member: NodeId,
-        others: impl Iterator<Item = NodeId>,
-    ) -> NodeId {
-        let own = self.record(member);
-        // A call now and then shows whether the member is slow, or only its open calls are.
-        let is_due = own.begun_at + own.latest.clamp(TRIAL_WAIT_MIN, TRIAL_WAIT_MAX) < now;
-        if own.backlog() == 0 || is_due || own.symptom(now).is_some() {
-            return member;
-        }
-        let mut ranking = Vec::new();
-        for id in others.chain([member]) {
-            let record = self.record(id);
-            // A member that fails fast has no open calls, and must not attract more.
-            let has_more_errors = record.errors.count_ones() > own.errors.count_ones();
-            if record.symptom(now).is_none() && !has_more_errors {
-                ranking.push((record.backlog(), record.latest, id));
-            }
-        }
-        ranking.sort_unstable();
-        // If errors may be hidden, the least busy member may be failing, so take the median.
-        let place = if self.may_hide_errors { ranking.len() / 2 } else { 0 };
-        let (backlog, _, id) = ranking[place];
-        if backlog < own.backlog() { id } else { member }
-    }
-
-    /// Returns `member`, which was selected for its low load, unless quick errors may be the cause
-    /// of that. The turn then goes to the member that has waited longest for one, or a less busy
-    /// one. `others` must have no ejected member.
-    pub(crate) fn limit_to_turn(
+    #[cold]
+    fn ejects_sick(
         &mut self,
         now: Instant,
         member: NodeId,
-        others: &[NodeId],
+        symptom: Symptom,
+        among: &Candidates<'_>,
+    ) -> bool {
+        let record = self.record(member);
+        // Only a call can show that the member has recovered.
+        if record.is_trial_due(now) {
+            return false;
+        }
+        // If no member does better, an ejection would only move the load.
+        let has_substitute = |survey: Survey| match symptom {
+            Symptom::Failing => survey.has_healthy,
+            Symptom::Silent => survey.reply_time.is_some_and(|time| time < record.silence(now) / 2),
+        };
+        // A new ejection needs a new survey, because the others may have just fallen sick too.
+        if let Some(is_ejected) = among.recent_survey(now).map(has_substitute)
+            && (record.is_reported || !is_ejected)
+        {
+            return is_ejected;
+        }
+        let survey = self.survey(now, &among.members);
+        among.set_survey(now, survey);
+        let is_ejected = has_substitute(survey);
+        if is_ejected && !record.is_reported {
+            self.members.entry(member).or_default().is_reported = true;
+            self.ejections.push((member, symptom));
+        }
+        is_ejected
+    }
+
+    fn survey(&self, now: Instant, members: &Topology) -> Survey {
+        let mut serving = 0;
+        let mut times = Vec::with_capacity(members.len());
+        for record in members.iter().map(|id| self.record(id)) {
+            serving += usize::from(!record.has_refused);
+            if record.may_succeed(now) {
+                times.push(record.latest.max(record.silence(now)));
+            }
+        }
+        // A few quick members may be replying with errors, so it then takes a majority.
+        let place = if self.may_hide_errors { serving / 2 } else { 0 };
+        let reply_time = (place < times.len()).then(|| *times.select_nth_unstable(place).1);
+        Survey { has_healthy: !times.is_empty(), reply_time }
+    }
+
+    /// Returns `selected`, or a less busy member of `among` that is usable and suits a selector
+    /// with this `preference` as well.
+    pub(crate) fn balance(
+        &mut self,
+        now: Instant,
+        mut selected: NodeId,
+        preference: Preference,
+        among: &Candidates<'_>,
+        is_usable: impl Fn(NodeId) -> bool + Copy,
+    ) -> NodeId {
+        let members = &*among.members;
+        match preference {
+            Preference::DataCenter => {}
+            Preference::LowLoad => selected = self.limit_to_turn(now, selected, among, is_usable),
+            // The order may matter to the user, so it holds unless its member is clearly slow.
+            _ => {
+                let is_quicker = |id| self.is_far_slower(selected, id) && is_usable(id);
+                return self.less_busy(now, selected, || members.after(selected), is_quicker);
+            }
+        }
+        self.less_busy(now, selected, || members.after_in_data_center(selected), is_usable)
+    }
+
+    /// Returns `member`, or a usable one of the first [`COMPARED_MAX`] `others` that has a smaller
+    /// backlog.
+    fn less_busy<I: Iterator<Item = NodeId>>(
+        &self,
+        now: Instant,
+        member: NodeId,
+        others: impl FnOnce() -> I,
+        is_usable: impl Fn(NodeId) -> bool,
+    ) -> NodeId {
+        let own = self.record(member);
+        let backlog = own.backlog();
+        if backlog == 0 {
+            return member;
+        }
+        // The others with a smaller backlog fill this from the front, and the rest from the back.
+        let mut compared = [(member, own); COMPARED_MAX];
+        let mut front = 0;
+        let mut back = COMPARED_MAX;
+        for id in others().take(COMPARED_MAX) {
+            let record = self.record(id);
+            if record.backlog() < backlog {
+                compared[front] = (id, record);
+                front += 1;
+            } else {
+                back -= 1;
+                compared[back] = (id, record);
+            }
+        }
+        if front == 0 || own.must_keep_turn(now) {
+            return member;
+        }
+        let (less_busy, as_busy) = compared.split_at_mut(back);
+        // A member that fails fast has no open calls, and must not attract more.
+        let is_eligible = |&&(id, record): &&(NodeId, &Record)| {
+            !record.has_more_errors_than(own) && record.symptom(now).is_none() && is_usable(id)
+        };
+        let less_busy = &mut less_busy[..front];
+        let mut place = 0;
+        // If errors may be hidden, the least busy member may be failing, so take the median. It is
+        // less busy than `member` only if such members are the majority.
+        if self.may_hide_errors {
+            let rest = 1 + as_busy.iter().filter(is_eligible).take(front - 1).count();
+            if rest == front {
+                return member;
+            }
+            place = rest.midpoint(less_busy.iter().filter(is_eligible).count());
+        }
+        less_busy.sort_unstable_by_key(|(id, record)| (record.backlog(), record.latest, *id));
+        less_busy.iter().filter(is_eligible).nth(place).map_or(member, |(id, _)| *id)
+    }
+
+    /// Returns `member`, which was selected for its low load, unless quick errors may be the cause
+    /// of that. The turn then goes to the usable member that has waited longest for one, or a less
+    /// busy one.
+    fn limit_to_turn(
+        &mut self,
+        now: Instant,
+        member: NodeId,
+        among: &Candidates<'_>,
+        is_usable: impl Fn(NodeId) -> bool,
     ) -> NodeId {
         let own = self.record(member);
         let may_fail_fast = own.errors != 0 || self.may_hide_errors;
         // A sick member is selected only for a trial or as the last resort, so it keeps the call.
-        if !may_fail_fast || own.symptom(now).is_some() {
-            self.note_turn(member);
+        let keeps_turn = !may_fail_fast || own.symptom(now).is_some();
+        let others = || among.members.after(member).take(COMPARED_MAX);
+        let mut next = member;
+        let mut next_turn = own.turn + 1;
+        for id in others() {
+            let record = self.record(id);
+            let turn = record.turn;
+            // A member that hangs has a high load and is never selected, so it is reported here.
+            let is_ejected =
+                record.symptom(now).is_some_and(|it| self.ejects_sick(now, id, it, among));
+            if !keeps_turn && !is_ejected && turn < next_turn && is_usable(id) {
+                next = id;
+                next_turn = turn;
+            }
+        }
+        self.note_turn(next);
+        if keeps_turn {
             return member;
         }
-        let all = others.iter().copied().chain([member]);
-        let next = all.clone().min_by_key(|id| self.record(*id).turn).unwrap_or(member);
-        self.note_turn(next);
-        self.less_busy(now, next, all.filter(|id| *id != next))
+        let rest = || others().chain([member]).filter(|id| *id != next);
+        self.less_busy(now, next, rest, |id| id == member || is_usable(id))
     }
 
     fn note_turn(&mut self, member: NodeId) {
@@ -265,16 +346,13 @@ impl Balancer {
     }
 
     /// Returns whether `other` would count as silent if it took as long as `member` last has.
-    pub(crate) fn is_far_slower(&self, member: NodeId, other: NodeId) -> bool {
+    fn is_far_slower(&self, member: NodeId, other: NodeId) -> bool {
         self.record(other).silence_max().is_some_and(|max| self.record(member).latest > max)
     }
 
-    fn record(&self, member: NodeId) -> Record {
-        self.members.get(&member).copied().unwrap_or_default()
-    }
-
-    fn records(&self, among: &Topology) -> impl Iterator<Item = Record> {
-        among.iter().map(|id| self.record(id))
+    #[inline]
+    fn record(&self, member: NodeId) -> &Record {
+        self.members.get(&member).unwrap_or(&self.blank)
     }
 }
 
@@ -293,12 +371,18 @@ impl Record {
         self.trial_at = Some(now + wait);
     }
 
+    #[inline(always)]
     fn symptom(&self, now: Instant) -> Option<Symptom> {
         if self.failures.trailing_ones() >= BAD_CALLS {
             return Some(Symptom::Failing);
         }
-        let is_silent = self.open >= BAD_CALLS && self.silence(now) > self.silence_max()?;
-        is_silent.then_some(Symptom::Silent)
+        let may_be_silent = self.open >= BAD_CALLS && self.awaited_since? + SILENCE_MIN < now;
+        (may_be_silent && self.is_overdue(now)).then_some(Symptom::Silent)
+    }
+
+    #[cold]
+    fn is_overdue(&self, now: Instant) -> bool {
+        self.silence_max().is_some_and(|max| self.silence(now) > max)
     }
 
     /// Returns whether the member is far from sick, or worth a trial. The margin keeps members that
@@ -307,6 +391,18 @@ impl Record {
         let is_late = self.silence_max().is_some_and(|max| self.silence(now) > max / 2);
         let is_erring = self.failures.count_ones() > 1 || self.errors == u8::MAX;
         self.is_trial_due(now) || !is_erring && !self.has_refused && !is_late
+    }
+
+    /// Returns whether the member keeps a call for which it was chosen, however busy it is.
+    fn must_keep_turn(&self, now: Instant) -> bool {
+        // A call now and then shows whether the member is slow, or only its open calls are.
+        let is_due = self.begun_at + self.latest.clamp(TRIAL_WAIT_MIN, TRIAL_WAIT_MAX) < now;
+        is_due || self.symptom(now).is_some()
+    }
+
+    #[inline]
+    fn has_more_errors_than(&self, other: &Self) -> bool {
+        self.errors != 0 && self.errors.count_ones() > other.errors.count_ones()
     }
 
     /// Returns the number of open calls, less those that a later call has overtaken.

@@ -15,7 +15,7 @@ use tracing::Span;
 use crate::base::runtime::Runtime;
 use crate::base::sync::lock;
 use crate::stats::counters::Role;
-use crate::stats::trace::{self, TraceContext, TraceIds};
+use crate::stats::trace::{self, Parent, TraceContext, TraceIds};
 
 /// Hooks that run before and after every call, for authentication, metrics or custom context.
 ///
@@ -166,7 +166,7 @@ pub(crate) struct Chain {
 pub(crate) struct Passed {
     pub(crate) headers: Headers,
     pub(crate) deadline: Option<Instant>,
-    /// The trace context: the handler's for an inbound call, and the parent's for an outbound one.
+    /// The trace context: the handler's for an inbound call, and the one to send for an outbound.
     pub(crate) trace: Option<TraceContext>,
 }
 
@@ -190,7 +190,7 @@ impl Chain {
 
     /// Returns whether a call must go through [`enter`](Chain::enter): there are interceptors, call
     /// spans are enabled, or the call belongs to the trace `parent`.
-    pub(crate) fn is_watched(&self, parent: Option<&TraceContext>) -> bool {
+    pub(crate) fn is_watched(&self, parent: Option<&Parent>) -> bool {
         self.has_any.load(Ordering::Acquire) || parent.is_some() || trace::is_wanted()
     }
 
@@ -219,13 +219,14 @@ impl Chain {
                 let span = given.clone().unwrap_or_else(Span::none);
                 let mut entered = self.pass(begun, call, list, span).map_err(refused)?;
                 let CallInfo { service, method, peer, deadline, .. } = entered.call;
-                let mut headers = entered.call.headers.clone();
+                let headers = entered.call.headers.clone();
                 let names = (service, method, peer);
-                match given {
-                    Some(_) => trace::forward(parent, &mut headers),
-                    None => entered.span = trace::call_span(&self.ids, parent, &mut headers, names),
-                }
-                Ok((entered, Passed { headers, deadline, trace: parent }))
+                let (span, trace) = match given {
+                    Some(span) => (span, parent),
+                    None => trace::call_span(&self.ids, parent, &headers, names),
+                };
+                entered.span = span;
+                Ok((entered, Passed { headers, deadline, trace }))
             }
             // Open the span first, so that the interceptors' log lines belong to it.
             Role::Inbound => {
@@ -287,6 +288,11 @@ pub(crate) struct Entered {
 }
 
 impl Entered {
+    /// Returns the call's headers as the interceptors have left them.
+    pub(crate) fn headers(&self) -> &Headers {
+        &self.call.headers
+    }
+
     /// Returns the call's tracing span, in which the call's work should run.
     pub(crate) fn span(&self) -> &Span {
         &self.span

@@ -7,10 +7,9 @@ use std::time::Duration;
 use chinwag_core::rpc::Code;
 use chinwag_core::time::Instant;
 
-use crate::base::rotation::MethodRotations;
 use crate::base::runtime::Runtime;
 use crate::base::sharded::Sharded;
-use crate::stats::balancer::Balancer;
+use crate::stats::balancer::{Balancer, CandidateSets};
 use crate::stats::counters::{Count, MethodStats, Role};
 use crate::stats::latency::{Histogram, Latency};
 
@@ -27,8 +26,8 @@ pub(crate) struct Meter {
     errors: [Count; CODES],
     /// The recent balanced calls to each member.
     pub(crate) balancer: Mutex<Balancer>,
-    /// The round-robin state of the balanced calls that are not restricted to a group.
-    pub(crate) rotations: MethodRotations,
+    /// The members for the balanced calls that are not restricted to a group.
+    pub(crate) candidates: CandidateSets,
 }
 
 #[derive(Debug)]

@@ -5,6 +5,9 @@
 //! `handle` with the same `trace_id`, and the caller's `span_id` as `parent_id`. Calls that the
 //! handler makes through its [`Context`](crate::Context) continue the trace. A node with these
 //! spans disabled passes a received context on, but starts no trace and sends no header of its own.
+//!
+//! The header `tracestate` holds the data of tracing vendors, and follows its trace unchanged (W3C
+//! Trace Context §3.5). A header that does not fit is left out, so that the call does not fail.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,6 +21,8 @@ use tracing::field::Empty;
 /// The name of the header that carries the trace context.
 pub const TRACEPARENT: &str = "traceparent";
 
+const TRACESTATE: &str = "tracestate";
+
 /// The bytes in a version 0 header: `00-<32 digits of trace>-<16 of span>-<2 of flags>`.
 const TRACEPARENT_LEN: usize = 55;
 
@@ -27,6 +32,9 @@ const TRACEPARENT_LEN: usize = 55;
 /// `handle` at its handler. They record `service`, `method`, the peer, `trace_id`, `span_id`,
 /// `parent_id`, and the `status` of a failure. While that target is off, a node starts no trace,
 /// but still forwards the traces that it receives.
+///
+/// The clients of a handler's [`Context`](crate::Context) also forward the header `tracestate`,
+/// which is not part of this type.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TraceContext {
     trace_id: u128,
@@ -101,6 +109,47 @@ fn hex(text: &str, digits: usize) -> Option<u128> {
     is_number.then(|| u128::from_str_radix(text, 16).ok())?
 }
 
+/// The parent span of a client's calls, and the `tracestate` headers of its trace.
+#[derive(Clone, Debug)]
+pub(crate) struct Parent {
+    context: TraceContext,
+    state: Headers,
+}
+
+impl Parent {
+    /// Returns the parent for the calls of a handler, whose request had the headers `received`.
+    pub(crate) fn of_handler(context: TraceContext, received: &Headers) -> Self {
+        let mut state = Headers::new();
+        if TraceContext::of(received).is_some_and(|it| it.trace_id == context.trace_id) {
+            for (key, value) in received.iter().filter(|(key, _)| *key == TRACESTATE) {
+                let _fitted_in_received = state.push(key, value);
+            }
+        }
+        Self { context, state }
+    }
+
+    /// Returns the parent `context`, with the state of `before` if that is of the same trace.
+    pub(crate) fn replacing(before: Option<&Self>, context: TraceContext) -> Self {
+        let of_trace = before.filter(|before| before.context.trace_id == context.trace_id);
+        Self { context, state: of_trace.map(|before| before.state.clone()).unwrap_or_default() }
+    }
+
+    pub(crate) fn context(&self) -> TraceContext {
+        self.context
+    }
+
+    /// Adds the state to `headers` if they continue this trace, have no state of their own, and
+    /// stay within `len_max` bytes.
+    pub(crate) fn forward_state(&self, headers: &mut Headers, len_max: usize) {
+        if !self.state.is_empty()
+            && headers.get(TRACESTATE).is_none()
+            && TraceContext::of(headers).is_some_and(|it| it.trace_id == self.context.trace_id)
+        {
+            append_within(headers, &self.state, len_max);
+        }
+    }
+}
+
 /// The generator of trace and span ids. The ids must be distinct, but need not be unpredictable.
 #[derive(Debug)]
 pub(crate) struct TraceIds {
@@ -135,26 +184,20 @@ pub(crate) fn is_wanted() -> bool {
     tracing::enabled!(target: "chinwag::call", tracing::Level::DEBUG)
 }
 
-/// Creates the span of an outbound call, and adds its `traceparent` to `headers`. If the user has
-/// already set that header, it is kept, and the span takes its ids.
+/// Creates the span of an outbound call, and returns it with the context to send. If the user has
+/// already set the header `traceparent`, the span takes its ids.
 pub(crate) fn call_span(
     ids: &TraceIds,
     parent: Option<TraceContext>,
-    headers: &mut Headers,
+    headers: &Headers,
     (service, method, peer): (&str, &str, NodeId),
-) -> Span {
-    let is_wanted = is_wanted();
-    let context = match TraceContext::of(headers) {
-        Some(given) => given,
-        None if !is_wanted && parent.is_none() => return Span::none(),
-        None => {
-            // With spans disabled this node adds no span, so forward the parent unchanged.
-            let context = parent.filter(|_| !is_wanted).unwrap_or_else(|| ids.child(parent));
-            forward(Some(context), headers);
-            context
-        }
-    };
-    tracing::debug_span!(
+) -> (Span, Option<TraceContext>) {
+    // With spans disabled this node adds no span, so it forwards the parent unchanged.
+    if !is_wanted() {
+        return (Span::none(), parent);
+    }
+    let context = TraceContext::of(headers).unwrap_or_else(|| ids.child(parent));
+    let span = tracing::debug_span!(
         target: "chinwag::call",
         "call",
         service,
@@ -164,13 +207,25 @@ pub(crate) fn call_span(
         span_id = format_args!("{:016x}", context.span_id),
         parent_id = parent.map(|parent| tracing::field::display(Id(parent.span_id))),
         status = Empty,
-    )
+    );
+    (span, Some(context))
 }
 
-/// Adds the `traceparent` of `context` to `headers`, unless they have a valid one or are full.
-pub(crate) fn forward(context: Option<TraceContext>, headers: &mut Headers) {
-    if let Some(context) = context.filter(|_| TraceContext::of(headers).is_none()) {
-        let _full = headers.push(TRACEPARENT, context.to_string().as_bytes());
+/// Adds the `traceparent` of `context` to `headers`, unless they have a valid one or would exceed
+/// `len_max` bytes.
+pub(crate) fn forward(context: TraceContext, headers: &mut Headers, len_max: usize) {
+    if TraceContext::of(headers).is_none()
+        && let Ok(header) = Headers::new().with(TRACEPARENT, context.to_string().as_bytes())
+    {
+        append_within(headers, &header, len_max);
+    }
+}
+
+fn append_within(headers: &mut Headers, more: &Headers, len_max: usize) {
+    if headers.encoded_len() + more.encoded_len() <= len_max {
+        for (key, value) in more.iter() {
+            let _full = headers.push(key, value);
+        }
     }
 }
 
@@ -214,10 +269,9 @@ mod tests {
 
     #[test]
     fn a_call_that_nobody_watches_sends_no_context() {
-        let mut headers = Headers::new();
         let names = ("service", "method", NodeId::new(1));
-        let span = call_span(&TraceIds::new(1), None, &mut headers, names);
-        assert!(span.is_none() && headers.get(TRACEPARENT).is_none());
+        let (span, context) = call_span(&TraceIds::new(1), None, &Headers::new(), names);
+        assert!(span.is_none() && context.is_none());
     }
 
     const EXAMPLE: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";

@@ -86,6 +86,10 @@ impl Stream for TlsStream {
         self.inner.forget_readiness();
     }
 
+    fn lift_unsent_limit(&self) {
+        self.inner.lift_unsent_limit();
+    }
+
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.inner.peer_addr()
     }

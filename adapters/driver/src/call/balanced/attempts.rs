@@ -6,10 +6,10 @@ use chinwag_core::id::NodeId;
 use chinwag_core::rng::Rng;
 use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::Picks;
-use chinwag_core::time::{Instant, nanos};
+use chinwag_core::time::{Instant, Now, nanos};
 
 use super::Balanced;
-use super::chooser::Chooser;
+use super::chooser::{Attempt, Chooser};
 use crate::base::limits::{RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN};
 use crate::base::runtime::{Alarm, Runtime};
 use crate::serve::inbound::LEAVING;
@@ -23,6 +23,8 @@ const SKIPS_MAX: u32 = 32;
 pub(super) struct Attempts {
     pub(super) deadline: Option<Instant>,
     pub(super) tried: Picks,
+    /// The selector's pick for the first attempt, if that could not begin at once.
+    picked: Option<NodeId>,
     count: u32,
     /// The number of attempts whose member was leaving, or lacked the service or the method.
     skipped: u32,
@@ -39,20 +41,34 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
-    pub(super) fn begin<S>(client: &Balanced<S>) -> Self {
+    pub(super) fn begin<S>(client: &Balanced<S>, now: Now) -> Self {
         client.budget.deposit();
-        let life = &client.target.shared.node.life;
-        let why = if life.is_closed() { life.why_closed() } else { "there is no other member" };
         Self {
-            deadline: client.target.deadline(client.target.shared.node.runtime.now().mono),
+            deadline: client.target.deadline(now.mono),
             tried: Picks::new(),
+            picked: None,
             count: 0,
             skipped: 0,
             was_connected: false,
             overloaded: 0,
-            last: Status::unsent(Code::Unavailable, why),
+            last: Status::unsent(Code::Unavailable, String::new()),
             is_final: false,
             may_have_run: false,
+        }
+    }
+
+    /// Begins the first attempt if that needs no search. Otherwise [`Attempts::next`] does.
+    pub(super) fn first<'a>(&mut self, chooser: &'a Chooser<'_>, now: Now) -> Option<Attempt<'a>> {
+        match chooser.begin_at_once(now) {
+            Ok(attempt) => {
+                self.count = 1;
+                self.was_connected = true;
+                Some(attempt)
+            }
+            Err(picked) => {
+                self.picked = picked;
+                None
+            }
         }
     }
 
@@ -72,7 +88,8 @@ impl Attempts {
         if self.last.code == Code::Overloaded && chooser.is_too_late(self.deadline) {
             return None;
         }
-        let member = chooser.choose_for(&self.last, &mut self.tried, self.deadline).await?;
+        let picked = self.picked.take();
+        let member = chooser.choose_for(&self.last, picked, &mut self.tried, self.deadline).await?;
         if self.count > 0 {
             let counters = &client.target.shared.links.counters;
             if is_charged(&self.last) && !client.budget.withdraw() {
@@ -121,6 +138,11 @@ impl Attempts {
     /// does not block the thread.
     pub(super) async fn give_up<S>(self, client: &Balanced<S>) -> Status {
         client.target.shared.node.quick_calls.extend().await;
+        if self.count == 0 {
+            let life = &client.target.shared.node.life;
+            let why = if life.is_closed() { life.why_closed() } else { "there is no other member" };
+            return Status::unsent(Code::Unavailable, why);
+        }
         if self.may_have_run { self.last.having_run() } else { self.last }
     }
 }

@@ -6,29 +6,24 @@ use std::time::Duration;
 
 use chinwag_core::endpoint::Reach;
 use chinwag_core::id::NodeId;
-use chinwag_core::membership::Destination;
 use chinwag_core::rpc::{Code, Status};
-use chinwag_core::select::{Consistency, NodeSelector, Picks, Preference, Topology};
+use chinwag_core::select::{NodeSelector, Picks, Topology};
 use chinwag_core::time::{Instant, Now};
 
-use super::Balanced;
+use super::search::{Choice, search};
+use super::selection::Selection;
+use super::{Balanced, destination};
 use crate::base::limits::BALANCED_DIAL_WAIT;
 use crate::base::sync::lock;
 use crate::call::group::Group;
 use crate::call::target::OutboundRequest;
 use crate::serve::shared::Shared;
-use crate::stats::balancer::{Call, Outcome, Verdict};
+use crate::stats::balancer::{Call, Candidates, Outcome};
 use crate::stats::meter::Meter;
-
-/// The most times that `search` asks the selector for a single member before it asks for several.
-const TURNS_MAX: usize = 16;
 
 /// The most members that are dialled in advance, before any call has chosen them, after one dial
 /// was slow.
 const DIALS_AHEAD_MAX: usize = 64;
-
-/// The most members with which one is compared, which bounds the cost in a large cluster.
-const COMPARED_MAX: usize = 8;
 
 /// The selector's choice, less the members that are unreachable, sick or busy.
 pub(super) struct Chooser<'a> {
@@ -36,13 +31,18 @@ pub(super) struct Chooser<'a> {
     selector: Option<&'a dyn NodeSelector>,
     group: Option<&'a Group>,
     includes_local: bool,
-    request: &'a OutboundRequest,
-    meter: &'a Meter,
+    service: &'static str,
+    method: &'static str,
+    pub(super) meter: &'a Meter,
 }
 
-enum Choice {
-    Healthy(NodeId),
-    Sick(NodeId),
+/// One attempt of a unary call.
+pub(super) struct Attempt<'a> {
+    pub(super) member: NodeId,
+    pub(super) begun: Now,
+    /// `None` if the selector binds calls to members, for example by key. Members then get
+    /// different work, so their results cannot be compared.
+    pub(super) observation: Option<Observation<'a>>,
 }
 
 /// A guard that reports the `outcome` of one attempt to the method's balancer when dropped.
@@ -54,126 +54,142 @@ pub(super) struct Observation<'a> {
 }
 
 impl<'a> Chooser<'a> {
-    pub(super) fn new<S>(client: &'a Balanced<S>, request: &'a OutboundRequest) -> Self {
+    pub(super) fn new<S>(client: &'a Balanced<S>, request: &OutboundRequest) -> Self {
         Self {
             shared: &client.target.shared,
             selector: client.selector.as_deref(),
             group: client.group.as_ref(),
             includes_local: client.may_choose_local(),
-            request,
+            service: request.service,
+            method: request.method,
             meter: client.target.meter(request),
         }
     }
 
-    /// Tells the balancer that an attempt at `member` begins now. Returns `None` if the selector
-    /// binds calls to members, for example by key. Members then get different work, so their
-    /// results cannot be compared.
-    pub(super) fn observe(&self, member: NodeId) -> Option<Observation<'_>> {
+    /// Begins a call's first attempt in the usual case, in which the selector picks a member that
+    /// is connected and healthy. Otherwise fails with the pick, for [`Chooser::choose_for`].
+    pub(super) fn begin_at_once(&self, now: Now) -> Result<Attempt<'_>, Option<NodeId>> {
+        self.with_selection(now, |selection| {
+            let picked = selection.pick();
+            let member = picked.filter(|member| selection.is_answering(*member)).ok_or(picked)?;
+            if !selection.allows_ejection() {
+                return Ok(Attempt { member, begun: now, observation: None });
+            }
+            let call = selection.begin_balanced(member).ok_or(picked)?;
+            Ok(self.observe(now, call))
+        })
+    }
+
+    /// Tells the balancer that an attempt at `member` begins now.
+    pub(super) fn begin(&self, member: NodeId) -> Attempt<'_> {
+        let begun = self.now();
         if !self.with_selector(|selector| selector.allows_ejection()) {
-            return None;
+            return Attempt { member, begun, observation: None };
         }
-        let since = self.now();
-        let view = self.shared.view.topology();
-        let call = lock(&self.meter.balancer).begin(since, member, &view);
-        Some(Observation { chooser: self, call, since, outcome: Outcome::Abandoned })
+        let call = lock(&self.meter.balancer).begin(begun.mono, member);
+        self.observe(begun, call)
+    }
+
+    fn observe(&self, begun: Now, call: Call) -> Attempt<'_> {
+        let since = begun.mono;
+        let observation = Observation { chooser: self, call, since, outcome: Outcome::Abandoned };
+        Attempt { member: call.0, begun, observation: Some(observation) }
     }
 
     /// Returns a member for the next attempt that is not in `tried`, preferably a reachable one. If
     /// none is left and the `last` attempt ended with `Overloaded`, clears `tried` and chooses
-    /// again. Otherwise returns `None`.
+    /// again. Otherwise returns `None`. `picked` is the selector's pick, if it has been asked.
     pub(super) async fn choose_for(
         &self,
         last: &Status,
+        mut picked: Option<NodeId>,
         tried: &mut Picks,
         deadline: Option<Instant>,
     ) -> Option<NodeId> {
-        loop {
-            let may_return = last.code == Code::Overloaded && !tried.is_empty();
-            // A member that was overloaded is more likely to answer than a silent one.
-            match self.choose(tried, |member| !(may_return && self.avoids_as_silent(member))) {
-                Some(first) if !self.is_connected(first) => {
-                    // Boxed, so that this rare path does not enlarge the future of every call.
-                    return Some(Box::pin(self.choose_reachable(first, tried, deadline)).await);
+        let member = self.with_selection(self.now(), |selection| {
+            loop {
+                let may_return = last.code == Code::Overloaded && !tried.is_empty();
+                // A member that was overloaded is more likely to answer than a silent one.
+                let mut accepts = |member| !(may_return && selection.avoids_as_silent(member));
+                match search(selection, picked.take(), tried, &mut accepts).map(Choice::member) {
+                    Some(first) if selection.is_connected(first) => {
+                        return Some(selection.balance(first, tried));
+                    }
+                    None if may_return => tried.clear(),
+                    first => return first,
                 }
-                None if may_return => tried.clear(),
-                first => return first.map(|first| self.balance(first, tried)),
             }
+        })?;
+        if self.is_connected(member) {
+            return Some(member);
         }
+        // Boxed, so that this rare path does not enlarge the future of every call.
+        Some(Box::pin(self.choose_reachable(member, tried, deadline)).await)
     }
 
     /// Returns whether less time is left until `deadline` than any reply of the method has taken.
     pub(super) fn is_too_late(&self, deadline: Option<Instant>) -> bool {
         let quickest = lock(&self.meter.balancer).quickest;
-        deadline.zip(quickest).is_some_and(|(at, quickest)| at.since(self.now()) < quickest)
+        deadline.zip(quickest).is_some_and(|(at, quickest)| at.since(self.now().mono) < quickest)
     }
 
-    /// Returns `selected`, or a less busy member outside `tried` that suits the selector as well.
-    fn balance(&self, selected: NodeId, tried: &[NodeId]) -> NodeId {
-        let preference = self.with_selector(|it| it.allows_ejection().then(|| it.preference()));
-        let Some(preference) = preference else { return selected };
-        let now = self.now();
-        let on = self.topology();
-        let selected = match preference {
-            Preference::DataCenter => selected,
-            Preference::LowLoad => {
-                let next = on.after(selected).take(COMPARED_MAX);
-                let others = self.usable(next.filter(|id| !self.is_ejected(*id, &on)), tried);
-                lock(&self.meter.balancer).limit_to_turn(now, selected, &others)
-            }
-            // The order may matter to the user, so it holds unless its member is clearly slow.
-            _ => {
-                let others = self.usable(on.after(selected), tried);
-                let balancer = lock(&self.meter.balancer);
-                let quicker =
-                    others.into_iter().filter(|other| balancer.is_far_slower(selected, *other));
-                return balancer.less_busy(now, selected, quicker);
-            }
-        };
-        let equals = self.usable(on.after_in_data_center(selected), tried);
-        lock(&self.meter.balancer).less_busy(now, selected, equals.into_iter())
-    }
-
-    /// Returns those of the first `COMPARED_MAX` of `members` that are connected, and neither
-    /// silent nor `tried`.
-    fn usable(&self, members: impl Iterator<Item = NodeId>, tried: &[NodeId]) -> Picks {
-        let is_usable = |id: &NodeId| {
-            !tried.contains(id) && self.is_connected(*id) && !self.shared.links.is_silent(*id)
-        };
-        let mut usable = Picks::new();
-        usable.extend(members.take(COMPARED_MAX).filter(is_usable));
-        usable
+    #[inline]
+    fn with_selection<T>(&self, now: Now, choose: impl FnOnce(&Selection<'_>) -> T) -> T {
+        let Self { shared, service, method, meter, .. } = *self;
+        let among = self.candidates();
+        if self.selector.is_none() {
+            self.warn_of_default_selector(&among.members);
+        }
+        self.with_selector(|selector| {
+            let routes = shared.links.routes();
+            let preference = selector.allows_ejection().then(|| selector.preference());
+            choose(&Selection {
+                shared,
+                service,
+                method,
+                meter,
+                now,
+                among,
+                routes,
+                selector,
+                preference,
+            })
+        })
     }
 
     /// Returns the members that may be called. Each method rotates through them by itself, or two
     /// methods that alternate would each reach only every second member.
-    fn topology(&self) -> Arc<Topology> {
-        let &OutboundRequest { service, method, .. } = self.request;
-        match self.group {
-            Some(group) => {
-                group.rotations(service, method).of(&group.topology(), self.includes_local)
-            }
-            None => self.meter.rotations.of(&self.shared.view.topology(), self.includes_local),
-        }
+    #[inline]
+    fn candidates(&self) -> Candidates<'a> {
+        let sets = match self.group {
+            Some(group) => group.candidates(self.service, self.method),
+            None => &self.meter.candidates,
+        };
+        sets.of(self.shared.view.version(), self.includes_local, || self.follow_view())
+    }
+
+    /// Tells the balancer of a changed view, and returns the members of the cluster or group in it.
+    #[cold]
+    fn follow_view(&self) -> Arc<Topology> {
+        let view = self.shared.view.topology();
+        lock(&self.meter.balancer).prune(&view);
+        self.group.map_or_else(|| view.clone(), Group::topology)
     }
 
     pub(super) fn is_connected(&self, member: NodeId) -> bool {
         self.shared.node.is_at(member) || self.shared.links.is_connected(member)
     }
 
-    fn avoids_as_silent(&self, member: NodeId) -> bool {
-        self.shared.links.is_silent(member) && self.with_selector(|it| it.allows_ejection())
-    }
-
-    /// Returns whether a member of `on` outside `passed` could take the calls of a silent one.
-    fn has_substitute(&self, on: &Topology, passed: &[NodeId]) -> bool {
-        on.iter().any(|member| !passed.contains(&member) && !self.shared.links.is_silent(member))
-    }
-
+    #[inline]
     fn with_selector<T>(&self, ask: impl FnOnce(&dyn NodeSelector) -> T) -> T {
-        match self.selector {
-            Some(selector) => ask(selector),
-            None => ask(&***self.shared.selector.load()),
-        }
+        let of_node;
+        ask(match self.selector {
+            Some(selector) => selector,
+            None => {
+                of_node = self.shared.selector.load();
+                &***of_node
+            }
+        })
     }
 
     /// Returns `first` if it can be connected to after a short wait, or else the selector's next
@@ -196,7 +212,7 @@ impl<'a> Chooser<'a> {
         let mut best = (Reach::Failed, first);
         let mut next = Some(first);
         while let Some(member) = next {
-            let Some(to) = self.destination(member) else { return member };
+            let Some(to) = destination(self.shared, member) else { return member };
             let reach = links.reach(runtime.now(), to);
             links.dial_if_due(runtime.now(), to);
             if reach == Reach::Connected
@@ -210,7 +226,9 @@ impl<'a> Chooser<'a> {
                 self.dial_others(now);
             }
             let mut is_worth_trying = |member| {
-                let Some(to) = self.destination(member) else { return shared.node.is_at(member) };
+                let Some(to) = destination(self.shared, member) else {
+                    return shared.node.is_at(member);
+                };
                 let reach = links.reach(now, to);
                 if reach < best.0 {
                     best = (reach, member);
@@ -220,7 +238,9 @@ impl<'a> Chooser<'a> {
             };
             // This member's dial may yet succeed, so it competes for `best` too.
             is_worth_trying(member);
-            next = self.choose(&passed, is_worth_trying);
+            let choice =
+                self.with_selection(now, |it| search(it, None, &passed, &mut is_worth_trying));
+            next = choice.map(Choice::member);
         }
         best.1
     }
@@ -232,8 +252,8 @@ impl<'a> Chooser<'a> {
     /// member) behind a load balancer, and each would delay another call.
     fn dial_others(&self, now: Now) {
         let links = &self.shared.links;
-        let on = self.topology();
-        let all = on.iter().filter_map(|member| self.destination(member));
+        let on = self.candidates().members;
+        let all = on.iter().filter_map(|member| destination(self.shared, member));
         for to in all.filter(|to| links.reach(now, *to) == Reach::Untried).take(DIALS_AHEAD_MAX) {
             links.dial_if_due(now, to);
             if let Some(link) = to.id.and_then(|id| links.find(id)) {
@@ -242,110 +262,20 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    /// Returns where to dial `member`, or `None` if it is gone or is this node.
-    fn destination(&self, member: NodeId) -> Option<Destination> {
-        let addr = self.shared.view.members().get(member)?.addr;
-        (!self.shared.node.is_at(member)).then(|| Destination::new(addr, Some(member)))
-    }
-
-    /// Returns the selector's first choice that is not in `passed` and for which `accepts` returns
-    /// `true`. It is a sick member only if there is no other, and one with a silent connection
-    /// comes last.
-    fn choose(&self, passed: &[NodeId], accepts: impl FnMut(NodeId) -> bool) -> Option<NodeId> {
-        self.search(passed, accepts).map(|(Choice::Healthy(member) | Choice::Sick(member))| member)
-    }
-
-    /// Asks the selector for a single member as long as that yields new members, so that
-    /// round-robin selection stays even. Then asks for two, three and all members, because a
-    /// selector with a fixed order always returns the same single member.
-    fn search(&self, passed: &[NodeId], mut accepts: impl FnMut(NodeId) -> bool) -> Option<Choice> {
-        let shared = self.shared;
-        let on = &*self.topology();
-        let of_node = shared.selector.load();
-        let selector = self.selector.unwrap_or_else(|| {
-            self.warn_of_default_selector(on);
-            &***of_node
-        });
-        let mut sick = None;
-        let mut silent = None;
-        let mut picks = Picks::new();
-        let mut seen = Picks::new();
-        for level in [Consistency::One, Consistency::Two, Consistency::Three, Consistency::All] {
-            // `All` has a fixed order, in which one member would stand in for all sick ones.
-            let picks_from_rest = level == Consistency::All && (sick.is_some() || silent.is_some());
-            let turns = match level {
-                Consistency::One => TURNS_MAX,
-                _ if picks_from_rest => on.len(),
-                _ => 1,
-            };
-            for _ in 0..turns {
-                let selected = if picks_from_rest {
-                    let rest = on.part(None, |id| !seen.contains(&id));
-                    let rest = rest.seeded(shared.node.runtime.seed());
-                    selector.select(&rest, Consistency::One, &mut picks)
-                } else {
-                    selector.select(on, level, &mut picks)
-                };
-                if selected.is_err() {
-                    break;
-                }
-                let seen_before = seen.len();
-                for &pick in picks.iter() {
-                    if seen.contains(&pick) {
-                        continue;
-                    }
-                    if !passed.contains(&pick) && accepts(pick) {
-                        if self.avoids_as_silent(pick) {
-                            // Further picks would advance the selector's rotation, which could
-                            // then give every call to the same member.
-                            if silent.is_none() && !self.has_substitute(on, passed) {
-                                return Some(Choice::Sick(pick));
-                            }
-                            silent.get_or_insert(Choice::Sick(pick));
-                        } else if selector.allows_ejection() && self.is_ejected(pick, on) {
-                            sick.get_or_insert(Choice::Sick(pick));
-                        } else {
-                            return Some(Choice::Healthy(pick));
-                        }
-                    }
-                    seen.push(pick);
-                }
-                if seen.len() == seen_before {
-                    break;
-                }
-            }
-        }
-        sick.or(silent)
-    }
-
     /// Returns a member to which a call can move while the member `full` has no capacity. The
     /// member is healthy, is not in `tried`, has no failed or slow dial on record, and has no calls
     /// waiting for it.
     pub(super) fn choose_roomy(&self, full: NodeId, tried: &Picks) -> Option<NodeId> {
         let Shared { links, node, .. } = self.shared;
-        let choice = self.search(tried, |member| {
-            let reach = self.destination(member).map(|to| links.reach(node.runtime.now(), to));
+        let now = self.now();
+        let mut has_room = |member| {
+            let reach = destination(self.shared, member).map(|to| links.reach(now, to));
             member != full
                 && (node.is_at(member) || matches!(reach, Some(Reach::Connected | Reach::Untried)))
                 && links.find(member).is_none_or(|link| !link.has_waiting_calls())
-        });
+        };
+        let choice = self.with_selection(now, |it| search(it, None, tried, &mut has_room));
         if let Some(Choice::Healthy(member)) = choice { Some(member) } else { None }
-    }
-
-    /// Returns whether calls pass over `member` for now, and reports when they begin to.
-    fn is_ejected(&self, member: NodeId, among: &Topology) -> bool {
-        let now = self.now();
-        let verdict = lock(&self.meter.balancer).judge(now, member, among);
-        if let Verdict::Eject(symptom) = verdict {
-            self.shared.links.counters.ejections.add(1);
-            let &OutboundRequest { service, method, .. } = self.request;
-            tracing::warn!(
-                target: "chinwag::call",
-                local = self.shared.node.id.get(), %member, service, method, ?symptom,
-                "balanced calls pass over a member until a trial call shows that it has recovered"
-            );
-        }
-        verdict != Verdict::Admit
     }
 
     /// Warns once if the default selector has to choose between the data centres of `on`. A guest
@@ -367,8 +297,8 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    fn now(&self) -> Instant {
-        self.shared.node.runtime.now().mono
+    pub(super) fn now(&self) -> Now {
+        self.shared.node.runtime.now()
     }
 }
 
@@ -381,7 +311,7 @@ impl Observation<'_> {
 impl Drop for Observation<'_> {
     fn drop(&mut self) {
         let Self { chooser, call, since, outcome } = *self;
-        let now = chooser.now();
+        let now = chooser.now().mono;
         lock(&chooser.meter.balancer).end(now, call, now.since(since), outcome);
     }
 }

@@ -3,6 +3,8 @@
 
 mod attempts;
 mod chooser;
+mod search;
+mod selection;
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -13,23 +15,27 @@ use std::time::Duration;
 use bytes::Bytes;
 use chinwag_core::drain::Phase;
 use chinwag_core::id::NodeId;
+use chinwag_core::membership::Destination;
 use chinwag_core::rpc::Status;
 use chinwag_core::select::NodeSelector;
 
 use self::attempts::Attempts;
-use self::chooser::{Chooser, Observation};
+use self::chooser::{Attempt, Chooser};
 use crate::base::limits::RETRY_ATTEMPTS_DEFAULT;
 use crate::base::retries::RetryBudget;
 use crate::base::runtime::{Alarm, BoxFuture};
-use crate::call::client::{outbound, receive};
+use crate::call::client::{outbound, packed, receive};
 use crate::call::group::Group;
 use crate::call::options::call_options;
+use crate::call::sending::Sending;
+use crate::call::source::{Encode, Source};
 use crate::call::stream_call::{self, StreamCall};
 use crate::call::target::{OutboundRequest, Target};
 use crate::link::call::Call;
 use crate::message::answer::ReplyParts;
 use crate::message::method::{Message, Method, Received, Streaming, stream_fingerprint};
 use crate::serve::service::{Handler, Service, StreamHandler};
+use crate::serve::shared::Shared;
 use crate::stats::balancer::Outcome;
 
 /// The least time for which a call waits for one member before it moves to another.
@@ -82,6 +88,10 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// the member answers, and only while another member succeeds or is worth a trial. The member gets
 /// a trial call 1 s after its last call has ended. If that ended with an error, it waits for as
 /// long as such errors have lasted, up to 16 s.
+///
+/// While members are sick, calls reuse their findings about the other members for 1 ms per member,
+/// and at most 0.5 s. A member that has recovered can wait that long for its share of the calls of
+/// those that are still sick.
 ///
 /// A member is *silent* if its connection has brought no byte for 1.5 s after a call, although it
 /// was pinged. Until bytes arrive, it gets calls and streams only if no other member is left. A
@@ -219,14 +229,25 @@ impl<S: Service> Balanced<S> {
     where
         S: Handler<M>,
     {
-        let outbound = outbound::<S, M>(request, self.target.options.headers.clone())?;
-        let mut attempts = Attempts::begin(self);
+        let mut outbound = packed::<S, M>(request, self.target.options.headers.clone())?;
         let chooser = Chooser::new(self, &outbound);
-        while let Some(member) = attempts.next(self, &chooser).await {
-            let (result, observation) =
-                self.attempt(member, &chooser, &outbound, &mut attempts).await;
+        let now = chooser.now();
+        let mut attempts = Attempts::begin(self, now);
+        let mut first = attempts.first(&chooser, now);
+        if first.is_none() {
+            outbound.body.share();
+        }
+        loop {
+            let mut attempt = match first.take() {
+                Some(attempt) => attempt,
+                None => match attempts.next(self, &chooser).await {
+                    Some(member) => chooser.begin(member),
+                    None => return Err(attempts.give_up(self).await),
+                },
+            };
+            let result = self.send(&mut attempt, &chooser, &mut outbound, request, &attempts).await;
             let result = result.and_then(|arrived| receive::<M>(arrived.body));
-            if let Some(observation) = observation {
+            if let Some(observation) = attempt.observation {
                 observation.end(match (&result, M::__IS_ERROR) {
                     (Err(status), _) => Outcome::of(status),
                     (Ok(_), None) => Outcome::OpaqueReply,
@@ -238,8 +259,8 @@ impl<S: Service> Balanced<S> {
                 Ok(reply) => return Ok(reply),
                 Err(status) => attempts.fail(status, M::IDEMPOTENT),
             }
+            attempts.tried.push(attempt.member);
         }
-        Err(attempts.give_up(self).await)
     }
 
     /// Opens a streaming call on some member, as [`Client::open`](crate::Client::open) does.
@@ -279,7 +300,8 @@ impl<S: Service> Balanced<S> {
             attachments: attachments.to_vec().into(),
             ..outbound::<S, M>(request, self.target.options.headers.clone())?
         };
-        self.clone().open_next(outbound, Attempts::begin(self)).await
+        let attempts = Attempts::begin(self, self.target.shared.node.runtime.now());
+        self.clone().open_next(outbound, attempts).await
     }
 
     /// Opens the streaming call on the next member, and retries while `attempts` allows it. The
@@ -312,18 +334,18 @@ impl<S: Service> Balanced<S> {
         })
     }
 
-    /// Makes one attempt at a unary call, starting at `member`, and returns the result. Each time
-    /// the call has waited unsent for a while, it moves to a member for which no call is
-    /// waiting, if there is one. Only the last member counts as tried.
-    async fn attempt<'a>(
+    /// Sends one attempt of a unary call, and returns the result. Each time the call has waited
+    /// unsent for a while, `attempt` moves to a member for which no call is waiting, if any.
+    async fn send<'a>(
         &self,
-        mut member: NodeId,
+        attempt: &mut Attempt<'a>,
         chooser: &'a Chooser<'_>,
-        outbound: &OutboundRequest,
-        attempts: &mut Attempts,
-    ) -> (Result<ReplyParts, Status>, Option<Observation<'a>>) {
+        outbound: &mut OutboundRequest,
+        message: &dyn Encode,
+        attempts: &Attempts,
+    ) -> Result<ReplyParts, Status> {
         let deadline = attempts.deadline;
-        let tried = &mut attempts.tried;
+        let tried = &attempts.tried;
         let node = &self.target.shared.node;
         let later = || {
             // A call with a short timeout must move while it still has time.
@@ -332,6 +354,11 @@ impl<S: Service> Balanced<S> {
             now + node.rpc.room_wait_max.min(half.max(MOVE_WAIT_MIN))
         };
         loop {
+            // An earlier connection has taken the body.
+            if outbound.body.is_empty() {
+                outbound.body = message.encode_request()?;
+            }
+            let member = attempt.member;
             let mut target = self.target.at(member);
             target.end_all_at(deadline);
             let mut timer = None;
@@ -346,13 +373,11 @@ impl<S: Service> Balanced<S> {
                     *at = (is_waiting && next.is_none()).then(later);
                 }
             };
-            let observation = chooser.observe(member);
-            let result = target.send_with(outbound, Some(&mut waiting)).await;
-            let Some(next) = next else {
-                tried.push(member);
-                return (result, observation);
-            };
-            member = next;
+            let result = Sending::new(&target, Source::own(outbound, message), Some(&mut waiting))
+                .beginning_at(attempt.begun, chooser.meter)
+                .await;
+            let Some(next) = next else { return result };
+            *attempt = chooser.begin(next);
         }
     }
 }
@@ -362,6 +387,12 @@ impl<S> Balanced<S> {
     fn may_choose_local(&self) -> bool {
         self.includes_local && !self.target.shared.node.life.has_reached_or_ended(Phase::WorkEnded)
     }
+}
+
+/// Returns where to dial `member`, or `None` if it is gone or is this node.
+fn destination(shared: &Shared, member: NodeId) -> Option<Destination> {
+    let addr = shared.view.members().get(member)?.addr;
+    (!shared.node.is_at(member)).then(|| Destination::new(addr, Some(member)))
 }
 
 impl<S> Clone for Balanced<S> {

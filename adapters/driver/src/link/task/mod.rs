@@ -200,6 +200,7 @@ impl LinkTask {
                     true
                 }
                 Poll::Ready(Ok(stream)) => {
+                    self.node.configure(&*stream);
                     self.io = Io::Open(stream);
                     self.link.state.lock().has_stream = true;
                     true

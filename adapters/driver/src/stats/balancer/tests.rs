@@ -1,12 +1,23 @@
+use std::sync::Arc;
+
 use super::Outcome::*;
 use super::*;
 
 const FIRST: NodeId = NodeId::new(1);
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Admit,
+    /// The member is passed over, and is to be reported.
+    Eject(Symptom),
+    StillEjected,
+}
+
 /// A balancer over members from 1 on, and its clock. The tests ask about member 1.
 struct Fixture {
     balancer: Balancer,
-    among: Topology,
+    among: Arc<Topology>,
+    sets: CandidateSets,
     now: Instant,
 }
 
@@ -15,22 +26,31 @@ impl Fixture {
     fn new(members: &[(&[Outcome], u32)]) -> Self {
         let ids = (1..).map(NodeId::new).take(members.len());
         let among = Topology::new(1, NodeId::new(99), "", ids.clone().map(|id| (id, "")));
-        let mut fixture = Self { balancer: Balancer::default(), among, now: Instant::ZERO };
+        let mut fixture = Self {
+            balancer: Balancer::default(),
+            among: among.into(),
+            sets: CandidateSets::default(),
+            now: Instant::ZERO,
+        };
         for (id, (outcomes, open)) in ids.zip(members) {
             outcomes.iter().for_each(|outcome| fixture.call(id, 20, *outcome));
-            (0..*open).for_each(|_| _ = fixture.balancer.begin(fixture.now, id, &fixture.among));
+            (0..*open).for_each(|_| _ = fixture.balancer.begin(fixture.now, id));
         }
         fixture
     }
 
     fn call(&mut self, member: NodeId, took_ms: u64, outcome: Outcome) {
-        let call = self.balancer.begin(self.now, member, &self.among);
+        let call = self.balancer.begin(self.now, member);
         self.balancer.end(self.now, call, Duration::from_millis(took_ms), outcome);
     }
 
     fn verdict_after(&mut self, ms: u64) -> Verdict {
         self.now = self.now + Duration::from_millis(ms);
-        self.balancer.judge(self.now, FIRST, &self.among)
+        let among = self.sets.of(1, false, || self.among.clone());
+        if !self.balancer.ejects(self.now, FIRST, &among) {
+            return Verdict::Admit;
+        }
+        self.balancer.ejections.pop().map_or(Verdict::StillEjected, |it| Verdict::Eject(it.1))
     }
 }
 
@@ -99,8 +119,8 @@ fn a_dropped_call_counts_only_if_its_reply_was_overdue() {
 #[test]
 fn a_busy_member_gives_its_turn_to_one_that_is_not_idle_because_of_errors() {
     let chosen = |members: &[(&[Outcome], u32)]| {
-        let Fixture { balancer, among, now } = Fixture::new(members);
-        balancer.less_busy(now, FIRST, among.iter().skip(1)).get()
+        let Fixture { balancer, among, now, .. } = Fixture::new(members);
+        balancer.less_busy(now, FIRST, || among.after(FIRST), |_| true).get()
     };
     assert_eq!(chosen(&[(&[Success], 3), (&[Success], 3)]), 1);
     assert_eq!(chosen(&[(&[Success], 3), (&[Success], 2), (&[Success], 1)]), 3);
@@ -114,9 +134,30 @@ fn a_busy_member_gives_its_turn_to_one_that_is_not_idle_because_of_errors() {
 #[test]
 fn a_member_that_is_always_selected_gets_only_its_turn_if_it_may_be_failing() {
     for (outcome, expected) in [(Success, 6), (RequestError, 2), (OpaqueReply, 2)] {
-        let Fixture { mut balancer, among, now } = Fixture::new(&[(&[outcome][..], 0); 3]);
-        let chosen = (0..6)
-            .map(|_| balancer.limit_to_turn(now, FIRST, &Vec::from_iter(among.iter().skip(1))));
+        let Fixture { mut balancer, among, sets, now } = Fixture::new(&[(&[outcome][..], 0); 3]);
+        let among = sets.of(1, false, || among);
+        let chosen = (0..6).map(|_| balancer.limit_to_turn(now, FIRST, &among, |_| true));
         assert_eq!(chosen.filter(|id| *id == FIRST).count(), expected, "{outcome:?}");
     }
+}
+
+#[test]
+fn a_survey_from_before_a_common_outage_ejects_no_further_member() {
+    let mut fixture = Fixture::new(&[(&[Success], 0), (&[Failure; 5], 0)]);
+    let among = fixture.sets.of(1, false, || fixture.among.clone());
+    assert!(fixture.balancer.ejects(fixture.now, NodeId::new(2), &among));
+    (0..5).for_each(|_| fixture.call(FIRST, 0, Failure));
+    assert_eq!(fixture.verdict_after(0), Verdict::Admit);
+}
+
+#[test]
+fn substitutes_are_reused_briefly_and_only_in_their_own_set_and_view() {
+    let Fixture { among: all, sets, now, .. } = Fixture::new(&[(&[][..], 0); 30]);
+    let among = sets.of(1, false, || all.clone());
+    among.find_substitutes(now, |id| id == FIRST);
+    let len_after = |ms| Some(among.recent_substitutes(now + Duration::from_millis(ms))?.len());
+    assert_eq!([29, 30].map(len_after), [Some(29), None]);
+    assert!(sets.of(1, true, || all.clone()).recent_substitutes(now).is_none());
+    let next = all.next(2, all.local(), "", [(FIRST, "")]);
+    assert!(sets.of(2, false, || next.into()).recent_substitutes(now).is_none());
 }

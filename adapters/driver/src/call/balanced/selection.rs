@@ -1,0 +1,137 @@
+//! [`Selection`]: the selector, the members and their connections, read once for one choice.
+
+use std::sync::Arc;
+
+use chinwag_core::endpoint::Reach;
+use chinwag_core::id::NodeId;
+use chinwag_core::select::{Consistency, NodeSelector, Picks, Preference, Topology};
+use chinwag_core::time::Now;
+
+use super::destination;
+use crate::base::sync::lock;
+use crate::link::routes::Routes;
+use crate::serve::shared::Shared;
+use crate::stats::balancer::{Balancer, Call, Candidates, Symptom};
+use crate::stats::meter::Meter;
+
+/// The state on which one choice of a member is based. It must not be held across an `await`.
+pub(super) struct Selection<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) service: &'static str,
+    pub(super) method: &'static str,
+    pub(super) meter: &'a Meter,
+    pub(super) now: Now,
+    pub(super) among: Candidates<'a>,
+    pub(super) routes: Routes,
+    pub(super) selector: &'a dyn NodeSelector,
+    /// The selector's preference, or `None` if it allows no ejection.
+    pub(super) preference: Option<Preference>,
+}
+
+impl Selection<'_> {
+    /// Asks the selector for one member, which advances its rotation.
+    #[inline]
+    pub(super) fn pick(&self) -> Option<NodeId> {
+        let mut picks = Picks::new();
+        self.selector.select(&self.among.members, Consistency::One, &mut picks).ok()?;
+        picks.first().copied()
+    }
+
+    /// Begins a call at `picked` or a less busy member, under one lock. Returns `None` if `picked`
+    /// is ejected.
+    #[inline]
+    pub(super) fn begin_balanced(&self, picked: NodeId) -> Option<Call> {
+        self.with_balancer(|balancer| {
+            if balancer.ejects(self.now.mono, picked, &self.among) {
+                return None;
+            }
+            let member = self.balance_with(balancer, picked, &[]);
+            Some(balancer.begin(self.now.mono, member))
+        })
+    }
+
+    /// Returns `picked`, or a less busy member outside `tried` that suits the selector as well.
+    pub(super) fn balance(&self, picked: NodeId, tried: &[NodeId]) -> NodeId {
+        self.with_balancer(|balancer| self.balance_with(balancer, picked, tried))
+    }
+
+    fn balance_with(&self, balancer: &mut Balancer, picked: NodeId, tried: &[NodeId]) -> NodeId {
+        let Some(preference) = self.preference else { return picked };
+        let is_usable = |id| !tried.contains(&id) && self.is_answering(id);
+        balancer.balance(self.now.mono, picked, preference, &self.among, is_usable)
+    }
+
+    pub(super) fn allows_ejection(&self) -> bool {
+        self.preference.is_some()
+    }
+
+    pub(super) fn is_connected(&self, member: NodeId) -> bool {
+        self.shared.node.is_at(member) || self.routes.is_connected(member)
+    }
+
+    #[inline]
+    pub(super) fn is_answering(&self, member: NodeId) -> bool {
+        self.routes.is_answering(member) || self.shared.node.is_at(member)
+    }
+
+    pub(super) fn avoids_as_silent(&self, member: NodeId) -> bool {
+        self.allows_ejection() && self.routes.is_silent(member)
+    }
+
+    pub(super) fn ejects(&self, member: NodeId) -> bool {
+        self.allows_ejection()
+            && self.with_balancer(|balancer| balancer.ejects(self.now.mono, member, &self.among))
+    }
+
+    /// Returns whether all calls pass over `member`, because it is silent, ejected or unreachable.
+    pub(super) fn avoids(&self, member: NodeId) -> bool {
+        self.avoids_as_silent(member) || self.ejects(member) || self.redials(member)
+    }
+
+    /// Returns the members that calls do not avoid, and keeps them for the next calls.
+    pub(super) fn find_substitutes(&self) -> Arc<Topology> {
+        self.among.find_substitutes(self.now.mono, |member| self.avoids(member))
+    }
+
+    /// Returns whether the last dial to `member` has failed or was slow. If so, dials again when
+    /// that is due, because no call may come to do it.
+    fn redials(&self, member: NodeId) -> bool {
+        if self.is_connected(member) {
+            return false;
+        }
+        let Some(to) = destination(self.shared, member) else { return false };
+        let links = &self.shared.links;
+        let is_unreachable = matches!(links.reach(self.now, to), Reach::Slow | Reach::Failed);
+        if is_unreachable {
+            links.dial_if_due(self.now, to);
+        }
+        is_unreachable
+    }
+
+    /// Runs `work` under the balancer's lock. Reports new ejections after the lock is released,
+    /// because logging runs user code.
+    #[inline]
+    fn with_balancer<T>(&self, work: impl FnOnce(&mut Balancer) -> T) -> T {
+        let mut balancer = lock(&self.meter.balancer);
+        let result = work(&mut balancer);
+        if !balancer.ejections.is_empty() {
+            let ejections = std::mem::take(&mut balancer.ejections);
+            drop(balancer);
+            self.report(&ejections);
+        }
+        result
+    }
+
+    #[cold]
+    fn report(&self, ejections: &[(NodeId, Symptom)]) {
+        for (member, symptom) in ejections {
+            self.shared.links.counters.ejections.add(1);
+            let Self { service, method, .. } = *self;
+            tracing::warn!(
+                target: "chinwag::call",
+                local = self.shared.node.id.get(), %member, service, method, ?symptom,
+                "balanced calls pass over a member until a trial call shows that it has recovered"
+            );
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! [`Candidates`]: one set of members that the calls of a method choose from.
+//!
+//! Two questions of an outage need a pass over all members: whether any does better than a sick
+//! one, and which are not sick. Each set caches its own answers, so that a call costs the same in a
+//! cluster of any size, and one group does not displace the answers of another.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use chinwag_core::id::NodeId;
+use chinwag_core::select::Topology;
+use chinwag_core::time::Instant;
+
+use crate::base::rotation::Rotation;
+use crate::base::sync::lock;
+
+/// The time for which an answer is reused, for each member of its set. The passes thus take the
+/// same share of the CPU at any size, and a small cluster's answers are nearly current.
+const REUSE_PER_MEMBER: Duration = Duration::from_millis(1);
+
+/// The longest time for which an answer is reused: half of the least wait for a trial call.
+const REUSE_MAX: Duration = Duration::from_millis(500);
+
+/// The state of one method's balanced calls to a cluster or group, without and with the local node.
+#[derive(Debug, Default)]
+pub(crate) struct CandidateSets {
+    others: Set,
+    including_local: Set,
+}
+
+#[derive(Debug, Default)]
+struct Set {
+    rotation: Rotation,
+    survey: Mutex<Option<Cached<Survey>>>,
+    substitutes: Mutex<Option<Cached<Arc<Topology>>>>,
+}
+
+/// The members that one call may choose from, with the caches of their set.
+pub(crate) struct Candidates<'a> {
+    /// The members, with the method's own round-robin cursors.
+    pub(crate) members: Arc<Topology>,
+    set: &'a Set,
+}
+
+/// A summary of how well the members of a set could take the calls of a sick one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Survey {
+    /// Whether any member can be expected to succeed.
+    pub(super) has_healthy: bool,
+    /// The time within which enough healthy members reply, or `None` if they are too few.
+    pub(super) reply_time: Option<Duration>,
+}
+
+#[derive(Debug)]
+struct Cached<T> {
+    value: T,
+    /// The version of the view from which `value` was derived.
+    version: u64,
+    expires_at: Instant,
+}
+
+impl CandidateSets {
+    /// Returns the candidates in this `version` of the view. `all` returns the cluster or group,
+    /// and is called only if the version is new.
+    #[inline]
+    pub(crate) fn of(
+        &self,
+        version: u64,
+        includes_local: bool,
+        all: impl FnOnce() -> Arc<Topology>,
+    ) -> Candidates<'_> {
+        let set = if includes_local { &self.including_local } else { &self.others };
+        let members = set.rotation.of(version, |before| match includes_local {
+            true => all().including_local(before),
+            false => all().part(before, |_| true),
+        });
+        Candidates { members, set }
+    }
+}
+
+impl Candidates<'_> {
+    pub(super) fn recent_survey(&self, now: Instant) -> Option<Survey> {
+        self.recent(now, &self.set.survey)
+    }
+
+    pub(super) fn set_survey(&self, now: Instant, survey: Survey) {
+        *lock(&self.set.survey) = Some(self.cached(now, survey));
+    }
+
+    /// Returns the last result of [`find_substitutes`](Self::find_substitutes), if it is recent.
+    /// Its members may have fallen sick since.
+    pub(crate) fn recent_substitutes(&self, now: Instant) -> Option<Arc<Topology>> {
+        self.recent(now, &self.set.substitutes)
+    }
+
+    /// Returns the members that are not avoided. They continue the rotation of the last result, so
+    /// that they share the calls evenly. `is_avoided` runs with no lock held.
+    pub(crate) fn find_substitutes(
+        &self,
+        now: Instant,
+        is_avoided: impl Fn(NodeId) -> bool,
+    ) -> Arc<Topology> {
+        // With an old survey, all members could be ejected in favour of each other.
+        *lock(&self.set.survey) = None;
+        let before = lock(&self.set.substitutes).as_ref().map(|cached| cached.value.clone());
+        let found = Arc::new(self.members.part(before.as_deref(), |id| !is_avoided(id)));
+        *lock(&self.set.substitutes) = Some(self.cached(now, found.clone()));
+        found
+    }
+
+    fn recent<T: Clone>(&self, now: Instant, cache: &Mutex<Option<Cached<T>>>) -> Option<T> {
+        let cache = lock(cache);
+        let cached = cache.as_ref()?;
+        let is_recent = cached.version == self.members.version() && now < cached.expires_at;
+        is_recent.then(|| cached.value.clone())
+    }
+
+    fn cached<T>(&self, now: Instant, value: T) -> Cached<T> {
+        let count = u32::try_from(self.members.len()).unwrap_or(u32::MAX);
+        let expires_at = now + REUSE_MAX.min(REUSE_PER_MEMBER * count);
+        Cached { value, version: self.members.version(), expires_at }
+    }
+}
