@@ -8,10 +8,13 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::{CallInfo, Code, Context, Interceptor, Node, Outgoing, Role, Status, service};
-use opentelemetry::propagation::{Extractor, Injector, TextMapPropagator as _};
+use opentelemetry::baggage::BaggageExt as _;
+use opentelemetry::propagation::{Extractor, Injector, TextMapCompositePropagator};
 use opentelemetry::trace::{Status as SpanStatus, TraceContextExt as _, TracerProvider as _};
-use opentelemetry_sdk::propagation::TraceContextPropagator;
+use opentelemetry::{KeyValue, global};
+use opentelemetry_sdk::propagation::{BaggagePropagator, TraceContextPropagator};
 use opentelemetry_sdk::trace::{InMemorySpanExporter, SdkTracerProvider, SpanData};
 use tracing::{Instrument as _, Span, debug_span, field, info_span};
 use tracing_opentelemetry::OpenTelemetrySpanExt as _;
@@ -20,17 +23,18 @@ use tracing_subscriber::layer::{Identity, Layer as _, SubscriberExt as _};
 
 /// Gives each call and each handler in a trace a span, and links the two through the call's
 /// headers. It starts no trace, or each heartbeat of Raft and the leases would be one.
+///
+/// It uses the global propagator, which sends nothing until the program sets one.
 struct Tracing;
 
 impl Interceptor for Tracing {
     fn span(&self, call: &mut CallInfo) -> Option<Span> {
-        let propagator = TraceContextPropagator::new();
         let is_client = call.role() == Role::Outbound;
         let parent = match is_client {
             true => opentelemetry::Context::current(),
-            false => {
+            false => global::get_text_map_propagator(|propagator| {
                 propagator.extract_with_context(&opentelemetry::Context::new(), &Carrier(call))
-            }
+            }),
         };
         if !parent.span().span_context().is_valid() {
             // With `None`, chinwag's own span would start a trace.
@@ -49,7 +53,9 @@ impl Interceptor for Tracing {
         // This fails only if no subscriber exports the span.
         _ = span.set_parent(parent);
         if is_client {
-            propagator.inject_context(&span.context(), &mut Carrier(call));
+            global::get_text_map_propagator(|propagator| {
+                propagator.inject_context(&span.context(), &mut Carrier(call));
+            });
         }
         Some(span)
     }
@@ -75,10 +81,16 @@ struct Carrier<'a>(&'a mut CallInfo);
 impl Injector for Carrier<'_> {
     fn set(&mut self, key: &str, value: String) {
         // A reader takes the first header of a name, so an earlier one must go.
-        let old = std::mem::take(self.0.headers_mut());
-        for (key, value) in old.iter().filter(|it| it.0 != key).chain([(key, value.as_bytes())]) {
-            // If the headers are full, the call goes without its trace.
-            _ = self.0.headers_mut().push(key, value);
+        let headers = self.0.headers_mut();
+        let old = std::mem::take(headers);
+        for (key, value) in old.iter().filter(|it| it.0 != key) {
+            _ = headers.push(key, value);
+        }
+        // If the headers are full, the call goes without this one. Use your nodes' limit here.
+        if let Ok(more) = headers.clone().with(key, value.as_bytes())
+            && more.encoded_len() <= rpc::Config::default().headers_len_max as usize
+        {
+            *headers = more;
         }
     }
 }
@@ -111,7 +123,12 @@ impl Shop {
     }
 
     #[method(name = "reserve")]
-    async fn reserve(&self) {}
+    async fn reserve(&self) {
+        let span = Span::current();
+        if let Some(tenant) = span.context().baggage().get("tenant") {
+            span.set_attribute("tenant", tenant.clone());
+        }
+    }
 
     #[method(name = "list")]
     async fn list(&self, mut items: Outgoing<u8>) -> Result<(), Status> {
@@ -129,6 +146,10 @@ impl Shop {
 
 /// Lets node 1 order from node 2, and returns the exported spans. `set_up` gets each node first.
 async fn trace_an_order(set_up: fn(&Node)) -> Result<Vec<SpanData>, Box<dyn Error>> {
+    global::set_text_map_propagator(TextMapCompositePropagator::new(vec![
+        Box::new(TraceContextPropagator::new()),
+        Box::new(BaggagePropagator::new()),
+    ]));
     let exporter = InMemorySpanExporter::default();
     let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build();
     let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("shop"));
@@ -152,7 +173,11 @@ async fn trace_an_order(set_up: fn(&Node)) -> Result<Vec<SpanData>, Box<dyn Erro
     shop.reserve().await?; // outside of any trace
     // The inner span is not exported, and must not split the trace.
     let order = async { shop.order().instrument(debug_span!("details")).await };
-    order.instrument(info_span!("checkout")).await?;
+    let checkout = info_span!("checkout");
+    checkout.set_parent(
+        opentelemetry::Context::new().with_baggage([KeyValue::new("tenant", "acme")]),
+    )?;
+    order.instrument(checkout).await?;
     Ok(exporter.get_finished_spans()?)
 }
 
@@ -207,6 +232,8 @@ checkout (Internal)
 ";
     let spans = trace_an_order(add_tracing).await.unwrap();
     assert_eq!((&*render(&spans), spans.len()), (expected, expected.lines().count()));
+    let tenant = KeyValue::new("tenant", "acme");
+    assert!(spans.iter().any(|span| span.attributes.contains(&tenant)), "baggage reaches node 3");
     let failed = spans.iter().find(|span| span.name == "shop/gift").unwrap();
     for (key, value) in [
         ("rpc.system.name", "chinwag"),
@@ -214,8 +241,7 @@ checkout (Internal)
         ("rpc.status_code", "AppError"),
         ("error.type", "AppError"),
     ] {
-        let has =
-            |it: &opentelemetry::KeyValue| it.key.as_str() == key && it.value.as_str() == value;
+        let has = |it: &KeyValue| it.key.as_str() == key && it.value.as_str() == value;
         assert!(failed.attributes.iter().any(has), "{key} in {failed:?}");
     }
 
@@ -234,4 +260,20 @@ checkout (Internal)
         add_tracing(node);
     };
     assert_eq!(render(&trace_an_order(with_old_parent).await.unwrap()), expected);
+
+    struct FullHeaders;
+
+    impl Interceptor for FullHeaders {
+        fn span(&self, call: &mut CallInfo) -> Option<Span> {
+            call.headers_mut().push("filler", &[0; 8_180]).unwrap();
+            None
+        }
+    }
+
+    let with_full_headers = |node: &Node| {
+        node.add_interceptor(Role::Outbound, FullHeaders);
+        add_tracing(node);
+    };
+    let cut = render(&trace_an_order(with_full_headers).await.unwrap());
+    assert_eq!(cut, "checkout (Internal)\n  shop/order (Client)\n");
 }

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::{Arc, Mutex};
 
 use chinwag::Consistency::{All, None as Local, Quorum};
-use chinwag::{Bytes, Node, Timestamp};
+use chinwag::{Bytes, CallInfo, Interceptor, Node, Role, Status, Timestamp};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Document, Entry, Key, MemoryStorage, ReadError, Storage, Version, WriteError};
 use futures_lite::future::{poll_once, zip};
 use futures_util::future::join_all;
+use tracing::{Instrument as _, Span};
+use tracing_subscriber::registry::{LookupSpan as _, Registry};
 
 use crate::cluster::{Stores, id, quick};
 use crate::deployment::{Deployment, Shape};
@@ -40,6 +43,40 @@ fn concurrent_operations_share_calls_and_get_their_own_results() {
             assert_eq!(value.expect("all"), Some(last.to_string().into()));
         }
         assert_eq!(["replicate", "read"].map(|name| calls(&world, 1, name)), [3, 3]);
+    });
+}
+
+/// Records the outermost span of each call that reads or writes keys.
+#[derive(Clone, Default)]
+struct RootSpans(Arc<Mutex<Vec<Option<&'static str>>>>);
+
+impl Interceptor for RootSpans {
+    fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
+        if matches!(call.method(), "replicate" | "read") {
+            let root = Span::current().with_subscriber(|(id, subscriber)| {
+                Some(subscriber.downcast_ref::<Registry>()?.span(id)?.scope().last()?.name())
+            });
+            self.0.lock().expect("not poisoned").push(root.flatten());
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn the_calls_of_a_group_belong_to_the_trace_of_a_caller() {
+    check(0..1, |world| async move {
+        let deployment = Deployment::start(&world, Shape::new(2, 2)).await;
+        let roots = RootSpans::default();
+        world.node(0).expect("it runs").add_interceptor(Role::Outbound, roots.clone());
+        let _subscriber = tracing::subscriber::set_default(Registry::default());
+        let keyspace = deployment.keyspace(0);
+        // The first operation runs alone, and the second opens the group.
+        let span = |key| if key == 1 { Span::none() } else { tracing::info_span!("request") };
+        let puts = (0..4_u64).map(|key| keyspace.put(key, "x", All).instrument(span(key)));
+        assert!(join_all(puts).await.iter().all(Result::is_ok));
+        let gets = (0..4_u64).map(|key| keyspace.get(key, All).instrument(span(key)));
+        assert!(join_all(gets).await.iter().all(Result::is_ok));
+        assert_eq!(*roots.0.lock().expect("not poisoned"), [Some("request"); 4]);
     });
 }
 

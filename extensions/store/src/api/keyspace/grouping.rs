@@ -12,6 +12,7 @@ use futures_lite::future::{or, pending, yield_now};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
+use tracing::{Instrument as _, Span};
 
 use super::{Keyspace, Written};
 use crate::model::document::Document;
@@ -156,7 +157,8 @@ impl Keyspace {
         F: Future<Output = Vec<R>> + Send + 'static,
     {
         let (sender, receiver) = oneshot::channel();
-        let opened = lock(queue(&self.groups)).join(&self.name, level, (operation, sender));
+        let member = Member { operation, sender, span: Span::current() };
+        let opened = lock(queue(&self.groups)).join(&self.name, level, member);
         if let Some(number) = opened {
             let runner = Runner { keyspace: self.clone(), queue, number };
             if let Ok(node) = self.shared.replica.node() {
@@ -189,7 +191,14 @@ impl<O, R> Default for Queue<O, R> {
 struct Group<O, R> {
     keyspace: Arc<str>,
     level: Consistency,
-    members: Vec<(O, oneshot::Sender<Option<R>>)>,
+    members: Vec<Member<O, R>>,
+}
+
+struct Member<O, R> {
+    operation: O,
+    sender: oneshot::Sender<Option<R>>,
+    /// The caller's tracing span.
+    span: Span,
 }
 
 impl<O, R> Queue<O, R> {
@@ -198,7 +207,7 @@ impl<O, R> Queue<O, R> {
         &mut self,
         keyspace: &Arc<str>,
         level: Consistency,
-        member: (O, oneshot::Sender<Option<R>>),
+        member: Member<O, R>,
     ) -> Option<u64> {
         let latest =
             self.open.values_mut().rfind(|it| it.level == level && it.keyspace == *keyspace);
@@ -244,16 +253,19 @@ impl<O, R> Runner<O, R> {
     async fn run<F: Future<Output = Vec<R>>>(self, run: fn(Keyspace, Vec<O>, Consistency) -> F) {
         // The callers that the previous group has woken get to join first.
         yield_now().await;
-        let Some(Group { level, members, .. }) = self.take() else { return };
+        let Some(Group { level, mut members, .. }) = self.take() else { return };
+        members.retain(|it| !it.sender.is_closed());
+        let span = span_of_group(members.iter().map(|it| &it.span));
         let (all, mut senders): (Vec<_>, Vec<_>) =
-            members.into_iter().filter(|(_, sender)| !sender.is_closed()).unzip();
+            members.into_iter().map(|it| (it.operation, it.sender)).unzip();
         let abandoned = async {
             for sender in &mut senders {
                 sender.closed().await;
             }
             Vec::new()
         };
-        let mut outcomes = or(abandoned, run(self.keyspace.clone(), all, level)).await.into_iter();
+        let running = run(self.keyspace.clone(), all, level).instrument(span);
+        let mut outcomes = or(abandoned, running).await.into_iter();
         for sender in senders {
             let _wanted_or_not = sender.send(outcomes.next());
         }
@@ -269,4 +281,19 @@ impl<O, R> Drop for Runner<O, R> {
     fn drop(&mut self) {
         drop(self.take());
     }
+}
+
+/// Returns the span in which a group runs. A span has only one parent, so that is the first of the
+/// `callers` that is enabled. The others are linked to it.
+fn span_of_group<'a>(callers: impl Iterator<Item = &'a Span>) -> Span {
+    let mut callers = callers.filter(|span| !span.is_disabled());
+    let Some(first) = callers.next() else { return Span::none() };
+    let group = tracing::info_span!(target: "chinwag::store", parent: first, "group");
+    if group.is_disabled() {
+        return first.clone();
+    }
+    for other in callers.filter(|other| *other != first) {
+        group.follows_from(other);
+    }
+    group
 }
