@@ -15,7 +15,7 @@ use std::{env, fs};
 use chinwag_benches::args::Common;
 use chinwag_benches::machines::rpc::{NOW, Pair, body, receive, request};
 use chinwag_benches::membership::{Make, UPDATES};
-use chinwag_benches::rpc::{Kind, remote_calls};
+use chinwag_benches::rpc::{Choosing, Kind, remote_calls};
 use chinwag_benches::table::{Better, Role, Table};
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, Hlc, SharedHlc};
 use chinwag_core::id::NodeId;
@@ -39,6 +39,8 @@ struct Args {
 const MEMBERS: u64 = 1_000;
 /// Iterations of the two runs.
 const COUNTS: [u64; 2] = [50, 250];
+/// The columns of the tables of calls.
+const CALLERS: [(&str, u8); 2] = [("64 callers", 64), ("one caller", 1)];
 
 /// The table that a case belongs in.
 #[derive(Clone, Copy)]
@@ -46,6 +48,7 @@ enum Topic {
     Membership,
     Core,
     RemoteCall,
+    BalancedCall,
 }
 
 /// An operation whose instructions are counted.
@@ -95,15 +98,23 @@ fn main() -> ExitCode {
         Better::Lower,
     );
     let mut remote = remote.about(REMOTE).base("chinwag");
+    let balanced = Table::new(
+        "instructions-balanced",
+        "Instructions of a balanced call",
+        "instructions",
+        Better::Lower,
+    );
+    let mut balanced = balanced.about(BALANCED).base(Choosing::EVERY[0].1);
     for (at, case) in cases.iter().enumerate() {
         let table = match case.topic {
             Topic::Membership => &mut compared,
             Topic::Core => &mut core,
             Topic::RemoteCall => &mut remote,
+            Topic::BalancedCall => &mut balanced,
         };
         table.add(case.role, &case.name, &case.group, vec![count(at) / case.by as f64]);
     }
-    args.common.report(vec![compared, core, remote]);
+    args.common.report(vec![compared, core, remote, balanced]);
     ExitCode::SUCCESS
 }
 
@@ -120,6 +131,9 @@ const REMOTE: &str = "An echo of 32 bytes over loopback TCP: both sides and toki
     stepped, so that short handlers count as short under callgrind. The count of one-way messages \
     varies between runs, which do not wait until all are handled.";
 
+const BALANCED: &str = "The same echo with the selector `Nearest`. The 30 members are in three \
+    data centres. Calls that are spread over more connections share fewer writes.";
+
 /// Instructions of an iteration.
 fn count(case: usize) -> f64 {
     let [few, many] = COUNTS.map(|count| total(case, count));
@@ -133,6 +147,7 @@ fn total(case: usize, count: u64) -> u64 {
         Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("callgrind.{}", std::process::id()));
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", "--dump-line=no", "--dump-instr=no"])
+        .arg("--zero-before=*begin_counting*")
         .arg(format!("--callgrind-out-file={}", out.display()))
         .arg(program)
         .args(["--case", &case.to_string(), &count.to_string()])
@@ -187,19 +202,33 @@ fn cases() -> Vec<Case> {
     cases.push(alone("select one", 1, |count| select(Consistency::One, count)));
     cases.push(alone("select three", 1, |count| select(Consistency::Three, count)));
     cases.extend(remote());
+    cases.extend(balanced());
     cases
 }
 
 fn remote() -> impl Iterator<Item = Case> {
     let kinds = [Kind::Floor, Kind::Raw, Kind::Typed, Kind::Waiting, Kind::NewClient, Kind::OneWay];
     kinds.into_iter().flat_map(|kind| {
-        [("64 callers", 64), ("one caller", 1_u8)].map(|(group, callers)| Case {
+        CALLERS.map(|(group, callers)| Case {
             group: group.into(),
             name: kind.label().into(),
             role: kind.role(),
             topic: Topic::RemoteCall,
             by: callers.into(),
             run: Box::new(move |count| remote_calls(kind, callers.into(), 32, count)),
+        })
+    })
+}
+
+fn balanced() -> impl Iterator<Item = Case> {
+    Choosing::EVERY.into_iter().flat_map(|(choosing, name)| {
+        CALLERS.map(|(group, callers)| Case {
+            group: group.into(),
+            name: name.into(),
+            role: Role::Chinwag,
+            topic: Topic::BalancedCall,
+            by: callers.into(),
+            run: Box::new(move |count| choosing.run(callers.into(), count)),
         })
     })
 }

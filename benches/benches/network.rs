@@ -1,7 +1,8 @@
-//! `cargo bench -p chinwag-benches --bench network`: a far peer, a small call beside bulk data, and
-//! a sick member among five. With `--features peers`, tonic runs beside chinwag. About 15 minutes.
+//! `cargo bench -p chinwag-benches --bench network`: a far peer, a small call beside bulk data, a
+//! stream beside busy handlers, and a sick member among five. With `--features peers`, tonic runs
+//! beside chinwag. About 17 minutes.
 //!
-//! The first two need emulated hosts, and so root on Linux. Otherwise their tables stay empty.
+//! The first three need emulated hosts, and so root on Linux. Otherwise their tables stay empty.
 
 #[path = "network/chinwag.rs"]
 mod on_chinwag;
@@ -22,7 +23,7 @@ use bytes::Bytes;
 use chinwag_benches::args::Common;
 use chinwag_benches::table::{Better, Role, Table, median};
 use clap::Parser;
-use on_chinwag::{Selector, Traffic};
+use on_chinwag::{Selector, Traffic, Unsent};
 use path::{Buffers, Path};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep};
@@ -40,10 +41,25 @@ const NARROW: Path = Path {
     mtu: 1_500,
     buffers: Buffers::Default,
 };
+const FAST: Path = Path {
+    round_trip: Duration::from_millis(2),
+    bits_per_second: Some(1_000_000_000),
+    mtu: 9_000,
+    buffers: Buffers::Default,
+};
+
+/// chinwag's rows in the tables that show the effect of `Builder::limit_unsent_bytes`.
+const UNSENT_ROWS: [(Role, &str, Unsent); 2] = [
+    (Role::Main, "chinwag", Unsent::Limited),
+    (Role::Chinwag, "chinwag, unsent bytes unlimited", Unsent::Unlimited),
+];
 
 #[derive(Parser)]
 #[command(about = "A far peer, bulk data, and a sick member")]
 struct Args {
+    /// Only the two tables that show the limit on unsent bytes
+    #[arg(long)]
+    unsent: bool,
     #[command(flatten)]
     common: Common,
 }
@@ -158,7 +174,7 @@ fn run(measurement: impl Future<Output = f64>) -> f64 {
 
 #[expect(clippy::print_stderr, reason = "the line that says what is skipped")]
 fn main() {
-    let Args { common } = Args::parse();
+    let Args { unsent, common } = Args::parse();
     let rounds = if common.test || common.quick { 1 } else { 3 };
     let time = Duration::from_millis(if common.test { 10 } else { 10_000 });
     let mut far = Table::new("network-far", "A far peer", "MB a round trip", Better::Higher).about(
@@ -178,10 +194,22 @@ fn main() {
          counts the calls that fail or take over 0.5 s. In the last column, the healthy members \
          reply with a struct after 1 ms. tonic uses `Channel::balance_list`.",
     );
+    let mut busy =
+        Table::new("network-busy", "A stream beside busy handlers", "MB/s", Better::Higher).about(
+            "The link has 1 Gbit/s and a round trip of 2 ms. The sender's only thread also runs a \
+         handler that blocks it for the column's time, yields, and blocks it again.",
+        );
     for _ in 0..rounds {
-        let measured = far_peer(&mut far, 2 * time).and_then(|()| beside_bulk(&mut bulk, time));
-        if let Err(reason) = measured {
+        let mut on_hosts = || {
+            beside_bulk(&mut bulk, time)?;
+            beside_handlers(&mut busy, time / 4)?;
+            if unsent { Ok(()) } else { far_peer(&mut far, 2 * time) }
+        };
+        if let Err(reason) = on_hosts() {
             eprintln!("skipped: the far peer and the bulk data, on emulated hosts: {reason}");
+        }
+        if unsent {
+            continue;
         }
         for (column, case) in [
             ("takes 1 s", Case::Slow),
@@ -198,7 +226,7 @@ fn main() {
             sick.cell(Role::Peer, "tonic", column).push(run(on_tonic::sick(case, time)));
         }
     }
-    common.report(vec![far, bulk, sick]);
+    common.report(vec![far, bulk, busy, sick]);
 }
 
 /// Adds one round to the table of the far peer.
@@ -228,12 +256,25 @@ fn far_peer(table: &mut Table, time: Duration) -> io::Result<()> {
 /// Adds one round to the table of small calls.
 fn beside_bulk(table: &mut Table, time: Duration) -> io::Result<()> {
     for (column, callers) in [("alone", 0), ("beside four callers of 1 MiB", 4)] {
-        let millis = NARROW.run(|ends| on_chinwag::beside_bulk(ends, callers, time))?;
-        table.cell(Role::Main, "chinwag", column).push(millis);
+        for (role, name, unsent) in UNSENT_ROWS {
+            let millis = NARROW.run(|ends| on_chinwag::beside_bulk(ends, unsent, callers, time))?;
+            table.cell(role, name, column).push(millis);
+        }
         #[cfg(feature = "peers")]
         table
             .cell(Role::Peer, "tonic", column)
             .push(NARROW.run(|ends| on_tonic::beside_bulk(ends, callers, time))?);
+    }
+    Ok(())
+}
+
+/// Adds one round to the table of busy handlers.
+fn beside_handlers(table: &mut Table, time: Duration) -> io::Result<()> {
+    for (column, busy_ms) in [("no handlers", 0), ("1 ms", 1), ("5 ms", 5)] {
+        for (role, name, unsent) in UNSENT_ROWS {
+            let rate = FAST.run(|ends| on_chinwag::beside_handlers(ends, unsent, busy_ms, time))?;
+            table.cell(role, name, column).push(rate * CHUNK_LEN as f64 / 1e6);
+        }
     }
     Ok(())
 }

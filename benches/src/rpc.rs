@@ -6,6 +6,8 @@
 //!   Contender        a running setup, type-erased                 contender
 //!   measure          latency, throughput, CPU of one contender for a while
 //!   mesh             eight nodes that all call each other
+//!   balanced         a generated client that spreads calls over four servers
+//!   choosing         the ways to choose a member, for callgrind
 //!   counted          a fixed number of calls, for callgrind
 //!   plan             rounds in which all contenders take turns
 //!   tables           a table for each metric
@@ -14,6 +16,8 @@
 //! Clients and servers share one process and runtime, with two threads unless a contender says
 //! otherwise. The figures cover both sides of a call, measured in the same minute on the same host.
 
+mod balanced;
+mod choosing;
 mod contender;
 mod counted;
 mod floor;
@@ -26,6 +30,7 @@ mod pingpong;
 mod plan;
 mod tables;
 
+pub use choosing::Choosing;
 pub use contender::{Contender, Kind};
 pub use counted::remote_calls;
 pub use measure::{Throughput, peak_memory};

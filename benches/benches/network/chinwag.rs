@@ -9,7 +9,7 @@ use chinwag_tokio::{
 };
 
 use crate::path::{Buffers, Ends};
-use crate::{Arrivals, Case, Health, MEMBERS, percent_bad, small_call_time};
+use crate::{Arrivals, CHUNK_LEN, Case, Health, MEMBERS, ROUND_TRIP, percent_bad, small_call_time};
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -26,6 +26,13 @@ pub(crate) enum Selector {
     PowerOfTwo,
 }
 
+/// The setting of `Builder::limit_unsent_bytes`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unsent {
+    Limited,
+    Unlimited,
+}
+
 struct Far(Raw, Arrivals);
 
 #[service(name = "far")]
@@ -39,6 +46,16 @@ impl Far {
 
     #[method(name = "upload")]
     async fn upload(&self, _: Bytes) {}
+
+    /// Blocks its thread for `busy_ms` at a time, until its caller has gone.
+    #[method(name = "compute", long)]
+    async fn compute(&self, busy_ms: u64) {
+        loop {
+            #[expect(clippy::disallowed_methods, reason = "it leaves the CPU to the other host")]
+            std::thread::sleep(Duration::from_millis(busy_ms));
+            tokio::task::yield_now().await;
+        }
+    }
 
     #[method(name = "note", one_way)]
     async fn note(&self, _: Bytes) {
@@ -68,19 +85,12 @@ impl Member {
 
 /// Returns how many chunks or messages of `len` bytes arrive in one round trip.
 pub(crate) async fn far(ends: Ends, traffic: Traffic, len: usize, time: Duration) -> f64 {
-    let [here, there] = join(&ends).await;
+    let [here, there] = join(&ends, Unsent::Limited).await;
     let (body, arrivals) = (Raw::from(vec![7; len]), Arrivals::default());
     there.add_service(Far(body.clone(), arrivals.clone())).expect("added");
     let (client, counted) = (FarClient(here.client(1).without_timeout()), arrivals.clone());
     match traffic {
-        Traffic::Stream => {
-            let mut call = client.download().await.expect("it opens");
-            tokio::spawn(async move {
-                while let Some(Ok(_)) = call.next().await {
-                    counted.count_one();
-                }
-            });
-        }
+        Traffic::Stream => _ = tokio::spawn(download(client, counted)),
         Traffic::Topic => {
             let publisher = there.add_extension(TopicsExtension::new()).await.expect("added");
             let topics = here.add_extension(TopicsExtension::new()).await.expect("added");
@@ -99,9 +109,34 @@ pub(crate) async fn far(ends: Ends, traffic: Traffic, len: usize, time: Duration
     arrivals.per_round_trip(time).await
 }
 
+/// Returns the chunks a second of a stream whose sender is busy for `busy_ms` at a time.
+pub(crate) async fn beside_handlers(
+    ends: Ends,
+    unsent: Unsent,
+    busy_ms: u64,
+    time: Duration,
+) -> f64 {
+    let [here, there] = join(&ends, unsent).await;
+    there.add_service(Far(vec![7; CHUNK_LEN].into(), Arrivals::default())).expect("added");
+    let client = FarClient(here.client(1).without_timeout());
+    let arrivals = Arrivals::default();
+    tokio::spawn(download(client.clone(), arrivals.clone()));
+    if busy_ms > 0 {
+        tokio::spawn(async move { client.compute(busy_ms).await.is_ok() });
+    }
+    arrivals.per_round_trip(time).await / ROUND_TRIP.as_secs_f64()
+}
+
+async fn download(client: FarClient, arrivals: Arrivals) {
+    let mut call = client.download().await.expect("it opens");
+    while let Some(Ok(_)) = call.next().await {
+        arrivals.count_one();
+    }
+}
+
 /// Returns the milliseconds of a small call beside `callers` that make large ones.
-pub(crate) async fn beside_bulk(ends: Ends, callers: usize, time: Duration) -> f64 {
-    let [here, there] = join(&ends).await;
+pub(crate) async fn beside_bulk(ends: Ends, unsent: Unsent, callers: usize, time: Duration) -> f64 {
+    let [here, there] = join(&ends, unsent).await;
     there.add_service(Far(Raw(Bytes::new()), Arrivals::default())).expect("added");
     let upload = move |body| {
         let client = FarClient(here.client(1));
@@ -111,7 +146,7 @@ pub(crate) async fn beside_bulk(ends: Ends, callers: usize, time: Duration) -> f
 }
 
 /// Starts node 2 on the near host and node 1 on the far one, and returns them in that order.
-async fn join(ends: &Ends) -> [Node; 2] {
+async fn join(ends: &Ends, unsent: Unsent) -> [Node; 2] {
     let builder = |id, addr| {
         let mut rpc = rpc::Config::default();
         if ends.buffers == Buffers::Tuned {
@@ -119,7 +154,7 @@ async fn join(ends: &Ends) -> [Node; 2] {
             rpc.stream_pool_max = 64 << 20;
         }
         let builder = Node::builder(id, addr).cluster("bench").seeds([ends.far.to_string()]);
-        builder.config(Config::wan()).rpc(rpc)
+        builder.config(Config::wan()).rpc(rpc).limit_unsent_bytes(unsent == Unsent::Limited)
     };
     let far = builder(1, ends.far);
     let there = ends.on_far_host(async { far.start().await }).await.expect("it starts");

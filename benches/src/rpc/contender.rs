@@ -293,7 +293,7 @@ fn on_with<S: Setup>(
     Box::new(Running { setup, runtime, _host: host })
 }
 
-fn on_tokio<S: Setup>() -> Box<dyn Contender> {
+pub(super) fn on_tokio<S: Setup>() -> Box<dyn Contender> {
     on_tokio_with::<S>(CONNECTIONS)
 }
 

@@ -17,8 +17,9 @@ use super::contender::{Caller, Kind, Setup};
 use super::floor::Floor;
 use super::node::{NewClient, OneWay, RawBytes, Typed, Waiting};
 
-/// The warm-up calls per caller. After them, short handlers run in the connection's task.
-const WARM_UP: u64 = 100;
+/// The calls before the count begins. After them, each member runs short handlers in the
+/// connection's task, and sick members are ejected.
+const WARM_UP: u64 = 2_000;
 
 /// Runs `callers` callers on one connection. Each makes `count` calls of `size` bytes.
 ///
@@ -38,6 +39,21 @@ pub fn remote_calls(kind: Kind, callers: usize, size: usize, count: u64) {
 }
 
 fn calls<S: Setup>(callers: usize, size: usize, count: u64) {
+    let start = async |runtime| {
+        let setup = S::start(runtime, 1).await;
+        let caller = setup.caller(0, size);
+        (setup, caller)
+    };
+    calls_of(start, callers, count);
+}
+
+/// Runs `callers` clones of the caller that `start` returns beside its servers. Each makes `count`
+/// calls.
+pub(super) fn calls_of<S, C: Caller>(
+    start: impl AsyncFnOnce(Arc<dyn Runtime>) -> (S, C),
+    callers: usize,
+    count: u64,
+) {
     let host = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let host = host.expect("a runtime");
     let clock = Arc::new(Stepped {
@@ -46,20 +62,31 @@ fn calls<S: Setup>(callers: usize, size: usize, count: u64) {
         readings: AtomicU64::new(0),
     });
     host.block_on(async {
-        let setup = S::start(clock.clone(), 1).await;
-        setup.caller(0, size).call().await;
+        let (_servers, mut caller) = start(clock.clone()).await;
+        caller.call().await;
         clock.since.get_or_init(|| clock.tokio.now());
-        let call = |mut caller: S::Caller| async move {
-            for _ in 0..WARM_UP + count {
-                caller.call().await;
-            }
-        };
-        let tasks: Vec<_> =
-            (0..callers).map(|_| tokio::spawn(call(setup.caller(0, size)))).collect();
-        for task in tasks {
-            task.await.expect("every call is answered");
-        }
+        run(&caller, callers, WARM_UP / callers as u64).await;
+        begin_counting();
+        run(&caller, callers, count).await;
     });
+}
+
+async fn run<C: Caller>(caller: &C, callers: usize, count: u64) {
+    let call = |mut caller: C| async move {
+        for _ in 0..count {
+            caller.call().await;
+        }
+    };
+    let tasks: Vec<_> = (0..callers).map(|_| tokio::spawn(call(caller.clone()))).collect();
+    for task in tasks {
+        task.await.expect("every call is answered");
+    }
+}
+
+/// Marks where callgrind resets its count, because the cost of forming a cluster varies.
+#[inline(never)]
+fn begin_counting() {
+    std::hint::black_box("begin_counting");
 }
 
 /// A tokio runtime whose clock advances by one microsecond per reading once `since` is set.

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chinwag::{
-    Client, Config, Context, Handler, Message, Method, Methods, Node, NodeId, Raw, Runtime, Secret,
-    Service, Status, View,
+    Builder, Client, Config, Context, Handler, Message, Method, Methods, Node, NodeId, OnRuntime,
+    Raw, Runtime, Secret, Service, Status, View,
 };
 
 use super::contender::{Caller, Setup};
@@ -24,12 +24,12 @@ const CLIENT: u64 = 1;
 /// never to expire on a busy host.
 const CALL_TIMEOUT: Duration = Duration::from_secs(600);
 
-const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node, and the servers it sees.
-struct Nodes {
-    client: Node,
-    servers: Vec<Node>,
+pub(super) struct Nodes {
+    pub(super) client: Node,
+    pub(super) servers: Vec<Node>,
 }
 
 impl Nodes {
@@ -37,7 +37,7 @@ impl Nodes {
         Self::start_with(runtime, connections, None).await
     }
 
-    async fn start_with(
+    pub(super) async fn start_with(
         runtime: &Arc<dyn Runtime>,
         connections: usize,
         secret: Option<&Secret>,
@@ -74,20 +74,18 @@ async fn start(
     seeds: &[String],
     secret: Option<&Secret>,
 ) -> Node {
+    let builder = match secret {
+        Some(secret) => builder(id).secret(secret.clone()),
+        None => builder(id),
+    };
+    builder.seeds(seeds).start_on(runtime.clone()).await.expect("free ports")
+}
+
+pub(super) fn builder(id: u64) -> Builder<OnRuntime> {
     // The benchmark's load must not get a slow node declared dead.
     let config = Config { pause_forgiven: Duration::from_secs(3_600), ..Config::lan() };
-    let builder =
-        Node::builder(id, (Ipv4Addr::LOCALHOST, 0).into()).cluster("bench").config(config);
-    let builder = match secret {
-        Some(secret) => builder.secret(secret.clone()),
-        None => builder,
-    };
-    builder
-        .call_timeout(CALL_TIMEOUT)
-        .seeds(seeds)
-        .start_on(runtime.clone())
-        .await
-        .expect("free ports")
+    let builder = Node::builder(id, (Ipv4Addr::LOCALHOST, 0).into());
+    builder.cluster("bench").config(config).call_timeout(CALL_TIMEOUT)
 }
 
 /// Has a node call itself `count` times, with 32 raw bytes.

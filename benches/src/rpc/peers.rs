@@ -9,8 +9,8 @@ mod tarpc;
 mod tonic;
 
 pub(super) use datacake::Datacake;
-pub(super) use tarpc::Tarpc;
-pub(super) use tonic::{Tonic, TonicAllToAll};
+pub(super) use tarpc::{Tarpc, TarpcShops};
+pub(super) use tonic::{Tonic, TonicAllToAll, TonicShops};
 
 /// The values of a message's fields other than its body.
 const ID: u64 = 7;

@@ -1,9 +1,11 @@
 //! [`Plan`]: which cells are measured, and in which order.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use super::balanced::{self, Balancing};
 use super::tables::{Metric, Report};
 use super::{Contender, Kind, Mesh, SIZES};
 use crate::table::Table;
@@ -21,10 +23,11 @@ enum Part {
     Allocations,
     Memory,
     Mesh,
+    Balanced,
 }
 
 impl Part {
-    const EVERY: [(&str, Self); 7] = [
+    const EVERY: [(&str, Self); 8] = [
         ("latency", Self::Latency),
         ("one", Self::One),
         ("four", Self::Four),
@@ -32,6 +35,7 @@ impl Part {
         ("allocations", Self::Allocations),
         ("memory", Self::Memory),
         ("mesh", Self::Mesh),
+        ("balanced", Self::Balanced),
     ];
 
     /// Whether it is measured in this process, in rounds, for each size.
@@ -56,8 +60,9 @@ impl Only {
     pub fn parse(words: &str) -> Result<Self, String> {
         let mut only = Self::default();
         for word in words.split(',').filter(|word| !word.is_empty()) {
-            let size =
-                SIZES.into_iter().find(|size| short(*size) == word || size.to_string() == word);
+            let size = every_size()
+                .into_iter()
+                .find(|size| short(*size) == word || size.to_string() == word);
             let part = Part::EVERY.into_iter().find(|(name, _)| *name == word);
             match (Kind::of_name(word), size, part) {
                 (Some(kind), ..) => only.kinds.push(kind),
@@ -72,19 +77,24 @@ impl Only {
     fn words() -> Vec<String> {
         let kinds = Kind::EVERY.iter().map(|kind| kind.name().to_owned());
         let parts = Part::EVERY.into_iter().map(|(name, _)| name.to_owned());
-        kinds.chain(SIZES.map(short)).chain(parts).collect()
+        kinds.chain(every_size().into_iter().map(short)).chain(parts).collect()
     }
 
     fn has(&self, part: Part) -> bool {
         self.parts.is_empty() || self.parts.contains(&part)
     }
 
-    fn sizes(&self) -> Vec<usize> {
-        SIZES
-            .into_iter()
-            .filter(|size| self.sizes.is_empty() || self.sizes.contains(size))
-            .collect()
+    fn has_size(&self, size: usize) -> bool {
+        self.sizes.is_empty() || self.sizes.contains(&size)
     }
+
+    fn sizes(&self) -> Vec<usize> {
+        SIZES.into_iter().filter(|size| self.has_size(*size)).collect()
+    }
+}
+
+fn every_size() -> BTreeSet<usize> {
+    SIZES.into_iter().chain(balanced::SIZES).collect()
 }
 
 /// Formats a size as on the command line.
@@ -137,7 +147,25 @@ impl Plan {
         if self.only.has(Part::Mesh) {
             self.meshes(&mut report);
         }
+        if self.only.has(Part::Balanced) {
+            self.balanced(&mut report);
+        }
         report.into_tables()
+    }
+
+    fn balanced(&self, report: &mut Report) {
+        self.say("balanced calls");
+        let mut contenders = Vec::from_iter(Balancing::EVERY.iter().map(|it| (it, (it.start)())));
+        // The first calls open the connections.
+        contenders.iter().for_each(|(_, running)| running.calls(SIZES[0], 100));
+        for _ in 0..self.rounds {
+            for size in balanced::SIZES.into_iter().filter(|size| self.only.has_size(*size)) {
+                for (row, running) in &contenders {
+                    report.add_balanced(row, size, running.throughput(size, 1, 2 * self.time));
+                }
+            }
+            contenders.rotate_left(1);
+        }
     }
 
     fn meshes(&self, report: &mut Report) {

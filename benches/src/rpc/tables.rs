@@ -1,6 +1,7 @@
 //! [`Report`]: a table for each metric, with a column for each size of payload.
 
-use super::{Kind, Mesh, mesh};
+use super::balanced::Balancing;
+use super::{Kind, Mesh, Throughput, mesh};
 use crate::table::{Better, Table};
 
 /// A measured quantity. The order is that of [`TABLES`].
@@ -22,13 +23,15 @@ pub(super) enum Metric {
     MeshCalls,
     MeshP99,
     MeshMemory,
+    BalancedCalls,
+    BalancedCpu,
 }
 
 /// The only unit of which more is better.
 const RATE: &str = "calls a second";
 
 /// The id, title, unit and method of each metric's table.
-const TABLES: [(&str, &str, &str, &str); Metric::MeshMemory as usize + 1] = [
+const TABLES: [(&str, &str, &str, &str); Metric::BalancedCpu as usize + 1] = [
     ("rpc-p50", "A call alone, median", "us", LATENCY),
     ("rpc-p99", "A call alone, p99", "us", LATENCY),
     ("rpc-one", "Calls on one connection", RATE, ONE),
@@ -45,6 +48,8 @@ const TABLES: [(&str, &str, &str, &str); Metric::MeshMemory as usize + 1] = [
     ("mesh-calls", "A mesh", RATE, MESH),
     ("mesh-p99", "A mesh, p99", "us", MESH),
     ("mesh-memory", "A mesh, peak memory", "MB", MESH),
+    ("rpc-balanced", "Balanced calls", RATE, BALANCED),
+    ("rpc-balanced-cpu", "CPU of a balanced call", "us, both sides", BALANCED),
 ];
 
 const LATENCY: &str = "An echo over loopback TCP, with clients and servers on the two threads of \
@@ -79,6 +84,13 @@ const MESH: &str = "Eight nodes in one process call each other over TLS 1.3, wit
     from each to each. Handlers yield once. Of the calls, 80 % have 32 bytes, 18 % 1 KiB and 2 % \
     64 KiB.";
 
+const BALANCED: &str = "64 callers share a client that spreads their calls over four servers. The \
+    handler yields once, and returns its request. That is a vector of items of up to 256 bytes, \
+    each with a string and a vector of floats. Every framework builds each request anew, and \
+    decodes both messages into owned values. chinwag has a generated client around `balanced()`, \
+    tonic has `Channel::balance_list`, and tarpc has four clients in turn. All encrypt with rustls \
+    and ring.";
+
 /// The values of all rounds.
 pub(super) struct Report([Table; TABLES.len()]);
 
@@ -86,19 +98,23 @@ impl Report {
     pub(super) fn new() -> Self {
         Self(TABLES.map(|(id, title, unit, about)| {
             let better = if unit == RATE { Better::Higher } else { Better::Lower };
-            let base = if about == MESH { Mesh::Chinwag.label() } else { Kind::Floor.label() };
+            let has_floor = about != MESH && about != BALANCED;
+            let base = if has_floor { Kind::Floor.label() } else { Kind::Typed.label() };
             Table::new(id, title, unit, better).about(about).base(base)
         }))
     }
 
     /// Adds the value of one round.
     pub(super) fn add(&mut self, kind: Kind, metric: Metric, size: usize, value: f64) {
-        let group = match size {
-            0..1_024 => format!("{size} B"),
-            1_024..1_048_576 => format!("{} KiB", size >> 10),
-            _ => format!("{} MiB", size >> 20),
-        };
-        self.0[metric as usize].cell(kind.role(), kind.label(), &group).push(value);
+        self.0[metric as usize].cell(kind.role(), kind.label(), &column(size)).push(value);
+    }
+
+    /// Adds one round of balanced calls.
+    pub(super) fn add_balanced(&mut self, row: &Balancing, size: usize, throughput: Throughput) {
+        let Throughput { calls, cpu } = throughput;
+        for (metric, value) in [(Metric::BalancedCalls, calls), (Metric::BalancedCpu, cpu)] {
+            self.0[metric as usize].cell(row.role, row.label, &column(size)).push(value);
+        }
     }
 
     pub(super) fn add_lone_node(&mut self, kilobytes: f64) {
@@ -116,5 +132,13 @@ impl Report {
     /// Returns the tables that have values.
     pub(super) fn into_tables(self) -> Vec<Table> {
         self.0.into_iter().filter(|table| !table.groups.is_empty()).collect()
+    }
+}
+
+fn column(size: usize) -> String {
+    match size {
+        0..1_024 => format!("{size} B"),
+        1_024..1_048_576 => format!("{} KiB", size >> 10),
+        _ => format!("{} MiB", size >> 20),
     }
 }

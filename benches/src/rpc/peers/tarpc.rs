@@ -1,8 +1,10 @@
 //! [`Tarpc`]: tarpc 0.38 with bincode, each request handled in a task of its own as its examples
 //! do.
 
+use std::marker::PhantomData;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use bytes::Bytes;
 use chinwag::Runtime;
@@ -14,7 +16,9 @@ use tarpc::tokio_serde::formats::Bincode;
 use tarpc::{client, context};
 use tokio::net::{TcpListener, TcpStream};
 
+use super::super::balanced::Order;
 use super::super::contender::{Caller, Setup};
+use super::super::floor::Wire;
 use super::{ID, NAME};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -85,5 +89,68 @@ impl Caller for TarpcCaller {
         let answer =
             self.client.echo(context::current(), self.message.clone()).await.expect("echoed");
         assert!(answer.id == ID && answer.body.len() == self.message.body.len());
+    }
+}
+
+#[tarpc::service]
+trait Shop {
+    async fn order(order: Order) -> Order;
+}
+
+#[derive(Clone)]
+struct ShopServer;
+
+impl Shop for ShopServer {
+    async fn order(self, _: context::Context, order: Order) -> Order {
+        futures_lite::future::yield_now().await;
+        order
+    }
+}
+
+/// Servers of orders behind the transport `W`, whose clients take turns.
+pub(crate) struct TarpcShops<W>(Arc<[ShopClient]>, PhantomData<W>);
+
+impl<W: Wire> Setup for TarpcShops<W> {
+    type Caller = Customer;
+
+    async fn start(runtime: Arc<dyn Runtime>, connections: usize) -> Self {
+        let wire = W::new(&*runtime);
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
+        let mut clients = Vec::new();
+        for _ in 0..connections {
+            let dialled = TcpStream::connect(listener.local_addr().expect("bound"));
+            let (dialled, (accepted, _)) =
+                tokio::try_join!(dialled, listener.accept()).expect("it listens");
+            for stream in [&dialled, &accepted] {
+                stream.set_nodelay(true).expect("a socket");
+            }
+            let [near, far] = wire.open(dialled, accepted).await;
+            let channel = BaseChannel::with_defaults(Transport::from((far, Bincode::default())));
+            tokio::spawn(channel.execute(ShopServer.serve()).for_each(|handler| {
+                tokio::spawn(handler);
+            }));
+            let transport = Transport::from((near, Bincode::default()));
+            clients.push(ShopClient::new(client::Config::default(), transport).spawn());
+        }
+        Self(clients.into(), PhantomData)
+    }
+
+    fn caller(&self, _: usize, size: usize) -> Customer {
+        Customer { shops: self.0.clone(), calls: Arc::default(), order: Order::new(size) }
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Customer {
+    shops: Arc<[ShopClient]>,
+    calls: Arc<AtomicUsize>,
+    order: Order,
+}
+
+impl Caller for Customer {
+    async fn call(&mut self) {
+        let shop = &self.shops[self.calls.fetch_add(1, Relaxed) % self.shops.len()];
+        let reply = shop.order(context::current(), self.order.clone()).await.expect("echoed");
+        assert_eq!(reply.items.len(), self.order.items.len());
     }
 }

@@ -19,6 +19,7 @@ use tonic::transport::{
 use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 
+use super::super::balanced::Order;
 use super::super::contender::{Caller, Setup};
 use super::super::mesh;
 use super::{ID, NAME};
@@ -26,6 +27,7 @@ use super::{ID, NAME};
 /// The host name in the certificate.
 const HOST: &str = "localhost";
 const PATH: &str = "/bench.Echo/Echo";
+const ORDER_PATH: &str = "/bench.Echo/Order";
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Msg {
@@ -44,11 +46,11 @@ struct Echo {
     waits: bool,
 }
 
-impl UnaryService<Msg> for Echo {
-    type Response = Msg;
-    type Future = BoxFuture<Response<Msg>, Status>;
+impl<M: Send + 'static> UnaryService<M> for Echo {
+    type Response = M;
+    type Future = BoxFuture<Response<M>, Status>;
 
-    fn call(&mut self, request: Request<Msg>) -> Self::Future {
+    fn call(&mut self, request: Request<M>) -> Self::Future {
         let waits = self.waits;
         Box::pin(async move {
             if waits {
@@ -76,13 +78,19 @@ impl Service<http::Request<Body>> for EchoServer {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        assert_eq!(request.uri().path(), PATH);
-        let echo = self.0;
-        Box::pin(async move {
-            let mut grpc = tonic::server::Grpc::new(ProstCodec::<Msg, Msg>::default());
-            Ok(grpc.unary(echo, request).await)
-        })
+        match request.uri().path() {
+            PATH => Box::pin(answer::<Msg>(self.0, request)),
+            ORDER_PATH => Box::pin(answer::<Order>(self.0, request)),
+            path => panic!("no method has the path {path}"),
+        }
     }
+}
+
+async fn answer<M: prost::Message + Default + 'static>(
+    echo: Echo,
+    request: http::Request<Body>,
+) -> Result<http::Response<Body>, Infallible> {
+    Ok(tonic::server::Grpc::new(ProstCodec::<M, M>::default()).unary(echo, request).await)
 }
 
 pub(crate) struct Tonic<const IS_ENCRYPTED: bool = false> {
@@ -92,6 +100,16 @@ pub(crate) struct Tonic<const IS_ENCRYPTED: bool = false> {
 impl<const IS_ENCRYPTED: bool> Tonic<IS_ENCRYPTED> {
     /// Starts a server, and opens `connections` connections to it.
     async fn serve(echo: Echo, connections: usize) -> Self {
+        let endpoint = Self::listen(echo);
+        let mut channels = Vec::new();
+        for _ in 0..connections {
+            channels.push(endpoint.connect().await.expect("it listens"));
+        }
+        Self { channels }
+    }
+
+    /// Starts a server, and returns the way to connect to it.
+    fn listen(echo: Echo) -> Endpoint {
         let incoming = TcpIncoming::bind((Ipv4Addr::LOCALHOST, 0).into()).expect("a free port");
         let addr = incoming.local_addr().expect("bound");
         let incoming = incoming.with_nodelay(Some(true));
@@ -104,18 +122,14 @@ impl<const IS_ENCRYPTED: bool> Tonic<IS_ENCRYPTED> {
             (server, scheme) = (server.tls_config(tls).expect("a good key"), "https");
         }
         tokio::spawn(server.add_service(EchoServer(echo)).serve_with_incoming(incoming));
-        let mut channels = Vec::new();
-        for _ in 0..connections {
-            let endpoint = Endpoint::from_shared(format!("{scheme}://{addr}"));
-            let mut endpoint = endpoint.expect("an address");
-            if IS_ENCRYPTED {
-                let tls = ClientTlsConfig::new().domain_name(HOST);
-                let tls = tls.ca_certificate(Certificate::from_pem(&certificate));
-                endpoint = endpoint.tls_config(tls).expect("a good certificate");
-            }
-            channels.push(endpoint.tcp_nodelay(true).connect().await.expect("it listens"));
+        let endpoint = Endpoint::from_shared(format!("{scheme}://{addr}"));
+        let mut endpoint = endpoint.expect("an address");
+        if IS_ENCRYPTED {
+            let tls = ClientTlsConfig::new().domain_name(HOST);
+            let tls = tls.ca_certificate(Certificate::from_pem(&certificate));
+            endpoint = endpoint.tls_config(tls).expect("a good certificate");
         }
-        Self { channels }
+        endpoint.tcp_nodelay(true)
     }
 }
 
@@ -167,5 +181,37 @@ impl Caller for TonicCaller {
             self.grpc.unary(request, PathAndQuery::from_static(PATH), codec).await.expect("echoed");
         let answer = answer.into_inner();
         assert!(answer.id == ID && answer.body.len() == self.message.body.len());
+    }
+}
+
+/// Servers of orders, behind one channel that balances the calls.
+pub(crate) struct TonicShops<const IS_ENCRYPTED: bool>(Channel);
+
+impl<const IS_ENCRYPTED: bool> Setup for TonicShops<IS_ENCRYPTED> {
+    type Caller = Customer;
+
+    async fn start(_: Arc<dyn Runtime>, connections: usize) -> Self {
+        let servers = (0..connections).map(|_| Tonic::<IS_ENCRYPTED>::listen(Echo { waits: true }));
+        Self(Channel::balance_list(servers))
+    }
+
+    fn caller(&self, _: usize, size: usize) -> Customer {
+        Customer { grpc: tonic::client::Grpc::new(self.0.clone()), order: Order::new(size) }
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Customer {
+    grpc: tonic::client::Grpc<Channel>,
+    order: Order,
+}
+
+impl Caller for Customer {
+    async fn call(&mut self) {
+        self.grpc.ready().await.expect("connected");
+        let path = PathAndQuery::from_static(ORDER_PATH);
+        let codec = ProstCodec::<Order, Order>::default();
+        let reply = self.grpc.unary(Request::new(self.order.clone()), path, codec).await;
+        assert_eq!(reply.expect("echoed").get_ref().items.len(), self.order.items.len());
     }
 }
