@@ -53,6 +53,6 @@ impl Node {
         if reach == Reach::Failed {
             links.dial_if_due(self.now(), to);
         }
-        if links.is_silent(member) { Reach::Failed } else { reach }
+        if links.routes().is_silent(member) { Reach::Failed } else { reach }
     }
 }
