@@ -70,11 +70,11 @@ fn the_calls_of_a_group_belong_to_the_trace_of_a_caller() {
         world.node(0).expect("it runs").add_interceptor(Role::Outbound, roots.clone());
         let _subscriber = tracing::subscriber::set_default(Registry::default());
         let keyspace = deployment.keyspace(0);
-        // The first operation runs alone, and the second opens the group.
-        let span = |key| if key == 1 { Span::none() } else { tracing::info_span!("request") };
-        let puts = (0..4_u64).map(|key| keyspace.put(key, "x", All).instrument(span(key)));
+        // The first operation runs alone, and the others as a group.
+        let span = || tracing::info_span!(parent: None, "request");
+        let puts = (0..4_u64).map(|key| keyspace.put(key, "x", All).instrument(span()));
         assert!(join_all(puts).await.iter().all(Result::is_ok));
-        let gets = (0..4_u64).map(|key| keyspace.get(key, All).instrument(span(key)));
+        let gets = (0..4_u64).map(|key| keyspace.get(key, All).instrument(span()));
         assert!(join_all(gets).await.iter().all(Result::is_ok));
         assert_eq!(*roots.0.lock().expect("not poisoned"), [Some("request"); 4]);
     });

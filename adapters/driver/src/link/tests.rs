@@ -635,7 +635,7 @@ fn the_clock_is_read_again_after_handlers_have_run() {
     let pair = Pair::default();
     let link = pair.connect();
     // The body is so large that each request needs a separate read.
-    let body: &[u8] = [b"slow", &[b'.'; 20_000][..]].concat().leak();
+    let body: &[u8] = [b"slow", &[b'.'; 40_000][..]].concat().leak();
     let _calls = [(); 2].map(|()| pair.begin(&link, body).expect("it has room"));
     pair.runtime.run();
     let late: Vec<_> = pair.seen().into_iter().filter(|seen| seen.ends_with("late")).collect();
