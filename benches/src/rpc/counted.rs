@@ -61,14 +61,17 @@ pub(super) fn calls_of<S, C: Caller>(
         since: Arc::default(),
         readings: AtomicU64::new(0),
     });
-    host.block_on(async {
-        let (_servers, mut caller) = start(clock.clone()).await;
+    let servers = host.block_on(async {
+        let (servers, mut caller) = start(clock.clone()).await;
         caller.call().await;
         clock.since.get_or_init(|| clock.tokio.now());
         run(&caller, callers, WARM_UP / callers as u64).await;
         begin_counting();
         run(&caller, callers, count).await;
+        servers
     });
+    // The cost of ending a cluster varies, and the process exits next.
+    std::mem::forget((servers, host));
 }
 
 async fn run<C: Caller>(caller: &C, callers: usize, count: u64) {

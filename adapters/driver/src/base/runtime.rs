@@ -295,9 +295,9 @@ pub trait Stream: Send {
     /// not have run for a while. The default does nothing, which suits a stream that always asks.
     fn forget_readiness(&mut self) {}
 
-    /// Lets the kernel hold as many unsent bytes as it likes, with [`lift_tcp_unsent_limit`]. A node
-    /// calls this if [`limit_unsent_bytes`](crate::Builder::limit_unsent_bytes) is off. The default
-    /// does nothing.
+    /// Removes the kernel's limit on unsent bytes, with [`lift_tcp_unsent_limit`]. A node calls
+    /// this if [`limit_unsent_bytes`](crate::Builder::limit_unsent_bytes) is off. The default does
+    /// nothing.
     fn lift_unsent_limit(&self) {}
 
     /// Returns the address of the other end.
