@@ -17,7 +17,8 @@ impl Node {
     ///
     /// ```
     /// # async fn fill_cache() -> std::io::Result<()> { Ok(()) }
-    /// # async fn example(node: chinwag::Node, stop: impl Future) -> Result<(), chinwag::RunError> {
+    /// # use chinwag::{Node, RunError};
+    /// # async fn example(node: Node, stop: impl Future) -> Result<(), RunError> {
     /// let set_up = async {
     ///     fill_cache().await?; // also open files, and add extensions and services
     ///     Ok(())
@@ -27,9 +28,9 @@ impl Node {
     /// ```
     ///
     /// Call it right after the node's start. Until `set_up` has returned, the condition `set-up`
-    /// waits, so [`Node::readiness`] is not met. [`Node::ready`] ignores that condition, so `set_up`
-    /// can await it. The value that `set_up` returns is kept until the node has left. If the run
-    /// ends earlier, `set_up` is dropped.
+    /// waits, so [`Node::readiness`] is not met. [`Node::ready`] ignores that condition, so
+    /// `set_up` can await it. The value that `set_up` returns is kept until the node has left. If
+    /// the run ends earlier, `set_up` is dropped.
     ///
     /// The process needs a restart when a started Raft replica ends with `Failed`, or when the
     /// store's file has a disk error other than a lack of space. A failed condition alone does not
