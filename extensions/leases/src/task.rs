@@ -169,7 +169,7 @@ impl Task {
         match change {
             Change::Met => info!(target: LOG, name, "this node competes for its slots again"),
             Change::Unmet(error) => {
-                warn!(target: LOG, name, %error, "this node gives up its slots")
+                warn!(target: LOG, name, %error, "this node gives up its slots");
             }
         }
     }
