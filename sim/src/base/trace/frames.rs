@@ -93,7 +93,7 @@ impl fmt::Display for Frame {
         }
         self.method.iter().try_for_each(|method| write!(f, " {method}"))?;
         if let (Some(call), Some(caller)) = (self.call, self.caller) {
-            write!(f, " call {call} of host {caller}")?;
+            write!(f, " call {call} of node {caller}")?;
         }
         self.error.iter().try_for_each(|error| write!(f, ": {error}"))
     }
