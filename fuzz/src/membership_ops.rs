@@ -448,7 +448,7 @@ impl Story {
                 self.model.accuse(self.nanos(), life);
             }
         }
-        self.model.sleep(i128::try_from(overdue.as_nanos()).unwrap_or(i128::MAX));
+        self.model.sleep(self.nanos(), i128::try_from(overdue.as_nanos()).unwrap_or(i128::MAX));
         if !is_awake || !is_step_first {
             self.take_silence_step(step, step_due, &sent);
         }

@@ -64,7 +64,8 @@ impl Suspicion {
     }
 
     /// Moves the start and the deadline later by the length of this node's pause (§4.4.1).
-    pub(super) fn sleep(&mut self, slept: Nanos) {
+    pub(super) fn sleep(&mut self, now: Nanos, slept: Nanos) {
+        let slept = slept.min(now - self.begun);
         self.begun += slept;
         self.deadline = self.deadline.later(slept);
     }

@@ -221,10 +221,9 @@ impl Claims {
         self.table.observe_round_trip(slot, sample, now);
     }
 
-    /// Postpones every running suspicion by `by`, the time for which the local node was paused
-    /// (§4.4).
-    pub(crate) fn extend_suspicions(&mut self, by: Duration) {
-        self.suspicions.extend_all(by);
+    /// Postpones every running suspicion by the local node's `pause`, which ends `now` (§4.4.1).
+    pub(crate) fn extend_suspicions(&mut self, now: Instant, pause: Duration) {
+        self.suspicions.extend_all(now, pause);
     }
 
     /// Returns whether `update` only repeats the table's record of another alive member, so that

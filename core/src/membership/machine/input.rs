@@ -215,7 +215,7 @@ impl Membership {
     fn excuse_pause(&mut self, now: Now, late: Duration) {
         self.out.stats.pauses += 1;
         self.prober.awareness.worse();
-        self.claims.extend_suspicions(late);
+        self.claims.extend_suspicions(now.mono, late);
         // Relayed pings that are overdue get no nack.
         self.pings.retain(|ping| ping.due().is_none_or(|due| due > now.mono));
         self.checks.extend_all(late);
