@@ -13,7 +13,7 @@ impl World {
     /// These findings fail the seed, and are otherwise only warnings:
     ///
     /// - **`panic`:** A handler panics, or a state machine of Raft, or a storage of the store. A
-    ///   panic that your own code catches is not meant.
+    ///   panic that your own `catch_unwind` catches is not meant.
     /// - **`spin`:** One task runs for a simulated second without waiting. That takes about a
     ///   million polls, so such a seed is not shrunk.
     /// - **`crash_loop`:** At the story's end, a program keeps exiting with errors. At least two
