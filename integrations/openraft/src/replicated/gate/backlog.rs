@@ -39,6 +39,8 @@ pub(crate) struct Start {
     pub(crate) at: Instant,
     /// The load at that time, including the request.
     pub(crate) load: Load,
+    /// The commit time of the write that had finished last.
+    commit_time_before: Duration,
 }
 
 /// The times of the writes that want to begin.
@@ -88,6 +90,11 @@ struct Period {
 }
 
 impl Backlog {
+    /// Returns the start of a request that begins now, and is a part of `load`.
+    pub(super) const fn start(&self, load: Load, now: Instant) -> Start {
+        Start { at: now, load, commit_time_before: self.commit_time }
+    }
+
     pub(crate) const fn handle_apply_start(&mut self, now: Instant) {
         self.applying_since = Some(now);
     }
@@ -110,7 +117,10 @@ impl Backlog {
         let lag = now.since(start.at);
         let period = self.period_at(now);
         period.count_max = period.count_max.max(start.load.count);
-        period.rate_max = period.rate_max.max(start.load.len as f64 / lag.as_secs_f64());
+        // The writes of a batch end one by one. A write that begins among them is fast, because
+        // the links have already carried the load ahead of it.
+        let load_time = lag.max(start.commit_time_before);
+        period.rate_max = period.rate_max.max(start.load.len as f64 / load_time.as_secs_f64());
         period.lag_max = period.lag_max.max(lag);
         self.lag = self.recent(now).lag_max;
         self.advanced_at = now;

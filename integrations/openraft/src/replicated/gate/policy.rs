@@ -115,6 +115,6 @@ impl Policy {
     const fn begin(&mut self, request: Request, now: Instant) -> Start {
         self.load.count += 1;
         self.load.len += request.len;
-        Start { at: now, load: self.load }
+        self.backlog.start(self.load, now)
     }
 }
