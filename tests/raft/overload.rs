@@ -6,7 +6,7 @@ use chinwag::{Code, Status};
 use chinwag_openraft::{Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
-use futures_lite::future::zip;
+use futures_lite::future::{or, zip};
 use futures_util::future::join_all;
 
 use crate::group::{Group, throttle};
@@ -94,6 +94,29 @@ fn twice_the_capacity_of_the_links_leaves_most_of_it_useful() {
         let large = put("a", &"x".repeat(100_000));
         let failed = failures(&world, &handle, large, 600, millis(50)).await;
         assert!(600 - failed.len() > 350 * 7 / 10, "{}: {:?}", failed.len(), failed.last());
+    });
+}
+
+/// The links carry 20 writes a second, so 400 while the writes arrive.
+#[test]
+#[ignore = "slow"]
+fn overloaded_links_stay_useful_if_callers_cancel_long_before_their_deadlines() {
+    check(0..1, |world| async move {
+        let (group, [leader, one, other]) = Group::formed(&world).await;
+        throttle(&world, leader, one, 1_250_000);
+        throttle(&world, leader, other, 1_250_000);
+        let handle = group.on(leader);
+        let large = put("a", &"x".repeat(62_500));
+        let write = async |number| {
+            world.run_for(secs(number) / 30).await;
+            let cancel = async {
+                world.run_for(secs(2)).await;
+                None
+            };
+            or(async { handle.write(large.clone()).await.ok() }, cancel).await
+        };
+        let succeeded = join_all((0..600).map(write)).await.into_iter().flatten().count();
+        assert!(succeeded > 400 * 8 / 10, "{succeeded}");
     });
 }
 
