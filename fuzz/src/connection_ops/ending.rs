@@ -22,10 +22,7 @@ impl Story {
         // A timer asks for a report of capacity (§5.12.11), and another ends a call for which there
         // will never be memory (§5.12.2). All other calls must end without a timer.
         if answers && (self.lacks_memory || self.sides[0].end.machine.has_reports()) {
-            for _ in 0..3 {
-                self.pass(Duration::from_millis(100));
-                self.run_until_idle(answers);
-            }
+            self.wait_while_calls_end();
         }
         self.check_idle(answers);
         if drains {
@@ -45,6 +42,22 @@ impl Story {
         for (Side { end, ledger, .. }, peer) in [(one, other), (other, one)] {
             ledger.agrees(&peer.ledger);
             ledger.mail_agrees(&peer.ledger, end.machine.mailbox().lost, end.machine.has_reports());
+        }
+    }
+
+    /// Answers calls until none has ended for longer than a stall may last. A queue can stall again
+    /// at a later call, so one such wait is not enough.
+    fn wait_while_calls_end(&mut self) {
+        let open = |story: &Self| story.sides.each_ref().map(|side| side.end.machine.calls_open());
+        loop {
+            let before = open(self);
+            for _ in 0..3 {
+                self.pass(Duration::from_millis(100));
+                self.run_until_idle(true);
+            }
+            if open(self) == before {
+                return;
+            }
         }
     }
 
