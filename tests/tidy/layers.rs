@@ -26,6 +26,7 @@ const LINK: &[&str] = &[
     "streams",
     "stream_halves",
     "serve",
+    "routes",
     "table",
     "leaving",
     "task",

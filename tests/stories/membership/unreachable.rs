@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chinwag::{Balanced, Builder, Code, Config, Guest, Node, Rendezvous};
+use chinwag::{
+    Balanced, Builder, CallInfo, Code, Config, Guest, Interceptor, Node, Rendezvous, Role, Status,
+};
 use chinwag_sim::check::{World, check, millis, secs};
 use chinwag_sim::fault::{Fault, Quality};
 
@@ -86,6 +88,14 @@ fn a_balanced_call_with_nobody_to_reach_says_why() {
     });
 }
 
+struct Refuse;
+
+impl Interceptor for Refuse {
+    fn before(&self, _: &mut CallInfo) -> Result<(), Status> {
+        Err(Status::never_ran(Code::Unavailable, "refused"))
+    }
+}
+
 #[test]
 fn a_balanced_call_may_have_run_if_any_attempt_may_have() {
     check(0..2, |world| async move {
@@ -97,11 +107,11 @@ fn a_balanced_call_may_have_run_if_any_attempt_may_have() {
             picks[0] == nodes[1].id()
         };
         let key = (0..).find(owner).expect("node 2 owns some key");
-        assert!(nodes[2].remove_service::<Echo>());
+        nodes[2].add_interceptor(Role::Inbound, Refuse);
         world.at(world.now() + secs(1)).crash(1);
         let client = nodes[0].balanced::<Echo>().selector(Rendezvous::new(&[key]));
         let status = client.timeout(secs(60)).call(&Hang).await.expect_err("nobody answers");
-        assert_eq!((status.code, status.may_have_run()), (Code::UnknownService, true));
+        assert_eq!((status.message.as_str(), status.may_have_run()), ("refused", true));
     });
 }
 
