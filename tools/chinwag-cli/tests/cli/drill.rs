@@ -37,10 +37,13 @@ async fn start() -> Option<Queues> {
 
 /// Waits until the leases, Raft and the store have these states and voters. Checks the exit code.
 async fn parts_are(queues: &Queues, expected: [&str; 3]) {
+    let is_any_down = expected.iter().any(|it| it.starts_with("down"));
     let code = eventually(async || {
         let output = ended(queues.tool(&["status", "--json"])).await;
         let (out, err) = texts(&output);
         let lines = out.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+        // The set-up of a starting node waits for a part that is down.
+        let lines = lines.filter(|line| !(is_any_down && line["part"] == "set-up"));
         let parts = lines.filter(|line| line["kind"] == "part").map(|part| {
             let count = |key| part[key].as_array().expect("ids").len();
             let state = part["state"].as_str().expect("text");
@@ -50,7 +53,7 @@ async fn parts_are(queues: &Queues, expected: [&str; 3]) {
         let fits = parts.len() == 3 && parts.iter().zip(expected).all(|(a, b)| a.starts_with(b));
         fits.then_some(output.status.code()).ok_or(out + &err)
     });
-    assert_eq!(code.await, Some(expected.iter().any(|it| it.starts_with("down")).into()));
+    assert_eq!(code.await, Some(is_any_down.into()));
 }
 
 async fn status_says(queues: &Queues, text: &str) {
