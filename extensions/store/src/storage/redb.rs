@@ -326,7 +326,10 @@ impl fmt::Debug for RedbStorage {
 
 /// Makes a store in an empty file, with a journal if there is a `head`.
 fn initialize(file: impl StorageBackend, head: Option<Head>) -> Result<(), RedbError> {
-    layout::prepare(&chinwag_journal::create(file, head, CACHE_LEN_DEFAULT)?)
+    let database = chinwag_journal::create(file, head, CACHE_LEN_DEFAULT)?;
+    layout::prepare(&database)?;
+    // Closing commits once more. A drop would hide a failed sync.
+    Ok(database.close().map_err(redb::Error::from)?)
 }
 
 /// Creates an empty store under a temporary name and then moves it to `path`, so that a killed

@@ -70,7 +70,7 @@ pub(super) fn create(
         _ => File::create_new(&new)?,
     };
     let created = FileBackend::new(file).map_err(LogFault::from);
-    let created = created.and_then(|backend| tables::create(backend, head, changes)).map(drop);
+    let created = created.and_then(|backend| tables::create_and_close(backend, head, changes));
     let named = created.and_then(|()| match fs::hard_link(&new, path) {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Err(exists()),

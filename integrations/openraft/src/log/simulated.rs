@@ -71,7 +71,7 @@ pub(super) fn create(
     }
     let mut new = path.as_os_str().to_owned();
     new.push(".new");
-    drop(tables::create(Backend::lock(disk.create(&new)?)?, head, changes)?);
+    tables::create_and_close(Backend::lock(disk.create(&new)?)?, head, changes)?;
     disk.rename(&new, path)?;
     Ok(disk.sync_dir(directory(path))?)
 }

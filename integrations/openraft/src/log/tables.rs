@@ -153,6 +153,16 @@ pub(super) fn create(
     Ok(database)
 }
 
+/// Like [`create`], but also closes the file. That commits once more, and a drop would hide a
+/// failed sync.
+pub(super) fn create_and_close(
+    backend: impl StorageBackend,
+    head: Option<Head>,
+    changes: &[Change],
+) -> Result<(), LogFault> {
+    Ok(create(backend, head, changes)?.close()?)
+}
+
 pub(super) fn open(medium: Medium, cache_len: usize) -> Result<Database, LogFault> {
     Journal::open(medium, cache_len, check_format).map_err(LogFault::at_open)
 }

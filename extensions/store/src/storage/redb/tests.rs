@@ -283,6 +283,20 @@ impl StorageBackend for Disk {
 }
 
 #[test]
+fn the_creation_of_a_file_reports_an_error_in_any_of_its_changes() {
+    let create = |good| {
+        let disk = Disk::new();
+        disk.0.good.store(good, Ordering::SeqCst);
+        let created = initialize(disk.clone(), Some(Head::random(4 << 10)));
+        created.map(|()| good - disk.0.good.load(Ordering::SeqCst))
+    };
+    let changes = create(u64::MAX).expect("created");
+    for good in 0..changes {
+        assert!(create(good).is_err(), "after {good} of {changes} changes");
+    }
+}
+
+#[test]
 fn a_full_disk_is_an_error_and_all_that_was_acknowledged_is_there_afterwards() {
     let disk = Disk::new();
     let storage = disk.open().expect("a new disk");
