@@ -23,7 +23,7 @@ pub(crate) enum Excuse {
     /// The disks stall for over half of the write's timeout. The reference has finished the write
     /// just before, so any delay fails it.
     LongStall,
-    /// The store's disk saves at most 500 keys a second, and also stalls or takes 400 ms for a sync.
+    /// The store's disk saves at most 500 keys a second, and also stalls or syncs in 400 ms.
     /// Near its capacity, a transaction is then either inefficient, or too long for the peers.
     SlowStore,
     /// A stream of large commands nearly fills Raft's link. The link idles while they wait for

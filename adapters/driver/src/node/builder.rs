@@ -366,8 +366,8 @@ impl<R> Builder<R> {
     /// Sets whether Linux holds only 128 KiB of each connection's unsent bytes
     /// (`TCP_NOTSENT_LOWAT`). The default is `true`, so that small calls overtake bulk data.
     ///
-    /// Those bytes last 1 ms at 1 Gbit/s. If the node's threads are often busy for longer, its
-    /// streams and large messages leave the link idle. With `false`, they keep their rate, but a
+    /// A link of 1 Gbit/s sends 128 KiB in 1 ms. If the node is often busy for longer, its
+    /// streams and large messages leave the link idle. With `false`, they lose less speed, but a
     /// small call or answer can wait behind a whole send buffer, usually of up to 4 MiB.
     #[must_use]
     pub fn limit_unsent_bytes(mut self, is_limited: bool) -> Self {
