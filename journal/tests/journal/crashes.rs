@@ -54,6 +54,36 @@ fn a_compaction_loses_nothing_to_a_failed_sync_a_start_and_a_power_cut() {
     }
 }
 
+/// Closing commits once more, and no caller sees its error.
+#[test]
+#[ignore = "slow"]
+fn a_close_loses_nothing_to_a_failed_sync_a_start_and_a_power_cut() {
+    let open = |disk: &Disk| map::open(Medium::inline(disk.clone()));
+    for head in [None, Some(Head::SIMULATED)] {
+        for good in 0.. {
+            let disk = Disk::new(good.into());
+            map::create(disk.clone(), head).expect("created");
+            let mut journal = open(&disk).expect("it opens");
+            journal.commit(Map::commit(1, 10_000).body()).expect("committed");
+            journal.compact_if(|_, _| Ok(good % 2 == 0)).expect("compacted");
+            let model = Map::read(&journal).expect("read");
+            disk.fail(Fault::FailedSync, good);
+            drop(journal);
+            if disk.awaits_fault() {
+                assert!(good > 3, "closing has synced nothing");
+                break;
+            }
+            let restarted = open(&disk).expect("it opens");
+            disk.fail(Fault::Stop, 0);
+            drop(restarted);
+            disk.cut_power();
+            disk.heal();
+            let journal = open(&disk).expect("data is lost");
+            assert!(Map::read(&journal).expect("read") == model, "data is lost");
+        }
+    }
+}
+
 /// Returns 40 seeds, or as many as `JOURNAL_SEEDS` says.
 #[expect(clippy::disallowed_methods, reason = "a long search sets the variable")]
 fn seeds() -> Range<u64> {

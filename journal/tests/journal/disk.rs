@@ -83,6 +83,10 @@ impl Disk {
         self.state().fault = Some((fault, after));
     }
 
+    pub(crate) fn awaits_fault(&self) -> bool {
+        self.state().fault.is_some()
+    }
+
     pub(crate) fn heal(&self) {
         let mut state = self.state();
         state.fault = None;

@@ -51,7 +51,10 @@ pub(super) fn prepare(database: &Database) -> Result<(), RedbError> {
     if reads.list_tables()?.next().is_some() || reads.list_multimap_tables()?.next().is_some() {
         return Err(RedbError::NotAStore);
     }
-    let writes = database.begin_write()?;
+    let mut writes = database.begin_write()?;
+    // After a commit with one phase, redb adopts any newer one that it can read. A failed sync may
+    // have left that one only in the page cache, so a power cut would damage the file.
+    writes.set_two_phase_commit(true);
     writes.open_table(HEAD)?.insert(FORMAT_ENTRY, FORMAT)?;
     drop(Tables::open(&writes)?);
     Ok(writes.commit()?)
