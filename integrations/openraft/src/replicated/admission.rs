@@ -17,7 +17,7 @@ use crate::shards::preferred;
 
 /// How a replica enters its group.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Admission {
+pub(crate) enum Admission {
     /// The replica founds a new group by writing entry 0. `with` lists the runs (see
     /// `Standing::run`) of all founders. If `is_first`, this replica starts the first
     /// election.
@@ -28,21 +28,21 @@ pub(super) enum Admission {
 }
 
 /// A replica with an empty log.
-pub(super) struct Applicant<'a> {
-    pub(super) id: u64,
-    pub(super) run: u64,
-    pub(super) shard: Option<u64>,
+pub(crate) struct Applicant<'a> {
+    pub(crate) id: u64,
+    pub(crate) run: u64,
+    pub(crate) shard: Option<u64>,
     /// The voters that the program passed to `Replicated::start`.
-    pub(super) voters: &'a Ids,
-    pub(super) may_found: bool,
+    pub(crate) voters: &'a Ids,
+    pub(crate) may_found: bool,
     /// Whether the time that a majority must wait for the remaining voters has passed.
-    pub(super) has_waited: bool,
+    pub(crate) has_waited: bool,
 }
 
 impl Applicant<'_> {
     /// Decides from the probe answers of other nodes how this replica may enter the group. An error
     /// describes the missing condition, and completes the sentence "the replica waits for".
-    pub(super) fn decide(&self, answers: &BTreeMap<u64, Standing>) -> Result<Admission, String> {
+    pub(crate) fn decide(&self, answers: &BTreeMap<u64, Standing>) -> Result<Admission, String> {
         // A founder saw this very run with an empty log, so this run has lost no promise.
         if let Some(founder) = answers.values().find(|it| it.founded_with.contains(&self.run))
             && self.may_found
@@ -131,7 +131,7 @@ fn join(
 
 /// Returns whether `id` is no voter in the most recent log among `answers`. Returns false if that
 /// log has only its first entry, or if a replica may have held a later entry than any holds now.
-pub(super) fn is_left_out(id: u64, answers: &BTreeMap<u64, Standing>) -> bool {
+pub(crate) fn is_left_out(id: u64, answers: &BTreeMap<u64, Standing>) -> bool {
     let Some(end) = reach(answers.values()).filter(|end| end.index > 0) else { return false };
     let newest = answers.values().find(|it| it.progress.is_some_and(|it| it.last == Some(end)));
     newest.is_some_and(|it| !it.all_voters().contains(&id))

@@ -14,7 +14,7 @@ const SLICE: Duration = Duration::from_millis(40);
 const PAUSE: Duration = Duration::from_micros(100);
 
 /// The clock of one replica's state machine.
-pub(super) struct ApplyTimer {
+pub(crate) struct ApplyTimer {
     runtime: NodeRuntime,
     gate: Arc<Gate>,
     /// The time that commands have taken since the last pause.
@@ -22,13 +22,13 @@ pub(super) struct ApplyTimer {
 }
 
 impl ApplyTimer {
-    pub(super) fn new(runtime: NodeRuntime, gate: Arc<Gate>) -> Self {
+    pub(crate) fn new(runtime: NodeRuntime, gate: Arc<Gate>) -> Self {
         Self { runtime, gate, busy: Duration::ZERO }
     }
 
     /// Runs `apply`, and records its time. That may include a pause, in which other shards on this
     /// thread take their turns.
-    pub(super) async fn measure<T>(&mut self, apply: impl FnOnce() -> T) -> T {
+    pub(crate) async fn measure<T>(&mut self, apply: impl FnOnce() -> T) -> T {
         let began = self.runtime.now().mono;
         self.gate.backlog(|it| it.handle_apply_start(began));
         let output = apply();

@@ -15,7 +15,7 @@ use openraft::LogIdOptionExt;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::bridge::stored;
-use super::catch_up::applied;
+use super::leadership::applied;
 use super::machine::StateMachine;
 use super::owner::Owner;
 use super::peers::Peers;
@@ -52,7 +52,7 @@ impl<S: StateMachine> Replicated<S> {
 
 /// Writes a backup to `path`. Without one, the result holds the file's bytes.
 #[inline(never)]
-pub(super) fn backup(
+pub(crate) fn backup(
     router: &Router,
     path: Option<PathBuf>,
 ) -> BoxFuture<'_, Result<Backup, BackupError>> {
@@ -156,14 +156,14 @@ impl Survey {
     /// node may not have joined yet.
     async fn until_leader(replica: &Replica, member: &RaftMember) -> Self {
         let runtime = member.node.runtime();
-        let deadline = runtime.now().mono + replica.shared.silence_max;
+        let deadline = runtime.now().mono + replica.shared.timing.silence_max;
         loop {
             let is_last = runtime.now().mono >= deadline;
             let survey = Self::take(replica, member).await;
             if is_last || survey.has_leader() {
                 return survey;
             }
-            runtime.sleep(replica.shared.silence_max / 20).await;
+            runtime.sleep(replica.shared.timing.silence_max / 20).await;
         }
     }
 
@@ -177,7 +177,7 @@ impl Survey {
         let mut survey = Self { answers, foreign_leader: None };
         let others = &Ids::from_iter(peers.live()) - &voters;
         for ids in [voters, others] {
-            let probe = |id| async move { (id, peers.probe(id, shared.silence_max).await) };
+            let probe = |id| async move { (id, peers.probe(id, shared.timing.silence_max).await) };
             let mut probes: FuturesUnordered<_> = ids.into_iter().map(probe).collect();
             while !survey.has_leader()
                 && let Some((id, answer)) = probes.next().await
@@ -239,6 +239,6 @@ async fn check(
     let Some(needed) = committed.chain(floor).max() else {
         return Ok(());
     };
-    let caught_up = runtime.timeout(replica.shared.silence_max, applied(member, needed));
+    let caught_up = runtime.timeout(replica.shared.timing.silence_max, applied(member, needed));
     caught_up.await.map_err(|_| behind(needed))
 }

@@ -80,7 +80,7 @@ impl<S: StateMachine> Machine<S> {
         Self::with_codec(state, log, CodecFns::SERDE)
     }
 
-    pub(super) fn with_codec(state: S, log: RedbLog, codec: CodecFns<S::Snapshot>) -> Self {
+    pub(crate) fn with_codec(state: S, log: RedbLog, codec: CodecFns<S::Snapshot>) -> Self {
         let applied = Default::default();
         Self { state, applied, log, codec, replica: None, timer: None, due: None }
     }
@@ -91,7 +91,7 @@ impl<S: StateMachine> Machine<S> {
     }
 
     /// Copies the present state.
-    pub(super) fn copy(&self) -> SnapshotBuilder<S> {
+    pub(crate) fn copy(&self) -> SnapshotBuilder<S> {
         let copy = Some(caught("snapshot", || self.state.snapshot())).into();
         let log = self.log.clone();
         let replica = self.replica.clone();
@@ -100,7 +100,7 @@ impl<S: StateMachine> Machine<S> {
 }
 
 /// Returns the machine with which `replica` runs openraft.
-pub(super) fn machine_of(
+pub(crate) fn machine_of(
     replica: Arc<Shared>,
     state: AnyMachine,
     runtime: NodeRuntime,
@@ -200,7 +200,7 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
 pub struct SnapshotBuilder<S: StateMachine> {
     /// Never locked. The mutex makes the builder `Sync`, which openraft asks for.
     copy: tokio::sync::Mutex<Option<io::Result<S::Snapshot>>>,
-    pub(super) meta: SnapshotMetaOf<Types<S>>,
+    pub(crate) meta: SnapshotMetaOf<Types<S>>,
     log: RedbLog,
     codec: CodecFns<S::Snapshot>,
     replica: Option<Arc<Shared>>,
@@ -208,7 +208,7 @@ pub struct SnapshotBuilder<S: StateMachine> {
 
 impl<S: StateMachine> SnapshotBuilder<S> {
     /// Encodes the copy on the log's executor, and frees it. A second call fails.
-    pub(super) async fn encode(&mut self) -> io::Result<Bytes> {
+    pub(crate) async fn encode(&mut self) -> io::Result<Bytes> {
         let copy = self.copy.get_mut().take();
         let copy = copy.ok_or_else(|| io::Error::other("this snapshot was built already"))??;
         let codec = self.codec;
@@ -250,13 +250,13 @@ fn save<'a>(
 }
 
 /// Returns a snapshot in the form in which the log saves it.
-pub(super) fn stored(meta: &SnapshotMetaOf<AnyTypes>, data: Bytes) -> io::Result<StoredSnapshot> {
+pub(crate) fn stored(meta: &SnapshotMetaOf<AnyTypes>, data: Bytes) -> io::Result<StoredSnapshot> {
     Ok(StoredSnapshot { end: meta.last_log_id.next_index(), meta: encode(meta)?, data })
 }
 
 /// Runs `work`, which calls `method` of the user's state machine. Returns a panic as an error that
 /// names the method.
-pub(super) fn caught<T>(method: &str, work: impl FnOnce() -> T) -> io::Result<T> {
+pub(crate) fn caught<T>(method: &str, work: impl FnOnce() -> T) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
         chinwag::__private::simulated::record_caught_panic();
         let text = panic.downcast_ref::<String>().map(String::as_str);

@@ -12,7 +12,7 @@ const OUTPUTS_KEY: &[u8] = b"\x6fchinwag.outputs";
 
 /// Returns the hash of the first CBOR item in `bytes`, or `None` if that is malformed. It recurses
 /// once for each level of nesting, so pass only bytes that the codec has decoded.
-pub(super) fn digest(mut bytes: &[u8]) -> Option<u64> {
+pub(crate) fn digest(mut bytes: &[u8]) -> Option<u64> {
     item(&mut bytes)
 }
 

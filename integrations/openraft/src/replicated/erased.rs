@@ -14,20 +14,20 @@ use super::machine::StateMachine;
 const NEEDS_SHELL: &str = "only the shell of its state machine knows the type of this value";
 
 /// openraft's types for all replicas.
-pub(super) type AnyTypes = Types<AnyMachine>;
+pub(crate) type AnyTypes = Types<AnyMachine>;
 
 /// A command, output, query, answer or snapshot of some state machine.
 ///
 /// The mutex is never locked. It makes the value `Sync`, which a snapshot need not be.
-pub(super) struct AnyValue(Mutex<Box<dyn Any + Send>>);
+pub(crate) struct AnyValue(Mutex<Box<dyn Any + Send>>);
 
 impl AnyValue {
-    pub(super) fn new(value: impl Any + Send) -> Self {
+    pub(crate) fn new(value: impl Any + Send) -> Self {
         Self(Mutex::new(Box::new(value)))
     }
 
     /// Returns the value, which must have been boxed as a `T`.
-    pub(super) fn downcast<T: Any>(self) -> T {
+    pub(crate) fn downcast<T: Any>(self) -> T {
         let boxed = self.0.into_inner().unwrap_or_else(PoisonError::into_inner);
         *boxed.downcast().expect("a replica, its handles and its service have the same `S`")
     }
@@ -48,10 +48,10 @@ impl<'de> Deserialize<'de> for AnyValue {
 }
 
 /// The state of a user's state machine, without its type.
-pub(super) struct AnyMachine(Box<dyn DynMachine>);
+pub(crate) struct AnyMachine(Box<dyn DynMachine>);
 
 impl AnyMachine {
-    pub(super) fn new(state: impl StateMachine) -> Self {
+    pub(crate) fn new(state: impl StateMachine) -> Self {
         Self(Box::new(state))
     }
 }

@@ -26,7 +26,7 @@ const TRUST_TIME: Duration = Duration::from_secs(1);
 /// and so may know outdated voters.
 const FIRST_ROUND_TIME: Duration = Duration::from_millis(250);
 /// The duration of every other round of the search, and the timeout of a probe.
-pub(super) const ROUND_TIME: Duration = Duration::from_secs(2);
+pub(crate) const ROUND_TIME: Duration = Duration::from_secs(2);
 /// The bounds of [`pause_after`].
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -34,13 +34,13 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
 /// One handle's knowledge of the leader of a group.
-pub(super) struct Finder {
+pub(crate) struct Finder {
     peers: Arc<Peers>,
     /// The voters that the program passed when it made the handle.
-    pub(super) named: Ids,
+    pub(crate) named: Ids,
     /// The replica on this node, while it runs.
     local: Weak<Replica>,
-    pub(super) founders: Arc<Founders>,
+    pub(crate) founders: Arc<Founders>,
     /// The id of the local replica's group, once it is saved. It outlives the replica.
     group: Arc<OnceCell<u64>>,
     known: Mutex<Known>,
@@ -82,14 +82,14 @@ struct Known {
 }
 
 /// For each node, the latest reason why it did not serve a request. A timeout error lists them.
-pub(super) type Reasons = BTreeMap<u64, String>;
+pub(crate) type Reasons = BTreeMap<u64, String>;
 
 /// The node that a search has found to lead.
 #[derive(Clone, Copy)]
-pub(super) struct Found {
-    pub(super) leader: u64,
+pub(crate) struct Found {
+    pub(crate) leader: u64,
     /// Whether its group has had none of the handle's [`Founders`]. It is probed for each request.
-    pub(super) is_foreign: bool,
+    pub(crate) is_foreign: bool,
 }
 
 enum Finding {
@@ -99,7 +99,7 @@ enum Finding {
 }
 
 impl Finder {
-    pub(super) fn new(peers: Arc<Peers>, named: Ids, local: Weak<Replica>) -> Self {
+    pub(crate) fn new(peers: Arc<Peers>, named: Ids, local: Weak<Replica>) -> Self {
         let shared = local.upgrade().map(|replica| replica.shared.clone());
         let founders = shared.as_ref().map(|it| it.founders.clone()).unwrap_or_default();
         let group = shared.map(|it| it.identity.saved.clone()).unwrap_or_default();
@@ -115,12 +115,12 @@ impl Finder {
     }
 
     /// Returns the replica on this node, while it runs.
-    pub(super) fn local(&self) -> Option<Arc<Replica>> {
+    pub(crate) fn local(&self) -> Option<Arc<Replica>> {
         self.local.upgrade()
     }
 
     /// Waits until the leader is known. Returns `None` if this node has ended.
-    pub(super) async fn leader(self: &Arc<Self>) -> Option<Found> {
+    pub(crate) async fn leader(self: &Arc<Self>) -> Option<Found> {
         if let Some(leader) = self.trusted() {
             return Some(Found { leader, is_foreign: false });
         }
@@ -134,23 +134,23 @@ impl Finder {
     }
 
     /// Records that a node has just answered as the leader.
-    pub(super) fn confirm(&self, found: Found) {
+    pub(crate) fn confirm(&self, found: Found) {
         lock(&self.known).leader = (!found.is_foreign).then(|| (found.leader, self.now()));
     }
 
     /// Makes the next request search, unless another leader than `leader` is known already.
-    pub(super) fn forget(&self, leader: u64) {
+    pub(crate) fn forget(&self, leader: u64) {
         lock(&self.known).leader.take_if(|(known, _)| *known == leader);
     }
 
     /// Returns the leader, if it has answered in the second half of the wait since `began`.
-    pub(super) fn answering_since(&self, began: Instant) -> Option<u64> {
+    pub(crate) fn answering_since(&self, began: Instant) -> Option<u64> {
         let (leader, answered) = lock(&self.known).leader?;
         (self.now().since(answered) < answered.since(began)).then_some(leader)
     }
 
     /// Returns why the running search has found no leader yet.
-    pub(super) fn reasons(&self) -> Reasons {
+    pub(crate) fn reasons(&self) -> Reasons {
         let search = lock(&self.running).upgrade();
         search.map(|search| lock(&search.reasons).clone()).unwrap_or_default()
     }
@@ -189,11 +189,11 @@ impl Finder {
             }
         };
         if let Some(replica) = self.dependent_replica() {
-            replica.shared.set_search_began(Some(search.began));
+            replica.shared.leadership().contact.search_began = Some(search.began);
         }
         let found = or(self.search(&search), unneeded).await;
         if let Some(replica) = self.local() {
-            replica.shared.set_search_began(None);
+            replica.shared.leadership().contact.search_began = None;
         }
         let _is_the_first = search.found.set(found);
     }
@@ -243,7 +243,7 @@ impl Finder {
         let with_reported = &logged | &lock(&self.known).voters;
         if !logged.contains(&self.peers.runtime.id().get()) {
             (&with_reported | &self.named, FIRST_ROUND_TIME)
-        } else if local.is_some_and(|replica| replica.shared.hears_leader(self.now())) {
+        } else if local.is_some_and(|it| it.shared.leadership().hears_leader(self.now())) {
             (logged, ROUND_TIME)
         } else {
             // The voters in the log may have been replaced while this replica was down.
@@ -322,6 +322,6 @@ impl Finder {
 }
 
 /// Returns the pause before the next attempt, if the first one was `elapsed` ago.
-pub(super) fn pause_after(elapsed: Duration) -> Duration {
+pub(crate) fn pause_after(elapsed: Duration) -> Duration {
     (elapsed / 8).clamp(PAUSE_MIN, PAUSE_MAX)
 }

@@ -64,7 +64,9 @@ impl Replica {
         };
         let reply = self.follow(cx, vote, &ids, append, AppendEntriesResponse::is_success).await?;
         if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
-            self.shared.set_leader_heard(runtime.now().mono);
+            if self.shared.leadership().handle_leader_heard(runtime.now().mono) {
+                self.shared.leader_returned.notify_one();
+            }
             self.shared.snapshots.compare(cx, self.shared.name);
         }
         Ok(Cbor::new(reply))

@@ -23,36 +23,36 @@ use crate::log::Mark;
 
 /// The voters with which a replica would found a group, and whether its group has had one of them.
 #[derive(Default)]
-pub(super) struct Founders {
+pub(crate) struct Founders {
     /// Empty for a client, and for a replica that may not found or does not name itself.
     ids: Ids,
     was_voter: SetOnce<()>,
 }
 
 impl Founders {
-    pub(super) fn new(ids: Ids) -> Self {
+    pub(crate) fn new(ids: Ids) -> Self {
         Self { ids, was_voter: SetOnce::new() }
     }
 
     /// Returns whether there are founders, and none of them is among `voters`.
-    pub(super) fn are_missing_from(&self, voters: &Ids) -> bool {
+    pub(crate) fn are_missing_from(&self, voters: &Ids) -> bool {
         !self.ids.is_empty() && self.ids.is_disjoint(voters)
     }
 
     /// Returns whether the group has yet to have one of the founders as a voter.
-    pub(super) fn are_awaited(&self) -> bool {
+    pub(crate) fn are_awaited(&self) -> bool {
         !self.ids.is_empty() && !self.was_voter.initialized()
     }
 
     /// Drops the answers of groups without a founder, if a group with one has answered too.
-    pub(super) fn prefer_own_group(&self, answers: &mut BTreeMap<u64, Standing>) {
+    pub(crate) fn prefer_own_group(&self, answers: &mut BTreeMap<u64, Standing>) {
         let own = answers.values().filter(|it| !self.are_missing_from(&it.all_voters()));
         let own: BTreeSet<u64> = own.filter_map(Standing::group).collect();
         answers.retain(|_, it| own.is_empty() || it.group().is_none_or(|id| own.contains(&id)));
     }
 
     /// Ends the wait if `answer` names a founder as a voter of `group`, which is this replica's.
-    pub(super) fn observe(&self, answer: &Standing, group: Option<u64>) {
+    pub(crate) fn observe(&self, answer: &Standing, group: Option<u64>) {
         let is_of_group = answer.progress.is_some() && answer.group() == group;
         if is_of_group && !self.are_missing_from(&answer.all_voters()) {
             let _may_be_set = self.was_voter.set(());
@@ -61,7 +61,7 @@ impl Founders {
 
     /// Reads from `log` whether an earlier run has ended the wait. A log with entries and no mark
     /// is a founder's, or was written by release 0.1.5 or earlier.
-    pub(super) fn load(&self, log: &RedbLog, has_entries: bool) -> io::Result<()> {
+    pub(crate) fn load(&self, log: &RedbLog, has_entries: bool) -> io::Result<()> {
         if !log.mark::<bool>(Mark::AwaitsFounder)?.unwrap_or(!has_entries) {
             let _may_be_set = self.was_voter.set(());
         }
@@ -70,7 +70,7 @@ impl Founders {
 
     /// Saves whether the founders are awaited. A replica that has joined an existing group calls
     /// this before it can receive entries.
-    pub(super) async fn save(&self, log: &RedbLog) -> io::Result<()> {
+    pub(crate) async fn save(&self, log: &RedbLog) -> io::Result<()> {
         let awaits = self.are_awaited();
         if self.ids.is_empty() || log.mark(Mark::AwaitsFounder)? == Some(awaits) {
             return Ok(());
@@ -80,7 +80,7 @@ impl Founders {
 
     /// Ends the wait when the replica's own log names a founder, and saves that it has ended.
     /// Returns only if the log fails.
-    pub(super) async fn track(&self, member: &RaftMember, log: &RedbLog) -> io::Result<Infallible> {
+    pub(crate) async fn track(&self, member: &RaftMember, log: &RedbLog) -> io::Result<Infallible> {
         let in_log = async {
             // Entry 1 gives the group its id, by which the handle then tells it from others.
             let mut metrics = member.raft.metrics();
@@ -100,7 +100,7 @@ impl Founders {
     }
 
     /// Returns the error for a read or a write while the founders are awaited.
-    pub(super) fn refusal(&self, group: GroupName) -> Status {
+    pub(crate) fn refusal(&self, group: GroupName) -> Status {
         let why = format!(
             "a group {group:?} exists already, without any of the voters {:?} that this replica \
              names; for a separate group, give each its own `Settings::shard` and a new file; to \

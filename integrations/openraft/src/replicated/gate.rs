@@ -16,12 +16,12 @@ use futures_lite::future::or;
 use tokio::sync::oneshot;
 
 use self::backlog::{Backlog, Start};
-pub(super) use self::policy::Limit;
+pub(crate) use self::policy::Limit;
 use self::policy::{Entered, Policy, Request};
 use super::lock;
 
 /// Lets requests begin as their [`Limit`] allows.
-pub(super) struct Gate {
+pub(crate) struct Gate {
     runtime: NodeRuntime,
     state: Mutex<State>,
 }
@@ -32,13 +32,13 @@ struct State {
 }
 
 impl Gate {
-    pub(super) fn new(runtime: NodeRuntime, limit: Limit) -> Arc<Self> {
+    pub(crate) fn new(runtime: NodeRuntime, limit: Limit) -> Arc<Self> {
         let state = State { policy: Policy::new(limit), waiting: BTreeMap::new() };
         Arc::new(Self { runtime, state: Mutex::new(state) })
     }
 
     /// Waits until a request of `len` bytes may begin. Returns `None` after `timeout`.
-    pub(super) async fn enter(self: &Arc<Self>, len: usize, timeout: Duration) -> Option<Turn<'_>> {
+    pub(crate) async fn enter(self: &Arc<Self>, len: usize, timeout: Duration) -> Option<Turn<'_>> {
         let now = self.now();
         let turn = |ticket, start| Turn {
             caller: Caller { gate: self, ticket: Some(ticket) },
@@ -69,7 +69,7 @@ impl Gate {
     }
 
     /// Reads or updates the measurements that [`Limit::Measured`] follows.
-    pub(super) fn backlog<T>(&self, access: impl FnOnce(&mut Backlog) -> T) -> T {
+    pub(crate) fn backlog<T>(&self, access: impl FnOnce(&mut Backlog) -> T) -> T {
         access(&mut lock(&self.state).policy.backlog)
     }
 
@@ -89,20 +89,20 @@ impl Gate {
 }
 
 /// The guards of a request that has begun. A write in the log outlives its caller.
-pub(super) struct Turn<'a> {
-    pub(super) caller: Caller<'a>,
-    pub(super) permit: Permit,
+pub(crate) struct Turn<'a> {
+    pub(crate) caller: Caller<'a>,
+    pub(crate) permit: Permit,
 }
 
 /// A guard that tells the gate if a caller gives up.
-pub(super) struct Caller<'a> {
+pub(crate) struct Caller<'a> {
     gate: &'a Gate,
     ticket: Option<Ticket>,
 }
 
 impl Caller<'_> {
     /// Ends the wait of a caller that gets its answer.
-    pub(super) fn finish(mut self) {
+    pub(crate) fn finish(mut self) {
         self.ticket = None;
     }
 }
@@ -117,7 +117,7 @@ impl Drop for Caller<'_> {
 }
 
 /// A request's share of the capacity. Dropping it lets further requests begin.
-pub(super) struct Permit {
+pub(crate) struct Permit {
     gate: Arc<Gate>,
     ticket: Ticket,
     len: usize,
@@ -126,7 +126,7 @@ pub(super) struct Permit {
 
 impl Permit {
     /// Frees the share of a write that was applied, and so shows the speed of the group.
-    pub(super) fn finish(self, committed_at: Instant) {
+    pub(crate) fn finish(self, committed_at: Instant) {
         let now = self.gate.now();
         self.gate.backlog(|it| it.handle_write(self.start, committed_at, now));
     }

@@ -30,13 +30,13 @@ const RECOVERY_STEP_MAX: u64 = 1 << 40;
 const HEADER: &str = "raft group";
 
 /// Returns the term at which a new group begins, given a random number.
-pub(super) fn first_term(random: u64) -> u64 {
+pub(crate) fn first_term(random: u64) -> u64 {
     FIRST_TERM_MIN + random % (FIRST_TERM_MAX - FIRST_TERM_MIN)
 }
 
 /// Returns the term and id of a recovered group, given the last term of its source and a random
 /// number. It is above any term that the old group can have reached since.
-pub(super) fn recovery_term(last: u64, random: u64) -> u64 {
+pub(crate) fn recovery_term(last: u64, random: u64) -> u64 {
     last.saturating_add(FIRST_TERM_MIN + random % RECOVERY_STEP_MAX)
 }
 
@@ -47,7 +47,7 @@ fn id_of(term: u64) -> u64 {
 
 /// The group of the replica that makes a call, as the call's header states it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Claim {
+pub(crate) enum Claim {
     /// The caller has no entry 1.
     NoneYet,
     /// The id that the caller's entry 1 gives. That entry may still be replaced.
@@ -58,7 +58,7 @@ pub(super) enum Claim {
 
 impl Claim {
     /// Returns the claim of a call. Calls of release 0.1.3 and earlier have none.
-    pub(super) fn of(cx: &Context) -> Option<Self> {
+    pub(crate) fn of(cx: &Context) -> Option<Self> {
         let (kind, rest) = cx.headers().get(HEADER)?.split_first()?;
         let id = u64::from_le_bytes(*rest.first_chunk()?);
         match kind {
@@ -69,7 +69,7 @@ impl Claim {
         }
     }
 
-    pub(super) fn header(self) -> Header {
+    pub(crate) fn header(self) -> Header {
         let (kind, id) = match self {
             Self::NoneYet => (0, 0),
             Self::Unsaved(id) => (1, id),
@@ -80,21 +80,21 @@ impl Claim {
 }
 
 /// The group id of one replica. Once it is saved in the log, it never changes.
-pub(super) struct Identity {
+pub(crate) struct Identity {
     log: RedbLog,
-    pub(super) saved: Arc<OnceCell<u64>>,
+    pub(crate) saved: Arc<OnceCell<u64>>,
     /// See [`Identity::lock_while_unsaved`].
     unsaved: Mutex<()>,
 }
 
 impl Identity {
     /// Returns an identity without an id. Call [`Identity::load`] before openraft starts.
-    pub(super) fn new(log: RedbLog) -> Self {
+    pub(crate) fn new(log: RedbLog) -> Self {
         Self { log, saved: Arc::default(), unsaved: Mutex::new(()) }
     }
 
     /// Reads the id from the log, if the log has one.
-    pub(super) fn load(&self) -> io::Result<()> {
+    pub(crate) fn load(&self) -> io::Result<()> {
         if let Some(id) = self.log.mark::<Option<u64>>(Mark::Group)?.flatten() {
             let _is_loaded_once = self.saved.set(id);
         }
@@ -102,19 +102,19 @@ impl Identity {
     }
 
     /// Returns the id, if it is on the disk.
-    pub(super) fn saved(&self) -> Option<u64> {
+    pub(crate) fn saved(&self) -> Option<u64> {
         self.saved.get().copied()
     }
 
     /// Saves `id` unless an id is saved already, and waits until one is on the disk.
-    pub(super) async fn save(&self, id: u64) -> io::Result<()> {
+    pub(crate) async fn save(&self, id: u64) -> io::Result<()> {
         let save = async || self.log.save_mark(Mark::Group, Some(id)).await.map(|()| id);
         self.saved.get_or_try_init(save).await.map(drop)
     }
 
     /// Saves the id if the committed entry `applied` reveals it. Entry 1 does, and so does a later
     /// entry with a small term, because terms never fall along a log.
-    pub(super) async fn learn_from(&self, applied: Position) -> io::Result<()> {
+    pub(crate) async fn learn_from(&self, applied: Position) -> io::Result<()> {
         let (index, id) = (applied.index, id_of(applied.leader.term));
         if self.saved().is_none() && (index == 1 || (index > 1 && id == 0)) {
             self.save(id).await?;
@@ -124,7 +124,7 @@ impl Identity {
 
     /// Returns the claim for this replica's calls, or `None` if the replica has no saved id and
     /// has purged entry 1.
-    pub(super) async fn claim(&self, shell: &Shell) -> io::Result<Option<Claim>> {
+    pub(crate) async fn claim(&self, shell: &Shell) -> io::Result<Option<Claim>> {
         if let Some(id) = self.saved() {
             return Ok(Some(Claim::Saved(id)));
         }
@@ -138,7 +138,7 @@ impl Identity {
     }
 
     /// Returns whether this replica may serve a call with `claim`.
-    pub(super) fn accepts(&self, claim: Option<Claim>) -> bool {
+    pub(crate) fn accepts(&self, claim: Option<Claim>) -> bool {
         match (self.saved(), claim) {
             (None, _) | (_, None) => true,
             (Some(own), Some(Claim::Saved(id) | Claim::Unsaved(id))) => own == id,
@@ -149,7 +149,7 @@ impl Identity {
     /// Takes a lock if no id is saved yet. A replica holds it from the check of a leader's claim
     /// until it has saved that leader's id, so that a leader of another group cannot replace the
     /// entries in between.
-    pub(super) async fn lock_while_unsaved(&self) -> Option<MutexGuard<'_, ()>> {
+    pub(crate) async fn lock_while_unsaved(&self) -> Option<MutexGuard<'_, ()>> {
         if self.saved().is_some() { None } else { Some(self.unsaved.lock().await) }
     }
 }

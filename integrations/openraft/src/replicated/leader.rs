@@ -8,7 +8,7 @@ use std::time::Duration;
 use chinwag::protocol::time::Instant;
 use chinwag::{Code, NodeRuntime, Status};
 use futures_lite::future::zip;
-use futures_util::future::join_all;
+use futures_util::future::{FutureExt as _, join_all};
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftDataMetrics;
 use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt, RaftMetrics, ReadPolicy};
@@ -23,26 +23,14 @@ use super::wire::{Ids, LogId, Outcome, Report};
 use crate::handover::{ASK_TIMEOUT, would_lead};
 
 /// A replica that was the leader when this value was made. It may lose the leadership at any time.
-pub(super) struct Leader(pub(super) Arc<RaftMember>);
+pub(crate) struct Leader(pub(super) Arc<RaftMember>);
 
 impl Leader {
-    /// Returns `None` unless the member is the leader, has recent acknowledgements from a majority,
-    /// and is still a voter. A leader that is being removed would not learn the result of further
-    /// writes.
-    pub(super) fn of(member: &Arc<RaftMember>) -> Option<Self> {
-        let metrics = member.raft.metrics();
-        let lease = member.raft.config().election_timeout_max;
-        let now = metrics.borrow_watched();
-        let leads = now.state.is_leader()
-            && now.membership_config.voter_ids().any(|id| id == now.id)
-            && unheard_for(&now, &member.node.runtime()) < Duration::from_millis(lease)
-            // With an entry of its own it has applied all earlier ones. Those include entry 1,
-            // which gives the group the id that must be saved before any write is accepted.
-            && now.last_applied.is_some_and(|last| last.leader_id == now.vote.leader_id);
-        leads.then(|| Self(member.clone()))
+    pub(crate) fn of(member: &Arc<RaftMember>) -> Option<Self> {
+        can_serve(member, &member.raft.metrics().borrow_watched()).then(|| Self(member.clone()))
     }
 
-    pub(super) async fn read(self, query: AnyValue) -> Result<Outcome<AnyValue>, Status> {
+    pub(crate) async fn read(self, query: AnyValue) -> Result<Outcome<AnyValue>, Status> {
         // `ReadIndex` has a majority confirm the leadership. The leader's lease is not enough,
         // because followers may end it early.
         if self.0.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_err() {
@@ -51,10 +39,11 @@ impl Leader {
         query_state(&self.0, query).await
     }
 
-    pub(super) async fn report(self) -> Result<Outcome<Report>, Status> {
+    pub(crate) async fn report(self) -> Result<Outcome<Report>, Status> {
         let before = self.metrics();
         let voters: Ids = before.membership_config.voter_ids().collect();
-        let ready = those(&voters, |id| self.is_ready(id, before.local_committed));
+        let committed = before.local_committed;
+        let ready = those(&voters, |id| self.ready_run(id, committed).map(|run| run.is_some()));
         let (ready, differing) = zip(ready, those(&voters, |id| self.differs(id))).await;
         let now = self.metrics();
         if !now.state.is_leader() {
@@ -67,23 +56,26 @@ impl Leader {
         Ok(Outcome::Done(Report { leader, term, voters, ready, behind, differing, learners }))
     }
 
-    /// Returns whether, within [`ASK_TIMEOUT`], the voter `id` says that it would lead and has
-    /// caught up, and confirms the entry `committed`.
-    pub(super) async fn is_ready(&self, id: u64, committed: Option<LogId>) -> bool {
+    /// Returns the run of the voter `id` if, within [`ASK_TIMEOUT`], it says that it would lead and
+    /// has caught up, and confirms the entry `committed`.
+    pub(crate) async fn ready_run(&self, id: u64, committed: Option<LogId>) -> Option<u64> {
         let has_confirmed = |now: &RaftDataMetrics<AnyTypes>| {
             now.replication.as_ref().and_then(|all| *all.get(&id)?) >= committed
         };
         let peers = Peers::of(&self.0);
         let caught_up = async {
-            while peers.probe(id, ASK_TIMEOUT).await.is_ok_and(|it| it.is_catching_up) {
-                peers.runtime.sleep(ASK_TIMEOUT / 10).await;
+            loop {
+                match peers.probe(id, ASK_TIMEOUT).await.unwrap_or_default() {
+                    answer if answer.is_catching_up => peers.runtime.sleep(ASK_TIMEOUT / 10).await,
+                    answer => return answer.run,
+                }
             }
         };
-        let is_ready = async {
-            zip(would_lead(&self.0, id), caught_up).await.0
-                && self.0.raft.data_metrics().wait_until(has_confirmed).await.is_ok()
+        let ready_run = async {
+            let (true, run) = zip(would_lead(&self.0, id), caught_up).await else { return None };
+            self.0.raft.data_metrics().wait_until(has_confirmed).await.is_ok().then_some(run)
         };
-        self.0.node.runtime().timeout(ASK_TIMEOUT, is_ready).await.unwrap_or(false)
+        peers.runtime.timeout(ASK_TIMEOUT, ready_run).await.ok()?
     }
 
     /// Returns whether the voter `id` is a follower and says that its snapshot differs.
@@ -96,7 +88,7 @@ impl Leader {
     /// Makes `wanted` the voters. `remaining` is the time until the caller's deadline, and `turn`
     /// is the lock that allows one change at a time. The change runs in a task of its own, so that
     /// it does not stop halfway when the caller gives up.
-    pub(super) async fn set_voters(
+    pub(crate) async fn set_voters(
         self,
         wanted: Ids,
         remaining: Option<Duration>,
@@ -166,7 +158,7 @@ impl Leader {
     }
 
     /// Begins to send the log to the replica `id`, unless it gets the log already.
-    pub(super) async fn add_learner(self, id: u64) -> Result<Outcome<()>, Status> {
+    pub(crate) async fn add_learner(self, id: u64) -> Result<Outcome<()>, Status> {
         if self.metrics().membership_config.membership().get_node(&id).is_none() {
             self.0.raft.add_learner(id, EmptyNode::default(), false).await.map_err(unknown)?;
         }
@@ -174,7 +166,7 @@ impl Leader {
     }
 
     /// Stops calling those of the replicas `ids` that do not vote.
-    pub(super) async fn remove_learners(&self, ids: &Ids) {
+    pub(crate) async fn remove_learners(&self, ids: &Ids) {
         let learners = ids & &self.learners();
         if !learners.is_empty() {
             let removal =
@@ -184,7 +176,7 @@ impl Leader {
     }
 
     /// Returns the replicas that get the log and do not vote.
-    pub(super) fn learners(&self) -> Ids {
+    pub(crate) fn learners(&self) -> Ids {
         self.metrics().membership_config.membership().learner_ids().collect()
     }
 
@@ -194,7 +186,7 @@ impl Leader {
 }
 
 /// Answers `query` from the state that `member` has now.
-pub(super) async fn query_state(
+pub(crate) async fn query_state(
     member: &RaftMember,
     query: AnyValue,
 ) -> Result<Outcome<AnyValue>, Status> {
@@ -220,9 +212,21 @@ async fn those<F: Future<Output = bool>>(ids: &Ids, test: impl Fn(u64) -> F) -> 
     ids.iter().zip(results).filter_map(|(&id, is_true)| is_true.then_some(id)).collect()
 }
 
+/// Returns whether the member is the leader, has recent acknowledgements from a majority, and is
+/// still a voter. A leader that is being removed would not learn the result of further writes.
+pub(crate) fn can_serve(member: &RaftMember, now: &RaftMetrics<AnyTypes>) -> bool {
+    let lease = Duration::from_millis(member.raft.config().election_timeout_max);
+    now.state.is_leader()
+        && now.membership_config.voter_ids().any(|id| id == now.id)
+        && unheard_for(now, &member.node.runtime()) < lease
+        // With an entry of its own it has applied all earlier ones. Those include entry 1, which
+        // gives the group the id that must be saved before any write is accepted.
+        && now.last_applied.is_some_and(|last| last.leader_id == now.vote.leader_id)
+}
+
 /// Returns for each replica the number of the leader's entries that it has not confirmed. It is
 /// empty for the metrics of a follower.
-pub(super) fn behind(leader: &RaftMetrics<AnyTypes>) -> BTreeMap<u64, u64> {
+pub(crate) fn behind(leader: &RaftMetrics<AnyTypes>) -> BTreeMap<u64, u64> {
     let end = leader.last_log_index.map_or(0, |last| last + 1);
     let confirmed = leader.replication.iter().flatten();
     confirmed.map(|(&id, last)| (id, end.saturating_sub(last.next_index()))).collect()
@@ -230,19 +234,19 @@ pub(super) fn behind(leader: &RaftMetrics<AnyTypes>) -> BTreeMap<u64, u64> {
 
 /// Returns the time since a majority last acknowledged the leader. It reads the clock, because the
 /// metrics stand still while openraft waits for the disk, which can be for ever.
-pub(super) fn unheard_for(leader: &RaftMetrics<AnyTypes>, runtime: &NodeRuntime) -> Duration {
+pub(crate) fn unheard_for(leader: &RaftMetrics<AnyTypes>, runtime: &NodeRuntime) -> Duration {
     if leader.membership_config.voter_ids().eq([leader.id]) {
         return Duration::ZERO;
     }
     leader.last_quorum_acked.map_or(Duration::MAX, |at| runtime.now().mono.since(at.on(runtime)))
 }
 
-pub(super) fn deposed<T>() -> Outcome<T> {
+pub(crate) fn deposed<T>() -> Outcome<T> {
     Outcome::NotNow("it is no leader with a majority any more".into())
 }
 
 /// Returns the status for a request whose result the leader does not know. As after any failure of
 /// a handler, the caller sees that the request may have run.
-pub(super) fn unknown(why: impl Display) -> Status {
+pub(crate) fn unknown(why: impl Display) -> Status {
     Status::new(Code::Unavailable, format!("the leader does not know the result: {why}"))
 }

@@ -20,19 +20,15 @@ use tokio::sync::SetOnce;
 use super::TARGET;
 use super::admission::{Admission, Applicant, is_left_out};
 use super::bridge::machine_of;
-use super::descriptors::yield_without_descriptors;
 use super::erased::{AnyMachine, AnyTypes};
 use super::error::ReplicaError;
 use super::identity::first_term;
+use super::leadership::{Monitor, drive};
 use super::metrics::GroupMetrics;
-use super::monitor::Monitor;
 use super::name::GroupName;
-use super::non_voters::{ask_silent_leader, drop_gone_learners};
 use super::operator::Operator;
 use super::owner::{Owner, is_other_kind};
 use super::peers::{Origin, Peers};
-use super::preferred_leader::yield_to_preferred;
-use super::quorum_loss::pause_heartbeats;
 use super::service::{RaftMember, Replica};
 use super::ticks::pause_ticks;
 use super::wire::{Ids, LOADING, Position, Standing};
@@ -51,19 +47,19 @@ const WARN_EVERY: Duration = Duration::from_secs(10);
 
 /// The one-time signals between a replica's task and its handles.
 #[derive(Default)]
-pub(super) struct Signals {
+pub(crate) struct Signals {
     /// Set when the log has been accepted, and its committed entries have been applied.
-    pub(super) started: SetOnce<()>,
-    pub(super) stop: SetOnce<()>,
-    pub(super) ended: SetOnce<ReplicaError>,
+    pub(crate) started: SetOnce<()>,
+    pub(crate) stop: SetOnce<()>,
+    pub(crate) ended: SetOnce<ReplicaError>,
     /// The condition of a shard, which `stop` removes also after a failure.
-    pub(super) shard_condition: Option<Condition>,
+    pub(crate) shard_condition: Option<Condition>,
 }
 
 impl Signals {
     /// Waits until the replica has started. Dropping the future stops the replica, because the
     /// caller then gets no handle to stop it with.
-    pub(super) async fn until_started(&self) -> Result<(), ReplicaError> {
+    pub(crate) async fn until_started(&self) -> Result<(), ReplicaError> {
         struct StopOnDrop<'a>(&'a Signals);
 
         impl Drop for StopOnDrop<'_> {
@@ -84,17 +80,17 @@ impl Signals {
 }
 
 /// The task of a replica whose service was added to its node.
-pub(super) struct Life {
-    pub(super) node: WeakNode,
-    pub(super) replica: Arc<Replica>,
-    pub(super) voters: Ids,
-    pub(super) may_found: bool,
-    pub(super) log: RedbLog,
-    pub(super) signals: Arc<Signals>,
+pub(crate) struct Life {
+    pub(crate) node: WeakNode,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) voters: Ids,
+    pub(crate) may_found: bool,
+    pub(crate) log: RedbLog,
+    pub(crate) signals: Arc<Signals>,
     /// The replica's part in the readiness of its node.
-    pub(super) condition: Condition,
+    pub(crate) condition: Condition,
     /// Keeps the replica in its node's list of parts.
-    pub(super) _operator: Arc<Operator>,
+    pub(crate) _operator: Arc<Operator>,
 }
 
 /// Reports `Stopped` to the handles when the node ends and drops this task.
@@ -105,7 +101,7 @@ impl Drop for Life {
 }
 
 impl Life {
-    pub(super) async fn run(self, state: AnyMachine, config: Config, series: GroupMetrics) {
+    pub(crate) async fn run(self, state: AnyMachine, config: Config, series: GroupMetrics) {
         let GroupName { machine: group, shard } = self.replica.shared.name;
         let stop = async {
             self.signals.stop.wait().await;
@@ -155,8 +151,8 @@ impl Life {
     ) -> Result<Infallible, ReplicaError> {
         let shared = &self.replica.shared;
         let id = self.node.runtime().id().get();
-        let mut monitor =
-            Monitor::new(shared.clone(), series, self.condition.clone(), self.voters.contains(&id));
+        shared.leadership().contact.is_named_voter = self.voters.contains(&id);
+        let mut monitor = Monitor::new(shared.clone(), series, self.condition.clone());
         self.claim_log().await?;
         let last = shared.entry_log().get_log_state().await?.last_log_id;
         shared.founders.load(&self.log, last.is_some_and(|last| last.index > 0))?;
@@ -172,7 +168,7 @@ impl Life {
             None => {
                 self.replica.standing(|it| it.waits_for = "the other replicas to answer".into());
                 let _is_the_first = self.signals.started.set(());
-                self.enter(self.apply_for_admission(&mut monitor, &mut known).await).await?
+                self.enter(self.apply_for_admission(&mut known).await).await?
             }
         };
         if floor.is_some() {
@@ -200,16 +196,10 @@ impl Life {
             };
             self.failure(&member, or(ended, compact).await).await
         };
-        let probe =
-            or(shared.catch_up.track(&member, shared), shared.rivals.search(&member, shared));
-        let watch = or(monitor.watch(&member), pause_heartbeats(&member, shared));
-        let watch = or(watch, or(shared.stalls.track(&member), pause_ticks(&member)));
-        let replica = &self.replica;
-        let non_voters =
-            or(ask_silent_leader(replica, &member, known), drop_gone_learners(replica, &member));
-        let roles = or(non_voters, yield_to_preferred(replica, &member));
-        let roles = or(roles, yield_without_descriptors(replica, &member));
-        Err(or(or(foreign, ended), async { match or(or(probe, watch), roles).await {} }).await)
+        shared.leadership().contact.known = known;
+        let guards = or(shared.rivals.search(&member, shared), pause_ticks(&member));
+        let endless = or(drive(&self.replica, &member, &mut monitor), guards);
+        Err(or(or(foreign, ended), async { match endless.await {} }).await)
     }
 
     /// Starts openraft, which applies the committed entries, and then lets the service use it.
@@ -278,15 +268,15 @@ impl Life {
 
     /// Probes the other replicas until their answers admit this one. It adds the voters that they
     /// report to `known`.
-    async fn apply_for_admission(&self, monitor: &mut Monitor, known: &mut Ids) -> Admission {
-        let GroupName { machine: group, shard } = self.replica.shared.name;
-        let names = self.replica.shared.shell.names;
-        let peers = Peers::new(Origin::Node(self.node.clone()), names, shard);
+    async fn apply_for_admission(&self, known: &mut Ids) -> Admission {
+        let shared = &self.replica.shared;
+        let GroupName { machine: group, shard } = shared.name;
+        let peers = Peers::new(Origin::Node(self.node.clone()), shared.shell.names, shard);
         let runtime = &peers.runtime;
         let run = self.replica.standing(|it| it.run);
         let id = runtime.id().get();
         let began = runtime.now().mono;
-        let founders = &self.replica.shared.founders;
+        let founders = &shared.founders;
         let mut warn_after = WARN_EVERY;
         // Any member may hold the group, so only a round that has asked all of them may found one.
         let mut asks_all = false;
@@ -298,8 +288,8 @@ impl Life {
             asked.remove(&id);
             let (mut answers, silent) = probe_all(&peers, &asked).await;
             founders.prefer_own_group(&mut answers);
-            let mut leaders = answers.values().filter(|it| it.leads);
-            monitor.is_named_voter |= leaders.any(|it| it.all_voters().contains(&id));
+            let is_named = answers.values().any(|it| it.leads && it.all_voters().contains(&id));
+            shared.leadership().contact.is_named_voter |= is_named;
             let applicant = Applicant {
                 id,
                 run,
@@ -312,10 +302,10 @@ impl Life {
             if let Ok(Admission::Join { group, .. }) = decision {
                 answers.values().for_each(|answer| founders.observe(answer, group));
             }
-            let shared = &self.replica.shared;
             let is_moved = shard.is_some() && !shared.is_learner && is_left_out(id, &answers);
             // A replica that was ready while it waited stays so when it is admitted.
-            shared.set_outside(is_moved && (decision.is_err() || shared.is_outside()));
+            let is_outside = is_moved && (decision.is_err() || shared.is_outside());
+            shared.leadership().contact.is_outside = is_outside;
             let would_found = matches!(decision, Ok(Admission::Found { .. }));
             let was_founded = answers.values().any(|it| it.founded_with.contains(&run));
             let is_unasked = |member: &u64| *member != id && !asked.contains(member);

@@ -10,23 +10,23 @@ use super::wire::Ids;
 
 /// The node's metrics, which all its replicas share.
 #[derive(Clone)]
-pub(super) struct Metrics {
-    pub(super) leader_changes: Counter,
-    pub(super) snapshots: Counter,
-    pub(super) failures: Counter,
+pub(crate) struct Metrics {
+    pub(crate) leader_changes: Counter,
+    pub(crate) snapshots: Counter,
+    pub(crate) failures: Counter,
     /// In the order of [`Sample::values`].
     gauges: [Gauge; 5],
 }
 
 /// One replica's share of the gauges. The default is that of a replica which has ended.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Sample {
-    pub(super) runs: bool,
-    pub(super) leads: bool,
-    pub(super) lacks_leader: bool,
-    pub(super) differs: bool,
+pub(crate) struct Sample {
+    pub(crate) runs: bool,
+    pub(crate) leads: bool,
+    pub(crate) lacks_leader: bool,
+    pub(crate) differs: bool,
     /// On a leader, the number of entries that the slowest replica has not confirmed.
-    pub(super) entries_behind: u64,
+    pub(crate) entries_behind: u64,
 }
 
 impl Sample {
@@ -38,7 +38,7 @@ impl Sample {
 
 impl Metrics {
     /// Adds the metrics to `node`, or returns those that it has.
-    pub(super) fn of(node: &Node) -> Result<Self, MetricError> {
+    pub(crate) fn of(node: &Node) -> Result<Self, MetricError> {
         Ok(Self {
             leader_changes: node.counter(
                 "chinwag_raft_leader_changes_total",
@@ -75,7 +75,7 @@ impl Metrics {
     }
 
     /// Replaces a replica's share `old` of the gauges by `new`.
-    pub(super) fn replace(&self, old: Sample, new: Sample) {
+    pub(crate) fn replace(&self, old: Sample, new: Sample) {
         // A gauge can only be read and set, and other groups change it from their own tasks.
         static UPDATE: Mutex<()> = Mutex::new(());
         if old == new {
@@ -89,9 +89,9 @@ impl Metrics {
 }
 
 /// The series of one replica, with the labels `group` and `shard`. They end with this value.
-pub(super) struct GroupMetrics {
-    pub(super) leader_changes: Counter,
-    pub(super) elections: Counter,
+pub(crate) struct GroupMetrics {
+    pub(crate) leader_changes: Counter,
+    pub(crate) elections: Counter,
     leading: Gauge,
     leaderless: Gauge,
     differing: Gauge,
@@ -101,7 +101,7 @@ pub(super) struct GroupMetrics {
 }
 
 impl GroupMetrics {
-    pub(super) fn of(node: &Node, name: GroupName) -> Result<Self, MetricError> {
+    pub(crate) fn of(node: &Node, name: GroupName) -> Result<Self, MetricError> {
         let (shard, mut labels) =
             (name.shard.map(|it| it.to_string()), vec![("group", name.machine)]);
         labels.extend(shard.as_deref().map(|shard| ("shard", shard)));
@@ -142,7 +142,7 @@ impl GroupMetrics {
     }
 
     /// Counts the voters. Of the two `sets` of a change, it takes the one with fewer to spare.
-    pub(super) fn set_voters(&self, sets: &[Ids], missing: &Ids) {
+    pub(crate) fn set_voters(&self, sets: &[Ids], missing: &Ids) {
         let counts = sets.iter().map(|set| (set.len(), set.difference(missing).count()));
         let weakest = counts.min_by_key(|(all, answering)| answering.saturating_sub(all / 2));
         let (all, answering) = weakest.unwrap_or_default();
@@ -150,7 +150,7 @@ impl GroupMetrics {
         self.voters_answering.set(answering as u64);
     }
 
-    pub(super) fn set(&self, sample: Sample) {
+    pub(crate) fn set(&self, sample: Sample) {
         self.leading.set(sample.leads.into());
         self.leaderless.set(sample.lacks_leader.into());
         self.differing.set(sample.differs.into());

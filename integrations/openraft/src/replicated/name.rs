@@ -7,14 +7,14 @@ const SEPARATOR: &str = " shard ";
 
 /// The name of a state machine and the number of a shard, written as `kv` or `kv shard 3`.
 #[derive(Clone, Copy)]
-pub(super) struct GroupName {
-    pub(super) machine: &'static str,
-    pub(super) shard: Option<u64>,
+pub(crate) struct GroupName {
+    pub(crate) machine: &'static str,
+    pub(crate) shard: Option<u64>,
 }
 
 impl GroupName {
     /// Reads a written name. Returns `None` if it is of another state machine than `machine`.
-    pub(super) fn parse(machine: &'static str, text: &str) -> Option<Self> {
+    pub(crate) fn parse(machine: &'static str, text: &str) -> Option<Self> {
         let shard = match text.strip_prefix(machine)? {
             "" => None,
             rest => Some(rest.strip_prefix(SEPARATOR)?.parse().ok()?),

@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::handle::Sessions;
 use self::outputs::{Outputs, SavedOutput};
-pub(super) use self::slots::Slots;
+pub(crate) use self::slots::Slots;
 use self::table::{SavedTable, SessionId, Table, Verdict, WriteId};
 use super::machine::StateMachine;
 

@@ -4,27 +4,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::part::{Backup, Command, Part, PartStatus};
-use chinwag::protocol::time::Instant;
 use chinwag::{Code, Status};
 use openraft::async_runtime::WatchReceiver;
-use openraft::{Instant as _, RaftMetrics};
 
 use super::backup::backup;
-use super::erased::AnyTypes;
-use super::leader::behind;
-use super::non_voters::is_outgoing;
+use super::leadership::observe;
 use super::router::Router;
-use super::shared::Shared;
-use super::wire::Ids;
+use super::wire::{Ids, is_outgoing};
 
 /// The handle through which the extension `Admin` reaches this node's replica.
-pub(super) struct Operator(pub(super) Arc<Router>);
+pub(crate) struct Operator(pub(super) Arc<Router>);
 
 impl Part for Operator {
     fn status(&self) -> Option<PartStatus> {
-        let (replica, runtime) = (self.0.local()?, &self.0.peers.runtime);
-        let (standing, shared, id) = (replica.answer(), &replica.shared, runtime.id().get());
-        let now = runtime.now().mono;
+        let replica = self.0.local()?;
+        let standing = replica.answer();
+        let shared = &replica.shared;
+        let id = self.0.peers.runtime.id().get();
+        let now = self.0.peers.runtime.now().mono;
         let mut status = PartStatus::default();
         status.needs_leader = true;
         status.voters = standing.voters;
@@ -48,10 +45,11 @@ impl Part for Operator {
         }
         if standing.leads {
             status.leader = Some(id);
-            status.missing = missing_voters(&metrics, shared, now);
-            status.lag = behind(&metrics).into_values().max();
+            let facts = observe(&replica, member);
+            status.missing = shared.leadership().missing_voters(&facts);
+            status.lag = facts.entries_behind;
         } else if !shared.is_outside() {
-            let is_heard = shared.hears_leader(now);
+            let is_heard = shared.leadership().hears_leader(now);
             status.leader = metrics.current_leader.filter(|leader| is_heard && *leader != id);
             if standing.differs {
                 status.warnings.push(("the state differs from the leader's on".into(), vec![id]));
@@ -70,21 +68,4 @@ impl Part for Operator {
             backup.map_err(|why| Status::new(Code::AppError, why.to_string()))
         })
     }
-}
-
-/// Returns the voters on which `leader` cannot count: those that are silent or stalled, which can
-/// include itself.
-pub(super) fn missing_voters(leader: &RaftMetrics<AnyTypes>, shared: &Shared, now: Instant) -> Ids {
-    let mut missing = silent_voters(leader, shared.silence_max);
-    let stalled = shared.stalls.followers(leader, now);
-    missing.extend(leader.membership_config.voter_ids().filter(|id| stalled.contains(id)));
-    missing.extend(shared.is_disk_hung(now).then_some(leader.id));
-    missing
-}
-
-/// Returns the voters that have not answered `leader` within `silence_max`.
-pub(super) fn silent_voters(leader: &RaftMetrics<AnyTypes>, silence_max: Duration) -> Ids {
-    let silence = |id: &u64| Some(leader.heartbeat.as_ref()?.get(id)?.as_ref()?.elapsed());
-    let others = leader.membership_config.voter_ids().filter(|id| *id != leader.id);
-    others.filter(|id| silence(id).is_none_or(|it| it >= silence_max)).collect()
 }

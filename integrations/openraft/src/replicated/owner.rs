@@ -18,26 +18,26 @@ const ONCE_SUFFIX: &str = " in Once (v1)";
 
 /// The value of [`Mark::Owner`]: the saved name of the group, and the id of the node.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Owner(String, u64);
+pub(crate) struct Owner(String, u64);
 
 impl Owner {
-    pub(super) fn new(shell: &Shell, name: GroupName, node: NodeId) -> Self {
+    pub(crate) fn new(shell: &Shell, name: GroupName, node: NodeId) -> Self {
         let suffix = if shell.is_in_once { ONCE_SUFFIX } else { "" };
         Self(format!("{name}{suffix}"), node.get())
     }
 
     /// Returns the name of the group, as [`GroupName`] writes it.
-    pub(super) fn group(&self) -> &str {
+    pub(crate) fn group(&self) -> &str {
         self.0.strip_suffix(ONCE_SUFFIX).unwrap_or(&self.0)
     }
 
-    pub(super) fn node(&self) -> u64 {
+    pub(crate) fn node(&self) -> u64 {
         self.1
     }
 }
 
 /// Returns whether `log` was written with `Once` and the state machine lacks it, or the reverse.
-pub(super) fn is_other_kind(shell: &Shell, log: &RedbLog) -> io::Result<bool> {
+pub(crate) fn is_other_kind(shell: &Shell, log: &RedbLog) -> io::Result<bool> {
     Ok(match log.mark::<Owner>(Mark::Owner)? {
         Some(Owner(name, _)) => name.ends_with(ONCE_SUFFIX) != shell.is_in_once,
         // A log with a vote and no owner was written under `crate::start`, which has no sessions.
@@ -46,7 +46,7 @@ pub(super) fn is_other_kind(shell: &Shell, log: &RedbLog) -> io::Result<bool> {
 }
 
 /// Returns the message of the error for such a log.
-pub(super) fn other_kind(needs_once: bool) -> &'static str {
+pub(crate) fn other_kind(needs_once: bool) -> &'static str {
     if needs_once {
         "the file was written with `chinwag_openraft::Once`, which a group cannot drop; the file \
          is unchanged; pass the state as `Once::new(state)`"

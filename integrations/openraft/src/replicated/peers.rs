@@ -18,23 +18,23 @@ const PADDING: &[u8] = &[0; 1_600];
 
 /// The node or the guest that makes the calls.
 #[derive(Clone)]
-pub(super) enum Origin {
+pub(crate) enum Origin {
     Node(WeakNode),
     Guest(Guest),
 }
 
 /// The access to the replicas of one group, from one node or guest.
-pub(super) struct Peers {
-    pub(super) origin: Origin,
-    pub(super) names: ServiceNames,
-    pub(super) shard: Option<u64>,
-    pub(super) runtime: NodeRuntime,
+pub(crate) struct Peers {
+    pub(crate) origin: Origin,
+    pub(crate) names: ServiceNames,
+    pub(crate) shard: Option<u64>,
+    pub(crate) runtime: NodeRuntime,
     /// The id of the caller's group, if its probes state one.
-    pub(super) group: Option<u64>,
+    pub(crate) group: Option<u64>,
 }
 
 impl Peers {
-    pub(super) fn new(origin: Origin, names: ServiceNames, shard: Option<u64>) -> Self {
+    pub(crate) fn new(origin: Origin, names: ServiceNames, shard: Option<u64>) -> Self {
         let runtime = match &origin {
             Origin::Node(node) => node.runtime(),
             Origin::Guest(guest) => guest.runtime(),
@@ -43,11 +43,11 @@ impl Peers {
     }
 
     /// Returns the access from the node of `member`.
-    pub(super) fn of(member: &RaftMember) -> Self {
+    pub(crate) fn of(member: &RaftMember) -> Self {
         Self::new(Origin::Node(member.node.clone()), member.names, member.shard)
     }
 
-    pub(super) fn client(&self, id: u64) -> Result<Callee, Status> {
+    pub(crate) fn client(&self, id: u64) -> Result<Callee, Status> {
         let client = match &self.origin {
             Origin::Node(node) => node.upgrade().ok_or_else(ended)?.client(id),
             Origin::Guest(guest) => guest.client(id),
@@ -55,7 +55,7 @@ impl Peers {
         Ok(Callee::new(client, self.names, self.shard))
     }
 
-    pub(super) async fn probe(&self, id: u64, timeout: Duration) -> Result<Standing, Status> {
+    pub(crate) async fn probe(&self, id: u64, timeout: Duration) -> Result<Standing, Status> {
         let mut client = self.client(id)?.urgent().timeout(timeout);
         if let Some((key, value)) = self.group.map(|id| Claim::Saved(id).header()) {
             client = client.header(key, &value)?;
@@ -63,22 +63,19 @@ impl Peers {
         client.call_method::<Probe>(&Cbor::new(())).await.map(owned)
     }
 
-    /// Returns whether a probe that fills a packet gets no answer from `id` within `timeout`.
-    pub(super) async fn loses_large_probe(&self, id: u64, timeout: Duration) -> bool {
-        let padded =
-            self.client(id).and_then(|client| client.urgent().header("raft padding", PADDING));
-        let Ok(client) = padded else { return false };
-        let answer = client.timeout(timeout).call_method::<Probe>(&Cbor::new(())).await;
-        answer.is_err_and(|status| status.code == Code::DeadlineExceeded)
+    /// Sends a probe that fills a packet.
+    pub(crate) async fn large_probe(&self, id: u64, timeout: Duration) -> Result<Standing, Status> {
+        let client = self.client(id)?.urgent().header("raft padding", PADDING)?;
+        client.timeout(timeout).call_method::<Probe>(&Cbor::new(())).await.map(owned)
     }
 
     /// Returns whether one of these nodes is a live member in the local view of the cluster.
-    pub(super) fn sees_any(&self, ids: &Ids) -> bool {
+    pub(crate) fn sees_any(&self, ids: &Ids) -> bool {
         self.view().is_some_and(|view| ids.iter().any(|&id| view.get(id.into()).is_some()))
     }
 
     /// Returns the ids of all live members. They include this node, unless it is a guest.
-    pub(super) fn live(&self) -> Vec<u64> {
+    pub(crate) fn live(&self) -> Vec<u64> {
         let Some(view) = self.view() else { return Vec::new() };
         let own = matches!(self.origin, Origin::Node(_)).then(|| view.local());
         view.members().iter().chain(own).map(|member| member.id.get()).collect()
@@ -86,19 +83,19 @@ impl Peers {
 
     /// Returns up to `SAMPLE_LEN` random live members that are not in `known`. They may include
     /// this node.
-    pub(super) fn sample(&self, known: &Ids) -> Ids {
+    pub(crate) fn sample(&self, known: &Ids) -> Ids {
         self.shuffled(known).take(SAMPLE_LEN).collect()
     }
 
     /// Returns the live members that are not in `known`, in a random order.
-    pub(super) fn shuffled(&self, known: &Ids) -> impl Iterator<Item = u64> {
+    pub(crate) fn shuffled(&self, known: &Ids) -> impl Iterator<Item = u64> {
         let mut others = self.live();
         others.retain(|id| !known.contains(id));
         let mut rng = self.runtime.rng();
         (0..others.len()).map(move |_| others.swap_remove(rng.index(others.len())))
     }
 
-    pub(super) fn view(&self) -> Option<Members> {
+    pub(crate) fn view(&self) -> Option<Members> {
         match &self.origin {
             Origin::Node(node) => node.upgrade().map(|node| node.members()),
             Origin::Guest(guest) => Some(guest.members()),
@@ -106,6 +103,6 @@ impl Peers {
     }
 }
 
-pub(super) fn ended() -> Status {
+pub(crate) fn ended() -> Status {
     Status::unsent(Code::Unavailable, "the node of this handle has ended")
 }

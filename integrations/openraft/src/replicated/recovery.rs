@@ -271,6 +271,6 @@ async fn replay(shell: &Shell, state: AnyMachine, log: RedbLog) -> io::Result<Ma
 }
 
 /// Returns the id of the last applied entry. Entry 0 only names the founders, and is no history.
-pub(super) fn last_of(meta: &SnapshotMetaOf<AnyTypes>) -> Result<LogId, BackupError> {
+pub(crate) fn last_of(meta: &SnapshotMetaOf<AnyTypes>) -> Result<LogId, BackupError> {
     meta.last_log_id.filter(|last| last.index > 0).ok_or(BackupError::Empty)
 }

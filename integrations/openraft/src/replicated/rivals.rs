@@ -32,7 +32,7 @@ const ROUND_PAUSE: Duration = Duration::from_millis(250);
 
 /// The other groups of its name that one replica has met.
 #[derive(Default)]
-pub(super) struct Rivals {
+pub(crate) struct Rivals {
     state: Mutex<State>,
     /// Notified when `State::callers` has grown.
     was_called: Notify,
@@ -63,23 +63,23 @@ enum Finding {
 
 impl Rivals {
     /// Records that `leader`, of another group, has sent entries, a snapshot or a heartbeat.
-    pub(super) fn called_by(&self, leader: u64) {
+    pub(crate) fn called_by(&self, leader: u64) {
         self.state().callers.insert(leader);
         self.was_called.notify_one();
     }
 
     /// Records that `leader`, of another group, has sent a probe.
-    pub(super) fn probed_by(&self, leader: u64) {
+    pub(crate) fn probed_by(&self, leader: u64) {
         self.state().probers.insert(leader);
     }
 
     /// Returns a node that leads another group with a majority, if this replica leads and sees one.
-    pub(super) fn leader(&self) -> Option<u64> {
+    pub(crate) fn leader(&self) -> Option<u64> {
         self.state().leader
     }
 
     /// Waits until another group's leader with a majority has called, and returns its id.
-    pub(super) async fn caller_with_majority(&self, member: &RaftMember, shared: &Shared) -> u64 {
+    pub(crate) async fn caller_with_majority(&self, member: &RaftMember, shared: &Shared) -> u64 {
         let mut logged = Ids::new();
         loop {
             self.was_called.notified().await;
@@ -98,7 +98,7 @@ impl Rivals {
     }
 
     /// Looks for leaders of other groups whenever this replica leads.
-    pub(super) async fn search(&self, member: &RaftMember, shared: &Shared) -> Infallible {
+    pub(crate) async fn search(&self, member: &RaftMember, shared: &Shared) -> Infallible {
         let (peers, role) = (Peers::of(member), member.raft.server_metrics());
         // For each run of a live member, the latest finding and its time.
         let mut found = BTreeMap::<(u64, Epoch), (Finding, Instant)>::new();
@@ -138,7 +138,7 @@ impl Rivals {
 }
 
 /// Returns the text for the log and the readiness of a leader that sees the rival `leader`.
-pub(super) fn complaint(leader: u64) -> String {
+pub(crate) fn complaint(leader: u64) -> String {
     // `chinwag status` looks for the words "leads another group of the same name".
     format!(
         "node {leader} leads another group of the same name, and both accept writes; choose one \
@@ -150,7 +150,7 @@ pub(super) fn complaint(leader: u64) -> String {
 async fn examine(member: &RaftMember, shared: &Shared, id: u64) -> Finding {
     let mut peers = Peers::of(member);
     peers.group = shared.identity.saved();
-    let leader = match peers.probe(id, shared.silence_max).await {
+    let leader = match peers.probe(id, shared.timing.silence_max).await {
         Ok(answer) if answer.is_in(peers.group) => return Finding::NoRival,
         Ok(answer) if answer.leads => answer,
         Err(status) if matches!(status.code, Code::UnknownService | Code::UnknownMethod) => {
@@ -161,7 +161,8 @@ async fn examine(member: &RaftMember, shared: &Shared, id: u64) -> Finding {
     };
     // A leader believes in its majority for a while after it has lost it, so ask its voters too.
     for voters in &leader.voters {
-        let answers = join_all(voters.iter().map(|&id| peers.probe(id, shared.silence_max))).await;
+        let answers =
+            join_all(voters.iter().map(|&id| peers.probe(id, shared.timing.silence_max))).await;
         let count = answers.iter().flatten().filter(|it| it.is_in(leader.group())).count();
         if count <= voters.len() / 2 {
             return Finding::Open;

@@ -42,15 +42,15 @@ const IDLE_ROUTERS_MAX: usize = 4_096;
 
 /// The routers of the shards that a handle and its clones have named. They are kept so that a
 /// handle which is made for one request knows the leader, and shares [`SHARD_REQUESTS_MAX`].
-pub(super) struct Routers(Mutex<BTreeMap<u64, Arc<Router>>>);
+pub(crate) struct Routers(Mutex<BTreeMap<u64, Arc<Router>>>);
 
 impl Routers {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Mutex::default())
     }
 
     /// Returns the router of `shard`. A new one has the node and the named voters of `like`.
-    pub(super) fn of(&self, shard: u64, like: &Router) -> Arc<Router> {
+    pub(crate) fn of(&self, shard: u64, like: &Router) -> Arc<Router> {
         let mut routers = lock(&self.0);
         if routers.len() >= IDLE_ROUTERS_MAX && !routers.contains_key(&shard) {
             routers.retain(|_, router| Arc::strong_count(router) > 1);
@@ -64,15 +64,15 @@ impl Routers {
 }
 
 /// Sends the requests of a handle to the leader of one group.
-pub(super) struct Router {
-    pub(super) peers: Arc<Peers>,
+pub(crate) struct Router {
+    pub(crate) peers: Arc<Peers>,
     finder: Arc<Finder>,
     writes: Arc<Gate>,
     /// The queue for reads, if the group is a shard.
     reads: Option<Arc<Gate>>,
     passing_reads: Semaphore,
     /// The free slots of the handle's sessions, if the group runs [`Once`](crate::Once).
-    pub(super) slots: Slots,
+    pub(crate) slots: Slots,
 }
 
 /// A request to the leader, without the types of its method.
@@ -86,7 +86,7 @@ struct Request<'a> {
 type Attempt<'a> = BoxFuture<'a, Result<Outcome<AnyValue>, Status>>;
 
 impl Router {
-    pub(super) fn new(peers: Peers, named: Ids, local: Weak<Replica>) -> Self {
+    pub(crate) fn new(peers: Peers, named: Ids, local: Weak<Replica>) -> Self {
         let gate = |count_max| Gate::new(peers.runtime.clone(), Limit::Count(count_max));
         let is_shard = peers.shard.is_some();
         let writes = gate(if is_shard { SHARD_REQUESTS_MAX } else { WRITES_MAX });
@@ -97,18 +97,18 @@ impl Router {
         Self { peers, finder, writes, reads, passing_reads, slots: Slots::default() }
     }
 
-    pub(super) fn name(&self) -> GroupName {
+    pub(crate) fn name(&self) -> GroupName {
         GroupName { machine: self.peers.names.unnumbered, shard: self.peers.shard }
     }
 
     /// Returns the replica on this node, while it runs.
-    pub(super) fn local(&self) -> Option<Arc<Replica>> {
+    pub(crate) fn local(&self) -> Option<Arc<Replica>> {
         self.finder.local()
     }
 
     /// Sends `request` to the leader and returns the answer, retrying until `timeout`. A request
     /// that is not idempotent is retried only if it has certainly not run.
-    pub(super) async fn ask<K, T>(
+    pub(crate) async fn ask<K, T>(
         &self,
         request: &K::Request,
         timeout: Duration,
@@ -121,7 +121,7 @@ impl Router {
     }
 
     /// [`Router::ask`] as one step of an operation whose `timeout` runs from `began`.
-    pub(super) async fn ask_since<K, T>(
+    pub(crate) async fn ask_since<K, T>(
         &self,
         request: &K::Request,
         began: Instant,
@@ -141,7 +141,7 @@ impl Router {
     }
 
     #[inline(never)]
-    pub(super) fn set_voters(
+    pub(crate) fn set_voters(
         &self,
         voters: Ids,
         timeout: Duration,
@@ -150,7 +150,7 @@ impl Router {
     }
 
     #[inline(never)]
-    pub(super) fn report(&self, timeout: Duration) -> BoxFuture<'_, Result<Report, Status>> {
+    pub(crate) fn report(&self, timeout: Duration) -> BoxFuture<'_, Result<Report, Status>> {
         Box::pin(async move { self.ask::<Describe, _>(&Cbor::new(()), timeout).await })
     }
 
@@ -325,7 +325,7 @@ impl Router {
 }
 
 /// Returns whether a failure is temporary or specific to one node, so that a retry may succeed.
-pub(super) fn is_passing(code: Code) -> bool {
+pub(crate) fn is_passing(code: Code) -> bool {
     use Code::*;
     matches!(
         code,

@@ -19,7 +19,7 @@ const KEPT_LEN_MIN: usize = 1 << 20;
 const KEPT_ENTRIES_MAX: u64 = 1_000;
 
 /// The rule by which snapshots become due.
-pub(super) enum Schedule {
+pub(crate) enum Schedule {
     /// At the multiples of this index.
     Every(u64),
     /// By bytes. For each block size, this holds the bytes of the finished smaller blocks within
@@ -29,19 +29,19 @@ pub(super) enum Schedule {
 }
 
 /// The least that stays in the log behind a snapshot.
-pub(super) struct Kept {
-    pub(super) entries: u64,
-    pub(super) len: usize,
+pub(crate) struct Kept {
+    pub(crate) entries: u64,
+    pub(crate) len: usize,
 }
 
 impl Schedule {
-    pub(super) fn new(every: Option<u64>) -> Self {
+    pub(crate) fn new(every: Option<u64>) -> Self {
         every.map_or_else(|| Self::ByBytes(Box::new([0; LEVELS])), Self::Every)
     }
 
     /// Counts the entry at `index`, which has `len` bytes, and returns whether a snapshot is due
     /// after it. The latest snapshot has `snapshot_len` bytes.
-    pub(super) fn count(&mut self, index: u64, len: usize, snapshot_len: usize) -> bool {
+    pub(crate) fn count(&mut self, index: u64, len: usize, snapshot_len: usize) -> bool {
         let lens = match self {
             _ if index == 0 => return false,
             Self::Every(every) => return index.is_multiple_of(*every),
@@ -66,7 +66,7 @@ impl Schedule {
     }
 
     /// Forgets the counted entries, because a snapshot covers them.
-    pub(super) fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         if let Self::ByBytes(lens) = self {
             lens.fill(0);
         }
@@ -75,7 +75,7 @@ impl Schedule {
     /// Returns what stays behind a snapshot of `snapshot_len` bytes. It is at least as many bytes.
     /// So a follower that receives an earlier snapshot still finds the entries after it, if its
     /// link is faster than the writes.
-    pub(super) fn kept(&self, snapshot_len: usize) -> Kept {
+    pub(crate) fn kept(&self, snapshot_len: usize) -> Kept {
         match self {
             Self::Every(every) => {
                 Kept { entries: KEPT_ENTRIES_MAX.min(every / 5), len: snapshot_len }

@@ -29,27 +29,27 @@ use crate::network::BoxFuture;
 use crate::service::{admit, owned};
 
 /// The openraft instance of a replica.
-pub(super) type RaftMember = Member<AnyTypes, Machine<AnyMachine>>;
+pub(crate) type RaftMember = Member<AnyTypes, Machine<AnyMachine>>;
 
 /// One run of a replica. It answers only probes until it is admitted to its group.
-pub(super) struct Replica {
-    pub(super) member: OnceLock<Arc<RaftMember>>,
-    pub(super) shared: Arc<Shared>,
+pub(crate) struct Replica {
+    pub(crate) member: OnceLock<Arc<RaftMember>>,
+    pub(crate) shared: Arc<Shared>,
     /// The id of a leader whose log contradicts a committed entry. Setting it ends the replica.
-    pub(super) foreign_leader: SetOnce<u64>,
+    pub(crate) foreign_leader: SetOnce<u64>,
     /// The answer with the longest log that a backup has seen. It still counts when its replica is
     /// down.
-    pub(super) longest_seen: Mutex<Standing>,
+    pub(crate) longest_seen: Mutex<Standing>,
     /// This replica's answer to a probe, without the fields that come from openraft.
     standing: Mutex<Standing>,
     /// The lock that the leader holds during a change of the voters or the learners.
-    pub(super) change: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) change: Arc<tokio::sync::Mutex<()>>,
     /// See [`Activity::received_len`].
-    pub(super) received_len: AtomicU64,
+    pub(crate) received_len: AtomicU64,
 }
 
 impl Replica {
-    pub(super) fn new(run: u64, voters: Ids, shared: Shared) -> Self {
+    pub(crate) fn new(run: u64, voters: Ids, shared: Shared) -> Self {
         let waits_for = LOADING.into();
         let standing = Standing { run, voters: vec![voters], waits_for, ..Standing::default() };
         Self {
@@ -63,17 +63,18 @@ impl Replica {
         }
     }
 
-    pub(super) fn standing<T>(&self, access: impl FnOnce(&mut Standing) -> T) -> T {
+    pub(crate) fn standing<T>(&self, access: impl FnOnce(&mut Standing) -> T) -> T {
         access(&mut lock(&self.standing))
     }
 
     /// Returns this replica's answer to a probe.
-    pub(super) fn answer(&self) -> Standing {
+    pub(crate) fn answer(&self) -> Standing {
         let (shared, standing) = (&self.shared, self.standing(|it| it.clone()));
         let standing = Standing { is_learner: shared.is_learner, ..standing };
         let Some(member) = self.member.get() else { return standing };
         let leads = self.leader().is_some();
         let now = member.node.runtime().now().mono;
+        let is_catching_up = !leads && !shared.leadership().is_caught_up(now);
         let vote = member.raft.server_metrics().borrow_watched().vote.leader_id.into();
         let last = member.raft.data_metrics().borrow_watched().last_log.map(Into::into);
         let voters = member.raft.server_metrics().borrow_watched().membership_config.clone();
@@ -84,8 +85,8 @@ impl Replica {
             progress: Some(Progress { vote, last, floor, group, committed: shared.committed() }),
             waits_for: String::new(),
             differs: shared.snapshots.differs(),
-            is_catching_up: !leads && !shared.catch_up.is_done(now),
-            lag: shared.gate.backlog(|it| it.lag(now, shared.stalls.stall_max)),
+            is_catching_up,
+            lag: shared.gate.backlog(|it| it.lag(now, shared.timing.stall_max)),
             activity: Some(Activity {
                 transactions: shared.log.transactions(),
                 received_len: self.received_len.load(Ordering::Relaxed),
@@ -95,14 +96,14 @@ impl Replica {
     }
 
     /// Returns the voters that this replica's log names.
-    pub(super) fn voters(&self) -> Ids {
+    pub(crate) fn voters(&self) -> Ids {
         let metrics = self.member.get().map(|member| member.raft.server_metrics());
         metrics
             .map_or_else(Ids::new, |it| it.borrow_watched().membership_config.voter_ids().collect())
     }
 
     /// Returns the running member, or an error that says why the replica has none yet.
-    pub(super) fn member(&self) -> Result<&Arc<RaftMember>, Status> {
+    pub(crate) fn member(&self) -> Result<&Arc<RaftMember>, Status> {
         self.member.get().ok_or_else(|| {
             let why = self.standing(|it| format!("this replica waits for {}", it.waits_for));
             Status::new(Code::Unavailable, why)
@@ -110,16 +111,16 @@ impl Replica {
     }
 
     /// Returns this replica as the leader, if it takes requests.
-    pub(super) fn leader(&self) -> Option<Leader> {
+    pub(crate) fn leader(&self) -> Option<Leader> {
         // The calls for a request would keep the followers from voting, as heartbeats do.
-        if self.shared.is_stepping_aside() {
+        if self.shared.leadership().pause().is_some() {
             return None;
         }
         self.member.get().and_then(Leader::of)
     }
 
     #[inline(never)]
-    pub(super) fn write(
+    pub(crate) fn write(
         &self,
         cx: &Context,
         command: AnyValue,
@@ -129,7 +130,7 @@ impl Replica {
     }
 
     #[inline(never)]
-    pub(super) fn read(&self, query: AnyValue) -> BoxFuture<'_, Result<Outcome<AnyValue>, Status>> {
+    pub(crate) fn read(&self, query: AnyValue) -> BoxFuture<'_, Result<Outcome<AnyValue>, Status>> {
         Box::pin(self.lead(|leader| leader.read(query)))
     }
 

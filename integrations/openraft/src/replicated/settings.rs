@@ -5,6 +5,7 @@ use std::time::Duration;
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 
 use super::error::ReplicaError;
+use super::leadership::Timing;
 use crate::member;
 
 /// The election timeout from which the default heartbeat interval and silence derive.
@@ -14,18 +15,14 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 /// for a vote, so the range is narrow.
 const RANGE_DEFAULT: (u64, u64) = (650, 850);
 
-/// The least time without progress after which a replica counts as stalled. A transaction has two
-/// or three syncs, so this forgives syncs of 1.5 s.
-const STALL_MIN: Duration = Duration::from_secs(5);
-
 /// The settings of a replica, for [`Replicated::start_with`](crate::Replicated::start_with).
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     election_timeout: Option<Duration>,
-    pub(super) snapshot_every: Option<u64>,
-    pub(super) may_found: bool,
-    pub(super) shard: Option<u64>,
-    pub(super) is_learner: bool,
+    pub(crate) snapshot_every: Option<u64>,
+    pub(crate) may_found: bool,
+    pub(crate) shard: Option<u64>,
+    pub(crate) is_learner: bool,
 }
 
 impl Default for Settings {
@@ -116,24 +113,12 @@ impl Settings {
         Self { is_learner, ..self }
     }
 
-    /// Returns the time after which a replica counts as silent: two election timeouts.
-    pub(super) fn silence_max(self) -> Duration {
-        self.election_timeout.unwrap_or(TIMEOUT_DEFAULT).saturating_mul(2)
+    /// Call it only after [`Settings::config`] has accepted the election timeout.
+    pub(crate) fn timing(self) -> Timing {
+        Timing::new(self.election_timeout.unwrap_or(TIMEOUT_DEFAULT))
     }
 
-    /// Returns the time after which a replica with work and no progress counts as stalled: five
-    /// election timeouts, and at least `STALL_MIN`.
-    pub(super) fn stall_max(self) -> Duration {
-        self.election_timeout.unwrap_or(TIMEOUT_DEFAULT).saturating_mul(5).max(STALL_MIN)
-    }
-
-    /// Returns the time that a round trip and a sync may take together: 30 % of the election
-    /// timeout.
-    pub(super) fn sync_time_max(self) -> Duration {
-        self.election_timeout.unwrap_or(TIMEOUT_DEFAULT) / 10 * 3
-    }
-
-    pub(super) fn config(self, name: &str) -> Result<Config, ReplicaError> {
+    pub(crate) fn config(self, name: &str) -> Result<Config, ReplicaError> {
         let invalid = |why: &str| ReplicaError::Invalid(why.to_owned());
         let timeout = self.election_timeout.unwrap_or(TIMEOUT_DEFAULT);
         let timeout = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);

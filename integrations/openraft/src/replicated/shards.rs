@@ -13,10 +13,10 @@ use crate::shards::HEADER;
 
 /// The service that passes each call to its shard's replica. It stays when the last shard stops.
 #[derive(Default)]
-pub(super) struct Shards(RwLock<BTreeMap<u64, Arc<Replica>>>);
+pub(crate) struct Shards(RwLock<BTreeMap<u64, Arc<Replica>>>);
 
 impl Shards {
-    pub(super) fn insert(&self, shard: u64, replica: Arc<Replica>) -> Result<(), ReplicaError> {
+    pub(crate) fn insert(&self, shard: u64, replica: Arc<Replica>) -> Result<(), ReplicaError> {
         let mut shards = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if shards.contains_key(&shard) {
             let name = replica.shared.name.machine;
@@ -27,11 +27,11 @@ impl Shards {
         Ok(())
     }
 
-    pub(super) fn remove(&self, shard: u64) {
+    pub(crate) fn remove(&self, shard: u64) {
         self.0.write().unwrap_or_else(PoisonError::into_inner).remove(&shard);
     }
 
-    pub(super) fn called_by(&self, cx: &Context) -> Result<Arc<Replica>, Status> {
+    pub(crate) fn called_by(&self, cx: &Context) -> Result<Arc<Replica>, Status> {
         let shard = cx.headers().get(HEADER).and_then(|value| value.first_chunk().copied());
         let shard = shard.ok_or_else(|| Status::new(Code::AppError, "the call names no shard"))?;
         let shard = u64::from_le_bytes(shard);

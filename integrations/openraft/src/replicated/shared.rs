@@ -2,65 +2,58 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use chinwag::codec::CodecError;
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, NodeRuntime};
 use openraft::raft::AppendEntriesRequest;
+use tokio::sync::Notify;
 
-use super::catch_up::CatchUp;
 use super::erased::AnyTypes;
 use super::founders::Founders;
 use super::gate::{Gate, Limit};
 use super::identity::{Claim, Identity};
+use super::leadership::{Leadership, Pause, Timing};
 use super::lock;
 use super::metrics::Metrics;
 use super::name::GroupName;
-use super::quorum_loss::Hindrance;
 use super::rivals::Rivals;
 use super::settings::Settings;
 use super::shell::Shell;
 use super::snapshots::Snapshots;
-use super::stalls::Stalls;
 use super::wire::{LogId, Position};
 use crate::RedbLog;
 use crate::log::{EntryLog, Mark};
 use crate::network::{BoxFuture, Header, Sender};
 
 /// The state that one replica keeps beside openraft's.
-pub(super) struct Shared {
-    pub(super) shell: &'static Shell,
-    pub(super) name: GroupName,
-    pub(super) is_learner: bool,
-    pub(super) log: RedbLog,
-    pub(super) identity: Identity,
-    pub(super) founders: Arc<Founders>,
-    pub(super) snapshots: Snapshots,
-    pub(super) metrics: Metrics,
-    pub(super) catch_up: CatchUp,
-    pub(super) rivals: Rivals,
-    pub(super) stalls: Stalls,
+pub(crate) struct Shared {
+    pub(crate) shell: &'static Shell,
+    pub(crate) name: GroupName,
+    pub(crate) is_learner: bool,
+    pub(crate) log: RedbLog,
+    pub(crate) identity: Identity,
+    pub(crate) founders: Arc<Founders>,
+    pub(crate) snapshots: Snapshots,
+    pub(crate) metrics: Metrics,
+    pub(crate) rivals: Rivals,
     /// The queue in which writes wait for room in the backlog.
-    pub(super) gate: Arc<Gate>,
-    /// See [`Settings::sync_time_max`].
-    pub(super) sync_time_max: Duration,
-    /// See [`Settings::silence_max`].
-    pub(super) silence_max: Duration,
-    leader_heard: Mutex<Option<Instant>>,
-    /// The time since which the replica's handle has been searching for the leader.
-    search_began: Mutex<Option<Instant>>,
-    is_outside: AtomicBool,
-    /// The reason for which this leader has paused its heartbeats, if it has.
-    stepping_aside: Mutex<Option<Hindrance>>,
+    pub(crate) gate: Arc<Gate>,
+    pub(crate) timing: Timing,
+    leadership: Mutex<Leadership>,
+    /// Wakes the driver of the leadership when a leader calls after a silence.
+    pub(crate) leader_returned: Notify,
+    /// The number of the log's running transaction, and the time at which it was first seen.
+    transaction: Mutex<Option<(u64, Instant)>>,
     /// The term of the latest leader that has announced a hand-over to this replica.
     handed_over: AtomicU64,
 }
 
 impl Shared {
-    pub(super) fn new(
+    pub(crate) fn new(
         shell: &'static Shell,
         runtime: NodeRuntime,
         log: RedbLog,
@@ -77,90 +70,53 @@ impl Shared {
             log,
             snapshots: Snapshots::new(settings.snapshot_every),
             metrics,
-            catch_up: CatchUp::new(settings.silence_max()),
             rivals: Rivals::default(),
-            stalls: Stalls::new(settings.stall_max()),
             gate: Gate::new(runtime, Limit::Measured),
-            sync_time_max: settings.sync_time_max(),
-            silence_max: settings.silence_max(),
-            leader_heard: Mutex::default(),
-            search_began: Mutex::default(),
-            is_outside: AtomicBool::new(false),
-            stepping_aside: Mutex::default(),
+            timing: settings.timing(),
+            leadership: Mutex::new(Leadership::new(settings.timing())),
+            leader_returned: Notify::new(),
+            transaction: Mutex::default(),
             handed_over: AtomicU64::new(0),
         }
     }
 
     /// Returns the log in openraft's traits.
-    pub(super) fn entry_log(&self) -> EntryLog<AnyTypes> {
+    pub(crate) fn entry_log(&self) -> EntryLog<AnyTypes> {
         EntryLog::new(self.log.clone(), self.shell.entries)
     }
 
     /// Returns the last entry that this replica knows as committed. The log learns of it before the
     /// writer gets its answer, and openraft's metrics only afterwards.
-    pub(super) fn committed(&self) -> Option<Position> {
+    pub(crate) fn committed(&self) -> Option<Position> {
         self.log.mark::<Option<LogId>>(Mark::Committed).ok()??.map(Into::into)
     }
 
-    /// Returns whether the log has waited too long for its disk.
-    pub(super) fn is_disk_hung(&self, now: Instant) -> bool {
-        self.stalls.is_disk_hung(&self.log, now)
+    pub(crate) fn leadership(&self) -> MutexGuard<'_, Leadership> {
+        lock(&self.leadership)
     }
 
-    /// Returns whether this replica has recently accepted a call of a leader, or has led with a
-    /// majority. openraft keeps naming a dead leader until another one is elected.
-    pub(super) fn hears_leader(&self, now: Instant) -> bool {
-        self.leader_silence(now) < self.silence_max
+    /// Returns whether this replica has learned that it is no voter.
+    pub(crate) fn is_outside(&self) -> bool {
+        self.leadership().contact.is_outside
     }
 
-    /// Returns the time since this replica has last heard a leader.
-    pub(super) fn leader_silence(&self, now: Instant) -> Duration {
-        let heard = *lock(&self.leader_heard);
-        heard.map_or(Duration::MAX, |at| now.since(at))
-    }
-
-    /// Returns whether another replica has said that this one is no voter, and no leader has called
-    /// since. It is never true of a learner.
-    pub(super) fn is_outside(&self) -> bool {
-        self.is_outside.load(Ordering::Relaxed)
-    }
-
-    /// Returns whether the replica's handle has searched for longer than an election takes.
-    pub(super) fn finds_no_leader(&self, now: Instant) -> bool {
-        lock(&self.search_began).is_some_and(|began| now.since(began) >= 2 * self.silence_max)
-    }
-
-    pub(super) fn set_search_began(&self, began: Option<Instant>) {
-        *lock(&self.search_began) = began;
-    }
-
-    /// Returns whether this leader has paused its heartbeats, so that another can be elected.
-    pub(super) fn is_stepping_aside(&self) -> bool {
-        lock(&self.stepping_aside).is_some()
-    }
-
-    pub(super) fn set_stepping_aside(&self, reason: Option<Hindrance>) {
-        *lock(&self.stepping_aside) = reason;
+    /// Returns whether every call for `stall_max` has found the log in the same transaction.
+    pub(crate) fn is_disk_hung(&self, now: Instant) -> bool {
+        let running = self.log.running_transaction();
+        let mut seen = lock(&self.transaction);
+        if seen.map(|(number, _)| number) != running {
+            *seen = running.map(|number| (number, now));
+        }
+        seen.is_some_and(|(_, since)| now.since(since) >= self.timing.stall_max)
     }
 
     /// Returns whether the leader of `term` has handed over.
-    pub(super) fn was_handed_over(&self, term: u64) -> bool {
+    pub(crate) fn was_handed_over(&self, term: u64) -> bool {
         self.handed_over.load(Ordering::Relaxed) >= term
     }
 
-    pub(super) fn set_handed_over(&self, term: u64) {
+    pub(crate) fn set_handed_over(&self, term: u64) {
         self.handed_over.fetch_max(term, Ordering::Relaxed);
-    }
-
-    pub(super) fn set_outside(&self, is_outside: bool) {
-        self.is_outside.store(is_outside, Ordering::Relaxed);
-    }
-
-    pub(super) fn set_leader_heard(&self, now: Instant) {
-        if self.is_outside.swap(false, Ordering::Relaxed) || !self.hears_leader(now) {
-            self.catch_up.leader_returned();
-        }
-        *lock(&self.leader_heard) = Some(now);
     }
 }
 
@@ -170,11 +126,11 @@ impl Sender<AnyTypes> for Shared {
     }
 
     fn stall_max(&self) -> Duration {
-        self.stalls.stall_max
+        self.timing.stall_max
     }
 
     fn withholds_appends(&self) -> bool {
-        *lock(&self.stepping_aside) == Some(Hindrance::CannotCommit)
+        matches!(self.leadership().pause(), Some(Pause::CannotCommit(_)))
     }
 
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>> {

@@ -5,7 +5,7 @@
 //! The codec chooses the form of CBOR by a round trip of the typed value, and tags the value as a
 //! whole. So the shell encodes whole entries and requests, and never a command by itself.
 
-pub(super) mod services;
+pub(crate) mod services;
 
 use std::io;
 use std::sync::Arc;
@@ -27,23 +27,23 @@ use crate::shards::ServiceNames;
 type AnyAppend = AppendEntriesRequest<AnyTypes>;
 
 /// The constants and the functions of one type of state machine.
-pub(super) struct Shell {
-    pub(super) names: ServiceNames,
+pub(crate) struct Shell {
+    pub(crate) names: ServiceNames,
     /// See [`StateMachine::IS_IN_ONCE`].
-    pub(super) is_in_once: bool,
-    pub(super) entries: CodecFns<EntryOf<AnyTypes>>,
-    pub(super) snapshots: CodecFns<AnyValue>,
+    pub(crate) is_in_once: bool,
+    pub(crate) entries: CodecFns<EntryOf<AnyTypes>>,
+    pub(crate) snapshots: CodecFns<AnyValue>,
     appends: CodecFns<AnyAppend>,
     /// See [`check_command`].
-    pub(super) check_command: fn(AnyValue) -> io::Result<(AnyValue, usize)>,
+    pub(crate) check_command: fn(AnyValue) -> io::Result<(AnyValue, usize)>,
     /// See [`services::add`].
-    pub(super) add_service: fn(&Node, Arc<Replica>) -> Result<(), ReplicaError>,
+    pub(crate) add_service: fn(&Node, Arc<Replica>) -> Result<(), ReplicaError>,
     /// See [`services::remove`].
-    pub(super) remove_service: fn(&Node, Option<u64>),
+    pub(crate) remove_service: fn(&Node, Option<u64>),
 }
 
 impl Shell {
-    pub(super) fn of<S: StateMachine>() -> &'static Self {
+    pub(crate) fn of<S: StateMachine>() -> &'static Self {
         &const {
             Self {
                 names: ServiceNames::of::<Types<S>>(),
@@ -71,7 +71,7 @@ impl Shell {
 
     /// Encodes `request`. Nearly all are heartbeats, which hold no command. So they need no code
     /// from the user's crate, which may be unoptimised.
-    pub(super) fn encode_append(&self, request: AnyAppend) -> Result<Vec<u8>, CodecError> {
+    pub(crate) fn encode_append(&self, request: AnyAppend) -> Result<Vec<u8>, CodecError> {
         if request.entries.is_empty() {
             return CborCodec::encode(&request);
         }
@@ -79,7 +79,7 @@ impl Shell {
     }
 
     /// Undoes [`Shell::encode_append`]. The first attempt fails if there is a command.
-    pub(super) fn decode_append(&self, bytes: Bytes) -> Result<AnyAppend, CodecError> {
+    pub(crate) fn decode_append(&self, bytes: Bytes) -> Result<AnyAppend, CodecError> {
         CborCodec::decode(bytes.clone()).or_else(|_| (self.appends.decode)(bytes))
     }
 }

@@ -34,20 +34,20 @@ const REQUEST_EVERY: Duration = Duration::from_secs(1);
 
 /// The size and the hash of a snapshot's data.
 #[derive(Clone, Copy)]
-pub(super) struct Summary {
+pub(crate) struct Summary {
     len: usize,
     hash: Option<u64>,
 }
 
 impl Summary {
     /// Summarises data that the codec has decoded. It reads all bytes.
-    pub(super) fn of(data: &[u8]) -> Self {
+    pub(crate) fn of(data: &[u8]) -> Self {
         Self { len: data.len(), hash: digest::digest(data) }
     }
 }
 
 /// The schedule of one replica's snapshots, and the result of comparing them.
-pub(super) struct Snapshots {
+pub(crate) struct Snapshots {
     state: Mutex<State>,
     /// Notified when `State::copied` has changed.
     has_copy: Notify,
@@ -68,7 +68,7 @@ struct State {
 }
 
 impl Snapshots {
-    pub(super) fn new(every: Option<u64>) -> Self {
+    pub(crate) fn new(every: Option<u64>) -> Self {
         let schedule = Schedule::new(every);
         let state = State { schedule, copied: 0, latest: None, differs: false, overdue: None };
         Self { state: Mutex::new(state), has_copy: Notify::new(), has_overdue: Notify::new() }
@@ -76,26 +76,26 @@ impl Snapshots {
 
     /// Counts the applied entry at `index`, which has `len` bytes. Returns whether the state
     /// machine must copy its state now.
-    pub(super) fn count(&self, index: u64, len: usize) -> bool {
+    pub(crate) fn count(&self, index: u64, len: usize) -> bool {
         let mut state = self.state();
         let snapshot_len = state.latest.map_or(0, |(_, summary)| summary.len);
         state.schedule.count(index, len, snapshot_len)
     }
 
     /// Records that a snapshot has replaced the state.
-    pub(super) fn restored(&self) {
+    pub(crate) fn restored(&self) {
         self.state().schedule.restart();
     }
 
     /// Records that the state machine holds a copy of its state at `index`, and wakes
     /// [`Snapshots::compact`].
-    pub(super) fn copied(&self, index: u64) {
+    pub(crate) fn copied(&self, index: u64) {
         self.state().copied = index;
         self.has_copy.notify_one();
     }
 
     /// Records that the log holds a snapshot up to `index`, unless it has a later one.
-    pub(super) fn saved(&self, index: u64, summary: Summary) {
+    pub(crate) fn saved(&self, index: u64, summary: Summary) {
         let mut state = self.state();
         if state.latest.is_none_or(|(latest, _)| latest < index) {
             state.latest = Some((index, summary));
@@ -103,14 +103,14 @@ impl Snapshots {
     }
 
     /// Returns the header that describes the latest snapshot, if there is one.
-    pub(super) fn header(&self) -> Option<Header> {
+    pub(crate) fn header(&self) -> Option<Header> {
         let (index, summary) = self.state().latest?;
         Some((HEADER, [index.to_le_bytes(), summary.hash?.to_le_bytes()].concat()))
     }
 
     /// Compares the latest snapshot with the one that the leader's call describes, if both have the
     /// same index. Logs when a difference appears or disappears.
-    pub(super) fn compare(&self, cx: &Context, name: GroupName) {
+    pub(crate) fn compare(&self, cx: &Context, name: GroupName) {
         let Some((index, hash)) = described_by(cx) else { return };
         let mut state = self.state();
         let Some((_, own)) = state.latest.filter(|(latest, _)| *latest == index) else { return };
@@ -134,13 +134,13 @@ impl Snapshots {
     }
 
     /// Returns whether the last comparison with a leader's snapshot has shown a difference.
-    pub(super) fn differs(&self) -> bool {
+    pub(crate) fn differs(&self) -> bool {
         self.state().differs
     }
 
     /// Waits until the entry at `index` must be purged, although a follower lacks it. That is so
     /// once followers have delayed a purge until the next snapshot.
-    pub(super) async fn overdue(&self, index: u64) {
+    pub(crate) async fn overdue(&self, index: u64) {
         loop {
             let changed = self.has_overdue.notified();
             if Some(index) <= self.state().overdue {
@@ -152,7 +152,7 @@ impl Snapshots {
 
     /// Asks openraft to save each copy of the state, and then purges old entries. Returns only
     /// when openraft or the log has failed.
-    pub(super) async fn compact(
+    pub(crate) async fn compact(
         &self,
         member: &RaftMember,
         log: &RedbLog,

@@ -12,7 +12,7 @@ use super::service::RaftMember;
 const CHECK_HEARTBEATS: u64 = 200;
 
 /// Checks again and again that openraft takes requests, and pauses its timer until it does.
-pub(super) async fn pause_ticks(member: &RaftMember) -> Infallible {
+pub(crate) async fn pause_ticks(member: &RaftMember) -> Infallible {
     let runtime = member.node.runtime();
     let interval = CHECK_HEARTBEATS * member.raft.config().heartbeat_interval;
     let interval = Duration::from_millis(interval);

@@ -12,11 +12,11 @@ use super::erased::AnyMachine;
 use super::machine::StateMachine;
 
 /// Node ids.
-pub(super) type Ids = BTreeSet<u64>;
+pub(crate) type Ids = BTreeSet<u64>;
 
 /// The answer to a request that only the leader takes.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Outcome<T> {
+pub(crate) enum Outcome<T> {
     Done(T),
     /// The request was not run, for this reason. A later attempt may succeed.
     NotNow(String),
@@ -25,7 +25,7 @@ pub(super) enum Outcome<T> {
 }
 
 impl<T> Outcome<T> {
-    pub(super) fn map<U>(self, map: fn(T) -> U) -> Outcome<U> {
+    pub(crate) fn map<U>(self, map: fn(T) -> U) -> Outcome<U> {
         match self {
             Self::Done(value) => Outcome::Done(map(value)),
             Self::NotNow(why) => Outcome::NotNow(why),
@@ -36,14 +36,14 @@ impl<T> Outcome<T> {
 
 /// The reason in [`Outcome::NotNow`] for a write that has waited until its deadline. Handles
 /// compare the text, so it must not change.
-pub(super) const OVERLOADED: &str = "it gets more writes than it can finish in time";
+pub(crate) const OVERLOADED: &str = "it gets more writes than it can finish in time";
 
 macro_rules! methods {
     ($(
         $method:ident $(<$machine:ident>)? $name:literal $(if $again:literal)?:
         $request:ty => $reply:ty;
     )*) => {$(
-        pub(super) struct $method$(<$machine>(PhantomData<$machine>))?;
+        pub(crate) struct $method$(<$machine>(PhantomData<$machine>))?;
 
         impl$(<$machine: StateMachine>)? Method for $method$(<$machine>)? {
             type Request = Cbor<$request>;
@@ -65,7 +65,7 @@ methods! {
 
 /// The kinds of requests to a leader, which wait in different places.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Write,
     Read,
     Report,
@@ -73,7 +73,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    pub(super) fn of<K: Method>() -> Self {
+    pub(crate) fn of<K: Method>() -> Self {
         match K::NAME {
             Write::<AnyMachine>::NAME => Self::Write,
             Read::<AnyMachine>::NAME => Self::Read,
@@ -83,7 +83,7 @@ impl Kind {
     }
 
     /// Returns whether the request reads or writes the state machine.
-    pub(super) const fn uses_state(self) -> bool {
+    pub(crate) const fn uses_state(self) -> bool {
         matches!(self, Self::Write | Self::Read)
     }
 }
@@ -118,119 +118,126 @@ pub struct Report {
 
 /// The [`Standing::waits_for`] of a replica that may have a history, but cannot report it yet.
 /// Release 0.1.3 sends the same text, so it must not change.
-pub(super) const LOADING: &str = "its log to be read";
+pub(crate) const LOADING: &str = "its log to be read";
 
 /// A replica's answer to a probe: its admission, its role and the progress of its log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Standing {
+pub(crate) struct Standing {
     /// A random number that identifies this run, which is one lifetime of the replica from start to
     /// end.
-    pub(super) run: u64,
+    pub(crate) run: u64,
     /// The runs that had an empty log when this run founded the group. Empty if it founded none.
-    pub(super) founded_with: Vec<u64>,
+    pub(crate) founded_with: Vec<u64>,
     /// Whether the replica counts towards the majority that founds a new group. Release 0.1.3 sets
     /// it also while it is [`LOADING`].
-    pub(super) may_found: bool,
+    pub(crate) may_found: bool,
     /// Whether the replica is the leader and accepts writes.
-    pub(super) leads: bool,
+    pub(crate) leads: bool,
     /// The sets of voters: one, or two during a change. A decision needs a majority of each set.
-    pub(super) voters: Vec<Ids>,
+    pub(crate) voters: Vec<Ids>,
     /// The state of the replica's log, or `None` until the replica is admitted and running.
-    pub(super) progress: Option<Progress>,
+    pub(crate) progress: Option<Progress>,
     /// The reason why the replica is not admitted yet, as the end of "it waits for".
-    pub(super) waits_for: String,
+    pub(crate) waits_for: String,
     /// Whether the replica's snapshot differed from its leader's at the last comparison.
     #[serde(default)]
-    pub(super) differs: bool,
+    pub(crate) differs: bool,
     /// Whether the replica has yet to apply entries that its leader committed a while ago. Release
     /// 0.1.4 does not send it.
     #[serde(default)]
-    pub(super) is_catching_up: bool,
+    pub(crate) is_catching_up: bool,
     /// Whether the replica wants the log also while it does not vote.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) is_learner: bool,
+    pub(crate) is_learner: bool,
     /// The work of a running replica. Release 0.1.6 does not send it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) activity: Option<Activity>,
+    pub(crate) activity: Option<Activity>,
     /// The time that a leader's recent writes have taken from its log into its state. Release 0.1.7
     /// does not send it.
     #[serde(default, skip_serializing_if = "Duration::is_zero")]
-    pub(super) lag: Duration,
+    pub(crate) lag: Duration,
 }
 
 /// The work of one run of a replica. A greater value shows progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Activity {
+pub(crate) struct Activity {
     /// The number of transactions that its log has begun.
-    pub(super) transactions: u64,
+    pub(crate) transactions: u64,
     /// The bytes that it has received of the latest snapshot or streamed batch.
-    pub(super) received_len: u64,
+    pub(crate) received_len: u64,
 }
 
 impl Standing {
     /// Returns the voters of all sets.
-    pub(super) fn all_voters(&self) -> Ids {
+    pub(crate) fn all_voters(&self) -> Ids {
         self.voters.iter().flatten().copied().collect()
     }
 
     /// Returns the id of the replica's group, if it runs and has saved one.
-    pub(super) fn group(&self) -> Option<u64> {
+    pub(crate) fn group(&self) -> Option<u64> {
         self.progress?.group
     }
 
     /// Returns whether the replica runs, and may belong to `group`. An unknown id matches any.
-    pub(super) fn is_in(&self, group: Option<u64>) -> bool {
+    pub(crate) fn is_in(&self, group: Option<u64>) -> bool {
         self.progress.is_some() && self.group().zip(group).is_none_or(|(own, id)| own == id)
     }
 
     /// Returns whether the ids for which `counts` is true are a majority of this replica's voters.
-    pub(super) fn is_majority(&self, counts: impl Fn(&u64) -> bool) -> bool {
-        is_majority(&self.voters, counts)
+    pub(crate) fn is_majority(&self, counts: impl Fn(&u64) -> bool) -> bool {
+        let suffices = |set: &Ids| set.iter().filter(|id| counts(id)).count() > set.len() / 2;
+        !self.voters.is_empty() && self.voters.iter().all(suffices)
+    }
+
+    /// Returns whether the replica leads the group of `other`, and knows all its changes of voters.
+    pub(crate) fn leads_past(&self, other: Progress) -> bool {
+        let last = self.progress.and_then(|it| it.last);
+        self.leads && self.is_in(other.group) && last >= other.last.max(other.floor)
     }
 
     /// Returns an entry up to which a state must reach to hold all that the replica has applied. A
     /// leader of release 0.1.4 tells only its last entry.
-    pub(super) fn committed(&self) -> Option<Position> {
+    pub(crate) fn committed(&self) -> Option<Position> {
         let progress = self.progress?;
         progress.committed.or(progress.last.filter(|_| self.leads))
     }
 }
 
-/// Returns whether the ids for which `counts` is true are a majority of each of the `sets`.
-pub(super) fn is_majority(sets: &[Ids], counts: impl Fn(&u64) -> bool) -> bool {
-    let suffices = |set: &Ids| set.iter().filter(|id| counts(id)).count() > set.len() / 2;
-    !sets.is_empty() && sets.iter().all(suffices)
+/// Returns whether `sets` are a change of the voters that removes `id`. The log of a removed voter
+/// usually ends there, because the leader does not send it the entry that completes the change.
+pub(crate) fn is_outgoing(id: u64, sets: &[Ids]) -> bool {
+    matches!(sets, [old, new] if old.contains(&id) && !new.contains(&id))
 }
 
 /// The vote of a replica, the id of its last entry, and its floor (see `Member::floor`).
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Progress {
-    pub(super) vote: Ballot,
-    pub(super) last: Option<Position>,
-    pub(super) floor: Option<Position>,
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    pub(crate) vote: Ballot,
+    pub(crate) last: Option<Position>,
+    pub(crate) floor: Option<Position>,
     /// The id of the replica's group, if it has saved one.
     #[serde(default)]
-    pub(super) group: Option<u64>,
+    pub(crate) group: Option<u64>,
     /// The last entry that the replica knows as committed. Release 0.1.4 does not send it.
     #[serde(default)]
-    pub(super) committed: Option<Position>,
+    pub(crate) committed: Option<Position>,
 }
 
 /// A term and the id of its candidate. Ballots compare as Raft's votes do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Ballot {
-    pub(super) term: u64,
-    pub(super) node: u64,
+pub(crate) struct Ballot {
+    pub(crate) term: u64,
+    pub(crate) node: u64,
 }
 
 /// The id of a log entry. Positions compare as Raft's log ids do: by leader, and then by index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Position {
-    pub(super) leader: Ballot,
-    pub(super) index: u64,
+pub(crate) struct Position {
+    pub(crate) leader: Ballot,
+    pub(crate) index: u64,
 }
 
-pub(super) type LogId = openraft::LogId<LeaderId<u64, u64>>;
+pub(crate) type LogId = openraft::LogId<LeaderId<u64, u64>>;
 
 impl From<LeaderId<u64, u64>> for Ballot {
     fn from(id: LeaderId<u64, u64>) -> Self {

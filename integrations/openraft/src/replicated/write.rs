@@ -23,7 +23,7 @@ const REFUSAL_TIME: Duration = Duration::from_millis(200);
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Replicates and applies `command`. `remaining` is the time until the caller's deadline.
-pub(super) async fn write(
+pub(crate) async fn write(
     Leader(member): Leader,
     replica: &Replica,
     command: AnyValue,

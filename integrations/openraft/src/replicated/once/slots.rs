@@ -20,7 +20,7 @@ pub(super) struct SharedSession {
 /// The free slots of one handle for one group. The most recently used is taken first, because the
 /// group is the least likely to have forgotten its session.
 #[derive(Default)]
-pub(in crate::replicated) struct Slots(Mutex<Vec<Slot>>);
+pub(crate) struct Slots(Mutex<Vec<Slot>>);
 
 #[derive(Clone)]
 struct Slot {

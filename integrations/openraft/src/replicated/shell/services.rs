@@ -40,7 +40,7 @@ pub(super) fn remove<S: StateMachine>(node: &Node, shard: Option<u64>) {
 }
 
 /// The service of the replicas `R`, whose state machine is `S`.
-pub(in crate::replicated) struct Named<S, R>(Arc<R>, PhantomData<fn(S)>);
+pub(crate) struct Named<S, R>(Arc<R>, PhantomData<fn(S)>);
 
 impl<S: StateMachine, R: Replicas> Service for Named<S, R> {
     const NAME: &'static str = {

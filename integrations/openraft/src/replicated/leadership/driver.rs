@@ -1,0 +1,205 @@
+//! Runs the machine on a replica: gathers its facts, performs its actions, and decides nothing.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::future::{pending, poll_fn};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use chinwag::Cbor;
+use futures_lite::future::or;
+use futures_lite::{FutureExt as _, StreamExt as _};
+use futures_util::stream::FuturesUnordered;
+use openraft::async_runtime::WatchReceiver;
+
+use super::facts::{Facts, Follower};
+use super::messages::{Action, Event, Round};
+use super::monitor::Monitor;
+use super::timers::Rule;
+use crate::handover::transfer_or_resume;
+use crate::replicated::TARGET;
+use crate::replicated::leader::{Leader, behind, can_serve, unheard_for};
+use crate::replicated::peers::Peers;
+use crate::replicated::service::{RaftMember, Replica};
+use crate::replicated::wire::{AddLearner, Ids, Position};
+use crate::runtime::grid;
+
+/// Runs the machine of `replica`. After openraft has ended, it only waits.
+pub(crate) async fn drive(
+    replica: &Replica,
+    member: &Arc<RaftMember>,
+    monitor: &mut Monitor,
+) -> Infallible {
+    let shared = &replica.shared;
+    let runtime = member.node.runtime();
+    let mut roles = member.raft.server_metrics();
+    let mut metrics = member.raft.metrics();
+    let mut running = BTreeMap::new();
+    let mut ended = None;
+    let mut facts = observe(replica, member);
+    shared.leadership().start(&facts);
+    loop {
+        for (rule, action) in shared.leadership().handle(&facts, ended.take()) {
+            running.insert(rule, perform(replica, member, rule, action).boxed());
+        }
+        monitor.publish(member, &facts);
+        let deadline = shared.leadership().poll_timeout();
+        let is_paused = shared.leadership().pause().is_some();
+        member.raft.runtime_config().heartbeat(!is_paused);
+
+        let role_change = async {
+            unless_ended(roles.changed().await).await;
+            shared.leadership().handle_change(runtime.now().mono);
+        };
+        let progress_in_pause = async {
+            if is_paused { unless_ended(metrics.changed().await).await } else { pending().await }
+        };
+        let end_of_action = poll_fn(|cx| {
+            for (&rule, action) in &mut running {
+                if let Poll::Ready(event) = action.poll(cx) {
+                    running.remove(&rule);
+                    ended = Some((rule, event));
+                    return Poll::Ready(());
+                }
+            }
+            Poll::Pending
+        });
+        let due = or(shared.leader_returned.notified(), grid::sleep_until(&runtime, deadline));
+        end_of_action.or(role_change).or(progress_in_pause).or(due).await;
+        facts = observe(replica, member);
+    }
+}
+
+/// Returns the present facts of a running replica.
+pub(crate) fn observe(replica: &Replica, member: &RaftMember) -> Facts {
+    let shared = &replica.shared;
+    let runtime = member.node.runtime();
+    let metrics = member.raft.metrics().borrow_watched().clone();
+    let now = runtime.now().mono;
+    let behind = behind(&metrics);
+    let others = metrics.replication.iter().flatten().filter(|(id, _)| **id != metrics.id);
+    let followers = others.map(|(&id, confirmed)| {
+        let answered = metrics.heartbeat.as_ref().and_then(|all| *all.get(&id)?);
+        let follower = Follower {
+            silence: answered.map_or(Duration::MAX, |at| now.since(at.on(&runtime))),
+            confirmed: confirmed.map(Into::into),
+            lacks_entries: behind[&id] > 0,
+            is_live: member.node.upgrade().is_some_and(|it| it.members().get(id.into()).is_some()),
+        };
+        (id, follower)
+    });
+    Facts {
+        now,
+        id: metrics.id,
+        shard: member.shard,
+        own: replica.answer(),
+        leader: metrics.current_leader.is_some().then(|| metrics.vote.leader_id.into()),
+        tenure: metrics.state.is_leader().then(|| metrics.vote.leader_id.into()),
+        can_serve: can_serve(member, &metrics),
+        unheard_for: unheard_for(&metrics, &runtime),
+        committed: metrics.local_committed.map(Into::into),
+        followers: followers.collect(),
+        learners: metrics.membership_config.membership().learner_ids().collect(),
+        entries_behind: behind.into_values().max(),
+        is_below_floor: metrics.last_applied < member.floor,
+        may_stand: member.may_stand(),
+        is_changing: replica.change.try_lock().is_err(),
+        is_disk_hung: shared.is_disk_hung(now),
+        sync_time: shared.log.sync_time(),
+        rival: shared.rivals.leader(),
+        awaits_founders: shared.founders.are_awaited(),
+    }
+}
+
+async fn perform(replica: &Replica, member: &Arc<RaftMember>, rule: Rule, action: Action) -> Event {
+    let shared = &replica.shared;
+    let peers = Peers::of(member);
+    let leader = Leader(member.clone());
+    match action {
+        Action::Probe(ids, timeout, round) => {
+            probe(replica, &peers, rule, ids, timeout, round).await;
+            return Event::Probed;
+        }
+        Action::AwaitEntry(entry) => {
+            let mut log = member.raft.watch_log_progress();
+            let last = Some(entry.into());
+            let synced = log.wait_until(|it| it.as_ref().is_some_and(|it| it.last_log_id >= last));
+            unless_ended(synced.await).await;
+            applied(member, entry).await;
+        }
+        Action::CountFailedAccepts => {
+            let count = member.node.upgrade().map_or(0, |node| node.stats().accepts_failed);
+            return Event::FailedAccepts(count);
+        }
+        Action::FindSuccessor(voters) => {
+            for id in voters {
+                if let Some(run) = leader.ready_run(id, shared.committed().map(Into::into)).await {
+                    return Event::Successor { id, run };
+                }
+            }
+            return Event::NoSuccessor;
+        }
+        Action::HandOver(successor) => {
+            let Ok(_no_change_of_voters) = replica.change.try_lock() else { return Event::Done };
+            if rule == Rule::Accepts {
+                tracing::warn!(
+                    target: TARGET, group = shared.name.machine, shard = member.shard, successor,
+                    "the leader hands over, since it accepts no connections: check its descriptor limit"
+                );
+            }
+            let _has_stopped = transfer_or_resume(member, successor).await;
+        }
+        Action::JoinAsLearner(id) => {
+            let Ok(client) = peers.client(id) else { return Event::Done };
+            let _is_repeated = client.call_method::<AddLearner>(&Cbor::new(())).await;
+        }
+        Action::RemoveLearners(ids) => {
+            let Ok(_no_change_of_voters) = replica.change.try_lock() else { return Event::Done };
+            leader.remove_learners(&ids).await;
+        }
+        Action::RemoveSelf => leader.remove_learners(&[peers.runtime.id().get()].into()).await,
+    }
+    Event::Done
+}
+
+/// The prober, which alone fills the table of peers.
+async fn probe(
+    replica: &Replica,
+    peers: &Peers,
+    rule: Rule,
+    mut ids: Ids,
+    timeout: Duration,
+    round: Round,
+) {
+    if let Round::Search(_) = round {
+        ids.extend(peers.sample(&ids));
+    }
+    let ask = |id| async move {
+        match round {
+            Round::Padded => (id, peers.large_probe(id, timeout).await),
+            Round::Small | Round::Search(_) => (id, peers.probe(id, timeout).await),
+        }
+    };
+    let mut replies: FuturesUnordered<_> = ids.into_iter().map(ask).collect();
+    while let Some((id, reply)) = replies.next().await {
+        let is_last = matches!((&reply, round), (Ok(it), Round::Search(own)) if it.leads_past(own));
+        let reply = reply.map_err(|status| status.code);
+        replica.shared.leadership().table.handle_reply(peers.runtime.now().mono, rule, id, reply);
+        if is_last {
+            break;
+        }
+    }
+}
+
+/// Waits until `member` has applied `entry` or a later one. Never returns if openraft ends first.
+pub(crate) async fn applied(member: &RaftMember, entry: Position) {
+    unless_ended(member.raft.watch_apply_progress().wait_until_ge(&Some(entry.into())).await).await;
+}
+
+/// Never returns if a wait for openraft has failed, which means that openraft has ended.
+async fn unless_ended<T, E>(waited: Result<T, E>) {
+    if waited.is_err() {
+        pending::<()>().await;
+    }
+}

@@ -1,0 +1,69 @@
+//! [`Facts`]: all that a replica knows of itself and its group without asking a peer.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chinwag::protocol::time::Instant;
+
+use crate::replicated::wire::{Ballot, Ids, Position, Standing};
+
+/// The state of a replica at the time `now`.
+#[derive(Default)]
+pub(crate) struct Facts {
+    pub(super) now: Instant,
+    pub(super) id: u64,
+    pub(super) shard: Option<u64>,
+    /// The replica's own answer to a probe.
+    pub(super) own: Standing,
+    /// The elected leader. openraft keeps naming a dead one until another is elected.
+    pub(super) leader: Option<Ballot>,
+    /// The ballot with which this replica was elected, if it is the leader.
+    pub(super) tenure: Option<Ballot>,
+    /// Whether the replica leads as a voter, with a majority and an applied entry of its own.
+    pub(super) can_serve: bool,
+    /// On a leader, the time since a majority has last answered.
+    pub(super) unheard_for: Duration,
+    pub(super) committed: Option<Position>,
+    /// On a leader, the other replicas that get its log.
+    pub(super) followers: BTreeMap<u64, Follower>,
+    pub(super) learners: Ids,
+    /// The largest number of a leader's entries that any replica has not confirmed.
+    pub(crate) entries_behind: Option<u64>,
+    /// Whether the replica has yet to apply entries that it may have held before it lost its log.
+    pub(super) is_below_floor: bool,
+    /// Whether the replica may start an election. One that stops or leaves may not.
+    pub(super) may_stand: bool,
+    /// Whether a hand-over, or a change of the voters or the learners, is under way.
+    pub(super) is_changing: bool,
+    /// Whether one transaction of the log has lasted for `stall_max`.
+    pub(super) is_disk_hung: bool,
+    pub(super) sync_time: Duration,
+    /// A node that leads another group of the same name, if this replica leads.
+    pub(super) rival: Option<u64>,
+    /// Whether none of the voters that the program has named was ever seen in the group.
+    pub(super) awaits_founders: bool,
+}
+
+/// A follower, as its leader sees it.
+pub(super) struct Follower {
+    /// The time since its last answer to a heartbeat, or `Duration::MAX`.
+    pub(super) silence: Duration,
+    pub(super) confirmed: Option<Position>,
+    pub(super) lacks_entries: bool,
+    /// Whether gossip has its node as a live member.
+    pub(super) is_live: bool,
+}
+
+impl Facts {
+    pub(super) fn other_voters(&self) -> Ids {
+        &self.own.all_voters() - &[self.id].into()
+    }
+
+    pub(super) fn silence(&self, follower: u64) -> Duration {
+        self.followers.get(&follower).map_or(Duration::MAX, |it| it.silence)
+    }
+
+    pub(super) fn is_live(&self, follower: u64) -> bool {
+        self.followers.get(&follower).is_some_and(|it| it.is_live)
+    }
+}
