@@ -34,6 +34,7 @@ mod transfer;
 mod verbatim;
 
 use std::fmt;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use chinwag::{AddServiceError, Node};
 pub use openraft;
@@ -178,4 +179,8 @@ impl<C: RaftGroup> std::error::Error for StartError<C> {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         Some(self.cause())
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -26,6 +26,8 @@ use crate::methods::{
 use crate::transfer::{Chunks, SnapshotData};
 use crate::verbatim;
 
+type AppendReply<C> = Result<Cbor<AppendEntriesResponse<C>>, Status>;
+
 impl<C: RaftGroup, M: Machine<C>> Service for Member<C, M> {
     const NAME: &'static str = C::SERVICE;
 
@@ -123,11 +125,7 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
 }
 
 impl<C: RaftGroup, M: Machine<C>> Handler<Append<C>> for Member<C, M> {
-    async fn handle(
-        &self,
-        cx: &Context,
-        body: CborBytes,
-    ) -> Result<Cbor<AppendEntriesResponse<C>>, Status> {
+    async fn handle(&self, cx: &Context, body: CborBytes) -> AppendReply<C> {
         let request = CborCodec::decode(body.into_inner()).map_err(undecodable)?;
         admit(cx)?;
         self.append(request).await.map(Cbor::new)
@@ -153,7 +151,7 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<AppendLarge<C>> for Member<C, M>
         _: Cbor<()>,
         incoming: Incoming<Raw>,
         _: Outgoing<Never>,
-    ) -> Result<<AppendLarge<C> as Method>::Reply, Status> {
+    ) -> AppendReply<C> {
         let request = CborCodec::decode(collect::<C>(cx, incoming).await?).map_err(failed)?;
         self.append(request).await.map(Cbor::new)
     }
@@ -161,11 +159,7 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<AppendLarge<C>> for Member<C, M>
 
 /// The log of a plain member may be of any kind, so it gets only the decoded entries.
 impl<C: RaftGroup, M: Machine<C>> Handler<AppendVerbatim<C>> for Member<C, M> {
-    async fn handle(
-        &self,
-        cx: &Context,
-        body: Received<Raw>,
-    ) -> Result<<Append<C> as Method>::Reply, Status> {
+    async fn handle(&self, cx: &Context, body: Received<Raw>) -> AppendReply<C> {
         let (request, _) = verbatim::unpack::<C>(&body, CborCodec::decode).map_err(failed)?;
         admit(cx)?;
         self.append(request).await.map(Cbor::new)
@@ -181,7 +175,7 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<AppendVerbatimLarge<C>> for Memb
         _: Cbor<()>,
         incoming: Incoming<Raw>,
         _: Outgoing<Never>,
-    ) -> Result<<Append<C> as Method>::Reply, Status> {
+    ) -> AppendReply<C> {
         let body = collect::<C>(cx, incoming).await?;
         Handler::<AppendVerbatim<C>>::handle(self, cx, body).await
     }

@@ -1,7 +1,7 @@
 //! Builds the bytes of a log file in memory, for a backup that is sent to another host.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use chinwag::Bytes;
 use redb::StorageBackend;
@@ -9,6 +9,7 @@ use redb::StorageBackend;
 use super::executor::Executor;
 use super::tables::{self, Change, Mark, StoredSnapshot};
 use super::{LogError, RedbLog};
+use crate::lock;
 
 impl RedbLog {
     /// Returns the file that [`Files::create`](super::Files::create) would write.
@@ -22,7 +23,7 @@ impl RedbLog {
         let build = move || {
             let memory = Memory::default();
             drop(tables::create(memory.clone(), None, &changes)?);
-            Ok(std::mem::take(&mut *memory.bytes()).into())
+            Ok(std::mem::take(&mut *lock(&memory.0)).into())
         };
         let built = match self.inner.executor {
             Executor::Pool => blocking::unblock(build).await,
@@ -37,13 +38,9 @@ impl RedbLog {
 struct Memory(Arc<Mutex<Vec<u8>>>);
 
 impl Memory {
-    fn bytes(&self) -> MutexGuard<'_, Vec<u8>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn at(&self, offset: u64, len: usize, access: impl FnOnce(&mut [u8])) -> io::Result<()> {
         let start = usize::try_from(offset).map_err(io::Error::other)?;
-        let mut bytes = self.bytes();
+        let mut bytes = lock(&self.0);
         let range = bytes.get_mut(start..).and_then(|rest| rest.get_mut(..len));
         range.map(access).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
@@ -51,7 +48,7 @@ impl Memory {
 
 impl StorageBackend for Memory {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.bytes().len() as u64)
+        Ok(lock(&self.0).len() as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
@@ -59,7 +56,7 @@ impl StorageBackend for Memory {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.bytes().resize(len.try_into().map_err(io::Error::other)?, 0);
+        lock(&self.0).resize(len.try_into().map_err(io::Error::other)?, 0);
         Ok(())
     }
 

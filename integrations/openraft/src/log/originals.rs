@@ -5,13 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use chinwag::Bytes;
 use openraft::RaftTypeConfig;
 use openraft::entry::RaftEntry;
 
 use super::encode;
+use crate::lock;
 
 /// The bytes of the entries of one request, by the encoded id of each entry.
 pub(crate) struct Batch(BTreeMap<Bytes, Bytes>);
@@ -29,7 +30,7 @@ impl Originals {
     ) -> io::Result<Arc<Batch>> {
         let by_id = entries.iter().zip(bytes).map(|(it, bytes)| Ok((encode(&it.log_id())?, bytes)));
         let batch = Arc::new(Batch(by_id.collect::<io::Result<_>>()?));
-        let mut batches = self.batches();
+        let mut batches = lock(&self.0);
         batches.retain(|batch| batch.strong_count() > 0);
         batches.push(Arc::downgrade(&batch));
         Ok(batch)
@@ -37,15 +38,11 @@ impl Originals {
 
     /// Returns the registered bytes of `entry`, if there are any.
     pub(super) fn get<C: RaftTypeConfig>(&self, entry: &C::Entry) -> io::Result<Option<Bytes>> {
-        let batches: Vec<_> = self.batches().iter().filter_map(Weak::upgrade).collect();
+        let batches: Vec<_> = lock(&self.0).iter().filter_map(Weak::upgrade).collect();
         if batches.is_empty() {
             return Ok(None);
         }
         let id = encode(&entry.log_id())?;
         Ok(batches.iter().find_map(|batch| batch.0.get(&id)).cloned())
-    }
-
-    fn batches(&self) -> MutexGuard<'_, Vec<Weak<Batch>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

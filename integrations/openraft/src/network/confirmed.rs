@@ -3,9 +3,11 @@
 //! Heartbeats, entries and snapshots travel in calls of their own. So openraft can learn of the
 //! loss first, and would then count a late answer as a copy that no longer exists.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use chinwag::{Code, Status};
+
+use crate::lock;
 
 /// The entries that one follower has confirmed.
 #[derive(Default)]
@@ -28,18 +30,14 @@ pub(super) struct Session {
 impl Confirmed {
     /// Begins a session. Call it before the first request is sent.
     pub(super) fn begin(self: &Arc<Self>) -> Session {
-        Session { confirmed: self.clone(), losses: self.state().losses }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        Session { confirmed: self.clone(), losses: lock(&self.0).losses }
     }
 }
 
 impl Session {
     /// Records an answer that confirms the entries up to `last`. Fails if it must not count.
     pub(super) fn confirm(&self, last: Option<u64>) -> Result<(), Status> {
-        let mut state = self.confirmed.state();
+        let mut state = lock(&self.confirmed.0);
         if state.losses != self.losses {
             return Err(Status::new(Code::Unavailable, "the follower has lost its log meanwhile"));
         }
@@ -49,7 +47,7 @@ impl Session {
 
     /// Records an answer that the follower lacks the entry at `index`.
     pub(super) fn record_conflict(&self, index: u64) {
-        let mut state = self.confirmed.state();
+        let mut state = lock(&self.confirmed.0);
         if state.last.take_if(|last| index <= *last).is_some() {
             state.losses += 1;
         }

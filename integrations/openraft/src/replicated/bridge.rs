@@ -21,14 +21,11 @@ use openraft::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::apply_timer::ApplyTimer;
-use super::erased::{AnyMachine, AnyTypes};
-use super::machine::StateMachine;
-use super::shared::Shared;
-use super::snapshots::Summary;
+use super::replica::Shared;
+use super::state::{AnyMachine, AnyTypes, ApplyTimer, Summary};
 use crate::log::{CodecFns, StoredSnapshot, decode, encode};
 use crate::network::SyncFuture;
-use crate::{OnNode, RaftGroup, RedbLog};
+use crate::{OnNode, RaftGroup, RedbLog, StateMachine};
 
 /// openraft's types for the group of `S`. The result of an entry without a command is `None`.
 pub struct Types<S>(PhantomData<fn(S)>);

@@ -5,7 +5,7 @@ use std::{fmt, io};
 
 use chinwag::AddServiceError;
 
-use super::owner::other_kind;
+use super::history::other_kind;
 
 /// Why a replica did not start, or has stopped.
 #[derive(Clone, thiserror::Error)]

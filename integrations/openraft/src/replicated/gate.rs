@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use self::backlog::{Backlog, Start};
 pub(crate) use self::policy::Limit;
 use self::policy::{Entered, Policy, Request};
-use super::lock;
+use crate::lock;
 
 /// Lets requests begin as their [`Limit`] allows.
 pub(crate) struct Gate {

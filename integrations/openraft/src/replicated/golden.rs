@@ -9,15 +9,13 @@ use chinwag_tokio::Node;
 use openraft::{EntryPayload, Vote};
 
 use super::bridge::{Proposal, Types};
-use super::identity::Claim;
-use super::service::Replica;
-use super::shards::Shards;
-use super::shell::services::Named;
-use super::snapshots::{Snapshots, Summary};
+use super::history::Claim;
+use super::replica::{Replica, Shards};
+use super::state::shell::services::Named;
+use super::state::{Snapshots, Summary};
 use super::wire::{Ballot, Ids, Outcome, Position, Probe, Report, Standing};
-use super::{Replicated, Settings, StateMachine};
 use crate::log::{Mark, encode};
-use crate::{RedbLog, verbatim};
+use crate::{RedbLog, Replicated, Settings, StateMachine, verbatim};
 
 /// The id of the group in the files of c5a69bc1.
 const GROUP: u64 = 163_187_152_204_461;

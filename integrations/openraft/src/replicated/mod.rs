@@ -1,83 +1,48 @@
 //! [`Replicated`]: a [`StateMachine`] on Raft, behind one handle.
 //!
 //! ```text
-//!   Replicated --> router ~~~> service --> leader --> openraft --> bridge --> StateMachine
-//!                                 ^
-//!   life: admission, start and end of the replica on this node
+//!   Replicated --> handle ~~~> replica --> gate --> openraft --> bridge, state --> StateMachine
 //!
-//!   openraft of the leader ~~~> follower: checks the group's identity --> openraft
-//!
-//!   finder: searches for the leader    write, gate: let writes wait before the log
-//!   snapshots: takes and compares them    rivals: other groups of this name
-//!   catch_up: how far behind the state is    monitor: readiness, metrics and log
-//!   founders: keeps a handle out of the wrong group    non_voters: learners and removed replicas
-//!   backup, recovery: a state into a file, and a file into a new group
-//!   once: sessions, in which a write can be repeated    owner: the replica that may use a file
-//!   erased: one state machine for all types `S`    shell: the codecs and the names of one `S`
+//!   leadership: whether a replica is ready, and goes on leading    once: writes that can repeat
+//!   history: founding, admission, rivals, backups and recovery     wire, peers: calls of replicas
 //! ```
 
-mod admission;
-mod apply_timer;
-mod backup;
 pub mod bridge;
-mod digest;
-mod erased;
 mod error;
-mod finder;
-mod follower;
-mod founders;
 mod gate;
 #[cfg(test)]
 mod golden;
-mod identity;
-mod leader;
+mod handle;
+mod history;
 mod leadership;
-mod life;
 mod machine;
-mod metrics;
 mod name;
 mod once;
-mod operator;
-mod owner;
 mod peers;
-mod recovery;
-mod rivals;
-mod router;
-mod schedule;
-mod service;
+mod replica;
 mod settings;
-mod shards;
-mod shared;
-mod shell;
-mod snapshots;
-mod stale;
-mod ticks;
+mod state;
 mod wire;
-mod write;
 
 use std::fmt;
 use std::marker::PhantomData;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chinwag::{Cbor, Condition, Guest, MetricError, Node, NodeId, Status};
 
 use self::bridge::Types;
-use self::erased::AnyMachine;
 pub use self::error::ReplicaError;
-use self::founders::Founders;
-use self::life::{Life, Signals};
+use self::handle::{Operator, Router, Routers};
+use self::history::Founders;
+pub use self::history::{BackupError, Recovered};
+use self::leadership::{GroupMetrics, Metrics};
 pub use self::machine::StateMachine;
-use self::metrics::{GroupMetrics, Metrics};
 pub use self::once::{Once, Sessions};
-use self::operator::Operator;
 use self::peers::{Origin, Peers};
-pub use self::recovery::{BackupError, Recovered};
-use self::router::{Router, Routers};
-use self::service::Replica;
+use self::replica::{Life, Replica, Shared, Signals};
 pub use self::settings::Settings;
-use self::shared::Shared;
-use self::shell::Shell;
+use self::state::{AnyMachine, Shell};
 pub use self::wire::Report;
 use self::wire::{Ids, Read, Write};
 use crate::RedbLog;
@@ -189,7 +154,7 @@ impl<S: StateMachine> Replicated<S> {
     }
 
     fn new(router: Arc<Router>, signals: Option<Arc<Signals>>) -> Self {
-        let shards = Arc::new(Routers::new());
+        let shards = Arc::default();
         Self { router, shards, signals, timeout: TIMEOUT_DEFAULT, machine: PhantomData }
     }
 
@@ -348,8 +313,4 @@ fn spawn_replica(
 
 fn ids(nodes: impl IntoIterator<Item: Into<NodeId>>) -> Ids {
     nodes.into_iter().map(|node| node.into().get()).collect()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -27,7 +27,7 @@ pub use self::handle::Sessions;
 use self::outputs::{Outputs, SavedOutput};
 pub(crate) use self::slots::Slots;
 use self::table::{SavedTable, SessionId, Table, Verdict, WriteId};
-use super::machine::StateMachine;
+use crate::StateMachine;
 
 /// The default of [`Once::outputs_len_max`]. It is the default limit of a message.
 const OUTPUTS_LEN_DEFAULT: usize = 16 << 20;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use chinwag::{Cbor, Code, Guest, Members, NodeRuntime, Status, WeakNode};
 
-use super::identity::Claim;
-use super::service::RaftMember;
+use super::history::Claim;
+use super::replica::RaftMember;
 use super::wire::{Ids, Probe, Standing};
 use crate::service::owned;
 use crate::shards::{Callee, ServiceNames};

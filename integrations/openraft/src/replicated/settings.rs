@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 
-use super::error::ReplicaError;
 use super::leadership::Timing;
-use crate::member;
+use crate::{ReplicaError, member};
 
 /// The election timeout from which the default heartbeat interval and silence derive.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);

@@ -8,8 +8,8 @@ use chinwag::{Cbor, Method};
 use openraft::impls::leader_id_adv::LeaderId;
 use serde::{Deserialize, Serialize};
 
-use super::erased::AnyMachine;
-use super::machine::StateMachine;
+use super::state::AnyMachine;
+use crate::StateMachine;
 
 /// Node ids.
 pub(crate) type Ids = BTreeSet<u64>;

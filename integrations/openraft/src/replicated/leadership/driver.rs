@@ -19,9 +19,8 @@ use super::monitor::Monitor;
 use super::timers::Rule;
 use crate::handover::transfer_or_resume;
 use crate::replicated::TARGET;
-use crate::replicated::leader::{Leader, behind, can_serve, unheard_for};
 use crate::replicated::peers::Peers;
-use crate::replicated::service::{RaftMember, Replica};
+use crate::replicated::replica::{Leader, RaftMember, Replica, behind, can_serve, unheard_for};
 use crate::replicated::wire::{AddLearner, Ids, Position};
 use crate::runtime::grid;
 

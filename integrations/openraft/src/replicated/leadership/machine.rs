@@ -19,13 +19,14 @@ use super::messages::{Action, Event, Round, Unready, Verdict};
 use super::preferred::Preferred;
 use super::table::PeerTable;
 use super::timers::{self, Rule, Timers, Timing};
-use crate::replicated::admission::is_left_out;
+use crate::replicated::history::is_left_out;
 use crate::replicated::wire::{Ballot, Ids, Position, is_outgoing};
 
 /// The state machine of one replica. It has no clock, task or lock.
 ///
 /// Its driver calls [`handle`](Self::handle) at [`poll_timeout`](Self::poll_timeout), and whenever
 /// an action ends. Each [`Rule`] is one method, which takes an [`Event`] and returns what is next.
+#[derive(Default)]
 pub(crate) struct Leadership {
     timing: Timing,
     timers: Timers,
@@ -83,16 +84,7 @@ enum Next {
 
 impl Leadership {
     pub(crate) fn new(timing: Timing) -> Self {
-        Self {
-            timing,
-            timers: Timers::default(),
-            table: PeerTable::default(),
-            contact: Contact::default(),
-            tenure: Tenure::default(),
-            preferred: Preferred::default(),
-            search_interval: timing.search_every,
-            verdict: None,
-        }
+        Self { timing, search_interval: timing.search_every, ..Self::default() }
     }
 
     /// Starts the rules, once the replica is admitted and openraft runs.

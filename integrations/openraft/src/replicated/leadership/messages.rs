@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::replicated::rivals::complaint;
+use crate::replicated::history::complaint;
 use crate::replicated::wire::{Ids, Position, Progress};
 
 /// Work that a rule asks for. It replaces that rule's earlier action, and ends with one [`Event`].

@@ -10,6 +10,7 @@ mod driver;
 mod facts;
 mod machine;
 mod messages;
+mod metrics;
 mod monitor;
 mod preferred;
 mod table;
@@ -19,5 +20,6 @@ mod timers;
 
 pub(super) use self::driver::{applied, drive, observe};
 pub(super) use self::machine::{Leadership, Pause};
+pub(super) use self::metrics::{GroupMetrics, Metrics};
 pub(super) use self::monitor::Monitor;
 pub(super) use self::timers::Timing;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
@@ -9,11 +10,10 @@ use chinwag::{Condition, Epoch, Snapshot, State};
 
 use super::facts::Facts;
 use super::messages::{Unready, Verdict, slow_disk};
+use super::metrics::{GroupMetrics, Sample};
 use crate::replicated::TARGET;
-use crate::replicated::metrics::{GroupMetrics, Sample};
 use crate::replicated::name::GroupName;
-use crate::replicated::service::RaftMember;
-use crate::replicated::shared::Shared;
+use crate::replicated::replica::{RaftMember, Shared};
 use crate::replicated::wire::{Ballot, Ids};
 
 /// The least time between two warnings about slow syncs.
@@ -89,7 +89,7 @@ impl Monitor {
         if let Some((replaced, _)) = self.seen.leader.replace((ballot, facts.now)) {
             self.shared.metrics.leader_changes.add(1);
             self.series.leader_changes.add(1);
-            if ballot.node == facts.id && !self.shared.was_handed_over(replaced.term) {
+            if ballot.node == facts.id && self.shared.handed_over.load(Relaxed) < replaced.term {
                 self.series.elections.add(1);
             }
         }

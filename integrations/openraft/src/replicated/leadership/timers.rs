@@ -28,7 +28,7 @@ pub(super) const FOUNDING_TIME: Duration = Duration::from_secs(60);
 pub(super) const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 
 /// The durations that grow with the election timeout. The figures are the defaults.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Timing {
     /// 300 ms: the time that an election allows for a round trip and a sync together.
     pub(super) sync_time_max: Duration,

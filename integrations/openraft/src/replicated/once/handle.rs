@@ -15,13 +15,11 @@ use tokio::sync::oneshot;
 use super::slots::SharedSession;
 use super::table::SessionId;
 use super::{Once, SessionCommand, SessionReply};
-use crate::replicated::finder::pause_after;
-use crate::replicated::lock;
+use crate::replicated::handle::{is_passing, pause_after};
 use crate::replicated::peers::ended;
-use crate::replicated::router::is_passing;
 use crate::replicated::wire::Write;
 use crate::service::owned;
-use crate::{Replicated, StateMachine};
+use crate::{Replicated, StateMachine, lock};
 
 /// The default of [`Sessions::sessions_max`].
 const SESSIONS_DEFAULT: NonZeroU32 = NonZeroU32::new(4_096).expect("it is not zero");

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use super::table::{SessionId, WriteId};
-use crate::replicated::lock;
+use crate::lock;
 
 /// The number of slots in a session. With the number of sessions, it bounds the table's size.
 const SLOTS_PER_SESSION: u8 = 64;

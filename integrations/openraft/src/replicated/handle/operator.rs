@@ -7,13 +7,13 @@ use chinwag::part::{Backup, Command, Part, PartStatus};
 use chinwag::{Code, Status};
 use openraft::async_runtime::WatchReceiver;
 
-use super::backup::backup;
-use super::leadership::observe;
 use super::router::Router;
-use super::wire::{Ids, is_outgoing};
+use crate::replicated::history::backup;
+use crate::replicated::leadership::observe;
+use crate::replicated::wire::{Ids, is_outgoing};
 
 /// The handle through which the extension `Admin` reaches this node's replica.
-pub(crate) struct Operator(pub(super) Arc<Router>);
+pub(crate) struct Operator(pub(crate) Arc<Router>);
 
 impl Part for Operator {
     fn status(&self) -> Option<PartStatus> {

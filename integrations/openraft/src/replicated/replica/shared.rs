@@ -2,7 +2,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -12,22 +12,15 @@ use chinwag::{Bytes, NodeRuntime};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::Notify;
 
-use super::erased::AnyTypes;
-use super::founders::Founders;
-use super::gate::{Gate, Limit};
-use super::identity::{Claim, Identity};
-use super::leadership::{Leadership, Pause, Timing};
-use super::lock;
-use super::metrics::Metrics;
-use super::name::GroupName;
-use super::rivals::Rivals;
-use super::settings::Settings;
-use super::shell::Shell;
-use super::snapshots::Snapshots;
-use super::wire::{LogId, Position};
-use crate::RedbLog;
 use crate::log::{EntryLog, Mark};
 use crate::network::{BoxFuture, Header, Sender};
+use crate::replicated::gate::{Gate, Limit};
+use crate::replicated::history::{Claim, Founders, Identity, Rivals};
+use crate::replicated::leadership::{Leadership, Metrics, Pause, Timing};
+use crate::replicated::name::GroupName;
+use crate::replicated::state::{AnyTypes, Shell, Snapshots};
+use crate::replicated::wire::{LogId, Position};
+use crate::{RedbLog, Settings, lock};
 
 /// The state that one replica keeps beside openraft's.
 pub(crate) struct Shared {
@@ -49,7 +42,7 @@ pub(crate) struct Shared {
     /// The number of the log's running transaction, and the time at which it was first seen.
     transaction: Mutex<Option<(u64, Instant)>>,
     /// The term of the latest leader that has announced a hand-over to this replica.
-    handed_over: AtomicU64,
+    pub(crate) handed_over: AtomicU64,
 }
 
 impl Shared {
@@ -108,15 +101,6 @@ impl Shared {
             *seen = running.map(|number| (number, now));
         }
         seen.is_some_and(|(_, since)| now.since(since) >= self.timing.stall_max)
-    }
-
-    /// Returns whether the leader of `term` has handed over.
-    pub(crate) fn was_handed_over(&self, term: u64) -> bool {
-        self.handed_over.load(Ordering::Relaxed) >= term
-    }
-
-    pub(crate) fn set_handed_over(&self, term: u64) {
-        self.handed_over.fetch_max(term, Ordering::Relaxed);
     }
 }
 

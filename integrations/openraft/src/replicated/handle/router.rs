@@ -11,16 +11,16 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
-use super::erased::AnyValue;
 use super::finder::{Finder, Found, ROUND_TIME, Reasons, pause_after};
-use super::gate::{Gate, Limit};
-use super::lock;
-use super::name::GroupName;
-use super::once::Slots;
-use super::peers::{Peers, ended};
-use super::service::Replica;
-use super::wire::{Describe, Ids, Kind, OVERLOADED, Outcome, Report, SetVoters};
+use crate::lock;
 use crate::network::BoxFuture;
+use crate::replicated::gate::{Gate, Limit};
+use crate::replicated::name::GroupName;
+use crate::replicated::once::Slots;
+use crate::replicated::peers::{Peers, ended};
+use crate::replicated::replica::Replica;
+use crate::replicated::state::AnyValue;
+use crate::replicated::wire::{Describe, Ids, Kind, OVERLOADED, Outcome, Report, SetVoters};
 use crate::service::owned;
 use crate::shards::Callee;
 
@@ -42,13 +42,10 @@ const IDLE_ROUTERS_MAX: usize = 4_096;
 
 /// The routers of the shards that a handle and its clones have named. They are kept so that a
 /// handle which is made for one request knows the leader, and shares [`SHARD_REQUESTS_MAX`].
+#[derive(Default)]
 pub(crate) struct Routers(Mutex<BTreeMap<u64, Arc<Router>>>);
 
 impl Routers {
-    pub(crate) fn new() -> Self {
-        Self(Mutex::default())
-    }
-
     /// Returns the router of `shard`. A new one has the node and the named voters of `like`.
     pub(crate) fn of(&self, shard: u64, like: &Router) -> Arc<Router> {
         let mut routers = lock(&self.0);

@@ -5,13 +5,12 @@ use std::time::Duration;
 use chinwag::{Code, Status};
 use openraft::LogIdOptionExt;
 
-use super::Replicated;
-use super::erased::AnyValue;
-use super::leader::query_state;
-use super::machine::StateMachine;
 use super::router::Router;
-use super::wire::Outcome;
 use crate::network::BoxFuture;
+use crate::replicated::replica::query_state;
+use crate::replicated::state::AnyValue;
+use crate::replicated::wire::Outcome;
+use crate::{Replicated, StateMachine};
 
 /// The interval at which a read checks whether a new replica has its first copy.
 const CHECK_EVERY: Duration = Duration::from_millis(20);

@@ -12,12 +12,11 @@ use chinwag::Context;
 use openraft::RaftLogReader;
 use tokio::sync::{Mutex, MutexGuard, OnceCell};
 
-use super::erased::AnyTypes;
-use super::shell::Shell;
-use super::wire::{LogId, Position};
 use crate::RedbLog;
 use crate::log::{EntryLog, Mark};
 use crate::network::Header;
+use crate::replicated::state::{AnyTypes, Shell};
+use crate::replicated::wire::{LogId, Position};
 
 /// The range of the first term of a new group. It leaves room for any number of elections, also
 /// within the integers that JSON readers keep exact.

@@ -16,13 +16,12 @@ use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::alias::EntryOf;
 use openraft::{Entry, EntryPayload};
 
-use super::bridge::{Proposal, Types};
 use super::erased::{AnyMachine, AnyTypes, AnyValue};
-use super::error::ReplicaError;
-use super::machine::StateMachine;
-use super::service::Replica;
 use crate::log::{CodecFns, decode, encode};
+use crate::replicated::bridge::{Proposal, Types};
+use crate::replicated::replica::Replica;
 use crate::shards::ServiceNames;
+use crate::{ReplicaError, StateMachine};
 
 type AnyAppend = AppendEntriesRequest<AnyTypes>;
 

@@ -8,24 +8,24 @@ use chinwag::{Cbor, Code, Context, Handler, Methods, Service, Status};
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::SetOnce;
 
-use super::bridge::Machine;
-use super::erased::{AnyMachine, AnyTypes, AnyValue};
-use super::identity::Claim;
 use super::leader::Leader;
-use super::lock;
 use super::shards::Shards;
 use super::shared::Shared;
-use super::wire::{
-    Activity, AddLearner, Describe, Ids, LOADING, Outcome, Probe, Progress, Report, SetVoters,
-    Standing,
-};
 use super::write::write;
+use crate::lock;
 use crate::member::Member;
 use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, MayStand, PreVote, Transfer,
     Vote,
 };
 use crate::network::BoxFuture;
+use crate::replicated::bridge::Machine;
+use crate::replicated::history::Claim;
+use crate::replicated::state::{AnyMachine, AnyTypes, AnyValue};
+use crate::replicated::wire::{
+    Activity, AddLearner, Describe, Ids, LOADING, Outcome, Probe, Progress, Report, SetVoters,
+    Standing,
+};
 use crate::service::{admit, owned};
 
 /// The openraft instance of a replica.

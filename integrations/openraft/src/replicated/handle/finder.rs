@@ -13,11 +13,11 @@ use futures_lite::future::or;
 use futures_util::future::select_all;
 use tokio::sync::{OnceCell, SetOnce};
 
-use super::founders::Founders;
-use super::lock;
-use super::peers::Peers;
-use super::service::Replica;
-use super::wire::{Ids, Standing};
+use crate::lock;
+use crate::replicated::history::Founders;
+use crate::replicated::peers::Peers;
+use crate::replicated::replica::Replica;
+use crate::replicated::wire::{Ids, Standing};
 
 /// The time after its last answer for which a leader gets requests without being probed first. A
 /// write that is sent to a lost host has an unknown result, while a probe costs only a round trip.

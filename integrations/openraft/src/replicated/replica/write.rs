@@ -8,12 +8,12 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 
-use super::bridge::Proposal;
-use super::erased::AnyValue;
-use super::gate::Turn;
 use super::leader::{Leader, deposed, unknown};
 use super::service::{RaftMember, Replica};
-use super::wire::{OVERLOADED, Outcome};
+use crate::replicated::bridge::Proposal;
+use crate::replicated::gate::Turn;
+use crate::replicated::state::AnyValue;
+use crate::replicated::wire::{OVERLOADED, Outcome};
 
 /// The approximate bytes that an entry has beside its command.
 const ENTRY_OVERHEAD: usize = 64;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chinwag::NodeRuntime;
 use futures_lite::future::yield_now;
 
-use super::gate::Gate;
+use crate::replicated::gate::Gate;
 
 /// The time for which commands may occupy a thread. Heartbeats and replies may need that thread.
 const SLICE: Duration = Duration::from_millis(40);

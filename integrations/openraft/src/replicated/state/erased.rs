@@ -8,8 +8,8 @@ use std::sync::{Mutex, PoisonError};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
-use super::bridge::Types;
-use super::machine::StateMachine;
+use crate::StateMachine;
+use crate::replicated::bridge::Types;
 
 const NEEDS_SHELL: &str = "only the shell of its state machine knows the type of this value";
 

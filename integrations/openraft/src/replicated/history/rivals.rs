@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::mem::take;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
@@ -19,11 +19,11 @@ use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::Notify;
 
-use super::TARGET;
-use super::peers::Peers;
-use super::service::RaftMember;
-use super::shared::Shared;
-use super::wire::Ids;
+use crate::lock;
+use crate::replicated::TARGET;
+use crate::replicated::peers::Peers;
+use crate::replicated::replica::{RaftMember, Shared};
+use crate::replicated::wire::Ids;
 use crate::runtime::grid;
 
 /// The number of members that a leader probes at once, and the pause after each such round.
@@ -64,18 +64,18 @@ enum Finding {
 impl Rivals {
     /// Records that `leader`, of another group, has sent entries, a snapshot or a heartbeat.
     pub(crate) fn called_by(&self, leader: u64) {
-        self.state().callers.insert(leader);
+        lock(&self.state).callers.insert(leader);
         self.was_called.notify_one();
     }
 
     /// Records that `leader`, of another group, has sent a probe.
     pub(crate) fn probed_by(&self, leader: u64) {
-        self.state().probers.insert(leader);
+        lock(&self.state).probers.insert(leader);
     }
 
     /// Returns a node that leads another group with a majority, if this replica leads and sees one.
     pub(crate) fn leader(&self) -> Option<u64> {
-        self.state().leader
+        lock(&self.state).leader
     }
 
     /// Waits until another group's leader with a majority has called, and returns its id.
@@ -83,7 +83,7 @@ impl Rivals {
         let mut logged = Ids::new();
         loop {
             self.was_called.notified().await;
-            let callers = take(&mut self.state().callers);
+            let callers = take(&mut lock(&self.state).callers);
             for leader in callers {
                 if examine(member, shared, leader).await == Finding::Rival {
                     return leader;
@@ -108,7 +108,7 @@ impl Rivals {
             let live = view.iter().flat_map(|view| view.members());
             let mut due: Vec<_> = live.map(|it| (it.id.get(), it.epoch)).collect();
             found = due.iter().filter_map(|run| found.remove_entry(run)).collect();
-            let probers = take(&mut self.state().probers);
+            let probers = take(&mut lock(&self.state).probers);
             found.retain(|(id, _), it| it.0 == Finding::Rival || !probers.contains(id));
 
             due.retain(|run| found.get(run).is_none_or(|it| it.0 != Finding::NoRival));
@@ -122,7 +122,7 @@ impl Rivals {
             }
 
             let rival = found.iter().find(|(_, it)| it.0 == Finding::Rival).map(|(run, _)| run.0);
-            let before = std::mem::replace(&mut self.state().leader, rival);
+            let before = std::mem::replace(&mut lock(&self.state).leader, rival);
             if let (None, Some(leader)) = (before, rival) {
                 let shard = member.shard;
                 let group = shared.name.machine;
@@ -130,10 +130,6 @@ impl Rivals {
             }
             grid::sleep(&peers.runtime, ROUND_PAUSE).await;
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::Bytes;
@@ -14,18 +14,18 @@ use futures_util::stream::FuturesUnordered;
 use openraft::LogIdOptionExt;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::bridge::stored;
-use super::leadership::applied;
-use super::machine::StateMachine;
 use super::owner::Owner;
-use super::peers::Peers;
 use super::recovery::{BackupError, last_of};
-use super::router::Router;
-use super::service::{RaftMember, Replica};
-use super::wire::{Ids, Position, Standing};
-use super::{Replicated, TARGET};
 use crate::log::{Files, Mark, encode};
 use crate::network::BoxFuture;
+use crate::replicated::bridge::stored;
+use crate::replicated::handle::Router;
+use crate::replicated::leadership::applied;
+use crate::replicated::peers::Peers;
+use crate::replicated::replica::{RaftMember, Replica};
+use crate::replicated::wire::{Ids, Position, Standing};
+use crate::replicated::{Replicated, TARGET};
+use crate::{StateMachine, lock};
 
 /// The time that a backup waits for the node's earlier ones, whose disk or reader may hang.
 const TURN_TIMEOUT: Duration = Duration::from_secs(600);
@@ -217,7 +217,7 @@ async fn check(
         Some(applied) => BackupError::Behind { applied, needed: needed.index },
     };
     let longest = {
-        let mut seen = replica.longest_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = lock(&replica.longest_seen);
         let longest = [&*seen]
             .into_iter()
             .chain(answers.values())

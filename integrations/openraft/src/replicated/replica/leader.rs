@@ -14,16 +14,16 @@ use openraft::metrics::RaftDataMetrics;
 use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt, RaftMetrics, ReadPolicy};
 use tokio::sync::Mutex;
 
-use super::bridge::caught;
-use super::erased::{AnyTypes, AnyValue};
-use super::machine::StateMachine;
-use super::peers::Peers;
 use super::service::RaftMember;
-use super::wire::{Ids, LogId, Outcome, Report};
+use crate::StateMachine;
 use crate::handover::{ASK_TIMEOUT, would_lead};
+use crate::replicated::bridge::caught;
+use crate::replicated::peers::Peers;
+use crate::replicated::state::{AnyTypes, AnyValue};
+use crate::replicated::wire::{Ids, LogId, Outcome, Report};
 
 /// A replica that was the leader when this value was made. It may lose the leadership at any time.
-pub(crate) struct Leader(pub(super) Arc<RaftMember>);
+pub(crate) struct Leader(pub(crate) Arc<RaftMember>);
 
 impl Leader {
     pub(crate) fn of(member: &Arc<RaftMember>) -> Option<Self> {

@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::wire::{Ballot, Ids, LOADING, Position, Standing};
+use crate::replicated::wire::{Ballot, Ids, LOADING, Position, Standing};
 use crate::shards::preferred;
 
 /// How a replica enters its group.

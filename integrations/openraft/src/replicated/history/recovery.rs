@@ -11,18 +11,15 @@ use openraft::storage::RaftStateMachine;
 use openraft::type_config::alias::{SnapshotMetaOf, VoteOf};
 use openraft::{LogIdOptionExt, Membership, RaftLogReader, StoredMembership};
 
-use super::Replicated;
-use super::bridge::{Machine, stored};
-use super::erased::{AnyMachine, AnyTypes};
 use super::identity::recovery_term;
-use super::machine::StateMachine;
-use super::name::GroupName;
 use super::owner::{Owner, is_other_kind, other_kind};
-use super::shell::Shell;
-use super::wire::{Ballot, Ids, LogId, Position};
 use crate::log::{EntryLog, Files, Mark, encode};
 use crate::network::SyncFuture;
-use crate::{LogError, LogFault, RedbLog};
+use crate::replicated::bridge::{Machine, stored};
+use crate::replicated::name::GroupName;
+use crate::replicated::state::{AnyMachine, AnyTypes, Shell};
+use crate::replicated::wire::{Ballot, Ids, LogId, Position};
+use crate::{LogError, LogFault, RedbLog, Replicated, StateMachine};
 
 /// The end of the history that [`Replicated::recover`] has found in its source.
 ///

@@ -16,14 +16,14 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::VoteOf;
 
-use super::erased::AnyTypes;
-use super::identity::Claim;
 use super::service::Replica;
-use super::wire::LogId;
 use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, CborBytes, Install, MayStand,
     PreVote, Transfer, Vote,
 };
+use crate::replicated::history::Claim;
+use crate::replicated::state::AnyTypes;
+use crate::replicated::wire::LogId;
 use crate::service::{admit, failed, owned, undecodable};
 use crate::transfer::Chunks;
 use crate::{RaftGroup, verbatim};
@@ -249,7 +249,7 @@ impl Handler<Transfer<AnyTypes>> for Replica {
         if is_target && member.shard.is_some() && !member.may_stand() {
             return Err(failed("it is stopping, or has not caught up"));
         }
-        self.shared.set_handed_over(request.from_leader().leader_id.term);
+        self.shared.handed_over.fetch_max(request.from_leader().leader_id.term, Relaxed);
         Handler::<Transfer<AnyTypes>>::handle(&**member, cx, request).await
     }
 }

@@ -15,11 +15,11 @@ use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::SetOnce;
 
-use super::name::GroupName;
-use super::service::RaftMember;
-use super::wire::{Ids, Standing};
 use crate::RedbLog;
 use crate::log::Mark;
+use crate::replicated::name::GroupName;
+use crate::replicated::replica::RaftMember;
+use crate::replicated::wire::{Ids, Standing};
 
 /// The voters with which a replica would found a group, and whether its group has had one of them.
 #[derive(Default)]

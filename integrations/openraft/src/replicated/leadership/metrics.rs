@@ -1,12 +1,13 @@
 //! The `chinwag_raft_*` metrics: [`Metrics`] are sums over a node's groups, and [`GroupMetrics`]
 //! describe one of them.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use chinwag::{Counter, Gauge, MetricError, Node};
 
-use super::name::GroupName;
-use super::wire::Ids;
+use crate::lock;
+use crate::replicated::name::GroupName;
+use crate::replicated::wire::Ids;
 
 /// The node's metrics, which all its replicas share.
 #[derive(Clone)]
@@ -81,7 +82,7 @@ impl Metrics {
         if old == new {
             return;
         }
-        let _update = UPDATE.lock().unwrap_or_else(PoisonError::into_inner);
+        let _update = lock(&UPDATE);
         for ((gauge, old), new) in self.gauges.iter().zip(old.values()).zip(new.values()) {
             gauge.set(gauge.get().saturating_sub(old).saturating_add(new));
         }

@@ -17,23 +17,21 @@ use openraft::type_config::alias::{EntryOf, VoteOf};
 use openraft::{Config, Membership, Vote};
 use tokio::sync::SetOnce;
 
-use super::TARGET;
-use super::admission::{Admission, Applicant, is_left_out};
-use super::bridge::machine_of;
-use super::erased::{AnyMachine, AnyTypes};
-use super::error::ReplicaError;
-use super::identity::first_term;
-use super::leadership::{Monitor, drive};
-use super::metrics::GroupMetrics;
-use super::name::GroupName;
-use super::operator::Operator;
-use super::owner::{Owner, is_other_kind};
-use super::peers::{Origin, Peers};
 use super::service::{RaftMember, Replica};
 use super::ticks::pause_ticks;
-use super::wire::{Ids, LOADING, Position, Standing};
 use crate::log::Mark;
-use crate::{RedbLog, handover};
+use crate::replicated::TARGET;
+use crate::replicated::bridge::machine_of;
+use crate::replicated::handle::Operator;
+use crate::replicated::history::{
+    Admission, Applicant, Owner, first_term, is_left_out, is_other_kind,
+};
+use crate::replicated::leadership::{GroupMetrics, Monitor, drive};
+use crate::replicated::name::GroupName;
+use crate::replicated::peers::{Origin, Peers};
+use crate::replicated::state::{AnyMachine, AnyTypes};
+use crate::replicated::wire::{Ids, LOADING, Position, Standing};
+use crate::{RedbLog, ReplicaError, handover};
 
 /// The time that founders wait for missing voters and for silent members.
 const FOUNDING_WAIT: Duration = Duration::from_secs(2);

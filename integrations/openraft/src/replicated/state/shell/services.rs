@@ -6,9 +6,8 @@ use std::sync::Arc;
 use chinwag::{AddServiceError, Cbor, Context, Handler, Methods, Node, Service, Status};
 
 use crate::replicated::bridge::Types;
-use crate::replicated::erased::AnyValue;
-use crate::replicated::service::Replica;
-use crate::replicated::shards::Shards;
+use crate::replicated::replica::{Replica, Shards};
+use crate::replicated::state::erased::AnyValue;
 use crate::replicated::wire::{Outcome, Read, Write};
 use crate::service::owned;
 use crate::shards::ServiceNames;

@@ -7,7 +7,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use chinwag::Context;
@@ -15,12 +15,13 @@ use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::Notify;
 
-use super::name::GroupName;
+use super::digest;
 use super::schedule::Schedule;
-use super::service::RaftMember;
-use super::{TARGET, digest};
-use crate::RedbLog;
 use crate::network::Header;
+use crate::replicated::TARGET;
+use crate::replicated::name::GroupName;
+use crate::replicated::replica::RaftMember;
+use crate::{RedbLog, lock};
 
 /// The key of the header that holds the index and the hash of the caller's latest snapshot.
 const HEADER: &str = "raft snapshot";
@@ -77,26 +78,26 @@ impl Snapshots {
     /// Counts the applied entry at `index`, which has `len` bytes. Returns whether the state
     /// machine must copy its state now.
     pub(crate) fn count(&self, index: u64, len: usize) -> bool {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let snapshot_len = state.latest.map_or(0, |(_, summary)| summary.len);
         state.schedule.count(index, len, snapshot_len)
     }
 
     /// Records that a snapshot has replaced the state.
     pub(crate) fn restored(&self) {
-        self.state().schedule.restart();
+        lock(&self.state).schedule.restart();
     }
 
     /// Records that the state machine holds a copy of its state at `index`, and wakes
     /// [`Snapshots::compact`].
     pub(crate) fn copied(&self, index: u64) {
-        self.state().copied = index;
+        lock(&self.state).copied = index;
         self.has_copy.notify_one();
     }
 
     /// Records that the log holds a snapshot up to `index`, unless it has a later one.
     pub(crate) fn saved(&self, index: u64, summary: Summary) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if state.latest.is_none_or(|(latest, _)| latest < index) {
             state.latest = Some((index, summary));
         }
@@ -104,7 +105,7 @@ impl Snapshots {
 
     /// Returns the header that describes the latest snapshot, if there is one.
     pub(crate) fn header(&self) -> Option<Header> {
-        let (index, summary) = self.state().latest?;
+        let (index, summary) = lock(&self.state).latest?;
         Some((HEADER, [index.to_le_bytes(), summary.hash?.to_le_bytes()].concat()))
     }
 
@@ -112,7 +113,7 @@ impl Snapshots {
     /// same index. Logs when a difference appears or disappears.
     pub(crate) fn compare(&self, cx: &Context, name: GroupName) {
         let Some((index, hash)) = described_by(cx) else { return };
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let Some((_, own)) = state.latest.filter(|(latest, _)| *latest == index) else { return };
         let differs = own.hash != Some(hash);
         if std::mem::replace(&mut state.differs, differs) == differs {
@@ -135,7 +136,7 @@ impl Snapshots {
 
     /// Returns whether the last comparison with a leader's snapshot has shown a difference.
     pub(crate) fn differs(&self) -> bool {
-        self.state().differs
+        lock(&self.state).differs
     }
 
     /// Waits until the entry at `index` must be purged, although a follower lacks it. That is so
@@ -143,7 +144,7 @@ impl Snapshots {
     pub(crate) async fn overdue(&self, index: u64) {
         loop {
             let changed = self.has_overdue.notified();
-            if Some(index) <= self.state().overdue {
+            if Some(index) <= lock(&self.state).overdue {
                 return;
             }
             changed.await;
@@ -161,7 +162,7 @@ impl Snapshots {
         let mut requested = None;
         loop {
             self.has_copy.notified().await;
-            let (copied, mut metrics) = (self.state().copied, raft.data_metrics());
+            let (copied, mut metrics) = (lock(&self.state).copied, raft.data_metrics());
             loop {
                 raft.trigger().snapshot().await.map_err(io::Error::other)?;
                 let saved = metrics.wait_until(|it| it.snapshot.index() >= Some(copied));
@@ -169,8 +170,8 @@ impl Snapshots {
                     break;
                 }
             }
-            let Some((index, summary)) = self.state().latest else { continue };
-            let kept = self.state().schedule.kept(summary.len);
+            let Some((index, summary)) = lock(&self.state).latest else { continue };
+            let kept = lock(&self.state).schedule.kept(summary.len);
             let by_len = log.last_outweighing(index, kept.len).await?;
             let Some(last) = by_len.min(index.checked_sub(kept.entries)) else { continue };
             let mut next = metrics.borrow_watched().purged.next_index();
@@ -183,14 +184,10 @@ impl Snapshots {
                 log.flush().await?;
             }
             if is_delayed {
-                self.state().overdue = Some(last);
+                lock(&self.state).overdue = Some(last);
                 self.has_overdue.notify_waiters();
             }
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,11 +6,10 @@ use chinwag::NodeId;
 use openraft::type_config::alias::VoteOf;
 use serde::{Deserialize, Serialize};
 
-use super::erased::AnyTypes;
-use super::name::GroupName;
-use super::shell::Shell;
 use crate::RedbLog;
 use crate::log::Mark;
+use crate::replicated::name::GroupName;
+use crate::replicated::state::{AnyTypes, Shell};
 
 /// The end of the saved name of a group that runs `Once`. Release 0.1.7 refuses a file of another
 /// name, but would ignore a further mark.

@@ -7,8 +7,8 @@ use chinwag::{
     Code, Context, Handler, Incoming, Method, Outgoing, Received, Status, StreamHandler, Streaming,
 };
 
-use super::error::ReplicaError;
 use super::service::Replica;
+use crate::ReplicaError;
 use crate::shards::HEADER;
 
 /// The service that passes each call to its shard's replica. It stays when the last shard stops.

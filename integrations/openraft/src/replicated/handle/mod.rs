@@ -1,0 +1,10 @@
+//! A handle's side: the [`finder`] searches for the leader, and the [`router`] sends it requests.
+
+mod finder;
+mod operator;
+mod router;
+mod stale;
+
+pub(super) use self::finder::pause_after;
+pub(super) use self::operator::Operator;
+pub(super) use self::router::{Router, Routers, is_passing};

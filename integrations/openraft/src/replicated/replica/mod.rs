@@ -1,0 +1,17 @@
+//! A replica's side: its [`life`] from start to end, and its [`service`], which answers handles as
+//! a [`leader`] and openraft's calls as a [`follower`].
+
+mod follower;
+mod leader;
+mod life;
+mod service;
+mod shards;
+mod shared;
+mod ticks;
+mod write;
+
+pub(super) use self::leader::{Leader, behind, can_serve, query_state, unheard_for};
+pub(super) use self::life::{Life, Signals};
+pub(super) use self::service::{RaftMember, Replica};
+pub(super) use self::shards::Shards;
+pub(super) use self::shared::Shared;

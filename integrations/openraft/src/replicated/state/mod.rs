@@ -1,0 +1,13 @@
+//! The user's state machine as openraft runs it: [`erased`] of its type, timed, and with snapshots.
+
+mod apply_timer;
+mod digest;
+mod erased;
+mod schedule;
+pub(super) mod shell;
+mod snapshots;
+
+pub(super) use self::apply_timer::ApplyTimer;
+pub(super) use self::erased::{AnyMachine, AnyTypes, AnyValue};
+pub(super) use self::shell::Shell;
+pub(super) use self::snapshots::{Snapshots, Summary};
