@@ -1,1 +1,270 @@
+//! The promises of the machine, on seeded groups. `LEADERSHIP_SEEDS=1000` sets their number.
 
+mod model;
+
+use std::ops::Range;
+use std::panic::{RefUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use self::model::{Group, HUNG, Link};
+use super::Pause;
+use super::messages::{Action, Round, Unready};
+
+const fn secs(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+const fn millis(milliseconds: u64) -> Duration {
+    Duration::from_millis(milliseconds)
+}
+
+/// Runs `story` on the group of each seed, after a random time in which all replicas get ready.
+#[expect(clippy::disallowed_methods, reason = "a long search sets the variable")]
+fn check(shard: Option<u64>, story: impl Fn(&mut Group) + RefUnwindSafe) {
+    let count = std::env::var("LEADERSHIP_SEEDS").map_or(4, |it| it.parse().expect("a number"));
+    for seed in 0..count {
+        let result = catch_unwind(|| {
+            let mut group = Group::start(seed, shard);
+            let time = millis(2_000 + group.rng.below_u64(2_000));
+            group.run(time);
+            story(&mut group);
+        });
+        assert!(result.is_ok(), "seed {seed} fails");
+    }
+}
+
+/// Asserts that `holds` first becomes true within this range of milliseconds from now.
+#[track_caller]
+fn expect(group: &mut Group, range: Range<u64>, holds: impl Fn(&Group) -> bool) {
+    let time = group.until(millis(range.end), holds);
+    assert!(time >= Some(millis(range.start)), "after {time:?}, and not {range:?} ms");
+}
+
+#[track_caller]
+fn expect_never(group: &mut Group, time: Duration, holds: impl Fn(&Group) -> bool) {
+    assert_eq!(group.until(time, holds), None);
+}
+
+fn is_paused(group: &Group) -> bool {
+    group.pause().is_some()
+}
+
+/// Changes the links of `count` random followers.
+fn set_links(group: &mut Group, count: usize, link: Link) {
+    group.followers(count).into_iter().for_each(|id| group.node(id).link = link);
+}
+
+fn padded_probes(group: &Group) -> usize {
+    group.actions.iter().filter(|it| matches!(it.action, Action::Probe(.., Round::Padded))).count()
+}
+
+#[test]
+fn a_healthy_leader_stays_through_any_faults_of_a_minority_or_yields_to_its_preferred_voter() {
+    for shard in [None, Some(0)] {
+        check(shard, |group| {
+            let minority = group.followers(group.voters.len() / 2);
+            for _ in 0..12 {
+                group.is_busy = group.rng.below(4) > 0;
+                let leader = group.leader.node;
+                for &id in minority.iter().filter(|id| shard.is_none() || **id != 1) {
+                    use Link::*;
+                    let link = [Up, Transferring, SmallPacketsOnly, Cut, Dead][group.rng.index(5)];
+                    group.node(id).link = link;
+                    group.node(id).sync_time = [millis(10), secs(3), HUNG][group.rng.index(3)];
+                }
+                let time = millis(group.rng.below_u64(12_000));
+                expect_never(group, time, |it| {
+                    let mut healthy = it.nodes.iter().filter(|(id, _)| !minority.contains(id));
+                    is_paused(it) || healthy.any(|(_, node)| node.unready.is_some())
+                });
+                assert!(group.leader.node == leader || (shard.is_some() && group.leader.node == 1));
+            }
+        });
+    }
+}
+
+#[test]
+fn an_idle_replica_sends_one_small_probe_a_second() {
+    check(None, |group| {
+        group.is_busy = false;
+        group.run(secs(2));
+        group.actions.clear();
+        group.run(secs(20));
+        group.actions.retain(|it| !matches!(it.action, Action::AwaitEntry(_)));
+        let probe = Action::Probe([group.leader.node].into(), secs(2), Round::Small);
+        assert!(group.actions.iter().all(|it| it.action == probe));
+        assert_eq!(group.actions.len(), 20 * group.voters.len());
+    });
+}
+
+#[test]
+fn an_unheard_leader_pauses_in_turns_until_a_majority_answers() {
+    check(None, |group| {
+        set_links(group, group.voters.len() / 2 + 1, Link::Cut);
+        expect(group, 1_700..2_200, |it| it.pause() == Some(Pause::Unheard));
+        expect(group, 4_000..4_100, |it| !is_paused(it));
+        expect(group, 4_000..4_100, is_paused);
+        set_links(group, group.voters.len() - 1, Link::Up);
+        expect(group, 0..100, |it| !is_paused(it));
+    });
+}
+
+#[test]
+fn a_leader_with_a_hung_disk_pauses_only_if_it_blocks_a_majority() {
+    check(None, |group| {
+        let leader = group.leader.node;
+        group.node(leader).sync_time = HUNG;
+        expect_never(group, secs(15), is_paused);
+        let lost = group.followers(group.voters.len() / 2);
+        lost.iter().for_each(|id| group.node(*id).link = Link::Dead);
+        expect_never(group, secs(15), is_paused);
+        lost.iter().for_each(|id| group.node(*id).link = Link::Cut);
+        expect(group, 0..2_400, |it| matches!(it.pause(), Some(Pause::CannotCommit(_))));
+        group.elect(lost[0]);
+        expect(group, 0..100, |it| it.nodes[&leader].machine.pause().is_none());
+    });
+}
+
+#[test]
+fn a_leader_whose_link_drops_large_packets_pauses() {
+    check(None, |group| {
+        set_links(group, group.voters.len() / 2 + 1, Link::SmallPacketsOnly);
+        expect(group, 5_000..12_000, |it| matches!(it.pause(), Some(Pause::CannotCommit(_))));
+    });
+}
+
+#[test]
+fn a_leader_stays_if_all_disks_are_slow() {
+    check(None, |group| {
+        for id in group.voters.clone() {
+            group.node(id).sync_time = millis(1_000 + group.rng.below_u64(30_000));
+        }
+        expect_never(group, secs(90), |it| is_paused(it) || it.leader.term > 1);
+    });
+}
+
+#[test]
+fn replicas_stay_ready_if_all_disks_become_slow_alike() {
+    check(None, |group| {
+        group.nodes.values_mut().for_each(|it| it.sync_time = secs(4));
+        expect_never(group, secs(40), |it| it.nodes.values().any(|it| it.unready.is_some()));
+    });
+}
+
+#[test]
+fn a_follower_says_why_it_is_not_ready() {
+    check(None, |group| {
+        let id = group.followers(1)[0];
+        let is = |unready| move |it: &Group| it.nodes[&id].unready == unready;
+        group.node(id).link = Link::Cut;
+        expect(group, 2_000..2_400, is(Some(Unready::NoLeader)));
+        group.node(id).link = Link::Transferring;
+        expect_never(group, secs(5), is(None));
+        group.node(id).link = Link::Up;
+        expect(group, 0..2_000, is(None));
+        group.run(secs(2));
+        group.node(id).link = Link::Transferring;
+        expect(group, 2_000..5_600, is(Some(Unready::Behind)));
+        group.node(id).link = Link::Up;
+        group.node(id).sync_time = HUNG;
+        expect(group, 5_000..5_400, is(Some(Unready::HungDisk(secs(5)))));
+    });
+}
+
+#[test]
+fn only_a_live_follower_without_progress_causes_padded_probes() {
+    check(None, |group| {
+        let id = group.followers(1)[0];
+        for link in [Link::Transferring, Link::Dead] {
+            group.node(id).link = link;
+            expect_never(group, secs(15), |it| padded_probes(it) > 0);
+        }
+        group.node(id).link = Link::SmallPacketsOnly;
+        expect(group, 0..2_100, |it| padded_probes(it) == 1);
+        expect(group, 5_000..5_100, |it| padded_probes(it) == 2);
+    });
+}
+
+#[test]
+fn leaders_without_descriptors_hand_over_to_the_next_id_and_at_most_every_ten_seconds() {
+    check(None, |group| {
+        group.nodes.values_mut().for_each(|it| it.lacks_descriptors = true);
+        expect_never(group, secs(10), |it| it.leader.term > 1);
+        set_links(group, 1, Link::Cut);
+        expect(group, 3_700..7_000, |it| it.leader.term > 1);
+        group.run(secs(60));
+        group.actions.retain(|it| matches!(it.action, Action::HandOver(_)));
+        for (id, _) in group.nodes.iter().filter(|(_, it)| it.link == Link::Up) {
+            let own = Vec::from_iter(group.actions.iter().filter(|it| it.by == *id));
+            assert!(own.len() > 1, "node {id} gets no turns");
+            assert!(own.windows(2).all(|pair| pair[1].at.since(pair[0].at) >= secs(12)));
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_wait_of_the_preferred_voter_doubles_to_a_bound_until_it_has_led_for_five_minutes() {
+    check(Some(0), |group| {
+        expect(group, 6_000..12_000, |it| it.leader.node == 1);
+        for (led, wait) in
+            [(3, 20), (290, 40), (3, 80), (3, 160), (3, 320), (3, 640), (3, 640), (302, 10)]
+        {
+            group.run(secs(led));
+            let next = group.followers(1)[0];
+            group.elect(next);
+            expect(group, wait * 1_000..(wait + 4) * 1_000, |it| it.leader.node == 1);
+        }
+    });
+}
+
+#[test]
+fn a_restart_or_a_failed_check_of_the_preferred_voter_begins_its_wait_anew() {
+    check(Some(0), |group| {
+        group.node(1).run += 1;
+        expect_never(group, secs(10), |it| it.leader.node == 1);
+        group.node(1).link = Link::Cut;
+        group.run(secs(2));
+        group.node(1).link = Link::Up;
+        expect(group, 10_000..14_000, |it| it.leader.node == 1);
+    });
+}
+
+/// `crate::handover` passes on the leadership of a replica that stops or leaves.
+#[test]
+fn a_leaving_leader_begins_no_second_hand_over() {
+    check(Some(0), |group| {
+        group.node(group.leader.node).is_leaving = true;
+        expect_never(group, secs(20), |it| it.leader.term > 1);
+    });
+}
+
+#[test]
+fn a_removed_follower_finds_out_and_a_removed_leader_steps_aside() {
+    check(None, |group| {
+        let id = group.followers(1)[0];
+        group.voters.remove(&id);
+        expect(group, 1_000..2_000, |it| it.nodes[&id].machine.contact.is_outside);
+        group.voters.remove(&group.leader.node);
+        group.learners.insert(group.leader.node);
+        expect(group, 0..2_400, |it| it.learners.is_empty());
+    });
+}
+
+#[test]
+fn a_learner_gets_the_log_until_it_dies_and_a_new_voter_for_a_minute() {
+    check(None, |group| {
+        let learner = 8;
+        let new_voter = 9;
+        group.add_node(learner);
+        group.node(learner).is_learner = true;
+        expect(group, 0..1_200, |it| it.learners.contains(&learner));
+        group.add_node(new_voter);
+        group.learners.insert(new_voter);
+        expect(group, 60_000..68_000, |it| it.learners.len() == 1);
+        group.node(learner).link = Link::Cut;
+        expect_never(group, secs(10), |it| !it.learners.contains(&learner));
+        group.node(learner).link = Link::Dead;
+        expect(group, 0..5_000, |it| it.learners.is_empty());
+    });
+}
