@@ -67,6 +67,10 @@ jobs:
           cargo test --locked --profile whole
           -p chinwag-tests --test raft -- --include-ignored clients_see admission:: failover::
           acknowledged_entries histories:: shards::moves sessions::seeded
+      - name: The machine of Raft's leadership, on more seeds
+        env:
+          LEADERSHIP_SEEDS: 1000
+        run: cargo test --locked --profile whole -p chinwag-openraft --lib leadership -- --include-ignored
       - name: The model of the queues, on more workloads
         run: |
           model="cargo test --locked --release -p chinwag-tests --test queues -- --include-ignored"

@@ -1,5 +1,5 @@
-//! The rules that keep a group to one history, through lost disks, wrong files and second foundings.
-//! They protect data, so they always ask their peers afresh.
+//! The rules that keep a group to one history, through lost disks, wrong files and second
+//! foundings. They protect data, so they always ask their peers afresh.
 
 mod admission;
 mod backup;

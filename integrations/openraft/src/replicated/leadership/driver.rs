@@ -144,7 +144,8 @@ async fn perform(replica: &Replica, member: &Arc<RaftMember>, rule: Rule, action
             if rule == Rule::Accepts {
                 tracing::warn!(
                     target: TARGET, group = shared.name.machine, shard = member.shard, successor,
-                    "the leader hands over, since it accepts no connections: check its descriptor limit"
+                    "the leader hands over, since it accepts no connections: check its \
+                     descriptor limit"
                 );
             }
             let _has_stopped = transfer_or_resume(member, successor).await;

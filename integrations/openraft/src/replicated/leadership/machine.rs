@@ -1,7 +1,8 @@
 //! [`Leadership`]: the rules by which a replica is ready, serves, hands over or pauses.
 //!
-//! Elections are openraft's: the voters elect a new leader when heartbeats stop. A leader that stops
-//! or leaves hands over in `crate::handover`, and `crate::failover` replaces one that has crashed.
+//! Elections are openraft's: the voters elect a new leader when heartbeats stop. A leader that
+//! stops or leaves hands over in `crate::handover`, and `crate::failover` replaces one that has
+//! crashed.
 //!
 //! A follower is *silent* if it has answered no heartbeat for 2 s. It is *stalled* if it has lacked
 //! entries for 5 s without progress. Heartbeats are small and need no disk, so it may still answer
@@ -158,7 +159,7 @@ impl Leadership {
         self.tenure.pause
     }
 
-    /// Returns whether, within 2 s, the replica has accepted a leader's call or led with a majority.
+    /// Returns whether a leader has called within 2 s, or this replica has led with a majority.
     pub(crate) fn hears_leader(&self, now: Instant) -> bool {
         self.contact.leader_heard.is_some_and(|at| now.since(at) < self.timing.silence_max)
     }
@@ -252,8 +253,8 @@ impl Leadership {
     }
 
     /// Each second, a replica asks the leader, which may be itself, for its last entry. When it has
-    /// synced and applied that entry, it has all that was written when it asked. The commit index in
-    /// the leader's calls could not tell, because a call can wait long before it is sent.
+    /// synced and applied that entry, it has all that was written when it asked. The commit index
+    /// in the leader's calls could not tell, because a call can wait long before it is sent.
     fn catch_up(&mut self, event: Event, facts: &Facts, elapsed: Duration) -> Next {
         match event {
             Event::Due if self.hears_leader(facts.now) => return self.ask_leader(facts),
@@ -334,9 +335,9 @@ impl Leadership {
         Next::Wait(*interval)
     }
 
-    /// To spread the leaders of shards, a leader hands over to the shard's preferred voter once that
-    /// has been ready for 10 s, or at once in the shard's first minute. The wait doubles, up to
-    /// 640 s, whenever that voter loses the leadership again within five minutes.
+    /// To spread the leaders of shards, a leader hands over to the shard's preferred voter once
+    /// that has been ready for 10 s, or at once in the shard's first minute. The wait doubles, up
+    /// to 640 s, whenever that voter loses the leadership again within five minutes.
     fn yield_to_preferred(&mut self, event: Event, facts: &Facts) -> Next {
         match (event, self.preferred.handle_facts(facts)) {
             (Event::Due, Some(voter)) if facts.can_serve && voter != facts.id => {
@@ -367,10 +368,10 @@ impl Leadership {
         Next::Wait(self.timing.progress_every.saturating_sub(elapsed))
     }
 
-    /// A live follower that is stalled may mean that the leader's own link drops large packets. Such
-    /// a leader would stay while its entries are small, so it sends all voters a padded probe every
-    /// 5 s. The answers do not matter: a lost probe holds up the heartbeats behind it, so the voters
-    /// elect another leader. A link that is merely slow suffers nothing.
+    /// A live follower that is stalled may mean that the leader's own link drops large packets.
+    /// Such a leader would stay while its entries are small, so it sends all voters a padded probe
+    /// every 5 s. The answers do not matter: a lost probe holds up the heartbeats behind it, so the
+    /// voters elect another leader. A link that is merely slow suffers nothing.
     fn try_links(&self, event: Event, facts: &Facts, elapsed: Duration) -> Next {
         if event == Event::Probed {
             Next::Wait(self.timing.stall_max.saturating_sub(elapsed))
@@ -382,12 +383,13 @@ impl Leadership {
     }
 
     /// A leader pauses if no majority has answered for 2 s, so that the followers which it still
-    /// reaches help to elect another. openraft's `quorum_loss_probe_interval` would do so at the end
-    /// of the lease, and thus depose a process that stalls for half a second.
+    /// reaches help to elect another. openraft's `quorum_loss_probe_interval` would do so at the
+    /// end of the lease, and thus depose a process that stalls for half a second.
     ///
     /// It also pauses if it can commit nothing while the other voters might. For example, its disk
-    /// hangs and it has lost the link to one of two followers. A hung disk alone is no reason, since
-    /// a majority of followers commits without it. If all disks are slow, none would lead better.
+    /// hangs and it has lost the link to one of two followers. A hung disk alone is no reason,
+    /// since a majority of followers commits without it. If all disks are slow, none would lead
+    /// better.
     ///
     /// A pause ends with its cause, or after 4 s. The leader then sends heartbeats for as long.
     fn pause_without_majority(&mut self, event: Event, facts: &Facts) -> Next {
@@ -399,7 +401,7 @@ impl Leadership {
         if event == Event::Due && facts.unheard_for >= silence_max {
             self.tenure.pause = Some(Pause::Unheard);
         } else if !facts.own.is_majority(|id| !missing.contains(id)) {
-            // A live follower that is silent, or gets no large packets, may work with another leader.
+            // A follower that is silent, or gets no large packets, may work with another leader.
             let mut faulty = &missing - &self.silent_voters(facts);
             faulty.remove(&facts.id);
             if event == Event::Due {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 
-/// The interval at which a replica asks for the leader's last entry. It is part of the idle traffic.
+/// The interval at which a replica asks for the leader's last entry. Idle groups pay for it.
 pub(super) const ASK_EVERY: Duration = Duration::from_secs(1);
 /// The interval after a question that no leader has answered. A new leader serves about that soon.
 pub(super) const RETRY_EVERY: Duration = Duration::from_millis(50);
