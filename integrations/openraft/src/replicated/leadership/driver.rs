@@ -24,7 +24,7 @@ use crate::replicated::replica::{Leader, RaftMember, Replica, behind, can_serve,
 use crate::replicated::wire::{AddLearner, Ids, Position};
 use crate::runtime::grid;
 
-/// Runs the machine of `replica`. After openraft has ended, it only waits.
+/// Runs the machine of `replica`.
 pub(crate) async fn drive(
     replica: &Replica,
     member: &Arc<RaftMember>,
@@ -39,7 +39,8 @@ pub(crate) async fn drive(
     let mut facts = observe(replica, member);
     shared.leadership().start(&facts);
     loop {
-        for (rule, action) in shared.leadership().handle(&facts, ended.take()) {
+        let actions = shared.leadership().handle(&facts, ended.take());
+        for (rule, action) in actions {
             running.insert(rule, perform(replica, member, rule, action).boxed());
         }
         monitor.publish(member, &facts);
@@ -75,6 +76,8 @@ pub(crate) fn observe(replica: &Replica, member: &RaftMember) -> Facts {
     let shared = &replica.shared;
     let runtime = member.node.runtime();
     let metrics = member.raft.metrics().borrow_watched().clone();
+    // openraft publishes a new role here first, and that wakes the driver.
+    let role = member.raft.server_metrics().borrow_watched().clone();
     let now = runtime.now().mono;
     let behind = behind(&metrics);
     let others = metrics.replication.iter().flatten().filter(|(id, _)| **id != metrics.id);
@@ -93,8 +96,8 @@ pub(crate) fn observe(replica: &Replica, member: &RaftMember) -> Facts {
         id: metrics.id,
         shard: member.shard,
         own: replica.answer(),
-        leader: metrics.current_leader.is_some().then(|| metrics.vote.leader_id.into()),
-        tenure: metrics.state.is_leader().then(|| metrics.vote.leader_id.into()),
+        leader: role.current_leader.is_some().then(|| role.vote.leader_id.into()),
+        tenure: role.state.is_leader().then(|| role.vote.leader_id.into()),
         can_serve: can_serve(member, &metrics),
         unheard_for: unheard_for(&metrics, &runtime),
         committed: metrics.local_committed.map(Into::into),
@@ -103,7 +106,6 @@ pub(crate) fn observe(replica: &Replica, member: &RaftMember) -> Facts {
         entries_behind: behind.into_values().max(),
         is_below_floor: metrics.last_applied < member.floor,
         may_stand: member.may_stand(),
-        is_changing: replica.change.try_lock().is_err(),
         is_disk_hung: shared.is_disk_hung(now),
         sync_time: shared.log.sync_time(),
         rival: shared.rivals.leader(),
@@ -133,14 +135,14 @@ async fn perform(replica: &Replica, member: &Arc<RaftMember>, rule: Rule, action
         }
         Action::FindSuccessor(voters) => {
             for id in voters {
-                if let Some(run) = leader.ready_run(id, shared.committed().map(Into::into)).await {
-                    return Event::Successor { id, run };
+                if leader.is_ready(id, shared.committed().map(Into::into)).await {
+                    return Event::Successor(Some(id));
                 }
             }
-            return Event::NoSuccessor;
+            return Event::Successor(None);
         }
         Action::HandOver(successor) => {
-            let Ok(_no_change_of_voters) = replica.change.try_lock() else { return Event::Done };
+            let Ok(_no_change_of_voters) = replica.change.try_lock() else { return Event::Skipped };
             if rule == Rule::Accepts {
                 tracing::warn!(
                     target: TARGET, group = shared.name.machine, shard = member.shard, successor,
@@ -155,7 +157,7 @@ async fn perform(replica: &Replica, member: &Arc<RaftMember>, rule: Rule, action
             let _is_repeated = client.call_method::<AddLearner>(&Cbor::new(())).await;
         }
         Action::RemoveLearners(ids) => {
-            let Ok(_no_change_of_voters) = replica.change.try_lock() else { return Event::Done };
+            let Ok(_no_change_of_voters) = replica.change.try_lock() else { return Event::Skipped };
             leader.remove_learners(&ids).await;
         }
         Action::RemoveSelf => leader.remove_learners(&[peers.runtime.id().get()].into()).await,

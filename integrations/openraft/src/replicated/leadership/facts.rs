@@ -33,8 +33,6 @@ pub(crate) struct Facts {
     pub(super) is_below_floor: bool,
     /// Whether the replica may start an election. One that stops or leaves may not.
     pub(super) may_stand: bool,
-    /// Whether a hand-over, or a change of the voters or the learners, is under way.
-    pub(super) is_changing: bool,
     /// Whether one transaction of the log has lasted for `stall_max`.
     pub(super) is_disk_hung: bool,
     pub(super) sync_time: Duration,

@@ -6,7 +6,8 @@
 //!
 //! A follower is *silent* if it has answered no heartbeat for 2 s. It is *stalled* if it has lacked
 //! entries for 5 s without progress. Heartbeats are small and need no disk, so it may still answer
-//! them. It is *live* while gossip says so. All figures are the defaults of [`Timing`].
+//! them. It is *live* while gossip says so. A disk *hangs* once a transaction has lasted 5 s. All
+//! figures are the defaults of [`Timing`].
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -20,6 +21,7 @@ use super::messages::{Action, Event, Round, Unready, Verdict};
 use super::preferred::Preferred;
 use super::table::PeerTable;
 use super::timers::{self, Rule, Timers, Timing};
+use crate::handover::ASK_TIMEOUT;
 use crate::replicated::history::is_left_out;
 use crate::replicated::wire::{Ballot, Ids, Position, is_outgoing};
 
@@ -27,6 +29,7 @@ use crate::replicated::wire::{Ballot, Ids, Position, is_outgoing};
 ///
 /// Its driver calls [`handle`](Self::handle) at [`poll_timeout`](Self::poll_timeout), and whenever
 /// an action ends. Each [`Rule`] is one method, which takes an [`Event`] and returns what is next.
+/// Setting the timer of a rule makes it ignore the end of its running action.
 #[derive(Default)]
 pub(crate) struct Leadership {
     timing: Timing,
@@ -44,7 +47,8 @@ pub(crate) struct Leadership {
 pub(crate) struct Contact {
     /// The nodes that a search asks beside the voters in the log.
     pub(crate) known: Ids,
-    /// Whether the program or the group has named this node as a voter.
+    /// Whether the program or the group has named this node as a voter. It counts until the log is
+    /// complete.
     pub(crate) is_named_voter: bool,
     /// Whether another replica has said that this one is no voter, and no leader has called since.
     /// It is never true of a learner.
@@ -200,6 +204,7 @@ impl Leadership {
             Rule::LeaderLag => self.renew_leader_lag(event, facts),
             Rule::Search => self.search_silent_leader(event, facts),
             Rule::Preferred => self.yield_to_preferred(event, facts),
+            // The other rules begin only on a leader.
             Rule::Progress => self.track_progress(event, facts, elapsed),
             Rule::Links => self.try_links(event, facts, elapsed),
             Rule::Majority => self.pause_without_majority(event, facts),
@@ -253,8 +258,9 @@ impl Leadership {
     }
 
     /// Each second, a replica asks the leader, which may be itself, for its last entry. When it has
-    /// synced and applied that entry, it has all that was written when it asked. The commit index
-    /// in the leader's calls could not tell, because a call can wait long before it is sent.
+    /// synced and applied that entry, it has all that was written when it asked. That also shows a
+    /// disk that hangs. The commit index in the leader's calls could not tell, because a call can
+    /// wait long before it is sent.
     fn catch_up(&mut self, event: Event, facts: &Facts, elapsed: Duration) -> Next {
         match event {
             Event::Due if self.hears_leader(facts.now) => return self.ask_leader(facts),
@@ -305,8 +311,8 @@ impl Leadership {
         let may_be_moved = facts.shard.is_some() && !own.is_learner && !self.hears_leader(now);
         let Self { timing, contact, search_interval: interval, .. } = self;
         if event == Event::Due {
-            // An empty replica of a shard may have been moved away. Without a number it is taken
-            // for a new voter, which stays unready until it is added.
+            // An empty replica of a shard may have been moved away. Any other empty replica is
+            // taken for a new voter, which stays unready until it is added.
             let is_new_voter = facts.shard.is_none() && own.all_voters().is_empty();
             let waits = if own.is_learner { facts.awaits_founders } else { is_new_voter };
             let hears = contact.leader_heard.is_some_and(|at| now.since(at) < timing.search_after);
@@ -339,19 +345,24 @@ impl Leadership {
     /// that has been ready for 10 s, or at once in the shard's first minute. The wait doubles, up
     /// to 640 s, whenever that voter loses the leadership again within five minutes.
     fn yield_to_preferred(&mut self, event: Event, facts: &Facts) -> Next {
-        match (event, self.preferred.handle_facts(facts)) {
-            (Event::Due, Some(voter)) if facts.can_serve && voter != facts.id => {
-                return Next::Do(Action::FindSuccessor(vec![voter]));
-            }
-            (Event::Successor { id, run }, Some(voter)) if id == voter => {
-                let is_due = self.preferred.handle_ready(facts.now, run);
-                if is_due && facts.may_stand && !facts.is_changing {
-                    // A transfer that fails then counts as a leadership that was lost at once.
-                    self.preferred.handle_leading(facts.now);
-                    return Next::Do(Action::HandOver(voter));
+        if event == Event::Done {
+            // A transfer that has failed then counts as a leadership that was lost at once.
+            self.preferred.handle_leading(facts.now);
+        } else if let Some(voter) = self.preferred.handle_facts(facts) {
+            let run = self.table.answers(Rule::Preferred, None).get(&voter).map(|it| it.run);
+            match (event, run) {
+                (Event::Due, _) if facts.can_serve && voter != facts.id => {
+                    return Next::Do(Action::Probe([voter].into(), ASK_TIMEOUT, Round::Small));
                 }
+                (Event::Probed, Some(_)) => return Next::Do(Action::FindSuccessor(vec![voter])),
+                (Event::Successor(Some(_)), Some(run)) => {
+                    if self.preferred.handle_ready(facts.now, run) && facts.may_stand {
+                        return Next::Do(Action::HandOver(voter));
+                    }
+                }
+                (Event::Skipped, _) => {}
+                _ => self.preferred.handle_unready(),
             }
-            _ => self.preferred.handle_unready(),
         }
         Next::Wait(timers::PREFERRED_EVERY)
     }
@@ -387,9 +398,8 @@ impl Leadership {
     /// end of the lease, and thus depose a process that stalls for half a second.
     ///
     /// It also pauses if it can commit nothing while the other voters might. For example, its disk
-    /// hangs and it has lost the link to one of two followers. A hung disk alone is no reason,
-    /// since a majority of followers commits without it. If all disks are slow, none would lead
-    /// better.
+    /// hangs and it has lost the link to one of two followers, or its link drops large packets. A
+    /// hung disk alone is no reason. If all disks are slow, no other leader could be elected.
     ///
     /// A pause ends with its cause, or after 4 s. The leader then sends heartbeats for as long.
     fn pause_without_majority(&mut self, event: Event, facts: &Facts) -> Next {
@@ -401,18 +411,13 @@ impl Leadership {
         if event == Event::Due && facts.unheard_for >= silence_max {
             self.tenure.pause = Some(Pause::Unheard);
         } else if !facts.own.is_majority(|id| !missing.contains(id)) {
-            // A follower that is silent, or gets no large packets, may work with another leader.
-            let mut faulty = &missing - &self.silent_voters(facts);
-            faulty.remove(&facts.id);
+            let stalled = &(&missing & &facts.other_voters()) - &self.silent_voters(facts);
             if event == Event::Due {
-                return Next::Do(Action::Probe(faulty, silence_max, Round::Padded));
+                return Next::Do(Action::Probe(stalled, silence_max, Round::Padded));
             }
-            for (id, reply) in self.table.replies(Rule::Majority) {
-                if matches!(reply, Err(Code::DeadlineExceeded)) {
-                    faulty.remove(&id);
-                }
-            }
-            if facts.own.is_majority(|id| facts.is_live(*id) && !faulty.contains(id)) {
+            // A follower that is silent, or gets no large packets, may work with another leader.
+            let may_work = |id| !stalled.contains(&id) || self.table.timed_out(Rule::Majority, id);
+            if facts.own.is_majority(|&id| id != facts.id && facts.is_live(id) && may_work(id)) {
                 self.tenure.pause = Some(Pause::CannotCommit(facts.committed));
             }
         }
@@ -438,9 +443,7 @@ impl Leadership {
                     return Next::Do(Action::FindSuccessor(others));
                 }
             }
-            Event::Successor { id, .. } if !facts.is_changing => {
-                return Next::Do(Action::HandOver(id));
-            }
+            Event::Successor(Some(id)) => return Next::Do(Action::HandOver(id)),
             Event::Done => return Next::Wait(timers::ACCEPTS_PAUSE),
             _ => {}
         }

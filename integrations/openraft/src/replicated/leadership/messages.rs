@@ -19,6 +19,7 @@ pub(super) enum Action {
     /// Ask this leader for its log.
     JoinAsLearner(u64),
     RemoveLearners(Ids),
+    /// Leave the group and so step down, even during another change.
     RemoveSelf,
 }
 
@@ -38,8 +39,10 @@ pub(super) enum Event {
     Due,
     Probed,
     FailedAccepts(u64),
-    Successor { id: u64, run: u64 },
-    NoSuccessor,
+    Successor(Option<u64>),
+    /// The action has not run, because another change of the group is under way.
+    Skipped,
+    /// Any other action has ended. A hand-over or a change may have failed.
     Done,
 }
 

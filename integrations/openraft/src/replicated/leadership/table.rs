@@ -59,6 +59,10 @@ impl PeerTable {
         of_rule.map(|((id, _), reply)| (*id, reply))
     }
 
+    pub(super) fn timed_out(&self, rule: Rule, id: u64) -> bool {
+        matches!(self.replies.get(&(id, rule)), Some(Err(Code::DeadlineExceeded)))
+    }
+
     /// Returns the answers of the replicas that may belong to `group`.
     pub(super) fn answers(&self, rule: Rule, group: Option<u64>) -> BTreeMap<u64, Standing> {
         let answers = self.replies(rule).filter_map(|(id, reply)| Some((id, reply.clone().ok()?)));

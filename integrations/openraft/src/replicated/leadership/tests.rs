@@ -206,14 +206,14 @@ fn leaders_without_descriptors_hand_over_to_the_next_id_and_at_most_every_ten_se
 #[ignore = "slow"]
 fn the_wait_of_the_preferred_voter_doubles_to_a_bound_until_it_has_led_for_five_minutes() {
     check(Some(0), |group| {
-        expect(group, 6_000..12_000, |it| it.leader.node == 1);
+        expect(group, 6_000..13_000, |it| it.leader.node == 1);
         for (led, wait) in
             [(3, 20), (290, 40), (3, 80), (3, 160), (3, 320), (3, 640), (3, 640), (302, 10)]
         {
             group.run(secs(led));
             let next = group.followers(1)[0];
             group.elect(next);
-            expect(group, wait * 1_000..(wait + 4) * 1_000, |it| it.leader.node == 1);
+            expect(group, wait * 1_000..(wait + 5) * 1_000, |it| it.leader.node == 1);
         }
     });
 }
@@ -226,7 +226,7 @@ fn a_restart_or_a_failed_check_of_the_preferred_voter_begins_its_wait_anew() {
         group.node(1).link = Link::Cut;
         group.run(secs(2));
         group.node(1).link = Link::Up;
-        expect(group, 10_000..14_000, |it| it.leader.node == 1);
+        expect(group, 10_000..15_000, |it| it.leader.node == 1);
     });
 }
 

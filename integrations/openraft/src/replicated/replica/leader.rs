@@ -8,7 +8,7 @@ use std::time::Duration;
 use chinwag::protocol::time::Instant;
 use chinwag::{Code, NodeRuntime, Status};
 use futures_lite::future::zip;
-use futures_util::future::{FutureExt as _, join_all};
+use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftDataMetrics;
 use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt, RaftMetrics, ReadPolicy};
@@ -42,8 +42,7 @@ impl Leader {
     pub(crate) async fn report(self) -> Result<Outcome<Report>, Status> {
         let before = self.metrics();
         let voters: Ids = before.membership_config.voter_ids().collect();
-        let committed = before.local_committed;
-        let ready = those(&voters, |id| self.ready_run(id, committed).map(|run| run.is_some()));
+        let ready = those(&voters, |id| self.is_ready(id, before.local_committed));
         let (ready, differing) = zip(ready, those(&voters, |id| self.differs(id))).await;
         let now = self.metrics();
         if !now.state.is_leader() {
@@ -56,26 +55,23 @@ impl Leader {
         Ok(Outcome::Done(Report { leader, term, voters, ready, behind, differing, learners }))
     }
 
-    /// Returns the run of the voter `id` if, within [`ASK_TIMEOUT`], it says that it would lead and
-    /// has caught up, and confirms the entry `committed`.
-    pub(crate) async fn ready_run(&self, id: u64, committed: Option<LogId>) -> Option<u64> {
+    /// Returns whether, within [`ASK_TIMEOUT`], the voter `id` says that it would lead and has
+    /// caught up, and confirms the entry `committed`.
+    pub(crate) async fn is_ready(&self, id: u64, committed: Option<LogId>) -> bool {
         let has_confirmed = |now: &RaftDataMetrics<AnyTypes>| {
             now.replication.as_ref().and_then(|all| *all.get(&id)?) >= committed
         };
         let peers = Peers::of(&self.0);
         let caught_up = async {
-            loop {
-                match peers.probe(id, ASK_TIMEOUT).await.unwrap_or_default() {
-                    answer if answer.is_catching_up => peers.runtime.sleep(ASK_TIMEOUT / 10).await,
-                    answer => return answer.run,
-                }
+            while peers.probe(id, ASK_TIMEOUT).await.is_ok_and(|it| it.is_catching_up) {
+                peers.runtime.sleep(ASK_TIMEOUT / 10).await;
             }
         };
-        let ready_run = async {
-            let (true, run) = zip(would_lead(&self.0, id), caught_up).await else { return None };
-            self.0.raft.data_metrics().wait_until(has_confirmed).await.is_ok().then_some(run)
+        let is_ready = async {
+            zip(would_lead(&self.0, id), caught_up).await.0
+                && self.0.raft.data_metrics().wait_until(has_confirmed).await.is_ok()
         };
-        peers.runtime.timeout(ASK_TIMEOUT, ready_run).await.ok()?
+        self.0.node.runtime().timeout(ASK_TIMEOUT, is_ready).await.unwrap_or(false)
     }
 
     /// Returns whether the voter `id` is a follower and says that its snapshot differs.

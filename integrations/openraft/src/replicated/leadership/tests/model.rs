@@ -235,8 +235,7 @@ impl Group {
             Action::FindSuccessor(voters) => {
                 let mut voters = voters.iter().map(|id| (*id, &self.nodes[id]));
                 let ready = voters.find(|(_, it)| it.link == Link::Up && it.sync_time != HUNG);
-                let found = ready.map(|(id, it)| Event::Successor { id, run: it.run });
-                return Some(found.unwrap_or(Event::NoSuccessor));
+                return Some(Event::Successor(ready.map(|(id, _)| id)));
             }
             Action::HandOver(successor) => self.elect(*successor),
             Action::JoinAsLearner(_) => _ = self.learners.insert(by),
