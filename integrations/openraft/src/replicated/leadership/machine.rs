@@ -67,6 +67,8 @@ pub(crate) struct Contact {
 struct Tenure {
     ballot: Option<Ballot>,
     pause: Option<Pause>,
+    /// The last committed entry when too many voters were last found missing.
+    blocked_at: Option<Position>,
     failed_accepts: Option<u64>,
     /// For each new voter that does not vote yet, the time since which it has had its copy.
     copied_at: BTreeMap<u64, Instant>,
@@ -77,8 +79,8 @@ struct Tenure {
 pub(crate) enum Pause {
     /// No majority answers. Appends go on, so that an answer can end the pause.
     Unheard,
-    /// It can commit nothing after this entry, while the other voters might. Appends pause too.
-    CannotCommit(Option<Position>),
+    /// It can commit nothing, while the other voters might. Appends pause too.
+    CannotCommit,
 }
 
 /// The result of a rule's step.
@@ -113,7 +115,7 @@ impl Leadership {
     ) -> Vec<(Rule, Action)> {
         let has_recovered = self.tenure.pause.is_some_and(|pause| match pause {
             Pause::Unheard => facts.unheard_for < self.timing.silence_max,
-            Pause::CannotCommit(committed) => facts.committed > committed,
+            Pause::CannotCommit => facts.committed > self.tenure.blocked_at,
         });
         if self.tenure.ballot != facts.tenure {
             self.tenure = Tenure { ballot: facts.tenure, ..Tenure::default() };
@@ -408,18 +410,20 @@ impl Leadership {
             return Next::Wait(election_max);
         }
         let missing = self.missing_voters(facts);
-        if event == Event::Due && facts.unheard_for >= silence_max {
+        if event == Event::Probed {
+            // A follower that was silent, or gets no large packets, may work with another leader.
+            let may_work = |id| facts.is_live(id) && !self.table.has_reached(Rule::Majority, id);
+            if facts.committed == self.tenure.blocked_at
+                && facts.own.is_majority(|&id| id != facts.id && may_work(id))
+            {
+                self.tenure.pause = Some(Pause::CannotCommit);
+            }
+        } else if facts.unheard_for >= silence_max {
             self.tenure.pause = Some(Pause::Unheard);
         } else if !facts.own.is_majority(|id| !missing.contains(id)) {
+            self.tenure.blocked_at = facts.committed;
             let stalled = &(&missing & &facts.other_voters()) - &self.silent_voters(facts);
-            if event == Event::Due {
-                return Next::Do(Action::Probe(stalled, silence_max, Round::Padded));
-            }
-            // A follower that is silent, or gets no large packets, may work with another leader.
-            let may_work = |id| !stalled.contains(&id) || self.table.timed_out(Rule::Majority, id);
-            if facts.own.is_majority(|&id| id != facts.id && facts.is_live(id) && may_work(id)) {
-                self.tenure.pause = Some(Pause::CannotCommit(facts.committed));
-            }
+            return Next::Do(Action::Probe(stalled, silence_max, Round::Padded));
         }
         let until_unheard = silence_max.saturating_sub(facts.unheard_for).max(recheck_min);
         Next::Wait(if self.tenure.pause.is_some() { election_max } else { until_unheard })

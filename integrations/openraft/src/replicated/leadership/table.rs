@@ -59,8 +59,9 @@ impl PeerTable {
         of_rule.map(|((id, _), reply)| (*id, reply))
     }
 
-    pub(super) fn timed_out(&self, rule: Rule, id: u64) -> bool {
-        matches!(self.replies.get(&(id, rule)), Some(Err(Code::DeadlineExceeded)))
+    /// Returns whether the rule has probed `id`, with any result but a timeout.
+    pub(super) fn has_reached(&self, rule: Rule, id: u64) -> bool {
+        !matches!(self.replies.get(&(id, rule)), None | Some(Err(Code::DeadlineExceeded)))
     }
 
     /// Returns the answers of the replicas that may belong to `group`.

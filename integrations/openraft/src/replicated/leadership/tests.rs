@@ -9,6 +9,7 @@ use std::time::Duration;
 use self::model::{Group, HUNG, Link};
 use super::Pause;
 use super::messages::{Action, Round, Unready};
+use super::timers::Rule;
 
 const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -119,7 +120,7 @@ fn a_leader_with_a_hung_disk_pauses_only_if_it_blocks_a_majority() {
         lost.iter().for_each(|id| group.node(*id).link = Link::Dead);
         expect_never(group, secs(15), is_paused);
         lost.iter().for_each(|id| group.node(*id).link = Link::Cut);
-        expect(group, 0..2_400, |it| matches!(it.pause(), Some(Pause::CannotCommit(_))));
+        expect(group, 0..2_400, |it| it.pause() == Some(Pause::CannotCommit));
         group.elect(lost[0]);
         expect(group, 0..100, |it| it.nodes[&leader].machine.pause().is_none());
     });
@@ -129,7 +130,20 @@ fn a_leader_with_a_hung_disk_pauses_only_if_it_blocks_a_majority() {
 fn a_leader_whose_link_drops_large_packets_pauses() {
     check(None, |group| {
         set_links(group, group.voters.len() / 2 + 1, Link::SmallPacketsOnly);
-        expect(group, 5_000..12_000, |it| matches!(it.pause(), Some(Pause::CannotCommit(_))));
+        expect(group, 5_000..12_000, |it| it.pause() == Some(Pause::CannotCommit));
+    });
+}
+
+/// A connection that a large packet has stopped is replaced, and then carries heartbeats again.
+#[test]
+fn a_silent_follower_that_returns_during_the_padded_probes_does_not_delay_the_pause() {
+    check(None, |group| {
+        set_links(group, group.voters.len() - 1, Link::SmallPacketsOnly);
+        let silent = group.followers(group.voters.len() / 2);
+        silent.iter().for_each(|id| group.node(*id).link = Link::Cut);
+        expect(group, 5_000..9_000, |it| it.nodes[&it.leader.node].runs(Rule::Majority));
+        silent.iter().for_each(|id| group.node(*id).link = Link::SmallPacketsOnly);
+        expect(group, 2_000..2_100, is_paused);
     });
 }
 

@@ -114,7 +114,7 @@ impl Sender<AnyTypes> for Shared {
     }
 
     fn withholds_appends(&self) -> bool {
-        matches!(self.leadership().pause(), Some(Pause::CannotCommit(_)))
+        self.leadership().pause() == Some(Pause::CannotCommit)
     }
 
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>> {

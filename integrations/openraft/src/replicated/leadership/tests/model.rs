@@ -61,6 +61,12 @@ pub(super) struct Node {
     answered: Instant,
 }
 
+impl Node {
+    pub(super) fn runs(&self, rule: Rule) -> bool {
+        self.running.contains_key(&rule)
+    }
+}
+
 /// The state of a follower's link to the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) enum Link {
@@ -148,7 +154,7 @@ impl Group {
     }
 
     fn replicate(&mut self) {
-        let sends = !matches!(self.pause(), Some(Pause::CannotCommit(_)));
+        let sends = self.pause() != Some(Pause::CannotCommit);
         self.last += u64::from(self.is_busy && self.pause().is_none());
         for (id, node) in &mut self.nodes {
             let is_called = sends && (self.voters.contains(id) || self.learners.contains(id));
