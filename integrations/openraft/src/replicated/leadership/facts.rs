@@ -54,7 +54,7 @@ pub(super) struct Follower {
 
 impl Facts {
     pub(super) fn other_voters(&self) -> Ids {
-        &self.own.all_voters() - &[self.id].into()
+        self.own.voters.iter().flatten().copied().filter(|id| *id != self.id).collect()
     }
 
     pub(super) fn silence(&self, follower: u64) -> Duration {

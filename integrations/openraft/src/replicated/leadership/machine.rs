@@ -229,9 +229,10 @@ impl Leadership {
         }
         let Self { timing, contact, .. } = &*self;
         let is_moved = facts.shard.is_some() && is_outgoing(id, &own.voters);
-        let is_log_partial = own.all_voters().is_empty() || facts.is_below_floor;
-        let is_voter = (own.all_voters().contains(&id) && !is_moved)
-            || (is_log_partial && contact.is_named_voter);
+        let voters = own.all_voters();
+        let is_log_partial = voters.is_empty() || facts.is_below_floor;
+        let is_voter =
+            (voters.contains(&id) && !is_moved) || (is_log_partial && contact.is_named_voter);
         let has_leader = self.hears_leader(now) && !contact.is_outside;
         let lacks_leader = is_voter && !contact.is_outside && !has_leader;
         let has_joined = own.progress.is_some_and(|it| it.floor.is_some());
