@@ -162,7 +162,8 @@ impl Snapshots {
         let mut requested = None;
         loop {
             self.has_copy.notified().await;
-            let (copied, mut metrics) = (lock(&self.state).copied, raft.data_metrics());
+            let copied = lock(&self.state).copied;
+            let mut metrics = raft.data_metrics();
             loop {
                 raft.trigger().snapshot().await.map_err(io::Error::other)?;
                 let saved = metrics.wait_until(|it| it.snapshot.index() >= Some(copied));
