@@ -9,6 +9,7 @@ use chinwag_openraft::{Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::log::Log;
+use chinwag_tests::seeds;
 use futures_util::future::join_all;
 
 use crate::group::{Group, Refuse, VOTERS, id, is_ready, restart_empty, throttle};
@@ -157,6 +158,30 @@ fn a_leader_that_commits_only_small_entries_is_replaced_once_a_replica_is_stuck(
         for host in [one, other, joiner] {
             group.on(host).timeout(secs(1)).write(large()).await.expect("a new leader");
         }
+    });
+}
+
+/// A node refuses the calls that need Raft once its replica has been unready for 5 s.
+#[test]
+#[ignore = "slow"]
+fn a_follower_that_misses_a_large_entry_gets_a_new_leader_before_it_refuses_calls() {
+    check(seeds!(quick: 2, whole: 8), |world| async move {
+        let (group, [leader, one, _]) = Group::formed(&world).await;
+        let large = || put("b", &"1".repeat(4_000));
+        load(&world, &group);
+        world.run_for(millis(2_000 + u64::from(world.choose(1_000)))).await;
+        world.now_goes_wrong().lasting(millis(500)).partition([leader], [one]);
+        group.on(leader).write(large()).await.expect("it has a majority");
+        world.now_goes_wrong().lose_packets_over(leader, 1_400);
+        let mut unready = Duration::ZERO;
+        for _ in 0..100 {
+            world.run_for(millis(100)).await;
+            if !is_ready(&world, one) {
+                unready += millis(100);
+            }
+        }
+        assert!(unready < secs(5), "it was unready for {unready:?}");
+        group.on(one).timeout(secs(1)).write(large()).await.expect("a new leader");
     });
 }
 

@@ -1,6 +1,7 @@
 //! [`Facts`]: all that a replica knows of itself and its group without asking a peer.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
@@ -59,6 +60,12 @@ impl Facts {
 
     pub(super) fn silence(&self, follower: u64) -> Duration {
         self.followers.get(&follower).map_or(Duration::MAX, |it| it.silence)
+    }
+
+    /// Returns the longest silence of a live follower that lies in `range`, or zero.
+    pub(super) fn longest_silence_in(&self, range: Range<Duration>) -> Duration {
+        let live = self.followers.values().filter(|it| it.is_live);
+        live.map(|it| it.silence).filter(|it| range.contains(it)).max().unwrap_or_default()
     }
 
     pub(super) fn is_live(&self, follower: u64) -> bool {

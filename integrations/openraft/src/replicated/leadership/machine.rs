@@ -67,7 +67,7 @@ pub(crate) struct Contact {
 struct Tenure {
     ballot: Option<Ballot>,
     pause: Option<Pause>,
-    /// The last committed entry when too many voters were last found missing.
+    /// The last committed entry when too many voters were last found missing, or lost a probe.
     blocked_at: Option<Position>,
     failed_accepts: Option<u64>,
     /// For each new voter that does not vote yet, the time since which it has had its copy.
@@ -382,18 +382,30 @@ impl Leadership {
         Next::Wait(self.timing.progress_every.saturating_sub(elapsed))
     }
 
-    /// A live follower that is stalled may mean that the leader's own link drops large packets.
-    /// Such a leader would stay while its entries are small, so it sends all voters a padded probe
-    /// every 5 s. The answers do not matter: a lost probe holds up the heartbeats behind it, so the
-    /// voters elect another leader. A link that is merely slow suffers nothing.
-    fn try_links(&self, event: Event, facts: &Facts, elapsed: Duration) -> Next {
+    /// The leader's own link may drop large packets if a live follower is stalled, or last answered
+    /// 1 to 5 s ago. The leader then sends all voters a padded probe, at most every 5 s. It sends
+    /// none without such a sign, because a lost one stops a connection that small entries pass.
+    ///
+    /// It pauses if a majority's probes time out, although later heartbeats are answered over new
+    /// connections. A link that is merely slow delays those heartbeats too.
+    fn try_links(&mut self, event: Event, facts: &Facts, elapsed: Duration) -> Next {
+        let Timing { silence_max, election_max, stall_max, progress_every, .. } = self.timing;
         if event == Event::Probed {
-            Next::Wait(self.timing.stall_max.saturating_sub(elapsed))
-        } else if self.stalled(facts).into_iter().any(|id| facts.is_live(id)) {
-            Next::Do(Action::Probe(facts.other_voters(), self.timing.progress_every, Round::Padded))
-        } else {
-            Next::Wait(self.timing.progress_every)
+            let is_lost =
+                |&id: &u64| facts.is_live(id) && self.table.has_timed_out(Rule::Links, id);
+            if facts.unheard_for < silence_max && facts.own.is_majority(is_lost) {
+                self.tenure.pause = Some(Pause::CannotCommit);
+                self.tenure.blocked_at = facts.committed;
+                self.timers.set(Rule::Majority, facts.now + election_max);
+            }
+            return Next::Wait(stall_max.saturating_sub(elapsed));
         }
+        // The usual gap between two heartbeats needs no earlier check.
+        let silence = facts.longest_silence_in(self.timing.verdict_every..stall_max);
+        if silence >= progress_every || self.stalled(facts).iter().any(|id| facts.is_live(*id)) {
+            return Next::Do(Action::Probe(facts.other_voters(), silence_max, Round::Padded));
+        }
+        Next::Wait(progress_every - silence)
     }
 
     /// A leader pauses if no majority has answered for 2 s, so that the followers which it still

@@ -64,6 +64,11 @@ impl PeerTable {
         !matches!(self.replies.get(&(id, rule)), None | Some(Err(Code::DeadlineExceeded)))
     }
 
+    /// Returns whether the rule has probed `id`, and has had no answer in time.
+    pub(super) fn has_timed_out(&self, rule: Rule, id: u64) -> bool {
+        matches!(self.replies.get(&(id, rule)), Some(Err(Code::DeadlineExceeded)))
+    }
+
     /// Returns the answers of the replicas that may belong to `group`.
     pub(super) fn answers(&self, rule: Rule, group: Option<u64>) -> BTreeMap<u64, Standing> {
         let answers = self.replies(rule).filter_map(|(id, reply)| Some((id, reply.clone().ok()?)));

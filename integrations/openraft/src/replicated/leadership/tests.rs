@@ -134,6 +134,55 @@ fn a_leader_whose_link_drops_large_packets_pauses() {
     });
 }
 
+/// Runs until the leader sends padded probes, because a follower's connection has stopped.
+fn stop_one_connection(group: &mut Group) {
+    set_links(group, 1, Link::Cut);
+    expect(group, 650..1_400, |it| it.nodes[&it.leader.node].runs(Rule::Links));
+}
+
+#[test]
+fn a_leader_pauses_if_heartbeats_overtake_the_padded_probes_of_a_majority() {
+    check(None, |group| {
+        group.is_busy = group.rng.below(2) == 0;
+        group.run(secs(1));
+        stop_one_connection(group);
+        set_links(group, group.voters.len() - 1, Link::SmallPacketsOnly);
+        expect(group, 2_000..2_100, |it| it.pause() == Some(Pause::CannotCommit));
+        expect(group, 4_000..4_100, |it| !is_paused(it));
+    });
+}
+
+#[test]
+fn a_cut_follower_of_an_idle_group_causes_one_round_of_padded_probes() {
+    check(None, |group| {
+        group.is_busy = false;
+        group.run(secs(1));
+        stop_one_connection(group);
+        group.run(secs(20));
+        assert_eq!(padded_probes(group), 1);
+    });
+}
+
+#[test]
+fn appends_go_on_if_heartbeats_are_as_late_as_the_padded_probes() {
+    check(None, |group| {
+        stop_one_connection(group);
+        set_links(group, group.voters.len() - 1, Link::Cut);
+        expect_never(group, secs(15), |it| it.pause() == Some(Pause::CannotCommit));
+    });
+}
+
+#[test]
+fn voters_that_are_added_during_the_padded_probes_cause_no_pause() {
+    check(None, |group| {
+        stop_one_connection(group);
+        group.add_node(8);
+        group.add_node(9);
+        group.voters = [group.leader.node, 8, 9].into();
+        expect_never(group, secs(5), is_paused);
+    });
+}
+
 /// A connection that a large packet has stopped is replaced, and then carries heartbeats again.
 #[test]
 fn a_silent_follower_that_returns_during_the_padded_probes_does_not_delay_the_pause() {
@@ -186,7 +235,7 @@ fn a_follower_says_why_it_is_not_ready() {
 }
 
 #[test]
-fn only_a_live_follower_without_progress_causes_padded_probes() {
+fn a_stalled_follower_causes_padded_probes_but_a_slow_or_dead_one_does_not() {
     check(None, |group| {
         let id = group.followers(1)[0];
         for link in [Link::Transferring, Link::Dead] {

@@ -50,6 +50,7 @@ pub(crate) struct Timing {
     /// transaction has two or three syncs, so this forgives syncs of 1.5 s.
     pub(crate) stall_max: Duration,
     /// 1 s: the interval at which a leader looks for progress, so that one late answer is no stall.
+    /// A silence as long causes padded probes. By 1.5 s, a new connection could have ended it.
     pub(super) progress_every: Duration,
 }
 
