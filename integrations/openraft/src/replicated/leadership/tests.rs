@@ -187,12 +187,13 @@ fn voters_that_are_added_during_the_padded_probes_cause_no_pause() {
 #[test]
 fn a_silent_follower_that_returns_during_the_padded_probes_does_not_delay_the_pause() {
     check(None, |group| {
-        set_links(group, group.voters.len() - 1, Link::SmallPacketsOnly);
-        let silent = group.followers(group.voters.len() / 2);
-        silent.iter().for_each(|id| group.node(*id).link = Link::Cut);
-        expect(group, 5_000..9_000, |it| it.nodes[&it.leader.node].runs(Rule::Majority));
-        silent.iter().for_each(|id| group.node(*id).link = Link::SmallPacketsOnly);
-        expect(group, 2_000..2_100, is_paused);
+        // Disks cause the stall, because `Links` would notice a loss of large packets first.
+        let followers = group.followers(group.voters.len() - 1);
+        followers.iter().for_each(|id| group.node(*id).sync_time = HUNG);
+        set_links(group, group.voters.len() / 2, Link::Cut);
+        expect(group, 4_700..9_000, |it| it.nodes[&it.leader.node].runs(Rule::Majority));
+        set_links(group, followers.len(), Link::SmallPacketsOnly);
+        expect(group, 0..2_100, is_paused);
     });
 }
 
@@ -243,7 +244,8 @@ fn a_stalled_follower_causes_padded_probes_but_a_slow_or_dead_one_does_not() {
             expect_never(group, secs(15), |it| padded_probes(it) > 0);
         }
         group.node(id).link = Link::SmallPacketsOnly;
-        expect(group, 0..2_100, |it| padded_probes(it) == 1);
+        expect(group, 0..1_100, |it| it.nodes[&it.leader.node].runs(Rule::Links));
+        expect(group, 2_000..2_100, |it| padded_probes(it) == 1);
         expect(group, 5_000..5_100, |it| padded_probes(it) == 2);
     });
 }
