@@ -161,6 +161,23 @@ fn a_leader_that_commits_only_small_entries_is_replaced_once_a_replica_is_stuck(
     });
 }
 
+/// The probes of such a group outlast the keepalive of their connections.
+#[test]
+#[ignore = "slow"]
+fn a_leader_that_drops_large_packets_is_replaced_within_twenty_long_election_timeouts() {
+    check(0..2, |world| async move {
+        let timeout = secs(10);
+        let group = Group::start(&world, 3, Settings::default().election_timeout(timeout)).await;
+        world.run_for(5 * timeout).await;
+        let [leader, one, _] = group.hosts().await;
+        let large = || put("b", &"1".repeat(4_000));
+        world.now_goes_wrong().lose_packets_over(leader, 1_400);
+        group.on(leader).timeout(timeout).write(large()).await.expect_err("no follower gets it");
+        world.run_for(19 * timeout).await;
+        group.on(one).timeout(secs(1)).write(large()).await.expect("a new leader");
+    });
+}
+
 /// A node refuses the calls that need Raft once its replica has been unready for 5 s.
 #[test]
 #[ignore = "slow"]

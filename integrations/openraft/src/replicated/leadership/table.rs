@@ -59,9 +59,11 @@ impl PeerTable {
         of_rule.map(|((id, _), reply)| (*id, reply))
     }
 
-    /// Returns whether the rule has probed `id`, with any result but a timeout.
+    /// Returns whether the rule has probed `id`, with any result but a timeout or a lost
+    /// connection. The keepalive ends a stopped connection before a long timeout does.
     pub(super) fn has_reached(&self, rule: Rule, id: u64) -> bool {
-        !matches!(self.replies.get(&(id, rule)), None | Some(Err(Code::DeadlineExceeded)))
+        let reply = self.replies.get(&(id, rule));
+        !matches!(reply, None | Some(Err(Code::DeadlineExceeded | Code::ConnectionLost)))
     }
 
     /// Returns whether the rule has probed `id`, and has had no answer in time.
