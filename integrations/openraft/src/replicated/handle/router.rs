@@ -186,8 +186,10 @@ impl Router {
                 Ok(Some(found)) if self.now() < deadline => found,
                 _ if self.peers.runtime.has_ended() => break ended(),
                 _ => {
-                    if refusals.is_empty()
-                        && let Some(leader) = self.finder.answering_since(began)
+                    // A busy leader refuses requests for a moment if its heartbeats are late.
+                    // Its refusal is outdated once it has answered again.
+                    if let Some(leader) = self.finder.answering_since(began)
+                        && refusals.keys().all(|id| *id == leader)
                     {
                         break overloaded(leader, timeout);
                     }
