@@ -66,7 +66,8 @@ impl PeerTable {
         !matches!(reply, None | Some(Err(Code::DeadlineExceeded | Code::ConnectionLost)))
     }
 
-    /// Returns whether the rule has probed `id`, and has had no answer in time.
+    /// Returns whether the rule has probed `id`, and has had no answer in time. A lost connection
+    /// does not count, so that a follower's restart cannot pause a leader that still commits.
     pub(super) fn has_timed_out(&self, rule: Rule, id: u64) -> bool {
         matches!(self.replies.get(&(id, rule)), Some(Err(Code::DeadlineExceeded)))
     }
