@@ -1,15 +1,15 @@
-//! The metadata entries by which the extensions of the releases find each other
-//! (`tests/golden/README.md`).
+//! The metadata entries by which the extensions of the releases find each other, and the answers
+//! that callers and probes rely on (`tests/golden/README.md`).
 
 use std::convert::Infallible;
 use std::time::Duration;
 
-use chinwag::Node;
+use chinwag::{Node, Status, service};
 use chinwag_leases::Leases;
 use chinwag_share::{RegistryExtension, TopicsExtension};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
-use chinwag_store::{Consistency, MemoryStorage, RedbStorage, StoreExtension};
+use chinwag_store::{Consistency, MemoryStorage, RedbStorage, StoreExtension, WriteError};
 
 fn entries(node: &Node, when: &str) -> String {
     let view = node.members();
@@ -59,5 +59,39 @@ fn stalled_parts_announce_themselves_as_in_8102d770() {
         keyspace.put(1, "y", Consistency::None).await.expect_err("the disk hangs");
         world.run_for(secs(15)).await;
         assert_eq!(entries(node, "stalled"), include_str!("../golden/8102d770/metadata.txt"));
+    });
+}
+
+struct Broken;
+
+#[service(name = "broken")]
+impl Broken {
+    #[method(name = "write", needs = ["store"])]
+    async fn write(&self) -> Result<(), Status> {
+        Err(WriteError::Clock.into())
+    }
+}
+
+/// The header by which a member blames itself, and the routes for probes.
+#[test]
+fn a_node_answers_as_in_932c2604() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(2, |_: &Node| Ok::<(), Infallible>(())).await;
+        let condition = nodes[1].condition("store");
+        condition.set_ready();
+        nodes[1].add_service(Broken).expect("added");
+        let client = BrokenClient(nodes[0].client(nodes[1].id()));
+        let status = client.write().await.expect_err("it always fails");
+        let headers = Vec::from_iter(status.headers().iter());
+        let mut text = format!("{:?} with {headers:?}\n", status.code);
+
+        for state in ["ready", "waiting"] {
+            for path in ["/live", "/health", "/ready", "/metrics"] {
+                let answer = nodes[1].http_response(path).expect("a route");
+                text += &format!("{state}: {path} = {} {}\n", answer.status, answer.content_type);
+            }
+            condition.set_waiting("it is catching up");
+        }
+        assert_eq!(text, include_str!("../golden/932c2604/answers.txt"));
     });
 }

@@ -1,18 +1,20 @@
 //! The replay tokens of stories with tokio (`tests/golden/README.md`).
 
+use std::io::{self, Write as _};
 use std::iter::from_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag_sim::disk::Disk;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::net::{TcpListener, TcpStream};
 use chinwag_sim::span::span;
 use chinwag_sim::{Chaos, FaultKind, Process, Supervisor, World, millis, secs};
 use chinwag_tokio::Node;
 use futures_util::future::join_all;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Mutex;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::on;
 use chinwag_tests::reports::{is_replay, nothing, replay, report};
@@ -74,6 +76,42 @@ async fn story_with_chaos(world: World) {
     world.chaos(Chaos::lasting(secs(30)).with(FaultKind::all()));
     world.processes(3, Supervisor::restarting_after(secs(1)), main).await;
     world.at(secs(62)).lasting(secs(2)).kill(world.choose(3));
+    world.run_for(secs(60) - world.now()).await;
+    world.chaos(Chaos::lasting(secs(10)).without([FaultKind::Kill]).exempt([0]));
+    sleep(secs(10)).await;
+    panic!("the story has ended");
+}
+
+/// Runs processes that save and send data, under the chaos of a strict world. Always fails, as
+/// [`story`]. Some faults wait for a send, so the processes have no nodes, whose sends may change.
+async fn strict_story(world: World) {
+    async fn save_and_send(disk: Disk, next: u32) -> io::Result<()> {
+        let mut log = disk.append("log")?;
+        log.write_all(b"order")?;
+        disk.unblock(|| log.sync_data()).await?;
+        TcpStream::connect(format!("node{next}:80")).await?.write_all(&[7; 2_000]).await
+    }
+
+    async fn main(process: Process<()>) -> io::Result<()> {
+        let listener = TcpListener::bind("0.0.0.0:80").await?;
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                _ = timeout(secs(1), stream.read_to_end(&mut Vec::new())).await;
+            }
+        });
+        process.ready(());
+
+        let mut terminated = process.terminated();
+        while timeout(millis(500), &mut terminated).await.is_err() {
+            _ = timeout(secs(1), save_and_send(process.disk(), (process.host() + 1) % 3)).await;
+        }
+        Ok(())
+    }
+    world.strict();
+    world.use_tokio().await;
+    world.spare_hosts(1);
+    world.chaos(Chaos::lasting(secs(30)).with(FaultKind::all()));
+    world.processes(3, Supervisor::restarting_after(secs(1)), main).await;
     world.run_for(secs(60) - world.now()).await;
     world.chaos(Chaos::lasting(secs(10)).without([FaultKind::Kill]).exempt([0]));
     sleep(secs(10)).await;
@@ -169,4 +207,10 @@ fn tokens_with_programs_give_the_same_faults() {
 fn tokens_with_chaos_give_the_same_faults() {
     let recorded = include_str!("../../../golden/7cbe2b11/tokens.txt");
     assert_replays(&reworded(recorded), " it has: ", story_with_chaos);
+}
+
+#[test]
+fn strict_tokens_give_the_same_faults() {
+    let recorded = include_str!("../../../golden/932c2604/tokens.txt");
+    assert_replays(recorded, " it has: ", strict_story);
 }
