@@ -81,6 +81,8 @@ struct Story {
     is_over: bool,
     /// The time until which the node may delay accusations (§4.4.2).
     starved_until: Instant,
+    /// While the node wakes from a pause, the time up to which that was excused (§4.4.1).
+    woke_at: Option<Instant>,
     /// The arrival of the last payload over a live member's connection (§4.18.5).
     heard_at: Instant,
     /// The data centre that the user has set.
@@ -130,6 +132,7 @@ impl Story {
             reached: Reached::default(),
             is_over: false,
             starved_until: Instant::ZERO,
+            woke_at: None,
             heard_at: Instant::ZERO,
             data_center: None,
             is_blocked: false,
@@ -155,9 +158,12 @@ impl Story {
             9 => self.pass(Duration::from_millis(u64::from(input.u8()))),
             10 => self.pass(Duration::from_millis(u64::from(input.u16()))),
             11 => self.pass(Duration::from_secs(u64::from(input.u8()))),
-            // A late timeout, as after a pause of the process.
+            // A late timeout, as after a pause of the process. A claim may have waited for it.
             12 => {
                 self.move_clock(Duration::from_millis(u64::from(input.u16())));
+                if code >= 192 && self.unexcused_pause().is_some() {
+                    self.claim(input);
+                }
                 self.handle_time();
             }
             13 => {
@@ -261,6 +267,7 @@ impl Story {
         if self.gossip_of(head.sender, is_stream) == Origin::Link {
             self.heard_at = self.mono;
         }
+        self.notice_pause();
         if is_stream {
             self.machine.handle_stream(now, mutated::peer(head.sender, from), &bytes);
         } else {
@@ -404,30 +411,53 @@ impl Story {
         }
     }
 
-    fn handle_time(&mut self) {
+    /// Returns the time by which the next input postpones the deadlines, if the node was paused.
+    fn unexcused_pause(&self) -> Option<Duration> {
+        let overdue = self.mono.since(self.machine.poll_timeout()?);
+        let config = self.machine.config();
+        match self.woke_at {
+            Some(woke_at) => Some(self.mono.since(woke_at)),
+            None => (config.pause_guard && overdue > config.probe_timeout_max).then_some(overdue),
+        }
+    }
+
+    /// Excuses a pause in the model, as the machine is about to do for an input (§4.4.1).
+    fn notice_pause(&mut self) {
+        let Some(pause) = self.unexcused_pause() else { return };
+        self.note_starvation();
+        self.woke_at = Some(self.mono);
+        self.checks.sleep(pause);
+        self.model.sleep(i128::try_from(pause.as_nanos()).unwrap_or(i128::MAX));
+    }
+
+    fn note_starvation(&mut self) {
         let overdue =
             self.machine.poll_timeout().map_or(Duration::ZERO, |due| self.mono.since(due));
-        let (before, probed, now) = (self.machine.stats(), self.machine.probed(), self.now());
         let config = self.machine.config();
         if self.machine.live_count() > 16 && overdue > config.probe_timeout_max / 5 {
             self.starved_until = self.mono + config.pause_forgiven;
         }
+    }
+
+    fn handle_time(&mut self) {
+        let pause = self.unexcused_pause();
+        self.note_starvation();
+        self.notice_pause();
+        let is_awake = self.woke_at.take().is_none() || pause.is_none();
+        let (before, probed, now) = (self.machine.stats(), self.machine.probed(), self.now());
         let (step, step_due) = self.machine.silence();
         self.machine.handle_timeout(now);
         let (after, sent) = (self.machine.stats(), self.drain());
         let rounds = || (after.probes - before.probes, after.probes_failed - before.probes_failed);
         log(|| {
             format!(
-                "{} time, overdue {overdue:?}, rounds {:?}, of {probed:?}",
+                "{} time, pause {pause:?}, rounds {:?}, of {probed:?}",
                 self.mono.as_nanos(),
                 rounds()
             )
         });
-        if after.pauses > before.pauses {
-            self.checks.sleep(overdue);
-        }
-        let is_awake = after.pauses == before.pauses;
-        let step_due = if is_awake { step_due } else { step_due + overdue };
+        assert_eq!(is_awake, after.pauses == before.pauses, "§4.4.1: a pause is counted once");
+        let step_due = step_due + pause.unwrap_or_default();
         let is_step_first = probed.is_none_or(|(.., ends)| step_due < ends);
         if is_awake && is_step_first {
             self.take_silence_step(step, step_due, &sent);
@@ -448,7 +478,6 @@ impl Story {
                 self.model.accuse(self.nanos(), life);
             }
         }
-        self.model.sleep(self.nanos(), i128::try_from(overdue.as_nanos()).unwrap_or(i128::MAX));
         if !is_awake || !is_step_first {
             self.take_silence_step(step, step_due, &sent);
         }
@@ -484,17 +513,25 @@ impl Story {
             0..=7 => {
                 let value = input.below(4).to_string();
                 let metadata = Metadata::new().with("dc", &value).expect("short");
+                self.notice_pause();
                 let taken = self.machine.set_metadata(now, metadata).is_ok();
                 self.data_center = Some(value);
                 let expected = self.restate_metadata();
                 assert_eq!(taken, expected, "§4.2, §1.3: metadata is taken until the node leaves");
             }
             8 if input.u8() > 128 => {
+                self.notice_pause();
                 self.machine.leave(now);
                 self.model.leave();
             }
-            9 => self.machine.join(now),
-            10 => self.machine.handle_seeds(now, &[home(2), home(3)]),
+            9 => {
+                self.notice_pause();
+                self.machine.join(now);
+            }
+            10 => {
+                self.notice_pause();
+                self.machine.handle_seeds(now, &[home(2), home(3)]);
+            }
             _ => {}
         }
         self.drain();

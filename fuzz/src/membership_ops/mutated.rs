@@ -73,6 +73,7 @@ impl Story {
             self.reached.meet(state, kind_of(message));
         }
         let now = self.now();
+        self.notice_pause();
         if heard.is_stream {
             self.machine.handle_stream(now, peer(heard.sender, heard.from), &heard.bytes);
         } else {

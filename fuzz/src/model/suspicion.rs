@@ -64,8 +64,7 @@ impl Suspicion {
     }
 
     /// Moves the start and the deadline later by the length of this node's pause (§4.4.1).
-    pub(super) fn sleep(&mut self, now: Nanos, slept: Nanos) {
-        let slept = slept.min(now - self.begun);
+    pub(super) fn sleep(&mut self, slept: Nanos) {
         self.begun += slept;
         self.deadline = self.deadline.later(slept);
     }

@@ -7,7 +7,9 @@ impl Model {
     /// the tested machine's earliest deadline, or 0.
     pub fn pass(&mut self, now: Nanos, overdue: Nanos) {
         self.open.clear();
-        self.sleep(now, overdue);
+        if self.config.pause_guard && overdue > self.config.probe_timeout_max {
+            self.sleep(overdue);
+        }
         // §4.5: "when it runs out, the member is dead".
         while let Some(id) = self.first_to_die(now) {
             self.die(now, id);
@@ -31,13 +33,11 @@ impl Model {
         self.keep_tombstones_max();
     }
 
-    /// Postpones all suspicions if a timer is so `overdue` that the node was paused (§4.4.1).
-    pub fn sleep(&mut self, now: Nanos, overdue: Nanos) {
-        if self.config.pause_guard && overdue > self.config.probe_timeout_max {
-            for record in self.records.values_mut() {
-                if let Some(suspicion) = &mut record.suspicion {
-                    suspicion.sleep(now, overdue);
-                }
+    /// Postpones all suspicions by the time for which the node was paused (§4.4.1).
+    pub fn sleep(&mut self, slept: Nanos) {
+        for record in self.records.values_mut() {
+            if let Some(suspicion) = &mut record.suspicion {
+                suspicion.sleep(slept);
             }
         }
     }

@@ -12,6 +12,7 @@ use chinwag::{Cause, Config, Event, Health, Node, Runtime};
 use chinwag_sim::check::{World, check, millis, secs};
 use chinwag_tests::authority::{Authority, FOR_EVER, reload};
 use chinwag_tests::keys::secret;
+use chinwag_tests::seeds;
 
 use crate::echo::Echo;
 
@@ -255,4 +256,22 @@ impl Runtime for Process {
     fn lookup(&self, name: &str) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
         self.host.lookup(name)
     }
+}
+
+/// §4.4.1: an ack that the node reads after its pause is from before the pause.
+#[test]
+#[ignore = "slow"]
+fn s4_17_a_node_that_was_cut_off_during_its_pause_knows_in_the_usual_time() {
+    check(seeds!(quick: 12, whole: 40), |world| async move {
+        let nodes = cluster(&world, 3).await;
+        let delay = [millis(0), millis(150)][world.choose(2) as usize];
+        world.now_goes_wrong().delay(delay, millis(0));
+        world.run_for(secs(5) + millis(world.choose(1_000).into())).await;
+
+        world.now_goes_wrong().lasting(secs(120)).pause(0);
+        world.run_for(secs(1)).await;
+        world.now_goes_wrong().partition([0], [1, 2]);
+        world.run_for(secs(119 + 10)).await;
+        assert_eq!(nodes[0].health(), Health::CutOff);
+    });
 }

@@ -221,9 +221,9 @@ impl Claims {
         self.table.observe_round_trip(slot, sample, now);
     }
 
-    /// Postpones every running suspicion by the local node's `pause`, which ends `now` (§4.4.1).
-    pub(crate) fn extend_suspicions(&mut self, now: Instant, pause: Duration) {
-        self.suspicions.extend_all(now, pause);
+    /// Postpones every running suspicion by the local node's `pause` (§4.4.1).
+    pub(crate) fn extend_suspicions(&mut self, pause: Duration) {
+        self.suspicions.extend_all(pause);
     }
 
     /// Returns whether `update` only repeats the table's record of another alive member, so that

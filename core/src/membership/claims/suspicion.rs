@@ -138,15 +138,13 @@ impl Suspicions {
         true
     }
 
-    /// Postpones the start and deadline of every suspicion by the `pause` of the local node that
-    /// ends `now` (§4.4.1).
-    pub(crate) fn extend_all(&mut self, now: Instant, pause: Duration) {
+    /// Postpones the start and deadline of every suspicion by the `pause` of the local node
+    /// (§4.4.1).
+    pub(crate) fn extend_all(&mut self, pause: Duration) {
         for (at, slot) in core::mem::take(&mut self.deadlines) {
             if let Some(suspicion) = self.running.get_mut(&slot) {
-                // A node may read an accusation after its pause, and before it notices the pause.
-                let by = pause.min(now.since(suspicion.began));
-                suspicion.began = suspicion.began + by;
-                suspicion.deadline = at + by;
+                suspicion.began = suspicion.began + pause;
+                suspicion.deadline = at + pause;
                 self.deadlines.insert((suspicion.deadline, slot));
             }
         }

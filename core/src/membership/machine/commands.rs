@@ -31,6 +31,7 @@ impl Membership {
     /// # Errors
     /// [`MetadataError::HasLeft`] after [`leave`](Self::leave); nothing changes.
     pub fn set_metadata(&mut self, now: Now, metadata: Metadata) -> Result<(), MetadataError> {
+        self.notice_pause(now);
         if self.has_left() {
             return Err(MetadataError::HasLeft);
         }
@@ -60,6 +61,7 @@ impl Membership {
         addr: impl Into<Address>,
         is_own_host: bool,
     ) -> Result<(), AdvertiseError> {
+        self.notice_pause(now);
         let addr = SocketAddr::from(addr.into());
         if self.has_left() {
             return Err(AdvertiseError::HasLeft);
@@ -81,6 +83,7 @@ impl Membership {
     /// # Errors
     /// [`BroadcastError`]; nothing is sent.
     pub fn broadcast(&mut self, now: Now, payload: &[u8]) -> Result<(), BroadcastError> {
+        self.notice_pause(now);
         if self.has_left() {
             return Err(BroadcastError::HasLeft);
         }
@@ -136,6 +139,7 @@ impl Membership {
     /// and periodically. Without this call, the node waits for others to contact it. A further call
     /// starts the next round at once.
     pub fn join(&mut self, now: Now) {
+        self.notice_pause(now);
         if !self.has_left() {
             self.join.begin_now(now.mono, &self.config);
         }
@@ -145,6 +149,7 @@ impl Membership {
     /// [`Event::LeaveCompleted`](crate::membership::Event::LeaveCompleted) follows when enough
     /// members know. A second call changes nothing.
     pub fn leave(&mut self, now: Now) {
+        self.notice_pause(now);
         if self.has_left() {
             return;
         }
@@ -164,6 +169,7 @@ impl Membership {
     /// # Errors
     /// [`EvictError`]; nothing changes.
     pub fn evict(&mut self, now: Now, id: NodeId) -> Result<(), EvictError> {
+        self.notice_pause(now);
         if self.has_left() {
             return Err(EvictError::HasLeft);
         }
@@ -185,6 +191,7 @@ impl Membership {
     /// unless such a ping is open. Its ack proves that the session is current (`docs/protocol.md`
     /// §2.9). Call this when [`Membership::handle_unproven`] has returned `false`.
     pub fn ask_for_proof(&mut self, now: Now, bytes: &[u8]) {
+        self.notice_pause(now);
         let Ok(header) = Header::decode(&mut Reader::new(bytes)) else { return };
         let (run, table) = (Run { id: header.sender, epoch: header.epoch }, self.claims.table());
         let Some(slot) = table.find_live(run).filter(|&slot| slot != LOCAL && !self.is_done())

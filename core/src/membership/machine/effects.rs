@@ -308,7 +308,7 @@ impl Membership {
         if !is_of_this_run || !judges_itself(&self.config, &self.claims) {
             return false;
         }
-        if self.lateness(now).is_some() {
+        if self.is_waking() {
             self.fitness.excuse();
         }
         let (inputs, is_news) =

@@ -1,7 +1,6 @@
 //! The inputs of the machine: payloads, outcomes of connections, and time.
 
 use core::net::SocketAddr;
-use core::time::Duration;
 
 use crate::address::Address;
 use crate::id::{Epoch, NodeId};
@@ -13,7 +12,7 @@ use crate::membership::shared::outbox::{Body, Destination, Intent, Plane};
 use crate::membership::shared::pings::Purpose;
 use crate::membership::table::LOCAL;
 use crate::membership::{Dialed, Membership, StreamPeer, TimeoutReason};
-use crate::time::{Instant, Now};
+use crate::time::Now;
 use crate::wire::Reader;
 use crate::wire::datagram::{self, HEADER_LEN, Header, Message, Next, Run};
 
@@ -22,6 +21,7 @@ impl Membership {
     /// another cluster's fence is only counted or reported. A malformed message ends the reading,
     /// and the messages before it still count.
     pub fn handle_datagram(&mut self, now: Now, from: impl Into<Address>, bytes: &[u8]) {
+        self.notice_pause(now);
         self.out.stats.datagrams_in += 1;
         self.out.stats.datagram_bytes_in += bytes.len() as u64;
         let reply = Destination::new(from.into().into(), None);
@@ -72,6 +72,7 @@ impl Membership {
     /// Handles a gossip frame received over a connection from `peer`. Drops a payload whose header
     /// names another sender.
     pub fn handle_stream(&mut self, now: Now, peer: StreamPeer, bytes: &[u8]) {
+        self.notice_pause(now);
         self.out.stats.streams_in += 1;
         self.out.stats.stream_bytes_in += bytes.len() as u64;
         let reply = Destination { addr: peer.addr, id: Some(peer.id), epoch: Some(peer.epoch) };
@@ -81,12 +82,14 @@ impl Membership {
     /// Reports that the hello of the peer at `from` named another cluster, `cluster`. The caller
     /// has already closed the connection.
     pub fn handle_foreign_hello(&mut self, now: Now, from: SocketAddr, cluster: &str) {
+        self.notice_pause(now);
         self.foreign.hear(&mut context!(self, now), from, Some(cluster));
     }
 
     /// Handles a connection to `addr` that was refused (ECONNREFUSED), so no process listens there.
     /// Do not report other dial failures here, because they are no evidence.
     pub fn handle_refused(&mut self, now: Now, addr: impl Into<Address>) {
+        self.notice_pause(now);
         let addr = SocketAddr::from(addr.into());
         self.contact.refused(self.claims.table(), addr);
         self.checks.refused(addr, now.mono + self.prober.round_trip.refusal_wait());
@@ -97,6 +100,7 @@ impl Membership {
     /// crash. Do not call it if either side sent a go-away, or if this side gave up on the
     /// connection.
     pub fn handle_lost(&mut self, now: Now, peer: StreamPeer) {
+        self.notice_pause(now);
         let run = Run { id: peer.id, epoch: peer.epoch };
         let ping_wait = self.prober.round_trip.refusal_wait();
         let cx = context!(self, now);
@@ -110,6 +114,7 @@ impl Membership {
     /// A firewall cannot cause such an end. Without this report, a node whose peers are all killed
     /// at once needs as long as for their silence (`docs/protocol.md` §4.15.10).
     pub fn handle_closed(&mut self, now: Now, peer: StreamPeer) {
+        self.notice_pause(now);
         let cx = context!(self, now);
         if let Some(slot) = cx.table.find_live(Run { id: peer.id, epoch: peer.epoch }) {
             self.crashes.outage.handle_closed(&cx, cx.table.addr(slot).ip());
@@ -119,6 +124,7 @@ impl Membership {
 
     /// Handles the outcome of a dial that [`poll_dial`](Self::poll_dial) requested.
     pub fn handle_dialed(&mut self, now: Now, addr: SocketAddr, dialed: Dialed) {
+        self.notice_pause(now);
         if self.is_done() {
             return;
         }
@@ -138,6 +144,7 @@ impl Membership {
     /// Of more than [`SEEDS_MAX`](crate::membership::SEEDS_MAX) addresses, each round takes the
     /// next batch.
     pub fn handle_seeds(&mut self, now: Now, addrs: &[SocketAddr]) {
+        self.notice_pause(now);
         if !self.has_left() {
             let mut cx = context!(self, now);
             self.join.set_seeds(&mut cx, addrs);
@@ -158,6 +165,7 @@ impl Membership {
     /// Handles a stream to `to` that could not be opened, or broke before a frame was sent. Table
     /// exchanges and transfers with `to` fail at once.
     pub fn handle_stream_failed(&mut self, now: Now, to: Destination) {
+        self.notice_pause(now);
         let mut cx = context!(self, now);
         if self.sync.stream_failed(&mut cx, to) {
             self.join.tried(now.mono);
@@ -168,14 +176,13 @@ impl Membership {
     /// once.
     pub fn handle_timeout(&mut self, now: Now) {
         let mut next = self.next_timeout();
-        if let Some((due, _)) = next {
-            let (late, others) = (now.mono.since(due), self.live_count());
-            self.prober.starvation.handle_timer(now.mono, late, others, &self.config);
-        }
-        if let Some(late) = next.and_then(|(due, _)| self.lateness_of(due, now)) {
-            self.excuse_pause(now, late);
+        let Some((due, _)) = next else { return };
+        self.note_lateness(now, now.mono.since(due));
+        if self.is_waking() {
+            self.finish_waking(now);
             next = self.next_timeout();
         }
+
         // Every handler moves its deadline past `now` or cancels it, so the loop ends. Each reason
         // needs one pass, although many suspicions and tombstones may be due.
         while let Some((_, reason)) = next.filter(|&(at, _)| at <= now.mono) {
@@ -207,40 +214,6 @@ impl Membership {
             }
             next = self.next_timeout();
         }
-    }
-
-    /// Compensates for a pause of the local node that made its timers `late` (§4.4). Acks may be
-    /// waiting unread in its sockets, so deadlines are postponed, and running probes and tests end
-    /// without a verdict.
-    fn excuse_pause(&mut self, now: Now, late: Duration) {
-        self.out.stats.pauses += 1;
-        self.prober.awareness.worse();
-        self.claims.extend_suspicions(now.mono, late);
-        // Relayed pings that are overdue get no nack.
-        self.pings.retain(|ping| ping.due().is_none_or(|due| due > now.mono));
-        self.checks.extend_all(late);
-        self.roll_call.abandon();
-        self.fallback.abandon();
-        self.fitness.excuse();
-        self.contact.extend(late);
-        self.silence.extend(late);
-        if !self.has_left() {
-            self.prober.probe.abandon(now.mono + self.config.probe_timeout_min);
-        }
-        let ping_wait = self.prober.round_trip.refusal_wait();
-        self.crashes.handle_pause(&context!(self, now), ping_wait);
-        self.carry_out_refusals(now);
-    }
-
-    /// Returns how overdue the earliest timer is, if that is enough to count as a pause of the
-    /// local node.
-    pub(super) fn lateness(&self, now: Now) -> Option<Duration> {
-        self.lateness_of(self.poll_timeout()?, now)
-    }
-
-    fn lateness_of(&self, due: Instant, now: Now) -> Option<Duration> {
-        let late = now.mono.since(due);
-        (self.config.pause_guard && late > self.config.probe_timeout_max).then_some(late)
     }
 
     fn on_gossip_due(&mut self, now: Now) {

@@ -5,6 +5,7 @@ mod effects;
 mod input;
 mod messages;
 mod output;
+mod pause;
 mod roll_calls;
 #[cfg(test)]
 mod tests;
@@ -43,7 +44,7 @@ use crate::membership::{
 };
 use crate::rng::Rng;
 use crate::rpc::{self, Connection, Hello, Receiver, Side};
-use crate::time::Now;
+use crate::time::{Instant, Now};
 use crate::wire::{REFUSAL_COUNTS, VERSION_MAX, VERSION_MIN};
 
 /// The membership state machine of one node. See the [module](crate::membership) for the loop that
@@ -78,6 +79,8 @@ pub struct Membership {
     pub(super) reconnect: Reconnect,
     pub(super) leave: Leave,
     pub(super) foreign: Foreigners,
+    /// While the node wakes from a pause, the time up to which its deadlines were postponed.
+    woke_at: Option<Instant>,
 }
 
 /// Returns the version byte of the local record: the supported protocol versions, and a flag if a
@@ -144,6 +147,7 @@ impl Membership {
             reconnect: Reconnect::default(),
             leave: Leave::default(),
             foreign: Foreigners::default(),
+            woke_at: None,
             rng,
             config,
         })

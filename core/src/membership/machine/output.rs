@@ -61,6 +61,8 @@ impl Membership {
             first.offer(Some(self.prober.probe.due()), TimeoutReason::Probe);
             first.offer(Some(self.silence.due()), TimeoutReason::Silence);
         }
+        // A node that wakes from a pause has its probe to end.
+        first.offer(self.woke_at, TimeoutReason::Probe);
         first.offer(self.claims.suspicions().next_deadline(), TimeoutReason::Suspicion);
         first.offer(self.pings.due(), TimeoutReason::Relay);
         first.offer(self.checks.due(), TimeoutReason::Check);

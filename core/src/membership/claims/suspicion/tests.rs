@@ -251,7 +251,7 @@ fn extending_moves_every_deadline_and_keeps_what_is_left_to_shrink() {
         running.start(slot, suspicion(&config, 100, &ids(1..=u64::from(slot))));
     }
     let before: Vec<_> = running.deadlines.iter().map(|&(at, slot)| (at + secs(5), slot)).collect();
-    running.extend_all(BEGAN + secs(5), secs(5));
+    running.extend_all(secs(5));
     assert_eq!(running.deadlines.iter().copied().collect::<Vec<_>>(), before);
     // A later confirmation computes the deadline from the shifted start.
     assert!(running.confirm(1, SUBJECT, &ids([2])));
@@ -261,15 +261,6 @@ fn extending_moves_every_deadline_and_keeps_what_is_left_to_shrink() {
         running.cancel(slot);
     }
     assert_eq!(running.next_deadline(), None, "none is left behind");
-}
-
-#[test]
-fn a_pause_does_not_prolong_a_suspicion_that_began_after_it() {
-    let mut running = Suspicions::default();
-    running.start(1, suspicion(&eight(), 100, &ids([1])));
-    let before = running.next_deadline();
-    running.extend_all(BEGAN, secs(209));
-    assert_eq!(running.next_deadline(), before);
 }
 
 #[test]
@@ -292,7 +283,7 @@ fn suspicions_run_out_in_order() {
         model.push((running.get(slot).unwrap().deadline, slot));
         if step % 50 == 0 {
             now = now + secs(1);
-            running.extend_all(now, secs(1));
+            running.extend_all(secs(1));
             model.iter_mut().for_each(|(at, _)| *at = *at + secs(1));
         }
         model.sort_unstable();

@@ -13,6 +13,24 @@ use crate::rng::Rng;
 use crate::wire::datagram::encode;
 use crate::wire::update::{Details, Update};
 
+/// §4.4.1: the node reads an accusation after its pause, and before it handles a timeout.
+#[test]
+fn a_pause_does_not_prolong_a_suspicion_that_began_after_it() {
+    let mut net = Net::converged(5, Config::lan(), 5);
+    let epoch = net.hosts[4].machine.local().epoch;
+    let accusation = Forge::of(&net, 1).accusation(id(4), epoch, Incarnation::ZERO, &[id(1)]);
+    let mut now = net.with(0, |_, now| now);
+    now.mono = now.mono + secs(209);
+
+    let machine = &mut net.hosts[0].machine;
+    machine.handle_datagram(now, addr(1), &accusation);
+    let deadline = machine.claims.suspicions().next_deadline().expect("host 4 is a suspect");
+    assert!(machine.poll_timeout() <= Some(now.mono), "the pause has yet to end");
+    machine.handle_timeout(now);
+    assert_eq!(machine.claims.suspicions().next_deadline(), Some(deadline));
+    assert_eq!(machine.stats().pauses, 1);
+}
+
 /// §4.4.1, §4.1: the node must not mistake the age of a gossiped tombstone for a pause of its own.
 #[test]
 fn a_reported_age_is_no_pause() {
