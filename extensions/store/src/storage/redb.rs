@@ -15,6 +15,7 @@ mod error;
 mod file;
 mod layout;
 mod lease;
+mod pacing;
 mod reads;
 mod recent;
 #[cfg(feature = "sim")]
@@ -45,6 +46,7 @@ use crate::storage::Storage;
 pub use error::RedbError;
 use file::StoreFile;
 use lease::Lease;
+use pacing::Pacing;
 use recent::Database;
 use writer::{Job, Write};
 
@@ -75,7 +77,7 @@ const READS_MAX: usize = 256;
 /// If the disk is merely full, the documents of a file with a journal stay readable, but
 /// [`load_mark`](Storage::load_mark) fails. Once there is room, the storage reopens its file at the
 /// next [`save_mark`](Storage::save_mark), which a store tries each second. Other calls wait
-/// meanwhile.
+/// meanwhile. It spends at most a fifth of the time on that.
 ///
 /// Opening reads and checks the whole file, so damage is an error then and not a wrong result
 /// later. That includes the last commit, unless a crash came just after it and took the journal's
@@ -146,19 +148,29 @@ impl RedbStorage {
             } else {
                 create(&path, head)?;
             }
-            Self::start(Medium::file(&path)?, cache_len, path)
+            Self::start(Medium::file(&path)?, cache_len, path, Pacing::by_real_time())
         })
     }
 
     /// Opens the storage, and starts its writer thread.
-    fn start(medium: Medium, cache_len: usize, path: PathBuf) -> Result<Self, RedbError> {
-        let mut storage = Self::without_threads(medium, cache_len, path)?;
+    fn start(
+        medium: Medium,
+        cache_len: usize,
+        path: PathBuf,
+        pacing: Pacing,
+    ) -> Result<Self, RedbError> {
+        let mut storage = Self::without_threads(medium, cache_len, path, pacing)?;
         storage.jobs = storage.lease.clone().map(|it| writer::start(it, JOBS_MAX)).transpose()?;
         Ok(storage)
     }
 
-    fn without_threads(medium: Medium, cache_len: usize, path: PathBuf) -> Result<Self, RedbError> {
-        let file = StoreFile::open(medium, cache_len)?;
+    fn without_threads(
+        medium: Medium,
+        cache_len: usize,
+        path: PathBuf,
+        pacing: Pacing,
+    ) -> Result<Self, RedbError> {
+        let file = StoreFile::open(medium, cache_len, pacing)?;
         if file.is_merely_full() {
             tracing::warn!(
                 target: "chinwag::store",

@@ -7,6 +7,7 @@ use chinwag_journal::{FullFile, Medium, OpenError};
 
 use super::error::RedbError;
 use super::layout;
+use super::pacing::Pacing;
 use super::recent::{Database, Recent};
 use crate::model::lock;
 
@@ -17,6 +18,7 @@ pub(super) struct StoreFile {
     /// The error for calls after a failure of the disk.
     refusal: Mutex<Option<RedbError>>,
     cache_len: usize,
+    pacing: Pacing,
 }
 
 enum State {
@@ -28,10 +30,14 @@ enum State {
 }
 
 impl StoreFile {
-    pub(super) fn open(medium: Medium, cache_len: usize) -> Result<Self, RedbError> {
+    pub(super) fn open(
+        medium: Medium,
+        cache_len: usize,
+        pacing: Pacing,
+    ) -> Result<Self, RedbError> {
         let database = finish_opening(Database::open(medium, cache_len, layout::prepare))?;
         let state = RwLock::new(State::Open(database));
-        Ok(Self { state, refusal: Mutex::default(), cache_len })
+        Ok(Self { state, refusal: Mutex::default(), cache_len, pacing })
     }
 
     /// Fails after a disk error from which the file has not recovered.
@@ -87,7 +93,7 @@ impl StoreFile {
             }
             State::Broken(error) => return Err(error.clone()),
         };
-        self.reopen(&file)
+        self.pacing.run(|| self.reopen(&file))?
     }
 
     /// Fails if the next start would not find `file`, because its new writes would then be lost.

@@ -8,7 +8,7 @@ use chinwag_sim::disk::{Disk, File};
 use futures_util::FutureExt as _;
 use redb::StorageBackend;
 
-use super::{CACHE_LEN_DEFAULT, RedbError, RedbStorage, initialize};
+use super::{CACHE_LEN_DEFAULT, Pacing, RedbError, RedbStorage, initialize};
 
 impl RedbStorage {
     /// Opens the file like [`RedbStorage::open`], but on a simulated disk. Requires the feature
@@ -40,7 +40,7 @@ impl RedbStorage {
         // Sync at every start: the process that created the file may have died before syncing it.
         disk.sync_dir(path.parent().unwrap_or(Path::new("")))?;
         let medium = medium(disk.clone(), Backend::new(disk.open(&path)?)?);
-        let mut storage = Self::without_threads(medium, CACHE_LEN_DEFAULT, path)?;
+        let mut storage = Self::without_threads(medium, CACHE_LEN_DEFAULT, path, Pacing::none())?;
         storage.disk = Some(disk.clone());
         Ok(storage)
     }

@@ -233,7 +233,7 @@ impl Disk {
         if self.len()? == 0 {
             initialize(self.clone(), Some(Head::random(64 << 10)))?;
         }
-        RedbStorage::start(Medium::threaded(self.clone()), CACHE, PathBuf::new())
+        RedbStorage::start(Medium::threaded(self.clone()), CACHE, PathBuf::new(), Pacing::none())
     }
 
     fn change(&self) -> io::Result<()> {
@@ -457,7 +457,8 @@ fn it_reads_as_a_storage_in_memory_across_checkpoints_and_starts() {
     let model = crate::MemoryStorage::new();
     for first in (0..1_500).step_by(50) {
         let medium = Medium::inline(disk.clone());
-        let storage = RedbStorage::without_threads(medium, CACHE, PathBuf::new()).expect("opened");
+        let storage = RedbStorage::without_threads(medium, CACHE, PathBuf::new(), Pacing::none())
+            .expect("opened");
         for seed in first..first + 50 {
             assert_eq!(block_on(step(&storage, seed)), block_on(step(&model, seed)), "{seed}");
         }
@@ -470,7 +471,8 @@ fn the_golden_file_is_read_whole_and_its_journal_is_written_alike() {
     let disk = Disk::new();
     initialize(disk.clone(), Some(Head::SIMULATED)).expect("created");
     let medium = Medium::inline(disk.clone());
-    let storage = RedbStorage::without_threads(medium, CACHE, PathBuf::new()).expect("opened");
+    let storage = RedbStorage::without_threads(medium, CACHE, PathBuf::new(), Pacing::none())
+        .expect("opened");
     let keys = Vec::from_iter((0..13).map(Key::from));
     let mut documents = Vec::from_iter((0..13).map(|n| document(u64::from(n) + 5, &[n; 1_000])));
     documents[12].value = None;

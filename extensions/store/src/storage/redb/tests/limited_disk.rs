@@ -9,13 +9,13 @@ use std::time::Duration;
 use chinwag_journal::{Head, Medium};
 use redb::StorageBackend;
 
-use crate::storage::redb::{CACHE_LEN_DEFAULT, RedbStorage, initialize};
+use crate::storage::redb::{CACHE_LEN_DEFAULT, Pacing, RedbStorage, initialize};
 
 pub(super) const PAGE_LEN: usize = 4_096;
 /// The most adjacent pages that one operation writes.
 const OPERATION_PAGES_MAX: usize = 64;
 
-/// Reads come from the page cache, and cost nothing. A sync writes all dirty pages.
+/// Reads come from the page cache, and cost no real time. A sync writes all dirty pages.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LimitedDisk(Arc<Mutex<State>>);
 
@@ -30,6 +30,11 @@ pub(super) struct State {
     pub(super) operation_time: Duration,
     /// The most pages that one sync has written.
     pub(super) largest_sync: usize,
+    /// Whether each sync of a written page fails for a lack of space.
+    pub(super) is_full_at_sync: bool,
+    /// The simulated time, and the part of it that each read takes.
+    pub(super) now: Duration,
+    pub(super) read_time: Duration,
 }
 
 impl LimitedDisk {
@@ -42,7 +47,9 @@ impl LimitedDisk {
 
     pub(super) fn open(&self) -> RedbStorage {
         let medium = Medium::threaded(self.clone());
-        RedbStorage::start(medium, CACHE_LEN_DEFAULT, PathBuf::new()).expect("it opens")
+        let disk = self.clone();
+        let pacing = Pacing::new(move || disk.state().now);
+        RedbStorage::start(medium, CACHE_LEN_DEFAULT, PathBuf::new(), pacing).expect("it opens")
     }
 
     /// Returns a copy of the disk, as a kill at this moment would leave it.
@@ -66,7 +73,8 @@ impl StorageBackend for LimitedDisk {
     }
 
     fn read(&self, offset: u64, mut out: &mut [u8]) -> io::Result<()> {
-        let state = self.state();
+        let mut state = self.state();
+        state.now = state.now + state.read_time;
         let mut at = usize::try_from(offset).map_err(io::Error::other)?;
         while !out.is_empty() {
             let page = state.pages.get(&(at / PAGE_LEN)).map_or(&[0; PAGE_LEN], |page| &**page);
@@ -86,6 +94,9 @@ impl StorageBackend for LimitedDisk {
     fn sync_data(&self) -> io::Result<()> {
         let mut state = self.state();
         let dirty = Vec::from_iter(std::mem::take(&mut state.dirty));
+        if state.is_full_at_sync && !dirty.is_empty() {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         state.largest_sync = state.largest_sync.max(dirty.len());
         let runs = dirty.chunk_by(|page, next| page + 1 == *next);
         let writes = runs.flat_map(|run| run.chunks(OPERATION_PAGES_MAX));

@@ -257,3 +257,45 @@ async fn timed<T>(work: impl Future<Output = T>) -> (T, Duration) {
     let began = std::time::Instant::now();
     (work.await, began.elapsed())
 }
+
+/// Saves a mark once in each simulated second, as a replica does. Returns the time that the storage
+/// has taken in `time`, or `None` as soon as it works.
+fn probe_for(disk: &LimitedDisk, storage: &RedbStorage, time: Duration) -> Option<Duration> {
+    let end = disk.state().now + time;
+    let mut busy = Duration::ZERO;
+    while disk.state().now < end {
+        disk.state().now += Duration::from_secs(1);
+        let began = disk.state().now;
+        let error = block_on(storage.save_mark("probe", "x".into())).err()?;
+        assert!(error.is_recoverable(), "{error}");
+        busy += disk.state().now - began;
+    }
+    Some(busy)
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_disk_that_is_full_only_at_a_sync_is_read_for_a_fifth_of_the_time() {
+    for (format, disk) in formats() {
+        let storage = disk.open();
+        write(&storage, 0..2_000, &value(1)).expect("there is room");
+        drop(storage);
+
+        disk.state().read_time = Duration::from_millis(10);
+        let storage = disk.open();
+        let opening = disk.state().now;
+        assert!(opening > Duration::from_millis(500), "{format}: opening takes {opening:?}");
+
+        disk.state().is_full_at_sync = true;
+        write(&storage, 0..1, &value(2)).expect_err("the disk is full");
+        let time = Duration::from_secs(120);
+        let busy = probe_for(&disk, &storage, time).expect("the disk is full");
+        // The pause after the last reopening may lie beyond `time`.
+        assert!(busy <= time / 5 + opening, "{format}: {busy:?}, {opening:?} for each opening");
+
+        disk.state().is_full_at_sync = false;
+        assert_eq!(probe_for(&disk, &storage, Duration::from_secs(30)), None, "{format}");
+        write(&storage, 0..1, &value(3)).expect("it has recovered");
+        assert_eq!(block_on(storage.scan("k", None, 5_000)).expect("read").len(), 2_000);
+    }
+}
