@@ -152,7 +152,7 @@ fn found(first_seed: u64, trouble: fn(&World), open: fn(Disk) -> Mutant) -> Stri
         check(first_seed..first_seed + 200, |world| async move {
             // Only values are compared, because users cannot see that a tombstone is missing.
             let looked_at = |document: &Document| !document.is_tombstone();
-            let scene = Scene { looked_at, ..Scene::new(trouble, open) };
+            let scene = Scene { looked_at, rewrites: false, ..Scene::new(trouble, open) };
             users_write_and_things_go_wrong(&world, scene).await;
         });
     };

@@ -4,6 +4,7 @@
 mod under_chaos;
 
 use std::collections::BTreeMap;
+use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
 
@@ -162,4 +163,36 @@ fn a_file_that_has_gone_back_is_noticed() {
     let failed = catch_unwind(AssertUnwindSafe(|| check(0..1, story))).expect_err("it fails");
     let text = failed.downcast_ref::<String>().expect("a text");
     assert!(text.contains("was acknowledged"), "{text}");
+}
+
+/// The store creates its tables in a database that has none. After a commit with one phase, redb
+/// would adopt the next commit even if its sync has failed.
+#[test]
+#[ignore = "slow"]
+fn the_first_commits_survive_a_failed_sync_a_start_and_a_power_cut() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("empty.redb");
+    drop(redb::Database::create(&path).expect("created"));
+    let empty = &std::fs::read(path).expect("read");
+
+    check(0..40, |world| async move {
+        world.cluster(1, chinwag_tests::reports::nothing).await;
+        let disk = world.disk(0);
+        let mut file = disk.create("store").expect("created");
+        file.write_all(empty).and_then(|()| file.sync_all()).expect("saved");
+        drop(file);
+
+        let storage = RedbStorage::open_simulated(&disk, "store").expect("it opens");
+        world.now_goes_wrong().lasting(secs(2)).disk(0, DiskFault::FailingSyncs);
+        world.run_for(secs(1)).await;
+        while storage.save_mark("mark", vec![7; 20_000].into()).await.is_ok() {}
+        drop(storage);
+        world.run_for(secs(2)).await;
+
+        let restarted = RedbStorage::open_simulated(&disk, "store").expect("it opens again");
+        world.now_goes_wrong().lasting(secs(1)).power_off(0);
+        world.run_for(secs(2)).await;
+        drop(restarted);
+        RedbStorage::open_simulated(&world.disk(0), "store").expect("the file is damaged");
+    });
 }

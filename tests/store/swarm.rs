@@ -14,6 +14,7 @@ use chinwag_tests::seeds;
 
 use super::cluster::{Disk, Disks, Stores, alike_within, quick};
 use super::oracle::{Past, UserLog};
+use super::rewriting::{self, Rewrites};
 
 const HOSTS: usize = 5;
 const KEYS: u32 = 6;
@@ -113,12 +114,15 @@ pub(crate) struct Scene<S> {
     /// Whether replicas that are away for some seconds, or leave, are forgotten (PROTOCOL.md
     /// §6.8.6).
     pub(crate) forgets: bool,
+    /// Whether a drawn host also has a writer that abandons writes.
+    pub(crate) rewrites: bool,
 }
 
 impl<S> Scene<S> {
     /// Returns a scene in which no disk is lost and no replica is forgotten.
     pub(crate) fn new(trouble: fn(&World), open: fn(Disk) -> S) -> Self {
-        Self { trouble, open, loses_disks: false, looked_at: |_| true, forgets: false }
+        let looked_at = |_: &Document| true;
+        Self { trouble, open, loses_disks: false, looked_at, forgets: false, rewrites: true }
     }
 }
 
@@ -153,7 +157,7 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
     world: &World,
     scene: Scene<S>,
 ) -> Met {
-    let Scene { trouble, open, loses_disks, looked_at, forgets } = scene;
+    let Scene { trouble, open, loses_disks, looked_at, forgets, rewrites } = scene;
     let (disks, losers) = (Disks::default(), Arc::new(Mutex::new(BTreeSet::new())));
     let starts = Mutex::new(BTreeMap::new());
     let called_back = Arc::new(AtomicU64::new(0));
@@ -175,13 +179,22 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
     let stores = Stores::start(world, HOSTS, boot, configure).await;
     trouble(world);
     let user_log = Arc::new(Mutex::new(UserLog::default()));
+    let rewritten = Arc::new(Rewrites::default());
+    if rewrites {
+        let host = world.choose(u32::try_from(HOSTS).expect("few"));
+        let runtime = world.node(host).expect("no fault has begun").runtime();
+        rewritten.spawn(&runtime, &stores.at(host as usize).expect("it runs"), millis(200));
+    }
     users_write(world, &stores, &user_log).await;
+    rewritten.stop();
     world.calm().converges_within(secs(200)).await;
     // Pending operations finish, and nodes notice the connections that the faults have broken.
     world.run_for(secs(40)).await;
     let up = |host: &usize| world.node(u32::try_from(*host).expect("few")).is_some();
     let hosts: Vec<usize> = (0..HOSTS).filter(up).collect();
-    let held = alike_within(world, &disks, &hosts, secs(60), looked_at).await;
+    let mut held = alike_within(world, &disks, &hosts, secs(60), looked_at).await;
+    held.retain(|(keyspace, _), _| keyspace != rewriting::KEYSPACE);
+    rewritten.assert_none_undone();
     let losers = losers.lock().expect("whole").clone();
     // A host that is still down excuses the loss of the writes that only it holds.
     let down = (0..HOSTS).filter(|host| !up(host)).map(|host| NodeId::new(host as u64 + 1));

@@ -11,6 +11,7 @@ use chinwag_tests::{chaos, seeds};
 
 use super::{HOSTS, KEYS, Promises, open, write_on};
 use crate::oracle::{Past, UserLog};
+use crate::rewriting::Rewrites;
 use crate::swarm::operate;
 
 #[derive(Default)]
@@ -19,6 +20,7 @@ struct Records {
     promises: Promises,
     /// The operations on the keyspace `users`.
     user_log: Arc<Mutex<UserLog>>,
+    rewrites: Arc<Rewrites>,
     stores: Mutex<BTreeMap<NodeId, Store>>,
     is_over: AtomicBool,
 }
@@ -34,6 +36,9 @@ async fn serve(world: World, node: Node, records: Arc<Records>) -> chaos::Failur
     let extension = extension.replicas_at_least(HOSTS as usize);
     let store = node.add_extension(extension.exchange_interval(secs(2))).await?;
     records.stores.lock().expect("whole").insert(node.id(), store.clone());
+    if world.choose(3) == 0 {
+        records.rewrites.spawn(&node.runtime(), &store, secs(1));
+    }
     loop {
         node.sleep(millis(600)).await;
         storage.load_mark("any").await?;
@@ -65,7 +70,9 @@ fn no_acknowledged_write_is_lost() {
         chaos::until_all_are_ready(&world, HOSTS).await;
         world.run_for(secs(2)).await;
         records.is_over.store(true, Relaxed);
+        records.rewrites.stop();
         world.run_for(secs(40)).await;
+        records.rewrites.assert_none_undone();
 
         let promised = records.promises.lock().expect("whole").clone();
         let stores = std::mem::take(&mut *records.stores.lock().expect("whole"));

@@ -41,7 +41,8 @@ impl StoreExtension {
     ///
     /// A write waits for its turn for as long as the storage completes earlier ones, so it can take
     /// longer than this. Once the storage has completed no write for this long, all writes fail
-    /// until it does.
+    /// until it does. The replica is then unready too, but not before 5 s. So with a longer timeout
+    /// it notices a hung disk later.
     ///
     /// A message of an exchange (a comparison of two replicas) has up to about 4 MiB and may take
     /// twelve times as long. Raise the timeout for links below 1 Mbit/s.

@@ -17,9 +17,9 @@ pub(crate) const NAME: &str = "store";
 /// The time between two writes that find out whether a storage that has failed works again.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The longest time that a working storage takes for a write. A transaction has up to three syncs,
-/// so this forgives syncs of 1.5 s.
-const STALL_MAX: Duration = Duration::from_secs(5);
+/// The time that a working storage may take for a write, however short the `timeout` is. A
+/// transaction has up to three syncs, so this forgives syncs of 1.5 s.
+const STALL_FORGIVEN: Duration = Duration::from_secs(5);
 
 /// The way in which a replica has ended while its node goes on.
 #[derive(Clone, Copy)]
@@ -51,7 +51,8 @@ impl Replica {
     /// as long as the disk hangs.
     async fn check_storage(self: &Arc<Self>) {
         let local = self.me;
-        let stall = self.stall(STALL_MAX);
+        let stall_max = self.config.timeout.max(STALL_FORGIVEN);
+        let stall = self.stall(stall_max);
         if let Some(error) = &stall {
             tracing::warn!(target: "chinwag::store", %local, "{error}");
             self.counters().storage_errors += 1;
@@ -67,7 +68,7 @@ impl Replica {
             for keyspace in self.keyspaces() {
                 let Ok(()) = self.make_sure(&keyspace).await else { return };
             }
-            if took < STALL_MAX {
+            if took < stall_max {
                 *lock(&self.failure) = None;
                 self.keep_advertised();
             }

@@ -2,6 +2,7 @@
 //! documents.
 
 mod arriving;
+pub(crate) mod batch;
 mod cache;
 mod changing;
 pub(crate) mod condition;

@@ -2,14 +2,15 @@
 //! purges.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 
 use chinwag::protocol::id::{fnv1a, fnv1a_from};
 use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::batch::Batch;
 use super::error::{LimitError, WriteError};
 use super::queue::{Caller, Entered, Turn};
 use super::{Failure, Gate, Replica};
@@ -24,26 +25,6 @@ use crate::roster::badge::Badge;
 use crate::roster::claims::later;
 use crate::roster::keepers::Record;
 use crate::storage::any::StorageError;
-
-/// The values of a local write. `None` deletes its key.
-pub(crate) struct Batch {
-    pub(crate) values: Vec<(Key, Option<Bytes>)>,
-    /// In a group, a handle for each value that lives while its caller waits. Otherwise empty.
-    pub(crate) callers: Vec<Weak<()>>,
-}
-
-impl Batch {
-    /// Removes the values whose callers have given up, and returns their positions. Such a caller
-    /// may have written its key again, and the batch would overwrite that later write.
-    fn drop_cancelled(&mut self) -> Vec<usize> {
-        let is_cancelled = |at: &usize| self.callers[*at].strong_count() == 0;
-        let cancelled: Vec<usize> = (0..self.callers.len()).filter(is_cancelled).collect();
-        for at in cancelled.iter().rev() {
-            self.values.remove(*at);
-        }
-        cancelled
-    }
-}
 
 /// A local write that is durable.
 pub(crate) struct Kept {
@@ -171,7 +152,7 @@ impl Replica {
 
     /// Waits for the turn of a local user's `batch`, assigns its versions, and stores it durably
     /// (PROTOCOL.md §6.1.7, §6.2.2). Then calls `kept` with the documents, even if the user has
-    /// stopped waiting. In that case the result of `kept` is dropped.
+    /// stopped waiting since they got their versions. In that case the result of `kept` is dropped.
     pub(crate) async fn write<T: Send + 'static>(
         self: &Arc<Self>,
         name: &str,
@@ -250,9 +231,19 @@ impl Replica {
         if !self.make_room(keyspace) {
             return Err(LimitError::Keyspaces.into());
         }
-        let cancelled = batch.drop_cancelled();
-        let chosen = self.shelf(keyspace, |shelf| self.choose(shelf, wall, batch.values));
+
+        // One lock covers both steps. So a write that begins after a caller has stopped waiting
+        // finds that caller's version reserved, or the caller's value is left out.
+        let (cancelled, chosen) = self.shelf(keyspace, |shelf| {
+            let cancelled = batch.remove_cancelled();
+            (cancelled, self.choose(shelf, wall, batch.values))
+        });
         let documents = chosen.ok_or(WriteError::Exhausted)?;
+        if documents.is_empty() && !cancelled.is_empty() {
+            // No caller reads this result.
+            return Err(WriteError::Closed);
+        }
+
         turn.note_versions();
         let stored = self.store(keyspace, &documents).await;
         self.shelf(keyspace, |shelf| {

@@ -39,6 +39,18 @@ impl State {
         });
         self.keeping.keepers.merge(records.collect());
     }
+
+    /// Releases a joining replica's time under an earlier version, unless the voters had entered it
+    /// before it lost its seat (PROTOCOL.md §6.9.6).
+    ///
+    /// Purges have not waited for such a replica. But once it is seated again, the voters take it
+    /// for one of those that [`Self::enter_earlier_voters`] is for, and it would pass for intact.
+    /// So call this before it gets a seat, and after it has merged its keepers with the voters'.
+    pub(crate) fn release_unprotected_term(&mut self) {
+        if self.join.is_joining && self.own_record().admission.term == 0 {
+            self.keeping.keepers.merge(vec![(self.own_id(), Record::of_new_replica())]);
+        }
+    }
 }
 
 impl Census<'_> {

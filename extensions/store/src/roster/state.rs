@@ -69,6 +69,10 @@ impl State {
         let mut state = Self { me, keeping: keeping.unwrap_or_default(), ledger, agreement, join };
         state.join.is_joining |= state.roster().exists() && !state.is_seated();
         state.enter_keepers();
+        if state.is_seated() {
+            // Releases up to 0.1.9 take a seat without this step.
+            state.release_unprotected_term();
+        }
         state
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::protocol::time::{Instant, WallTime};
-use chinwag::{Client, Code, Handler, HeadersError, Message, NodeId, Reply, State, Status};
+use chinwag::{Client, Code, Handler, HeadersError, Message, Node, NodeId, Reply, State, Status};
 
 use super::evidence::{self, RequestId};
 use super::service::StoreService;
@@ -21,6 +21,11 @@ pub(crate) const NOT_A_REPLICA: &str = "the caller is not a replica in the membe
 
 /// The delay before retrying a call that was refused with `NOT_A_REPLICA`.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
+
+/// Returns a client whose calls to `peer` end at `until`, whatever the node's `call_timeout` is.
+pub(crate) fn client(node: &Node, peer: NodeId, until: Instant) -> Client<StoreService> {
+    node.client(peer).without_timeout().until(until)
+}
 
 /// Sends `message` to a replica, with `badge` (the local phase and roster id) in a header. The
 /// badge must have been taken before the message's documents were read.
@@ -70,7 +75,7 @@ where
 /// their rosters differ, both adopt the newer one.
 pub(crate) async fn hail(replica: &Replica, peer: NodeId, until: Instant) -> Result<(), Status> {
     // Keep only the client, so that waiting for the reply does not keep the node alive.
-    let client = replica.node()?.client::<StoreService>(peer).until(until);
+    let client = client(&replica.node()?, peer, until);
     let (_, _, badge) = until_admitted(replica, || ask_roots(replica, &client)).await?;
     if replica.state().agrees(&badge) { Ok(()) } else { greet(replica, peer, until).await }
 }
@@ -107,7 +112,7 @@ pub(crate) async fn agree(
     (motion, request): (&Motion, RequestId),
     until: Instant,
 ) -> Result<(Vote, Badge), Status> {
-    let client = replica.node()?.client::<StoreService>(peer).until(until);
+    let client = client(&replica.node()?, peer, until);
     let message = Agree { roster: roster.to_claim(), motion: motion.into() };
     let ask = || async {
         let call = client.request::<Agree>(&message);

@@ -19,6 +19,7 @@ use super::{acceptor, peers};
 use crate::replica::Failure;
 use crate::replica::wire::{Motion, Vote};
 use crate::roster::changes::Intent;
+use crate::roster::state::State;
 use crate::roster::{Change, Origin, Roster, RosterId};
 
 /// The upper bound of the random back-off after the first failed ballot. It doubles with each
@@ -130,6 +131,9 @@ impl Proposer {
         let is_joining = removes.is_none() && replica.is_joining();
         if is_joining && !shared.readiness.could_vote_without(&BTreeSet::new())? {
             return Ok(idle);
+        }
+        if is_joining {
+            replica.amend(State::release_unprotected_term).await?;
         }
         let must_wait = is_joining && !self.greetings.allows_seat(&shared).await?;
         let chosen = if must_wait { None } else { self.propose(removes, next).await? };

@@ -20,8 +20,8 @@ use crate::model::key::Key;
 use crate::model::limits::{BATCH_LEN_MAX, BATCH_MAX, KEY_LEN_MAX};
 use crate::model::lock;
 use crate::replica::Failure;
+use crate::replica::batch::{Batch, Callers};
 use crate::replica::error::{ReadError, WriteError};
-use crate::replica::taking::Batch;
 
 /// The most operations in a group.
 const GROUP_MAX: usize = 256;
@@ -123,7 +123,8 @@ impl Keyspace {
         level: Consistency,
     ) -> Vec<Result<Written, WriteError>> {
         let (values, callers) = all.into_iter().unzip();
-        self.write_each(Batch { values, callers }, level).await.unwrap_or_default()
+        let batch = Batch { values, callers: Callers::Each(callers) };
+        self.write_each(batch, level).await.unwrap_or_default()
     }
 
     async fn read_group(self, keys: Vec<Key>, level: Consistency) -> Vec<Got> {

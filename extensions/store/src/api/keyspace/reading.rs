@@ -20,7 +20,6 @@ use crate::roster::count::Counted;
 use crate::storage::any::StorageError;
 use crate::sync::peers;
 use crate::sync::selection::{Access, Plan};
-use crate::sync::service::StoreService;
 
 /// The parameters of one attempt to read keys from other replicas, shared by its requests to each
 /// peer.
@@ -166,7 +165,8 @@ impl Reading<'_> {
     /// that are older on `peer` are queued for sending to it (PROTOCOL.md §6.3.5).
     async fn ask(&self, peer: NodeId) -> Result<Answer, Status> {
         let Self { keyspace: Keyspace { shared, name, .. }, node, plan, until, asked, .. } = *self;
-        let (client, replica) = (node.client::<StoreService>(peer).until(until), &shared.replica);
+        let client = peers::client(node, peer, until);
+        let replica = &shared.replica;
         let (begun, mut answer, mut at) = (node.now().mono, Answer::default(), 0);
         while at < asked.len() {
             let keys = asked[at..].iter().map(|(key, version)| Named::new(key, *version)).collect();

@@ -1,5 +1,7 @@
 //! Writes at a consistency level (PROTOCOL.md §6.3.1 to §6.3.4).
 
+use std::sync::Arc;
+
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, Consistency, Node, NodeId, SelectError, Status};
 use futures_util::FutureExt as _;
@@ -10,9 +12,10 @@ use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::model::limits::{BATCH_LEN_MAX, VALUE_LEN_MAX};
 use crate::replica::Failure;
+use crate::replica::batch::{Batch, Callers};
 use crate::replica::error::{LimitError, TooFew, WriteError};
 use crate::replica::queue::Caller;
-use crate::replica::taking::{Batch, Kept};
+use crate::replica::taking::Kept;
 use crate::replica::wire::{ArchivedReplicateReply, Doc, FreshnessClaim, Replicate, Ticket};
 use crate::roster::badge::Badge;
 use crate::roster::census::Census;
@@ -20,7 +23,6 @@ use crate::roster::count::Counted;
 use crate::storage::any::StorageError;
 use crate::sync::peers;
 use crate::sync::selection::{Access, Plan};
-use crate::sync::service::StoreService;
 
 /// The result of a successful write or delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,7 +89,8 @@ impl Keyspace {
             Box::pin(self.announce(until)).await?;
         }
         let mut caller = shared.replica.queue.caller();
-        let batch = Batch { values, callers: Vec::new() };
+        let waiting = Arc::new(());
+        let batch = Batch { values, callers: Callers::One(Arc::downgrade(&waiting)) };
         let written = match self.store(node, batch, &mut caller).await {
             Ok((stored, mut rest)) => {
                 stored.sending(self, &stored.documents).finish(level, plan, &mut rest).await
@@ -363,7 +366,7 @@ impl Sending<'_> {
         let Keyspace { shared, name, .. } = self.keyspace;
         let replica = &shared.replica;
         let begun = self.node.now().mono;
-        let client = self.node.client::<StoreService>(peer).until(self.until);
+        let client = peers::client(self.node, peer, self.until);
         let documents = self.documents.iter().map(|(key, it)| Doc::new(key, it)).collect();
         let (origin, mut badge) = self.origin;
         let mut message = Replicate { origin, keyspace: name.to_string(), documents };

@@ -1,0 +1,48 @@
+//! [`Batch`]: the values of a local write, and the callers that wait for them.
+//!
+//! A write gets its versions in a task of the node, which outlives its caller. A caller that has
+//! stopped waiting may have written the same key again. So its value is left out unless it has its
+//! version by then (PROTOCOL.md §6.2.6).
+
+use std::sync::Weak;
+
+use chinwag::Bytes;
+
+use crate::model::key::Key;
+
+pub(crate) struct Batch {
+    /// The keys and their new values. `None` deletes its key.
+    pub(crate) values: Vec<(Key, Option<Bytes>)>,
+    pub(crate) callers: Callers,
+}
+
+/// Handles that live while the callers of a batch wait.
+pub(crate) enum Callers {
+    /// One caller has written all values.
+    One(Weak<()>),
+    /// The batch is a group, and each value has its own caller.
+    Each(Vec<Weak<()>>),
+}
+
+impl Batch {
+    /// Removes the values whose callers have stopped waiting, and returns their positions in
+    /// ascending order.
+    pub(super) fn remove_cancelled(&mut self) -> Vec<usize> {
+        let positions = 0..self.values.len();
+        let cancelled = Vec::from_iter(positions.filter(|at| self.callers.has_cancelled(*at)));
+        for at in cancelled.iter().rev() {
+            self.values.remove(*at);
+        }
+        cancelled
+    }
+}
+
+impl Callers {
+    fn has_cancelled(&self, position: usize) -> bool {
+        let caller = match self {
+            Self::One(caller) => caller,
+            Self::Each(callers) => &callers[position],
+        };
+        caller.strong_count() == 0
+    }
+}
