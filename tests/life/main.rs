@@ -11,6 +11,7 @@ mod late_guards;
 mod leave;
 mod member_faults;
 mod own_work;
+mod raised_settings;
 mod readiness;
 mod revocation;
 mod run;
