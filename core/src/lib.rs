@@ -2,8 +2,9 @@
 //! alive, share one causal clock, and call each other's services. This crate is its protocol as
 //! pure state machines: bytes and time go in, bytes and events come out.
 //!
-//! A program that wants a cluster adds `chinwag-tokio`, `chinwag-smol` or `chinwag-async-std`,
-//! which drive this crate on sockets. Add this crate itself to write a driver of your own.
+//! A program that wants a cluster adds `chinwag-tokio`, `chinwag-smol`, `chinwag-compio` or
+//! `chinwag-async-std`, which drive this crate on sockets. Add this crate itself to write a driver
+//! of your own.
 //!
 //! Two nodes that meet, with nothing but this crate:
 //!
