@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chinwag::protocol::rng::Rng;
+use chinwag::protocol::time::Instant;
 
 use crate::callers::{Queues, Write, run, run_while};
 use crate::search::{Breach, Excuse, search};
@@ -11,6 +12,8 @@ use crate::workload::{Client, Cluster, Part, Pattern, Workload, pick, pick_milli
 
 /// The most writes of an overload. It bounds the time of one seed.
 const WRITES_MAX: u32 = 20_000;
+/// The time after an overload or a stall by which all must be normal.
+const RECOVERY: Duration = Duration::from_secs(10);
 
 #[test]
 #[ignore = "slow"]
@@ -165,9 +168,41 @@ fn overload(rng: &mut Rng) -> (Workload, Duration) {
             stream.timeout = (2 * patience).max(Duration::from_secs(10));
             stream.drops_after = Some(patience);
         }
-        let later = Client { start: duration + patience + Duration::from_secs(10), ..single };
+        let later = Client { start: duration + patience + RECOVERY, ..single };
         if count <= WRITES_MAX {
             return (Workload { cluster, clients: vec![stream, later] }, duration);
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn raft_is_normal_10_s_after_a_stall_that_has_failed_writes() {
+    search(0..40, |rng| {
+        let workload = stalled_stream(rng);
+        let cluster = workload.cluster;
+        let normal_at = Instant::ZERO + cluster.stall_at + cluster.stall + RECOVERY;
+        let mut failed = run(&workload, Queues::Real);
+        failed.retain(|write| write.took.is_none() && write.called_at >= normal_at);
+        let what = format!("stall: writes still fail at {:?}", failed.last()?.called_at);
+        Some(Breach { what, excuse: None, workload })
+    });
+}
+
+/// Returns a stream of up to half of Raft's capacity, with a stall that outlasts its timeout.
+fn stalled_stream(rng: &mut Rng) -> Workload {
+    loop {
+        let mut cluster = Cluster::draw(rng);
+        let single = Client::draw(rng, cluster);
+        let timeout = pick_millis(rng, &[500, 2_000, 5_000]);
+        cluster.stall_at = pick_millis(rng, &[0, 1_000, 5_000]);
+        cluster.stall = timeout + pick_millis(rng, &[1_000, 5_000]);
+        let interval = (2 * cluster.interval(single)).max(pick_millis(rng, &[5, 10, 100]));
+        let duration = cluster.stall_at + cluster.stall + RECOVERY + timeout;
+        let count = u32::try_from(duration.as_nanos() / interval.as_nanos()).expect("few");
+        let stream = Client { pattern: Pattern::Stream(interval), count, timeout, ..single };
+        if cluster.part != Part::Store && timeout >= 10 * cluster.unloaded(single) {
+            return Workload { cluster, clients: vec![stream] };
         }
     }
 }

@@ -56,7 +56,8 @@ impl Model for Raft {
         let now = events.now;
         let Write { client, called_at, .. } = writes[number];
         let way = self.cluster.way();
-        let len = client.size as usize;
+        // As in the leader, the bytes of a lone voter do not count.
+        let len = if self.cluster.voters == 1 { 0 } else { client.size as usize };
         match step {
             Step::Call => {
                 self.handle.enter(number, Request { len, timeout: client.timeout }, events);
@@ -80,7 +81,7 @@ impl Model for Raft {
             Step::Replicate => self.disk.push(number, Duration::ZERO, events),
             Step::Replicated => {
                 for saved in self.disk.advance(events) {
-                    events.push(now + self.cluster.round_trip, Step::Commit, saved);
+                    events.push(now + self.cluster.commit_trip(), Step::Commit, saved);
                 }
             }
             Step::Commit => {

@@ -27,6 +27,8 @@ pub(crate) enum Part {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cluster {
     pub(crate) part: Part,
+    /// The number of Raft's voters. All disks and links are alike, so two behave as three do.
+    pub(crate) voters: u32,
     /// Whether Raft's handle is on another node than the leader.
     pub(crate) is_remote: bool,
     pub(crate) round_trip: Duration,
@@ -70,6 +72,7 @@ impl Cluster {
     pub(crate) fn draw(rng: &mut Rng) -> Self {
         Self {
             part: pick(rng, &[Part::Raft, Part::Shard, Part::Store]),
+            voters: pick(rng, &[1, 2, 3]),
             is_remote: pick(rng, &[false, true]),
             round_trip: pick_millis(rng, &[0, 1, 10, 50, 100, 220, 300]),
             sync: pick_millis(rng, &[1, 1, 5, 20, 100, 400]),
@@ -83,8 +86,16 @@ impl Cluster {
     /// Returns the time for which a command occupies the link. A leader has about one batch of
     /// 1 MiB on its way to a follower.
     pub(crate) fn link_time(self, len: u32) -> Duration {
+        if self.voters == 1 {
+            return Duration::ZERO;
+        }
         let by_batches = (self.round_trip + self.sync) * len / (1 << 20);
         by_batches.max(Duration::from_secs(1) * len / self.bandwidth)
+    }
+
+    /// Returns the time that Raft's leader waits for the network in each commit.
+    pub(crate) fn commit_trip(self) -> Duration {
+        if self.voters == 1 { Duration::ZERO } else { self.round_trip }
     }
 
     /// Returns the time from the handle to Raft's leader.
@@ -97,7 +108,7 @@ impl Cluster {
         let once = self.sync + client.cost;
         match self.part {
             Part::Store => self.round_trip + 2 * once,
-            _ => self.round_trip + once + 2 * self.way() + self.link_time(client.size),
+            _ => self.commit_trip() + once + 2 * self.way() + self.link_time(client.size),
         }
     }
 

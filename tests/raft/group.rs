@@ -14,7 +14,13 @@ use crate::machine::{Map, put};
 pub(crate) const VOTERS: [u64; 3] = [1, 2, 3];
 pub(crate) const FILE: &str = "data/raft";
 
-/// A replica on each host, of which the first three vote.
+/// Returns the founders of a seeded program's group. Any three seeds in a row have three, one and
+/// two of them.
+pub(crate) fn voters_of(seed: u64) -> &'static [u64] {
+    &VOTERS[..[3, 1, 2][(seed % 3) as usize]]
+}
+
+/// A replica on each host. By default, the first three vote.
 pub(crate) struct Group {
     world: World,
     replicas: Handles<(Replicated<Map>, Map)>,
@@ -22,13 +28,23 @@ pub(crate) struct Group {
 
 impl Group {
     pub(crate) async fn start(world: &World, hosts: usize, settings: Settings) -> Self {
+        Self::with_voters(world, hosts, &VOTERS, settings).await
+    }
+
+    pub(crate) async fn with_voters(
+        world: &World,
+        hosts: usize,
+        voters: &'static [u64],
+        settings: Settings,
+    ) -> Self {
         let own = world.clone();
         let boot = move |node: Node| {
             let disk = own.disk_of(&node);
             let log = RedbLog::open_simulated(&disk, FILE).expect("it opens");
             async move {
                 let map = Map::working_on(disk);
-                let started = Replicated::start_with(&node, VOTERS, log, map.clone(), settings);
+                let voters = voters.iter().copied();
+                let started = Replicated::start_with(&node, voters, log, map.clone(), settings);
                 started.await.map(|handle| (handle, map))
             }
         };

@@ -10,7 +10,7 @@ use chinwag_sim::{World, check, millis, secs};
 use futures_lite::future::{or, zip};
 use futures_util::future::join_all;
 
-use crate::group::{Group, VOTERS, host, is_ready};
+use crate::group::{Group, VOTERS, host, is_ready, voters_of};
 use crate::machine::{Command, Map, put};
 
 /// A client that repeats one command.
@@ -145,6 +145,32 @@ fn one_stall_of_all_disks_fails_no_worker() {
             }
         };
         assert_none(&zip(client.workers(200, secs(20)), stall).await.0);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_group_of_any_size_is_normal_10_s_after_its_disks_have_hung() {
+    check(0..3, |world| async move {
+        let voters = voters_of(world.seed());
+        let group = Group::with_voters(&world, voters.len(), voters, Settings::default()).await;
+        group.on(0).write(put("a", "0")).await.expect("the group forms");
+        for host in voters.iter().copied().map(host) {
+            let slow = DiskFault::SlowSyncs(millis(20));
+            world.now_goes_wrong().lasting(secs(1)).disk(host, slow);
+            let hang = world.at(world.now() + secs(1)).lasting(secs(3));
+            hang.disk(host, DiskFault::SlowSyncs(Duration::MAX));
+            world.at(world.now() + millis(4_001)).disk(host, slow);
+        }
+
+        let client = Client::new(&world, group.on(0).timeout(secs(2)), put("a", "1"));
+        let afterwards = async {
+            world.run_for(secs(14)).await;
+            client.stream(500, millis(10)).await
+        };
+        let (meanwhile, afterwards) = zip(client.stream(1_400, millis(10)), afterwards).await;
+        assert!(!meanwhile.is_empty(), "the hang outlasts the timeout");
+        assert_none(&afterwards);
     });
 }
 

@@ -137,7 +137,8 @@ impl Backlog {
         // A backlog that suits still hastier callers would leave the group idle between commits.
         demand.patience.take_if(|it| *it < self.steps_time() / 2);
         let recent = self.recent(now);
-        if load.len as f64 >= len_max(recent, demand) {
+        // The writes of a lone voter count no bytes, so its measured rate and this limit are zero.
+        if load.len as f64 > len_max(recent, demand) {
             return false;
         }
         self.must_skip_steps(demand)
