@@ -11,7 +11,7 @@ use chinwag_sim::history::{Completion, History, KeyValue, KeyValueOp};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::{chaos, seeds};
 
-use crate::group::{VOTERS, host};
+use crate::group::{VOTERS, host, id, voters_of};
 use crate::log::open_either;
 use crate::machine::{Command, Map};
 
@@ -19,15 +19,22 @@ const HOSTS: u32 = 4;
 const KEYS: u32 = 4;
 
 /// Runs the replica of a node, and starts it again after a failure of the disk.
-async fn run_replica(node: chinwag::WeakNode, disk: Disk, map: Map, has_journal: bool) {
+async fn run_replica(
+    node: chinwag::WeakNode,
+    voters: &'static [u64],
+    disk: Disk,
+    map: Map,
+    has_journal: bool,
+) {
     // The log is so short that a replica which was away needs a snapshot.
     let (runtime, settings) = (node.runtime(), Settings::default().snapshot_every(20));
     loop {
         let end = match (open_either(&disk, has_journal), node.upgrade()) {
             (Ok(log), Some(node)) => {
                 map.clear();
+                let voters = voters.iter().copied();
                 let started =
-                    Replicated::start_with(&node, VOTERS, log, map.clone(), settings).await;
+                    Replicated::start_with(&node, voters, log, map.clone(), settings).await;
                 drop(node);
                 match started {
                     Ok(handle) => Some(handle.stopped().await),
@@ -53,7 +60,14 @@ async fn clients_under_faults(world: &World, reads_locally: bool) -> History<Key
         let map = Map::default();
         // In every other seed, one replica has the format of release 0.1.6.
         let has_journal = own.seed().is_multiple_of(2) || node.id().get() != 1;
-        node.spawn(run_replica(node.downgrade(), own.disk_of(node), map.clone(), has_journal));
+        let voters = voters_of(own.seed());
+        node.spawn(run_replica(
+            node.downgrade(),
+            voters,
+            own.disk_of(node),
+            map.clone(),
+            has_journal,
+        ));
         let handle = Replicated::client(node, VOTERS).timeout(secs(1));
         node.spawn(each.clone().run(node.runtime(), handle, map));
         Ok::<(), String>(())
@@ -91,8 +105,7 @@ async fn clients_under_faults(world: &World, reads_locally: bool) -> History<Key
             world.swarm(secs(4));
         }
         if let Some((handle, node)) = handle().filter(|_| round % 2 == 1) {
-            let left_out = u64::from(world.choose(HOSTS + 1));
-            let voters = (1..=u64::from(HOSTS)).filter(move |&id| id != left_out);
+            let voters = draw_voters(world);
             node.spawn(async move { _ = handle.timeout(secs(3)).set_voters(voters).await });
         }
         let victim = leader().await.filter(|_| world.choose(3) > 0).unwrap_or(world.choose(HOSTS));
@@ -112,6 +125,13 @@ async fn clients_under_faults(world: &World, reads_locally: bool) -> History<Key
     // The group recovers without help, and has lost nothing.
     workload.read_all(&handle().expect("all run").0.timeout(secs(120))).await;
     workload.history
+}
+
+/// Returns the ids of one or more hosts.
+fn draw_voters(world: &World) -> Vec<u64> {
+    let first = world.choose(HOSTS);
+    let count = 1 + world.choose(HOSTS);
+    (first..first + count).map(|host| id(host % HOSTS)).collect()
 }
 
 pub(crate) fn goes_wrong(world: &World, host: u32) {
@@ -181,7 +201,7 @@ impl Workload {
 #[test]
 #[ignore = "slow"]
 fn clients_see_one_order_whatever_goes_wrong() {
-    check(0..2, |world| async move {
+    check(0..3, |world| async move {
         let history = clients_under_faults(&world, false).await;
         history.check().unwrap_or_else(|error| panic!("{error}"));
         let operations = history.operations();
@@ -209,7 +229,8 @@ async fn serve(world: World, node: Node, workload: Workload) -> chaos::Failure {
     let replica = async {
         let log = open_either(&world.disk_of(&node), has_journal)?;
         let settings = Settings::default().snapshot_every(20);
-        let replica = Replicated::start_with(&node, VOTERS, log, map, settings).await?;
+        let voters = voters_of(world.seed()).iter().copied();
+        let replica = Replicated::start_with(&node, voters, log, map, settings).await?;
         chaos::Failure::Err(replica.stopped().await.into())
     };
     replica.await.inspect_err(|end| assert!(end.to_string().contains("simulated disk"), "{end}"))

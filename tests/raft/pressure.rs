@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 
 use self::cluster::Cluster;
 use self::plan::{GivingUp, Part, Plan, Pressure, Route};
+use crate::group::VOTERS;
 
 #[test]
 #[ignore = "slow"]
@@ -31,7 +32,8 @@ fn of_30_writes_a_second_16_succeed_if_apply_manages_20() {
     {
         check(0..1, move |world| async move {
             let pressure = Pressure::Overload { percent: 150 };
-            let plan = Plan { part: Part::Raft, pressure, rate: 20, route, giving_up };
+            let plan =
+                Plan { part: Part::Raft, pressure, rate: 20, route, giving_up, voters: &VOTERS };
             let successes = apply(&world, plan, secs(5)).await;
             assert!(successes >= 16 * 65, "{successes} under {plan:?}");
         });
@@ -45,7 +47,14 @@ fn needs_refuses_no_call_while_all_syncs_are_slow() {
         check(0..1, move |world| async move {
             let pressure = Pressure::SlowSyncs(millis(1_500));
             let giving_up = GivingUp::ByDeadline;
-            let plan = Plan { part, pressure, rate: 25, route: Route::Service, giving_up };
+            let plan = Plan {
+                part,
+                pressure,
+                rate: 25,
+                route: Route::Service,
+                giving_up,
+                voters: &VOTERS,
+            };
             assert_eq!(apply(&world, plan, secs(10)).await, plan.writes());
         });
     }
@@ -99,7 +108,10 @@ async fn apply(world: &World, plan: Plan, recovery: Duration) -> u32 {
 fn assert_no_voter_is_missing(cluster: &Cluster, plan: Plan) {
     for node in &cluster.nodes {
         for (name, part) in node.parts().all() {
-            let missing = node.runtime().enter(|| part.status()).expect("it runs").missing;
+            let status = node.runtime().enter(|| part.status()).expect("it runs");
+            // A replica that is no voter names itself.
+            let missing =
+                Vec::from_iter(status.voters.iter().flat_map(|ids| ids & &status.missing));
             assert!(missing.is_empty(), "{name} misses the voters {missing:?} under {plan:?}");
         }
     }

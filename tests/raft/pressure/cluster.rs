@@ -163,11 +163,13 @@ async fn boot(
     let keyspace = node.add_extension(store.replicas_at_least(3)).await?.keyspace("k")?;
 
     let log = RedbLog::open_simulated(&files, FILE)?;
-    let mut raft = Replicated::start(&node, VOTERS, log, Map::working_on(files.clone())).await?;
+    let voters = plan.voters.iter().copied();
+    let mut raft =
+        Replicated::start(&node, voters.clone(), log, Map::working_on(files.clone())).await?;
     if plan.part == Part::Shard {
         let log = RedbLog::open_simulated(&files, "shard")?;
         let settings = Settings::default().shard(1);
-        raft = Replicated::start_with(&node, VOTERS, log, Map::working_on(files), settings).await?;
+        raft = Replicated::start_with(&node, voters, log, Map::working_on(files), settings).await?;
     }
 
     let slots = node.add_extension(Leases::voters(VOTERS)).await?.spread("slots", SLOTS)?;

@@ -5,6 +5,8 @@ use std::time::Duration;
 use chinwag::protocol::rng::Rng;
 use chinwag_sim::{millis, secs};
 
+use crate::group::voters_of;
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Plan {
     pub(super) part: Part,
@@ -13,6 +15,8 @@ pub(super) struct Plan {
     pub(super) rate: u32,
     pub(super) route: Route,
     pub(super) giving_up: GivingUp,
+    /// The voters of Raft.
+    pub(super) voters: &'static [u64],
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +69,7 @@ impl Plan {
             rate: pick(rng, [10, 20, 25]),
             route: pick(rng, [Route::Node(host), Route::AllNodes, Route::Service]),
             giving_up: pick(rng, [GivingUp::ByDeadline, GivingUp::ByCancelling]),
+            voters: voters_of(seed),
         }
     }
 
