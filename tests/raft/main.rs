@@ -27,6 +27,7 @@ mod rollout;
 mod runtime;
 mod sessions;
 mod shards;
+mod timeouts;
 mod transfers;
 mod upstream;
 mod watching;

@@ -155,3 +155,23 @@ fn a_group_without_the_wrapper_refuses_sessions() {
         assert!(!error.may_have_run() && error.message.contains("without `Once`"), "{error}");
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_timeout_that_covers_an_outage_lets_the_write_succeed_once() {
+    check(0..1, |world| async move {
+        let group = Group::start(&world).await;
+        let client = group.on(CLIENT);
+        add(&client, 1).await.expect("written");
+        let patient = client.timeout(secs(60));
+        for follower in (0..3).filter(|&host| host != group.leader) {
+            world.now_goes_wrong().lasting(secs(30)).pause(follower);
+        }
+        world.run_for(millis(1)).await;
+
+        let (by_default, raised) = zip(add(&client, 2), add(&patient, 3)).await;
+        assert!(by_default.expect_err("no leader answers within 10 s").may_have_run());
+        raised.expect("the majority returns in time");
+        assert_eq!(group.counted().await.into_iter().filter(|id| *id == 3).count(), 1);
+    });
+}

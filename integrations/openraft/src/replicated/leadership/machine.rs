@@ -123,7 +123,7 @@ impl Leadership {
             self.timers.set(Rule::Progress, facts.now);
             self.timers.set(Rule::Links, facts.now);
             self.timers.set(Rule::Majority, facts.now + self.timing.silence_max);
-        } else if has_recovered {
+        } else if has_recovered || self.has_stood_still(facts.now) {
             self.tenure.pause = None;
             self.timers.set(Rule::Majority, facts.now + self.timing.silence_max);
         }
@@ -195,6 +195,12 @@ impl Leadership {
     fn silent_voters(&self, facts: &Facts) -> Ids {
         let is_silent = |id: &u64| facts.silence(*id) >= self.timing.silence_max;
         facts.other_voters().into_iter().filter(is_silent).collect()
+    }
+
+    /// Returns whether this process has stood still, so that it has sent no heartbeats that the
+    /// followers could have answered. A leader must try one before it counts as unheard.
+    fn has_stood_still(&self, now: Instant) -> bool {
+        self.tenure.pause.is_none() && now.since(self.poll_timeout()) >= self.timing.silence_max / 2
     }
 
     fn step(&mut self, rule: Rule, event: Event, facts: &Facts) -> Option<(Rule, Action)> {
