@@ -4,12 +4,15 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use chinwag::{Node, Status, service};
+use chinwag::{Code, Node, Status, service};
 use chinwag_leases::Leases;
 use chinwag_share::{RegistryExtension, TopicsExtension};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
 use chinwag_store::{Consistency, MemoryStorage, RedbStorage, StoreExtension, WriteError};
+use chinwag_tests::life::desk::PeerClient;
+
+use crate::cluster::{bare, in_last_handler};
 
 fn entries(node: &Node, when: &str) -> String {
     let view = node.members();
@@ -93,5 +96,21 @@ fn a_node_answers_as_in_932c2604() {
             condition.set_waiting("it is catching up");
         }
         assert_eq!(text, include_str!("../golden/932c2604/answers.txt"));
+    });
+}
+
+/// The balanced callers of release 0.1.9 compare this text.
+#[test]
+fn a_leaving_node_refuses_calls_as_in_932c2604() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 2).await;
+        let leaver = PeerClient(nodes[0].client(2));
+        let job = async move {
+            let refusal = leaver.ping().await.expect_err("the leaver refuses it");
+            assert_eq!(refusal.code, Code::Unavailable);
+            assert_eq!(refusal.message, "the called node is leaving");
+            Ok(())
+        };
+        in_last_handler(&world, &nodes[1], job).await;
     });
 }

@@ -13,7 +13,7 @@ use super::history::Claim;
 use super::replica::{Replica, Shards};
 use super::state::shell::services::Named;
 use super::state::{Snapshots, Summary};
-use super::wire::{Ballot, Ids, Outcome, Position, Probe, Report, Standing};
+use super::wire::{Ballot, Ids, OVERLOADED, Outcome, Position, Probe, Report, Standing};
 use crate::log::{Mark, encode};
 use crate::{RedbLog, Replicated, Settings, StateMachine, verbatim};
 
@@ -100,6 +100,12 @@ fn the_answers_of_a_leader_are_read_whole() {
     assert_eq!((report.leader, report.term, &*later, &*never), (1, 3, "later", "never"));
     assert_eq!((report.voters, report.ready), ([1, 2, 3].into(), [1, 2].into()));
     assert_eq!(report.behind, [(1, 0), (2, 0), (3, 152)].into());
+}
+
+/// The handles of release 0.1.9 compare this text, and repeat a write after any other.
+#[test]
+fn an_overloaded_leader_answers_with_the_text_of_the_release() {
+    assert_eq!(OVERLOADED, "it gets more writes than it can finish in time");
 }
 
 #[test]
