@@ -1,5 +1,5 @@
 //! `cargo bench -p chinwag-benches --bench rpc`: calls over loopback TCP beside a minimal
-//! baseline (`floor`) and, with `--features peers`, other frameworks. About eleven minutes.
+//! baseline (`floor`) and, with `--features peers`, other frameworks. About fourteen minutes.
 //!
 //! `-- --quick` for half a minute; `-- --only 32,typed,one` for some sizes, contenders or parts of
 //! it (`--alone` without the floor, for a profiler); `-- --json FILE` for every value.
@@ -19,8 +19,8 @@ struct Args {
     /// Milliseconds a cell [default: 100; --quick: 40]
     #[arg(long)]
     time: Option<u64>,
-    /// Only some contenders, sizes (32,1k,64k,1m; balanced also 4k,8k,16k) and parts
-    /// (latency,one,four,behind,allocations,memory,mesh,balanced)
+    /// Only some contenders, sizes (32,1k,64k,1m; balanced also 4k,8k,16k; orders 1k,16k,256k)
+    /// and parts (latency,one,four,behind,allocations,memory,mesh,balanced,orders)
     #[arg(long, value_parser = Only::parse, default_value = "")]
     only: Only,
     /// Without the floor, unless it is named

@@ -7,6 +7,7 @@
 //!   measure          latency, throughput, CPU of one contender for a while
 //!   mesh             eight nodes that all call each other
 //!   balanced         a generated client that spreads calls over four servers
+//!   orders           structured messages that are read in place, kept or relayed
 //!   choosing         the ways to choose a member, for callgrind
 //!   counted          a fixed number of calls, for callgrind
 //!   plan             rounds in which all contenders take turns
@@ -24,6 +25,7 @@ mod floor;
 mod measure;
 mod mesh;
 mod node;
+mod orders;
 #[cfg(feature = "peers")]
 mod peers;
 mod pingpong;

@@ -17,6 +17,7 @@ use crate::wire::NAME_LEN_MAX;
 
 mod attributes;
 mod block;
+mod by_view;
 mod call;
 mod client;
 mod reply;

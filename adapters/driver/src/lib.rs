@@ -55,6 +55,7 @@
 //! | readiness, and the leave | [`Node::run`], [`Node::http_response`], [`Node::ready`], [`Node::leave`], [`Node::work_guard`] |
 //! | seeds | [`Builder::seeds`], [`SeedProvider`], [`Node::add_seed`], [`Node::remove_seed`] |
 //! | services | [`#[service]`](service), [`#[message]`](macro@message), [`Node::add_service`], [`Context`], [`View`] |
+//! | caches and relays that do not encode again | [`View::of`], [`View::detach`], [`ByView`] |
 //! | services without macros | [`server`], [`Message`] |
 //! | messages that change, and other formats | [`Layouts`], [`check_layouts`], [`codec`], [the guide][messages] |
 //! | calls | [`Node::client`], [`Node::balanced`], [`Node::fan_out`], [`Status`], [`Code`] |
@@ -178,6 +179,7 @@ pub use base::runtime::Runtime;
 pub use base::secure::Secret;
 pub use base::watch::{Members, Watch};
 pub use call::balanced::Balanced;
+pub use call::by_view::ByView;
 pub use call::client::Client;
 #[cfg(feature = "macros")]
 pub use chinwag_macros::{Layout, message, service};
@@ -237,6 +239,7 @@ pub mod server {
 pub mod client {
     pub use chinwag_core::rpc::Headers;
 
+    pub use crate::call::by_view::{RouteViews, ViewSender};
     pub use crate::call::client::{Reply, Request};
     pub use crate::call::fan_out::{Answer, Calls, FanOut};
     pub use crate::call::options::CallOptions;
@@ -266,6 +269,7 @@ pub mod messages {
         Body, Described, Message, Method, Never, Payload, Received, Streaming, call_fingerprint,
         stream_fingerprint,
     };
+    pub use crate::message::width::Widths;
     pub use crate::serve::layout_file::{check_layouts, layouts_text};
 }
 

@@ -61,6 +61,27 @@ pub(crate) fn calls(runtime: &dyn Runtime, mut caller: impl Caller, count: usize
     }));
 }
 
+/// Has each caller make `count` calls, and returns the CPU time of a call in microseconds. Unlike
+/// a measurement for a fixed time, it counts whole calls only, however slow they are.
+pub(crate) fn cpu(
+    runtime: &dyn Runtime,
+    callers: impl Iterator<Item = impl Caller>,
+    count: usize,
+) -> f64 {
+    let begun = process_cpu_time();
+    let tasks = Vec::from_iter(callers.map(|mut caller| {
+        spawn(runtime, async move {
+            for _ in 0..count {
+                caller.call().await;
+            }
+        })
+    }));
+
+    let calls = tasks.len() * count;
+    tasks.into_iter().for_each(block_on);
+    (process_cpu_time() - begun).as_secs_f64() * 1e6 / calls as f64
+}
+
 /// Calls repeatedly for `time`, at least once. Returns the latencies in nanoseconds.
 async fn timed(caller: &mut impl Caller, time: Duration) -> Vec<u64> {
     let mut nanos = Vec::with_capacity(1 << 12);

@@ -6,11 +6,15 @@
 
 mod datacake;
 mod tarpc;
+mod tarpc_orders;
 mod tonic;
+mod tonic_orders;
 
 pub(super) use datacake::Datacake;
 pub(super) use tarpc::{Tarpc, TarpcShops};
+pub(super) use tarpc_orders::TarpcOrders;
 pub(super) use tonic::{Tonic, TonicAllToAll, TonicShops};
+pub(super) use tonic_orders::TonicOrders;
 
 /// The values of a message's fields other than its body.
 const ID: u64 = 7;

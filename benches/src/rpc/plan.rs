@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::balanced::{self, Balancing};
+use super::orders::{self, Framework, Shape};
 use super::tables::{Metric, Report};
 use super::{Contender, Kind, Mesh, SIZES};
 use crate::table::Table;
@@ -24,10 +25,11 @@ enum Part {
     Memory,
     Mesh,
     Balanced,
+    Orders,
 }
 
 impl Part {
-    const EVERY: [(&str, Self); 8] = [
+    const EVERY: [(&str, Self); 9] = [
         ("latency", Self::Latency),
         ("one", Self::One),
         ("four", Self::Four),
@@ -36,6 +38,7 @@ impl Part {
         ("memory", Self::Memory),
         ("mesh", Self::Mesh),
         ("balanced", Self::Balanced),
+        ("orders", Self::Orders),
     ];
 
     /// Whether it is measured in this process, in rounds, for each size.
@@ -94,7 +97,7 @@ impl Only {
 }
 
 fn every_size() -> BTreeSet<usize> {
-    SIZES.into_iter().chain(balanced::SIZES).collect()
+    SIZES.into_iter().chain(balanced::SIZES).chain(orders::SIZES).collect()
 }
 
 /// Formats a size as on the command line.
@@ -150,7 +153,31 @@ impl Plan {
         if self.only.has(Part::Balanced) {
             self.balanced(&mut report);
         }
+        if self.only.has(Part::Orders) {
+            self.orders(&mut report);
+        }
         report.into_tables()
+    }
+
+    fn orders(&self, report: &mut Report) {
+        self.say("orders");
+        let mut contenders =
+            Vec::from_iter(Framework::EVERY.iter().map(|row| (row, (row.start)())));
+
+        for size in orders::SIZES.into_iter().filter(|size| self.only.has_size(*size)) {
+            // The count gives a similar duration at every size.
+            let count = (self.time.as_millis() as usize * 4_096 / (size + 4_096)).max(2);
+            for shape in Shape::EVERY {
+                // The first calls open the connections, and fill the pools of buffers.
+                contenders.iter().for_each(|(_, measure)| _ = measure(shape, size, 1));
+                for _ in 0..self.rounds {
+                    for (row, measure) in &contenders {
+                        report.add_order(row, shape, size, measure(shape, size, count));
+                    }
+                    contenders.rotate_left(1);
+                }
+            }
+        }
     }
 
     fn balanced(&self, report: &mut Report) {

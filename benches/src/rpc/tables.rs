@@ -1,6 +1,7 @@
 //! [`Report`]: a table for each metric, with a column for each size of payload.
 
 use super::balanced::Balancing;
+use super::orders::{Framework, Shape};
 use super::{Kind, Mesh, Throughput, mesh};
 use crate::table::{Better, Table};
 
@@ -25,13 +26,16 @@ pub(super) enum Metric {
     MeshMemory,
     BalancedCalls,
     BalancedCpu,
+    OrderRead,
+    OrderKept,
+    OrderRelay,
 }
 
 /// The only unit of which more is better.
 const RATE: &str = "calls a second";
 
 /// The id, title, unit and method of each metric's table.
-const TABLES: [(&str, &str, &str, &str); Metric::BalancedCpu as usize + 1] = [
+const TABLES: [(&str, &str, &str, &str); Metric::OrderRelay as usize + 1] = [
     ("rpc-p50", "A call alone, median", "us", LATENCY),
     ("rpc-p99", "A call alone, p99", "us", LATENCY),
     ("rpc-one", "Calls on one connection", RATE, ONE),
@@ -50,6 +54,9 @@ const TABLES: [(&str, &str, &str, &str); Metric::BalancedCpu as usize + 1] = [
     ("mesh-memory", "A mesh, peak memory", "MB", MESH),
     ("rpc-balanced", "Balanced calls", RATE, BALANCED),
     ("rpc-balanced-cpu", "CPU of a balanced call", "us, both sides", BALANCED),
+    ("rpc-order-read", "CPU of an order that the server reads", "us, all nodes", ORDERS),
+    ("rpc-order-kept", "CPU of a reply with a kept order", "us, all nodes", ORDERS),
+    ("rpc-order-relay", "CPU of a relayed reply", "us, all nodes", ORDERS),
 ];
 
 const LATENCY: &str = "An echo over loopback TCP, with clients and servers on the two threads of \
@@ -91,6 +98,12 @@ const BALANCED: &str = "64 callers share a client that spreads their calls over 
     tonic has `Channel::balance_list`, and tarpc has four clients in turn. All encrypt with rustls \
     and ring.";
 
+const ORDERS: &str = "64 callers on one connection make a fixed number of calls. An order has \
+    items of 128 bytes, each with two strings and a vector of floats. Its last receiver visits \
+    each item. chinwag keeps and sends a `View`. With a borrowed value, it encodes the order for \
+    each call. With owned values, it also clones each reply, and each server decodes. tarpc and \
+    tonic send an `Arc`, so they encode and decode but never clone.";
+
 /// The values of all rounds.
 pub(super) struct Report([Table; TABLES.len()]);
 
@@ -98,8 +111,10 @@ impl Report {
     pub(super) fn new() -> Self {
         Self(TABLES.map(|(id, title, unit, about)| {
             let better = if unit == RATE { Better::Higher } else { Better::Lower };
-            let has_floor = about != MESH && about != BALANCED;
-            let base = if has_floor { Kind::Floor.label() } else { Kind::Typed.label() };
+            let base = match about {
+                MESH | BALANCED | ORDERS => Kind::Typed.label(),
+                _ => Kind::Floor.label(),
+            };
             Table::new(id, title, unit, better).about(about).base(base)
         }))
     }
@@ -115,6 +130,16 @@ impl Report {
         for (metric, value) in [(Metric::BalancedCalls, calls), (Metric::BalancedCpu, cpu)] {
             self.0[metric as usize].cell(row.role, row.label, &column(size)).push(value);
         }
+    }
+
+    /// Adds the CPU time of one round of orders.
+    pub(super) fn add_order(&mut self, row: &Framework, shape: Shape, size: usize, cpu: f64) {
+        let metric = match shape {
+            Shape::Read => Metric::OrderRead,
+            Shape::Kept => Metric::OrderKept,
+            Shape::Relay => Metric::OrderRelay,
+        };
+        self.0[metric as usize].cell(row.role, row.label, &column(size)).push(cpu);
     }
 
     pub(super) fn add_lone_node(&mut self, kilobytes: f64) {

@@ -4,7 +4,8 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use chinwag::{
-    CallOptions, Code, Handler, Message, Method, Received, Route, Service, State, Status,
+    CallOptions, Client, Code, Handler, Message, Method, Payload, Received, Route, RouteViews,
+    Service, State, Status, View,
 };
 
 use crate::error::NotHolder;
@@ -17,6 +18,7 @@ use crate::slots::Slots;
 /// node is gone or leaving. A call that may have run is retried only if its method is idempotent.
 ///
 /// The client that `#[service]` generates wraps it: `CountersClient(slots.client(key)).add(..)`.
+/// [`by_view`](chinwag::ByView) sends a view as the request.
 ///
 /// If the holder's host is lost, calls can fail until the holder is suspected. That takes about
 /// 2 s, or 9 s with `Config::wan`.
@@ -72,6 +74,18 @@ impl<S: Service> SlotClient<S> {
     where
         S: Handler<M>,
     {
+        self.with_retries::<M, _>(|client| async move { client.call_method::<M>(request).await })
+            .await
+    }
+
+    /// Makes an `attempt` of the method `M` at each holder that is found, until one is final.
+    async fn with_retries<M: Method, F>(
+        &self,
+        attempt: impl Fn(Client<S>) -> F,
+    ) -> Result<Received<M::Reply>, Status>
+    where
+        F: Future<Output = Result<Received<M::Reply>, Status>>,
+    {
         let (set, slot) = (self.slots.set(), self.slot);
         let (runtime, pause_max) = (&set.shared.runtime, set.shared.term.window() / 8);
         let deadline = runtime.now().mono + self.timeout;
@@ -87,7 +101,7 @@ impl<S: Service> SlotClient<S> {
             if let Some(peer) = own.or(hinted).or(first) {
                 let Ok(client) = set.shared.client::<S>(peer) else { break ended() };
                 let client = client.with_options(self.options.clone()).until(deadline);
-                let status = match client.call_method::<M>(request).await {
+                let status = match attempt(client).await {
                     Ok(reply) => return Ok(reply),
                     Err(status) => status,
                 };
@@ -122,6 +136,21 @@ impl<S: Service> Route<S> for SlotClient<S> {
         S: Handler<M>,
     {
         self.call_method::<M>(request).await
+    }
+}
+
+impl<S: Service> RouteViews for SlotClient<S> {
+    type Service = S;
+
+    async fn route_view<M: Method<Request: Payload>>(
+        &self,
+        request: &View<M::Request>,
+    ) -> Result<Received<M::Reply>, Status>
+    where
+        S: Handler<M>,
+    {
+        self.with_retries::<M, _>(|client| async move { client.route_view::<M>(request).await })
+            .await
     }
 }
 

@@ -5,8 +5,8 @@ use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
 use syn::Path;
 
-use super::Service;
 use super::call::Call;
+use super::{Service, by_view};
 
 pub(super) fn expand(service: &Service) -> TokenStream {
     let Service { root, ident, vis, calls, called: (called, generics), .. } = service;
@@ -29,6 +29,7 @@ pub(super) fn expand(service: &Service) -> TokenStream {
             impl<__C: #root::Route<#called>> #client<__C> { #(#methods)* }
         }
     });
+    let by_view = by_view::expand(service, &client);
     quote! {
         #[doc = #doc]
         #[derive(Clone, Debug)]
@@ -39,6 +40,7 @@ pub(super) fn expand(service: &Service) -> TokenStream {
         #[allow(dead_code)]
         impl #parameters #client<#root::Balanced<#called>> #bounds { #(#balanced)* }
         #routed
+        #by_view
     }
 }
 
@@ -46,14 +48,14 @@ pub(super) fn expand(service: &Service) -> TokenStream {
 fn method(root: &Path, call: &Call, unary: &TokenStream) -> TokenStream {
     let Call { ident, vis, docs, conditions, method, .. } = call;
     let (parameter, request) = call.request.of_client(root);
-    let (output, body) = if call.is_one_way {
-        (quote!(()), quote!(send_method::<#method>(#request).await))
+    let body = if call.is_one_way {
+        quote!(send_method::<#method>(#request).await)
     } else if call.wire.is_streaming() {
-        (quote!(#root::StreamCall<#method>), quote!(open_with::<#method>(#request, &[]).await))
+        quote!(open_with::<#method>(#request, &[]).await)
     } else {
-        let reply = quote!(#root::Received<<#method as #root::Method>::Reply>);
-        (reply, quote!(#unary::<#method>(#request).await))
+        quote!(#unary::<#method>(#request).await)
     };
+    let output = output(root, call);
     let doc = docs.is_empty().then(|| format!("Calls `{ident}`.")).into_iter();
     quote! {
         #conditions
@@ -63,5 +65,17 @@ fn method(root: &Path, call: &Call, unary: &TokenStream) -> TokenStream {
         #vis async fn #ident(&self, #parameter) -> ::core::result::Result<#output, #root::Status> {
             self.0.#body
         }
+    }
+}
+
+/// The type that the client's method returns on success.
+pub(super) fn output(root: &Path, call: &Call) -> TokenStream {
+    let method = &call.method;
+    if call.is_one_way {
+        quote!(())
+    } else if call.wire.is_streaming() {
+        quote!(#root::StreamCall<#method>)
+    } else {
+        quote!(#root::Received<<#method as #root::Method>::Reply>)
     }
 }

@@ -9,10 +9,12 @@ use chinwag_core::rpc::channel::MailboxId;
 use chinwag_core::rpc::{Code, Headers, HeadersError, Status};
 
 use crate::call::options::call_options;
-use crate::call::source::{self, Source};
+use crate::call::request_body::RequestBody;
+use crate::call::source::{self, Encode, Source};
 use crate::call::stream_call::{self, StreamCall};
 use crate::call::target::{OutboundRequest, Target};
 use crate::message::answer::ReplyParts;
+use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
 use crate::message::malformed::Malformed;
 use crate::message::method::{
@@ -36,6 +38,7 @@ use crate::serve::service::{Handler, Service, StreamHandler};
 /// | the request is [`Raw`] bytes | [`call_raw`](Self::call_raw) | [`send_method`](Self::send_method) |
 /// | you need headers or attachments for one request | [`request`](Self::request), then [`send`](Request::send) | [`request`](Self::request), then [`send_one_way`](Request::send_one_way) |
 /// | the sender cannot await | | [`one_way`](Self::one_way) |
+/// | the request is a [`View`](crate::View) | [`by_view`](crate::ByView), then as above | the same |
 ///
 /// `Client::send` and `send_method` wait while the receiver is behind. `one_way` and `send_one_way`
 /// queue the message instead, and fail if the queue is full. For a stream, use
@@ -48,7 +51,7 @@ use crate::serve::service::{Handler, Service, StreamHandler};
 /// calls is reached, further calls wait until their deadlines, and the waiting callers are served
 /// in rotation. A client and its clones count as one caller, whose calls begin in order.
 pub struct Client<S> {
-    target: Target,
+    pub(super) target: Target,
     service: PhantomData<fn() -> S>,
 }
 
@@ -66,7 +69,7 @@ impl<S> Client<S> {
 }
 
 impl<S: Service> Client<S> {
-    const MAILBOX: MailboxId =
+    pub(super) const MAILBOX: MailboxId =
         if S::HAS_OWN_MAILBOX { MailboxId::of_service(S::NAME) } else { MailboxId::SHARED };
 
     /// Calls the member with `message` and returns the reply. Dropping the future cancels the call,
@@ -141,6 +144,13 @@ impl<S: Service> Client<S> {
     where
         S: Handler<M>,
     {
+        self.request_of(RequestBody::Value(body))
+    }
+
+    pub(super) fn request_of<'a, M: Method>(
+        &'a self,
+        body: RequestBody<'a, M>,
+    ) -> Request<'a, S, M> {
         Request {
             client: self,
             body,
@@ -306,8 +316,17 @@ impl<S: Service> Client<S> {
         request: &M::Request,
         attachments: &[Bytes],
     ) -> Result<StreamCall<M>, Status> {
+        self.open_body(service, RequestBody::Value(request), attachments).await
+    }
+
+    pub(super) async fn open_body<M: Streaming>(
+        &self,
+        service: &'static str,
+        request: RequestBody<'_, M>,
+        attachments: &[Bytes],
+    ) -> Result<StreamCall<M>, Status> {
         self.target.admit_stream().await?;
-        let outbound = self.outbound::<M>(request)?;
+        let outbound = request.outbound::<S>(self.target.options.headers.clone())?;
         let (fingerprint, attachments) = (stream_fingerprint::<M>(), attachments.to_vec().into());
         let opened = stream_call::open(
             &self.target,
@@ -334,7 +353,7 @@ impl<S: Service> Client<S> {
 #[must_use = "nothing is sent before `send`"]
 pub struct Request<'a, S, M: Method> {
     client: &'a Client<S>,
-    body: &'a M::Request,
+    body: RequestBody<'a, M>,
     headers: Headers,
     attachments: Vec<Bytes>,
     method: PhantomData<fn(M)>,
@@ -365,8 +384,9 @@ impl<S: Handler<M>, M: Method> Request<'_, S, M> {
     /// # Errors
     /// As [`Client::call`].
     pub async fn send(self) -> Result<Reply<M>, Status> {
+        let mut outbound = self.attached(self.body.packed::<S>(self.headers.clone())?);
         let ReplyParts { headers, body, attachments } =
-            self.client.target.send(Source::own(&mut self.outbound()?, self.body)).await?;
+            self.client.target.send(Source::own(&mut outbound, self.body.encoder())).await?;
         Ok(Reply { headers, attachments: attachments.into(), body: receive::<M>(body)? })
     }
 
@@ -375,12 +395,12 @@ impl<S: Handler<M>, M: Method> Request<'_, S, M> {
     /// # Errors
     /// As [`Client::one_way`].
     pub fn send_one_way(self) -> Result<(), Status> {
-        self.client.target.one_way(Client::<S>::MAILBOX, self.outbound()?)
+        let outbound = self.attached(self.body.outbound::<S>(self.headers.clone())?);
+        self.client.target.one_way(Client::<S>::MAILBOX, outbound)
     }
 
-    fn outbound(&self) -> Result<OutboundRequest, Status> {
-        let attachments = self.attachments.clone().into();
-        Ok(OutboundRequest { attachments, ..outbound::<S, M>(self.body, self.headers.clone())? })
+    fn attached(&self, outbound: OutboundRequest) -> OutboundRequest {
+        OutboundRequest { attachments: self.attachments.clone().into(), ..outbound }
     }
 }
 
@@ -403,14 +423,15 @@ impl<M: Method> fmt::Debug for Reply<M> {
 }
 
 /// Encodes `body` into a request for the method `M` of the service `S`. Unlike the result of
-/// `packed`, the request does not hold the encoder's scratch buffer, so it can be stored.
+/// `packed`, the request holds neither the encoder's scratch buffer nor a received message, so it
+/// can be stored.
 #[inline(always)]
 pub(crate) fn outbound<S: Service, M: Method>(
     body: &M::Request,
     headers: Headers,
 ) -> Result<OutboundRequest, Status> {
     let mut request = packed::<S, M>(body, headers)?;
-    request.body.share();
+    body.prepare_to_store(&mut request.body);
     Ok(request)
 }
 
@@ -421,15 +442,21 @@ pub(super) fn packed<S: Service, M: Method>(
     body: &M::Request,
     headers: Headers,
 ) -> Result<OutboundRequest, Status> {
-    Ok(OutboundRequest {
-        body: source::encode::<M>(body)?,
+    Ok(addressed::<S, M>(source::encode::<M>(body)?, headers))
+}
+
+/// Returns the request with the encoded `body` for the method `M` of the service `S`.
+#[cfg_attr(not(debug_assertions), inline(always))]
+pub(super) fn addressed<S: Service, M: Method>(body: Packed, headers: Headers) -> OutboundRequest {
+    OutboundRequest {
+        body,
         service: S::NAME,
         method: M::NAME,
         fingerprint: call_fingerprint::<M>(),
         headers,
         attachments: Attachments::NONE,
         is_isolated: S::IS_ISOLATED,
-    })
+    }
 }
 
 /// Converts the bytes of a reply to the reply type of `M`. Fails with `Code::Internal` if they are

@@ -14,8 +14,9 @@ use chinwag_core::rpc::Status;
 
 use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::BoxFuture;
-use crate::call::client::{outbound, receive};
+use crate::call::client::receive;
 use crate::call::options::call_options;
+use crate::call::request_body::RequestBody;
 use crate::call::target::{OutboundRequest, Target};
 use crate::link::call::Call;
 use crate::message::answer::ReplyParts;
@@ -112,11 +113,19 @@ impl<S: Service> FanOut<S> {
     where
         S: Handler<M>,
     {
+        self.first_body(needed, RequestBody::Value(request)).await
+    }
+
+    pub(super) async fn first_body<M: Method>(
+        &self,
+        needed: usize,
+        request: RequestBody<'_, M>,
+    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>> {
         // This function can return without waiting, for example if `needed` is 0. Yield now and
         // then, so that a loop of such fan-outs does not block the thread.
         self.target.shared.node.life.quick_results.extend().await;
         let mut error = FanOutError { needed, answered: Vec::new(), failures: Vec::new() };
-        let mut calls = match self.begin_method::<M>(request) {
+        let mut calls = match self.begin_body(&request) {
             Ok(calls) => calls,
             Err(status) => {
                 error.failures =
@@ -158,12 +167,19 @@ impl<S: Service> FanOut<S> {
     where
         S: Handler<M>,
     {
+        self.begin_body(&RequestBody::Value(request))
+    }
+
+    pub(super) fn begin_body<M: Method>(
+        &self,
+        request: &RequestBody<'_, M>,
+    ) -> Result<Calls<M>, Status> {
         let mut target = self.target.clone();
         if let Some(deadline) = target.deadline(target.shared.node.runtime.now().mono) {
             // All calls share one deadline, including calls that are added later.
             target.end_all_at(Some(deadline));
         }
-        let outbound = outbound::<S, M>(request, target.options.headers.clone())?;
+        let outbound = request.outbound::<S>(target.options.headers.clone())?;
         let (open, is_detached) = (Vec::new(), Arc::default());
         let mut calls = Calls { target, outbound, open, is_detached, method: PhantomData };
         self.members.iter().for_each(|&member| calls.add(member));

@@ -2,6 +2,7 @@
 
 mod admission;
 pub(crate) mod balanced;
+pub(crate) mod by_view;
 pub(crate) mod client;
 pub(crate) mod fan_out;
 pub(crate) mod group;
@@ -9,6 +10,7 @@ pub(crate) mod nested;
 mod one_way;
 pub(crate) mod options;
 mod refusal;
+mod request_body;
 pub(crate) mod route;
 mod sending;
 pub(crate) mod silent_members;

@@ -37,7 +37,7 @@ pub struct StreamCall<M: Streaming> {
     // Declared first so that it is dropped first. The reader then cancels the call, because it
     // knows whether the call has already ended.
     reader: CallReader<M>,
-    outgoing: Outgoing<M::In>,
+    pub(super) outgoing: Outgoing<M::In>,
 }
 
 impl<M: Streaming> StreamCall<M> {

@@ -243,7 +243,11 @@ impl<B: Body> Outgoing<B> {
         self.send_bytes(chunk, &[]).await
     }
 
-    async fn send_bytes(&mut self, body: &Bytes, attachments: &[Bytes]) -> Result<(), Status> {
+    pub(crate) async fn send_bytes(
+        &mut self,
+        body: &Bytes,
+        attachments: &[Bytes],
+    ) -> Result<(), Status> {
         let sent = poll_fn(|cx| self.end.poll_send(cx, body, attachments)).await;
         sent.map_err(|status| self.deadline.explain(status))?;
         self.meter.sent(body.len() + attachments.iter().map(Bytes::len).sum::<usize>());

@@ -53,7 +53,7 @@ pub fn fingerprint<B: Described>() -> u64 {
 /// The error for a value that cannot be encoded.
 #[derive(thiserror::Error)]
 #[error("the value cannot be encoded: {0}")]
-pub struct EncodeError(#[source] Box<dyn Error + Send + Sync>);
+pub struct EncodeError(#[source] pub(super) Box<dyn Error + Send + Sync>);
 
 debug_as_display!(EncodeError);
 

@@ -22,9 +22,9 @@ use crate::message::view::{ALIGN, View};
 use crate::message::width::Check;
 use crate::message::{archive, width};
 
-/// A type that can be the body of a message: any [`Payload`], which is received as a [`View`];
-/// [`Raw`], which is received as [`Bytes`]; or [`Encoded`](crate::Encoded), which holds a serde or
-/// prost type. The trait is sealed.
+/// A type that can be the body of a message: any [`Payload`] or a [`View`] of it, which are both
+/// received as that view; [`Raw`], which is received as [`Bytes`]; or [`Encoded`](crate::Encoded),
+/// which holds a serde or prost type. The trait is sealed.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the body of a message",
     label = "this type cannot be sent",
@@ -64,6 +64,13 @@ pub trait Body: Send + Sync + Sized + sealed::Sealed + 'static {
     #[inline]
     fn __pack(&self) -> Result<Packed, Box<dyn std::error::Error + Send + Sync>> {
         self.encode().map(Packed::from)
+    }
+
+    /// Returns whether the body is a view whose bytes may count against a sender's budget.
+    #[doc(hidden)]
+    #[inline]
+    fn __may_be_charged(&self) -> bool {
+        false
     }
 
     /// Validates or decodes received `bytes`, and returns them as the receiver's type.
@@ -107,6 +114,26 @@ impl<T: Payload> Body for T {
     #[inline]
     fn receive(bytes: Bytes) -> Result<View<T>, Malformed> {
         View::new(bytes)
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: Payload> Body for View<T> {
+    type Received = Self;
+    const LAYOUT: [usize; 2] = T::LAYOUT;
+
+    #[inline]
+    fn encode(&self) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
+        Ok(self.bytes().clone())
+    }
+
+    fn __may_be_charged(&self) -> bool {
+        !View::is_detached(self)
+    }
+
+    #[inline]
+    fn receive(bytes: Bytes) -> Result<Self, Malformed> {
+        Self::new(bytes)
     }
 }
 
@@ -179,6 +206,11 @@ impl<T: Payload + Archive<Archived: Layout>> Described for T {
     const DEEP: Option<TypeLayout> = Some(TypeLayout::of::<T>());
 }
 
+#[diagnostic::do_not_recommend]
+impl<T: Payload + Archive<Archived: Layout>> Described for View<T> {
+    const DEEP: Option<TypeLayout> = T::DEEP;
+}
+
 impl Described for Raw {}
 
 impl Described for Never {}
@@ -186,6 +218,7 @@ impl Described for Never {}
 pub(super) mod sealed {
     pub trait Sealed {}
     impl<T: super::Payload> Sealed for T {}
+    impl<T: super::Payload> Sealed for super::View<T> {}
     impl Sealed for super::Raw {}
     impl Sealed for super::Never {}
 }

@@ -33,6 +33,11 @@ impl<T: Payload, E: Payload> ErrorsOf<Result<T, E>> {
         Some(|reply| reply.downcast_ref::<View<Result<T, E>>>().is_some_and(|it| it.is_err()));
 }
 
+impl<T: Payload, E: Payload> ErrorsOf<View<Result<T, E>>> {
+    /// The test for `Err`.
+    pub const TEST: ErrorTest = ErrorsOf::<Result<T, E>>::TEST;
+}
+
 impl<T: 'static, E: 'static, C: 'static> ErrorsOf<Encoded<Result<T, E>, C>> {
     /// The test for `Err`.
     pub const TEST: ErrorTest = Some(|reply| {
@@ -43,4 +48,9 @@ impl<T: 'static, E: 'static, C: 'static> ErrorsOf<Encoded<Result<T, E>, C>> {
 impl ErrorsOf<()> {
     /// The test of a type that has no place for an error.
     pub const TEST: ErrorTest = Some(|_| false);
+}
+
+impl ErrorsOf<View<()>> {
+    /// The test of a type that has no place for an error.
+    pub const TEST: ErrorTest = ErrorsOf::<()>::TEST;
 }

@@ -1,4 +1,4 @@
-//! [`View`]: a received message, read in place.
+//! [`View`]: an encoded message, read in place.
 #![allow(unsafe_code)] // See `Deref` and `Stop`.
 
 use std::cmp::Ordering;
@@ -19,9 +19,11 @@ use rkyv::validation::{ArchiveContext, Validator};
 use rkyv::{Archive, Deserialize};
 
 use crate::base::limits::DEPTH_MAX;
+use crate::message::body::EncodeError;
 use crate::message::cause;
 use crate::message::malformed::{Fault, Malformed};
-use crate::message::method::Payload;
+use crate::message::method::{Body, Payload};
+use crate::message::width::Widths;
 
 /// The alignment at which a message is read: that of `u128`, the widest primitive in an archive.
 /// The root's own alignment is not enough, because the values that it points to may need more.
@@ -31,17 +33,22 @@ pub(crate) const ALIGN: usize = 16;
 /// page, because an archive does not say which alignment its nested values need.
 const WIDE_ALIGN: usize = 4096;
 
-/// A received message: validated once, never copied, and read through [`Deref`] as
-/// [`Archived<T>`](rkyv::Archived).
+/// An encoded message: validated once, and read in place through [`Deref`] as
+/// [`Archived<T>`](rkyv::Archived). You receive one, or make one with [`View::of`].
 ///
-/// Cloning only increments a reference count. The bytes live as long as any clone does, so a small
-/// view may keep a whole receive buffer alive. To keep data for long, take it out of the view
-/// ([`View::into_owned`], or [`View::bytes`]).
+/// A view is sent without being encoded again, and is a `T` on the wire. Declare `View<T>` as a
+/// reply or a chunk, publish it to a topic, or send it as a request with [`ByView`](crate::ByView).
+///
+/// Cloning only increments a reference count. The bytes live as long as any clone does. So a
+/// received view may keep a whole receive buffer alive, and a large request counts against its
+/// sender's budget. To keep one beyond its call, use [`View::detach`] or [`View::into_owned`].
 ///
 /// A view is compared, hashed and displayed as its archived value is. `#[message(derive(..))]`
 /// gives an archived type those traits. To print the value with `{:?}`, write `*view`.
 pub struct View<T: Archive> {
     bytes: Bytes,
+    /// Whether `bytes` are known to be the view's own allocation, which counts against no budget.
+    is_detached: bool,
     /// Makes the view `Send` and `Sync` exactly when an `Arc` of the archived value is.
     archived: PhantomData<Arc<T::Archived>>,
 }
@@ -67,7 +74,7 @@ impl<T: Payload> View<T> {
         const { assert!(align_of::<T::Archived>() <= ALIGN, "a message is aligned to 16 at most") };
         let bytes = if is_at(&bytes, ALIGN) { bytes } else { aligned_copy::<ALIGN>(&bytes) };
         match Self::check(&bytes, DEPTH_MAX) {
-            Ok(()) => Ok(Self { bytes, archived: PhantomData }),
+            Ok(()) => Ok(Self { bytes, is_detached: false, archived: PhantomData }),
             Err(stop) => Self::realigned(&bytes, stop),
         }
     }
@@ -77,7 +84,57 @@ impl<T: Payload> View<T> {
     #[cold]
     fn realigned(bytes: &Bytes, stop: Stop) -> Result<Self, Malformed> {
         let bytes = realign(bytes, stop, Self::check, size_of::<T::Archived>())?;
-        Ok(Self { bytes, archived: PhantomData })
+        Ok(Self { bytes, is_detached: false, archived: PhantomData })
+    }
+
+    /// Encodes `value` into a view that can be kept, and sent any number of times.
+    ///
+    /// ```
+    /// # use std::sync::Mutex;
+    /// # use chinwag::{Status, View};
+    /// fn reply(names: &Mutex<Vec<String>>) -> Result<View<Vec<String>>, Status> {
+    ///     Ok(View::of(&*names.lock().unwrap())?) // no clone of the strings
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// [`EncodeError`] if the value would not arrive equal: a `usize` does not fit, a field's
+    /// wrapper fails, or the value is nested too deeply.
+    pub fn of(value: &T) -> Result<Self, EncodeError>
+    where
+        T: Widths,
+    {
+        value.check().map_err(|error| EncodeError(error.into()))?;
+        let packed = value.__pack().map_err(EncodeError)?;
+        // A user's `Serialize` is safe code, and may write any bytes.
+        Self::copied(&packed, 0).map_err(|error| EncodeError(error.into()))
+    }
+
+    /// Returns a view that can be kept for long: one flat copy of the bytes, which holds no receive
+    /// buffer and counts against no sender's budget. The copy is validated again. A view from here
+    /// or from [`View::of`] is only cloned.
+    ///
+    /// Write `View::detach(&view)`. A method would hide one of that name on the archived type.
+    #[must_use]
+    pub fn detach(view: &Self) -> Self {
+        if view.is_detached {
+            return view.clone();
+        }
+        // Only a value that is aligned to more than a page can be invalid in the copy.
+        let page_offset = view.bytes.as_ptr().addr() % WIDE_ALIGN;
+        Self::copied(&view.bytes, page_offset).unwrap_or_else(|_| view.clone())
+    }
+
+    pub(super) fn is_detached(view: &Self) -> bool {
+        view.is_detached
+    }
+
+    /// Validates a copy of `bytes`. If they need more than `ALIGN`, the copy begins `page_offset`
+    /// bytes into a page.
+    fn copied(bytes: &[u8], page_offset: usize) -> Result<Self, Malformed> {
+        const { assert!(align_of::<T::Archived>() <= ALIGN, "a message is aligned to 16 at most") };
+        let bytes = checked_copy(bytes, page_offset, Self::check, size_of::<T::Archived>())?;
+        Ok(Self { bytes, is_detached: true, archived: PhantomData })
     }
 
     /// Validates `bytes` in place as an archive of `T`, nested at most `depth_max` deep.
@@ -104,6 +161,30 @@ fn realign(bytes: &Bytes, stop: Stop, check: Validate, len_min: usize) -> Result
     let copy = aligned_copy::<WIDE_ALIGN>(bytes);
     check(&copy, DEPTH_MAX).map_err(|stop| explain(&copy, stop, check, len_min))?;
     Ok(copy)
+}
+
+/// Returns a copy of `bytes` that has passed `check`, and does not hold the original.
+fn checked_copy(
+    bytes: &[u8],
+    page_offset: usize,
+    check: Validate,
+    len_min: usize,
+) -> Result<Bytes, Malformed> {
+    let copy = copy_at::<ALIGN>(0, bytes);
+    if check(&copy, DEPTH_MAX).is_ok() {
+        return Ok(copy);
+    }
+    let copy = copy_at::<WIDE_ALIGN>(page_offset, bytes);
+    check(&copy, DEPTH_MAX).map_err(|stop| explain(&copy, stop, check, len_min))?;
+    Ok(copy)
+}
+
+/// Copies `bytes` to `offset` bytes after the start of a new, aligned allocation.
+fn copy_at<const ALIGN_OF: usize>(offset: usize, bytes: &[u8]) -> Bytes {
+    let mut copy = rkyv::util::AlignedVec::<ALIGN_OF>::with_capacity(offset + bytes.len());
+    copy.resize(offset, 0);
+    copy.extend_from_slice(bytes);
+    Bytes::from_owner(copy).slice(offset..)
 }
 
 fn explain(bytes: &[u8], stop: Stop, check: Validate, len_min: usize) -> Malformed {
@@ -179,7 +260,7 @@ impl Stop {
 
 impl<T: Archive> View<T> {
     /// Returns the message's underlying bytes. A byte field can be kept without a copy:
-    /// `view.bytes().slice_ref(&view.body)`.
+    /// `view.bytes().slice_ref(&view.body)`. It holds whatever the view holds; see [`View::detach`].
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
@@ -189,8 +270,8 @@ impl<T: Archive> Deref for View<T> {
     type Target = T::Archived;
 
     fn deref(&self) -> &T::Archived {
-        // SAFETY: `View::new`, the only constructor, has validated these very bytes, at this very
-        // address, as an archive of `T` whose root ends at their end. `Bytes` neither moves
+        // SAFETY: each constructor has validated these very bytes, at this very address,
+        // as an archive of `T` whose root ends at their end. `Bytes` neither moves
         // nor changes what it holds while any handle to it lives, and offers no way to
         // write; `T::Archived: Portable` (from `Archive`) rules out interior mutability. So what
         // was valid then is valid now, for as long as `self` is borrowed.
@@ -200,7 +281,7 @@ impl<T: Archive> Deref for View<T> {
 
 impl<T: Archive> Clone for View<T> {
     fn clone(&self) -> Self {
-        Self { bytes: self.bytes.clone(), archived: PhantomData }
+        Self { bytes: self.bytes.clone(), is_detached: self.is_detached, archived: PhantomData }
     }
 }
 

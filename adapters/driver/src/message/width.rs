@@ -6,6 +6,7 @@
 //! | in a field of a `#[message]` type | the type's `Serialize`, with [`check_field`] |
 //! | in another body of a method that a macro declares | the method's `__check_*` functions |
 //! | alone, or in one `Option` or `Vec`, as any body | `Body::encode`, with [`check_exact`] |
+//! | in a value that becomes a view | `View::of`, with [`Widths`] |
 //!
 //! No bound on a body or a field may require [`Widths`], since types of other crates lack it. So
 //! [`plan`] finds out at compile time how much of a type can be searched.
@@ -41,14 +42,24 @@ pub struct TooWide {
 /// `None` if there is nothing to check in `T`.
 pub type Check<T> = Option<fn(&T) -> Result<(), TooWide>>;
 
-/// A type whose `usize` and `isize` values can all be checked against their archived width. A
-/// `#[message]` type checks only those in its type parameters here, because its `Serialize` checks
-/// the others.
+/// A type in which [`View::of`](crate::View::of) can find each `usize` and `isize` that does not
+/// fit its archived width. `#[message]` types and the standard types implement it.
+///
+/// For a type that derives rkyv's traits itself, write `impl Widths for Mine {}`. That checks
+/// nothing, so do it only if the type holds no such number.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be searched for a `usize` that is too large to send",
+    note = "put `#[message]` on it, or put it into a field of a message",
+    note = "if it is your own type and holds no `usize` or `isize`, write an empty `impl Widths`"
+)]
 pub trait Widths {
     /// Whether the type can contain a `usize` or `isize` to check.
+    #[doc(hidden)]
     const HAS_ANY: bool = false;
 
-    /// Fails with the first `usize` or `isize` that does not fit its archived width.
+    /// Fails with the first `usize` or `isize` that does not fit its archived width. A `#[message]`
+    /// type checks only its type parameters here, because its `Serialize` checks the rest.
+    #[doc(hidden)]
     #[inline]
     fn check(&self) -> Result<(), TooWide> {
         Ok(())

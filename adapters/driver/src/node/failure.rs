@@ -5,12 +5,14 @@ use chinwag_core::rpc::{Code, Status};
 
 use crate::base::{node_runtime, seeds, watch};
 use crate::call::fan_out::FanOutError;
+use crate::message::body::EncodeError;
 use crate::message::malformed::Malformed;
 use crate::message::method::Method;
 use crate::node::{follower, leave, start_error};
 use crate::serve::{layout_file, service};
 
 __into_status!(
+    EncodeError,
     Malformed,
     follower::ConnectError,
     leave::LeaveError,

@@ -164,6 +164,7 @@ impl Borrowed for Context {
     message = "a call cannot return `{Self}`",
     label = "expected a reply, or a `Result` of one whose error converts into `Status`",
     note = "put `#[message]` on a reply, or wrap it in `Json`, `Cbor` or `Proto`",
+    note = "a `View` is a whole reply: write `View<Option<T>>`, and not `Option<View<T>>`",
     note = "`#[message(app_error = \"..\")]` makes an error convert; for any other, return `Status` \
             and write `.map_err(Status::from_error)`"
 )]
@@ -196,7 +197,8 @@ pub trait Answers {
     label = "expected `{R}`, or a `Result` of it whose error converts into `Status`",
     note = "`#[message(app_error = \"..\")]` makes an error convert, and `Status::from_error` \
             converts any other",
-    note = "if the whole type is the reply, say so: `reply = ..` beside the method's `name`"
+    note = "if the whole type is the reply, say so: `reply = ..` beside the method's `name`",
+    note = "to return a `View<T>`, declare `reply = View<T>`: it is a `T` on the wire"
 )]
 pub trait IntoReply<R> {
     /// Converts the function's return value into the call's reply or error status.

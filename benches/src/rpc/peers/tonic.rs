@@ -100,37 +100,42 @@ pub(crate) struct Tonic<const IS_ENCRYPTED: bool = false> {
 impl<const IS_ENCRYPTED: bool> Tonic<IS_ENCRYPTED> {
     /// Starts a server, and opens `connections` connections to it.
     async fn serve(echo: Echo, connections: usize) -> Self {
-        let endpoint = Self::listen(echo);
+        let endpoint = listen(EchoServer(echo), IS_ENCRYPTED);
         let mut channels = Vec::new();
         for _ in 0..connections {
             channels.push(endpoint.connect().await.expect("it listens"));
         }
         Self { channels }
     }
+}
 
-    /// Starts a server, and returns the way to connect to it.
-    fn listen(echo: Echo) -> Endpoint {
-        let incoming = TcpIncoming::bind((Ipv4Addr::LOCALHOST, 0).into()).expect("a free port");
-        let addr = incoming.local_addr().expect("bound");
-        let incoming = incoming.with_nodelay(Some(true));
-        let own = rcgen::generate_simple_self_signed([HOST.to_owned()]).expect("a certificate");
-        let certificate = own.cert.pem();
-        let (mut server, mut scheme) = (Server::builder(), "http");
-        if IS_ENCRYPTED {
-            let identity = Identity::from_pem(&certificate, own.signing_key.serialize_pem());
-            let tls = ServerTlsConfig::new().identity(identity);
-            (server, scheme) = (server.tls_config(tls).expect("a good key"), "https");
-        }
-        tokio::spawn(server.add_service(EchoServer(echo)).serve_with_incoming(incoming));
-        let endpoint = Endpoint::from_shared(format!("{scheme}://{addr}"));
-        let mut endpoint = endpoint.expect("an address");
-        if IS_ENCRYPTED {
-            let tls = ClientTlsConfig::new().domain_name(HOST);
-            let tls = tls.ca_certificate(Certificate::from_pem(&certificate));
-            endpoint = endpoint.tls_config(tls).expect("a good certificate");
-        }
-        endpoint.tcp_nodelay(true)
+/// Starts a server, and returns the way to connect to it.
+pub(super) fn listen<S>(service: S, is_encrypted: bool) -> Endpoint
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
+    S: NamedService + Clone + Send + Sync + 'static,
+    S::Future: Send,
+{
+    let incoming = TcpIncoming::bind((Ipv4Addr::LOCALHOST, 0).into()).expect("a free port");
+    let addr = incoming.local_addr().expect("bound");
+    let incoming = incoming.with_nodelay(Some(true));
+    let own = rcgen::generate_simple_self_signed([HOST.to_owned()]).expect("a certificate");
+    let certificate = own.cert.pem();
+    let (mut server, mut scheme) = (Server::builder(), "http");
+    if is_encrypted {
+        let identity = Identity::from_pem(&certificate, own.signing_key.serialize_pem());
+        let tls = ServerTlsConfig::new().identity(identity);
+        (server, scheme) = (server.tls_config(tls).expect("a good key"), "https");
     }
+    tokio::spawn(server.add_service(service).serve_with_incoming(incoming));
+    let endpoint = Endpoint::from_shared(format!("{scheme}://{addr}"));
+    let mut endpoint = endpoint.expect("an address");
+    if is_encrypted {
+        let tls = ClientTlsConfig::new().domain_name(HOST);
+        let tls = tls.ca_certificate(Certificate::from_pem(&certificate));
+        endpoint = endpoint.tls_config(tls).expect("a good certificate");
+    }
+    endpoint.tcp_nodelay(true)
 }
 
 impl<const IS_ENCRYPTED: bool> Setup for Tonic<IS_ENCRYPTED> {
@@ -191,7 +196,8 @@ impl<const IS_ENCRYPTED: bool> Setup for TonicShops<IS_ENCRYPTED> {
     type Caller = Customer;
 
     async fn start(_: Arc<dyn Runtime>, connections: usize) -> Self {
-        let servers = (0..connections).map(|_| Tonic::<IS_ENCRYPTED>::listen(Echo { waits: true }));
+        let servers =
+            (0..connections).map(|_| listen(EchoServer(Echo { waits: true }), IS_ENCRYPTED));
         Self(Channel::balance_list(servers))
     }
 

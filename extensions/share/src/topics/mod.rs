@@ -217,7 +217,8 @@ impl Topics {
         })
     }
 
-    /// Queues `message` for every subscription to `topic`, also for those of this node.
+    /// Queues `message` for every subscription to `topic`, also for those of this node. A
+    /// [`View<T>`](chinwag::View) is published as a `T`.
     ///
     /// The first call made while there are other members waits up to [`MEMBER_WAIT_MAX`] to learn
     /// their subscriptions. Later calls wait while the send queue of a member that subscribes to

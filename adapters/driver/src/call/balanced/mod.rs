@@ -24,9 +24,10 @@ use self::chooser::{Attempt, Chooser};
 use crate::base::limits::RETRY_ATTEMPTS_DEFAULT;
 use crate::base::retries::RetryBudget;
 use crate::base::runtime::{Alarm, BoxFuture};
-use crate::call::client::{outbound, packed, receive};
+use crate::call::client::receive;
 use crate::call::group::Group;
 use crate::call::options::call_options;
+use crate::call::request_body::RequestBody;
 use crate::call::sending::Sending;
 use crate::call::source::{Encode, Source};
 use crate::call::stream_call::{self, StreamCall};
@@ -233,7 +234,15 @@ impl<S: Service> Balanced<S> {
     where
         S: Handler<M>,
     {
-        let mut outbound = packed::<S, M>(request, self.target.options.headers.clone())?;
+        self.call_body::<M>(RequestBody::Value(request)).await
+    }
+
+    pub(super) async fn call_body<M: Method>(
+        &self,
+        request: RequestBody<'_, M>,
+    ) -> Result<Received<M::Reply>, Status> {
+        let mut outbound = request.packed::<S>(self.target.options.headers.clone())?;
+        let request = request.encoder();
         let chooser = Chooser::new(self, &outbound);
         let now = chooser.now();
         let mut attempts = Attempts::begin(self, now);
@@ -300,10 +309,18 @@ impl<S: Service> Balanced<S> {
     where
         S: StreamHandler<M>,
     {
+        self.open_body(RequestBody::Value(request), attachments).await
+    }
+
+    pub(super) async fn open_body<M: Streaming>(
+        &self,
+        request: RequestBody<'_, M>,
+        attachments: &[Bytes],
+    ) -> Result<StreamCall<M>, Status> {
         let outbound = OutboundRequest {
             fingerprint: stream_fingerprint::<M>(),
             attachments: attachments.to_vec().into(),
-            ..outbound::<S, M>(request, self.target.options.headers.clone())?
+            ..request.outbound::<S>(self.target.options.headers.clone())?
         };
         let attempts = Attempts::begin(self, self.target.shared.node.runtime.now());
         self.clone().open_next(outbound, attempts).await

@@ -1,0 +1,71 @@
+//! `impl ByView` for the client of a service. The methods that take views belong to a type without
+//! a name, so they collide with nothing that a program declares.
+
+use proc_macro2::TokenStream;
+use quote::quote;
+use syn::{Ident, Path, parse_quote};
+
+use super::Service;
+use super::call::Call;
+use super::client::output;
+use super::request::Request;
+
+pub(super) fn expand(service: &Service, client: &Ident) -> TokenStream {
+    let Service { root, vis, calls, called: (called, generics), .. } = service;
+    let calls = calls.iter().filter(|call| !matches!(call.request, Request::Absent));
+    let methods = |is_wanted: fn(&Call) -> bool| -> TokenStream {
+        calls.clone().filter(|call| is_wanted(call)).map(|call| method(root, call)).collect()
+    };
+    let unary = methods(|call| !call.is_one_way && !call.wire.is_streaming());
+    let one_way = methods(|call| call.is_one_way);
+    let streaming = methods(|call| call.wire.is_streaming());
+
+    let (parameters, _, bounds) = generics.split_for_impl();
+    let mut routed = generics.clone();
+    routed.params.push(parse_quote!(__C: #root::RouteViews<Service = #called>));
+    let (routed, ..) = routed.split_for_impl();
+
+    quote! {
+        #[allow(dead_code, private_bounds, private_interfaces)]
+        const _: () = {
+            /// A client whose methods take views.
+            #[derive(Clone, Copy, Debug)]
+            #vis struct __ByView<C>(C);
+            impl<'__a, __C> #root::ByView for &'__a #client<__C> {
+                type Sender = __ByView<&'__a __C>;
+                fn by_view(self) -> Self::Sender {
+                    __ByView(&self.0)
+                }
+            }
+            impl #routed __ByView<&__C> #bounds { #unary }
+            impl #parameters __ByView<&#root::Client<#called>> #bounds { #one_way #streaming }
+            impl #parameters __ByView<&#root::Balanced<#called>> #bounds { #streaming }
+        };
+    }
+}
+
+/// The method is generic, so that it also compiles for a request that has no view, such as `Json`.
+fn method(root: &Path, call: &Call) -> TokenStream {
+    let Call { ident, vis, conditions, method, .. } = call;
+    let send = if call.is_one_way {
+        quote!(send_method::<#method>(request))
+    } else if call.wire.is_streaming() {
+        quote!(open_with::<#method>(request, &[]))
+    } else {
+        quote!(call_method::<#method>(request))
+    };
+    let output = output(root, call);
+    quote! {
+        #conditions
+        /// Sends a view of the request.
+        #vis async fn #ident<__R: #root::Payload>(
+            self,
+            request: &#root::View<__R>,
+        ) -> ::core::result::Result<#output, #root::Status>
+        where
+            #method: #root::Method<Request = __R>,
+        {
+            #root::ByView::by_view(self.0).#send.await
+        }
+    }
+}
