@@ -21,6 +21,7 @@ mod progress;
 mod reconnect;
 mod sick_members;
 mod traces;
+mod views;
 mod worker;
 mod zeros;
 

@@ -16,3 +16,4 @@ mod scheduler;
 mod settings;
 mod stories;
 mod thin_links;
+mod views;

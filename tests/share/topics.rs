@@ -3,7 +3,7 @@
 use std::iter::from_fn;
 use std::sync::{Arc, Mutex};
 
-use chinwag::{Node, Raw};
+use chinwag::{Node, Raw, View};
 use chinwag_share::limits::MESSAGE_LEN_MAX;
 use chinwag_share::{GapReason, Item, PublishError, SubscribeError, Subscription, TopicsExtension};
 use chinwag_sim::fault::Quality;
@@ -42,6 +42,22 @@ fn the_first_message_after_subscribing_arrives_here_and_there() {
         }
         assert_eq!(nodes[1].stats().extension("chinwag_topics_subscribed"), Some(0));
         assert_eq!(nodes[0].stats().extension("chinwag_topics_published_total"), Some(6));
+    });
+}
+
+#[test]
+fn a_view_is_published_as_its_value() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(2, |_: &Node| Ok::<(), String>(())).await;
+        let one = nodes[0].add_extension(TopicsExtension::new()).await.expect("added");
+        let two = nodes[1].add_extension(TopicsExtension::new()).await.expect("added");
+        let mut numbers = two.subscribe("t").await.expect("subscribed");
+        let view = View::of(&7_u64).expect("encoded");
+
+        one.publish("t", &view).await.expect("published");
+        one.publish_now("t", &view).expect("published");
+        world.run_for(millis(10)).await;
+        assert_eq!(due(&mut numbers), [Ok(7), Ok(7)]);
     });
 }
 

@@ -1,10 +1,11 @@
 //! Upgrades a cluster of three processes (`process/node.rs`) one at a time, and takes it back.
 //!
-//! Arguments: `nodes|keepers|groups FOLDER`. The last two run the modules of these names instead.
+//! Arguments: `nodes|keepers|groups|views FOLDER`. All but the first run the module of that name.
 //! The folder has the programs `release-process`, `release-tool`, `tree-process` and `tree-tool`.
 
 mod groups;
 mod keepers;
+mod views;
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -201,7 +202,7 @@ impl Cluster {
 }
 
 fn run() -> Outcome {
-    const USAGE: &str = "nodes|keepers|groups FOLDER";
+    const USAGE: &str = "nodes|keepers|groups|views FOLDER";
     let args = Vec::from_iter(std::env::args().skip(1));
     let [story, folder] = &args[..] else { return Err(USAGE.into()) };
     let folder = Path::new(folder);
@@ -217,6 +218,7 @@ fn run() -> Outcome {
             groups::roll(folder, &released("voter"), &tree("voter"))?;
             groups::roll(folder, &tree("voter"), &released("voter"))
         }
+        "views" => views::exchange(folder, &released("viewer"), &tree("viewer")),
         _ => Err(USAGE.into()),
     }
 }

@@ -11,6 +11,8 @@ mod replica;
 #[cfg(feature = "outages")]
 mod survivor;
 #[cfg(feature = "groups")]
+mod viewer;
+#[cfg(feature = "groups")]
 mod voter;
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -33,6 +35,8 @@ fn run() -> Outcome {
         "replica" => replica::run(args),
         #[cfg(feature = "outages")]
         "survivor" => survivor::run(args),
+        #[cfg(feature = "groups")]
+        "viewer" => viewer::run(args),
         #[cfg(feature = "groups")]
         "voter" => voter::run(args),
         #[cfg(feature = "groups")]

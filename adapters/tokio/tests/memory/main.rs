@@ -8,4 +8,5 @@ mod common;
 mod dialer;
 mod idle;
 mod unread;
+mod views;
 mod worst;

@@ -9,6 +9,7 @@ mod golden;
 mod layers;
 mod signatures;
 mod values;
+mod views;
 mod widths;
 
 use std::collections::HashMap;

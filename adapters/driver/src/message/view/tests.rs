@@ -272,15 +272,18 @@ fn wide(id: u64) -> Wide {
     Wide { id, name: "wide".into() }
 }
 
+/// Bytes, and a guard that stands for their charge to a budget.
+struct Charged(rkyv::util::AlignedVec<256>, #[expect(dead_code)] Arc<()>);
+
+impl AsRef<[u8]> for Charged {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
 /// A realigned copy keeps the original bytes alive, so they still count against their budget.
 #[test]
 fn a_copy_keeps_what_it_was_made_of() {
-    struct Charged(rkyv::util::AlignedVec<256>, #[expect(dead_code)] Arc<()>);
-    impl AsRef<[u8]> for Charged {
-        fn as_ref(&self) -> &[u8] {
-            &self.0
-        }
-    }
     let good = encoded(&Box::new(wide(7)));
     let (mut shifted, charge) = (rkyv::util::AlignedVec::new(), Arc::new(()));
     shifted.resize(16, 0);
@@ -310,4 +313,51 @@ fn a_type_of_wider_alignment_is_read_wherever_its_bytes_lie() {
         let ids: Vec<u64> = view.rows.iter().map(|row| row.id.to_native()).collect();
         assert_eq!(ids, (0..10).collect::<Vec<u64>>(), "at {shift}");
     }
+}
+
+#[test]
+fn a_detached_view_holds_nothing_of_the_original_wherever_that_lies() {
+    let good = encoded(&Box::new(wide(7)));
+
+    // Bytes before the archive shift its values, so some need a start that is not aligned to 64.
+    for (shift, padding) in (0..128).flat_map(|shift| [(shift, 0), (shift, shift % 64)]) {
+        let mut shifted = rkyv::util::AlignedVec::new();
+        shifted.resize(shift + (64 - padding) % 64, 0);
+        shifted.extend_from_slice(&good);
+        let charge = Arc::new(());
+        let bytes = Bytes::from_owner(Charged(shifted, charge.clone())).slice(shift..);
+        let Ok(view) = View::<Box<Wide>>::new(bytes) else {
+            assert!(padding % 16 != 0, "at {shift}");
+            continue;
+        };
+
+        let detached = View::detach(&view);
+        drop(view);
+        assert_eq!(Arc::strong_count(&charge), 1, "at {shift}, after {padding}");
+        assert_eq!(detached.id.to_native(), 7);
+        assert!(std::ptr::from_ref(detached.get()).is_aligned());
+        assert_eq!(View::detach(&detached).bytes().as_ptr(), detached.bytes().as_ptr());
+    }
+}
+
+#[test]
+fn a_view_is_not_made_of_what_a_faulty_serializer_writes() {
+    struct Liar;
+    impl Widths for Liar {}
+    impl Archive for Liar {
+        type Archived = rkyv::string::ArchivedString;
+        type Resolver = rkyv::string::StringResolver;
+
+        fn resolve(&self, resolver: Self::Resolver, out: rkyv::Place<Self::Archived>) {
+            Self::Archived::resolve_from_str(&"a".repeat(1_000), resolver, out);
+        }
+    }
+    impl<S: rkyv::rancor::Fallible<Error = Error> + rkyv::ser::Writer> rkyv::Serialize<S> for Liar {
+        fn serialize(&self, serializer: &mut S) -> Result<Self::Resolver, Error> {
+            Self::Archived::serialize_from_str(&"a".repeat(20), serializer)
+        }
+    }
+
+    let error = View::of(&Liar).expect_err("the string is shorter than it claims");
+    assert!(error.to_string().contains("has an invalid pointer, length"), "{error}");
 }
