@@ -12,7 +12,7 @@ use super::*;
 
 /// A value that needs more alignment than a connection gives.
 #[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize, Clone, Debug, PartialEq)]
-#[rkyv(attr(repr(align(64))), derive(Layout))]
+#[rkyv(attr(repr(align(32))), derive(Layout))]
 struct Wide(u64);
 
 #[message]
