@@ -13,7 +13,7 @@ use super::*;
 /// A value that needs more alignment than a connection gives.
 #[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize, Clone, Debug, PartialEq)]
 #[rkyv(attr(repr(align(32))), derive(Layout))]
-struct Wide(u64);
+struct Wide(u64, String);
 
 #[message]
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -39,7 +39,7 @@ impl Parcel {
             bytes: (0..len % 67).map(|_| byte(rng)).collect(),
             words: (0..len / 16).map(|_| u128::from(rng.next_u64()) << 33).collect(),
             names: (0..rng.index(4)).map(|_| name(rng)).collect(),
-            wide: (0..rng.index(3)).map(|_| Wide(rng.next_u64())).collect(),
+            wide: (0..rng.index(3)).map(|_| Wide(rng.next_u64(), "wide".into())).collect(),
         }
     }
 

@@ -6,7 +6,7 @@ use chinwag_sim::{check, secs};
 
 use crate::stories::{cluster, elect};
 
-#[message(name = "sum", reply = (u64, u64))]
+#[message(name = "sum", reply = (u64, u64), idempotent)]
 struct Sum(Vec<u64>);
 
 struct Leader(Slots);

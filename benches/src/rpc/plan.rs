@@ -161,8 +161,7 @@ impl Plan {
 
     fn orders(&self, report: &mut Report) {
         self.say("orders");
-        let mut contenders =
-            Vec::from_iter(Framework::EVERY.iter().map(|row| (row, (row.start)())));
+        let contenders = Vec::from_iter(Framework::EVERY.iter().map(|row| (row, (row.start)())));
 
         for size in orders::SIZES.into_iter().filter(|size| self.only.has_size(*size)) {
             // The count gives a similar duration at every size.
@@ -170,11 +169,11 @@ impl Plan {
             for shape in Shape::EVERY {
                 // The first calls open the connections, and fill the pools of buffers.
                 contenders.iter().for_each(|(_, measure)| _ = measure(shape, size, 1));
-                for _ in 0..self.rounds {
-                    for (row, measure) in &contenders {
+                for round in 0..self.rounds {
+                    let (before, after) = contenders.split_at(round % contenders.len());
+                    for (row, measure) in after.iter().chain(before) {
                         report.add_order(row, shape, size, measure(shape, size, count));
                     }
-                    contenders.rotate_left(1);
                 }
             }
         }
