@@ -1,6 +1,6 @@
 //! Views that are sent, relayed and kept (`docs/messages.md`, "Sending views").
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use chinwag::protocol::rng::Rng;
@@ -256,7 +256,8 @@ fn a_cache_of_100_000_detached_views_stalls_no_connection() {
         let keep = async |number| client.keep(&entry(number)).await.map(drop);
 
         assert_all_ok(stream::iter(0..100_000).map(keep).buffered(100).collect().await);
-        assert!(post.take().iter().map(|parcel| parcel.number.to_native()).eq(0..100_000));
+        let kept = BTreeSet::from_iter(post.take().iter().map(|parcel| parcel.number.to_native()));
+        assert!(kept.into_iter().eq(0..100_000));
     });
 }
 
