@@ -1,4 +1,4 @@
-use chinwag_tokio::{ByView, Client, Outgoing, View, message, service};
+use chinwag_tokio::{ByView, View, message, service};
 
 #[message(name = "order", reply = u64)]
 struct Order(u64);
@@ -15,10 +15,8 @@ impl Shop {
     }
 }
 
-async fn send(client: Client<Shop>, mut orders: Outgoing<Order>, refund: View<Refund>) {
-    _ = client.by_view().call_method::<Order>(&refund).await;
-    _ = ShopClient(client).by_view().order(&refund).await;
-    _ = orders.by_view().send(&refund).await;
+async fn send(shop: ShopClient, refund: View<Refund>) {
+    _ = shop.by_view().order(&refund).await;
 }
 
 fn main() {}
