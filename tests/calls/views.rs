@@ -113,6 +113,14 @@ impl Post {
         Ok(())
     }
 
+    /// Queues the parcel for `stall` as a one-way message.
+    #[method(name = "queue")]
+    async fn queue(&self, cx: &Context, parcel: View<Parcel>) -> Result<(), Status> {
+        let next = next(cx, &parcel).expect("this node is a relay");
+        let client = cx.node().expect("running").client::<Self>(next);
+        client.by_view().request::<PostStall>(&parcel).send_one_way()
+    }
+
     #[method(name = "stall")]
     async fn stall(&self, _held: View<Parcel>) {
         std::future::pending::<()>().await;
@@ -239,6 +247,22 @@ fn s5_12_10_a_fan_out_to_a_stalled_member_does_not_stall_the_relay() {
         for number in 0..20 {
             client.spread(&Parcel::padded(number, &[2, 3], 250 * KIB)).await.expect("answered");
         }
+    });
+}
+
+#[test]
+fn s5_12_10_messages_for_a_stalled_member_do_not_stall_the_relay() {
+    check(0..1, |world| async move {
+        let (nodes, _) = Post::start(&world, tight).await;
+        let client = PostClient(nodes[0].client(2));
+        let parcel = Parcel::padded(0, &[2, 3], 250 * KIB);
+
+        let status = loop {
+            if let Err(status) = client.queue(&parcel).await {
+                break status;
+            }
+        };
+        assert!(status.message.contains("too many one-way messages wait for node 3"), "{status}");
     });
 }
 
