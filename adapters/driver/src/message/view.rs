@@ -260,7 +260,7 @@ impl Stop {
 
 impl<T: Archive> View<T> {
     /// Returns the message's underlying bytes. A byte field can be kept without a copy:
-    /// `view.bytes().slice_ref(&view.body)`. It holds whatever the view holds; see [`View::detach`].
+    /// `view.bytes().slice_ref(&view.body)`. It holds what the view holds; see [`View::detach`].
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
