@@ -5,6 +5,7 @@
 
 mod backpressure;
 mod balanced;
+mod choosing;
 mod delivery;
 mod distance;
 mod failures;

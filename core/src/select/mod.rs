@@ -24,7 +24,7 @@
 //! | [`LocalFirst`] | the local data centre, then as `Spread` |
 //! | [`Nearest`] | the local data centre, then the others by their round trips |
 //! | [`PowerOfTwo`] | of two at random, the one with fewer calls outstanding |
-//! | [`Rendezvous`] | for one key always the same members, on every node |
+//! | [`Rendezvous`] | for one key always the same members, other than the local node |
 //!
 //! This module deliberately omits nested selectors (their interactions are hard to predict), and
 //! caching of results (which would stop the rotation).

@@ -1,4 +1,4 @@
-//! [`Rendezvous`]: selects the same members for a key on every node.
+//! [`Rendezvous`]: ranks the members for a key in the same order on every node.
 
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -18,8 +18,10 @@ use crate::rng::mix;
 /// or joins, only the keys for which it is selected move. Data centres matter only for
 /// `LocalQuorum` and `EachQuorum`, which rank the members of each separately.
 ///
-/// [`NodeSelector::select`] never selects the local node, and takes the next in rank instead.
-/// [`Rendezvous::owners`] includes the local node, so its result is the same on every node.
+/// [`NodeSelector::select`] never selects the local node, and takes the next in rank instead. So
+/// a key's owner selects another member than the other nodes do. [`Rendezvous::owners`] includes
+/// the local node, so its result is the same on every node. To call the owner of a key, use
+/// `Balanced::by_key` of the crate `chinwag`.
 ///
 /// A selection costs one hash (about 2 ns) per member, whatever the level. This is the only
 /// selector whose cost grows with the cluster.

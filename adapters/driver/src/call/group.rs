@@ -14,9 +14,8 @@ use crate::stats::meter::ByName;
 /// The members of the cluster that satisfy a condition, such as having a role or a tag; see
 /// [`Node::group`](crate::Node::group).
 ///
-/// A group follows membership changes, and uses the node's selector. Keep and reuse it: the group
-/// stores its position in the rotation of members, and each new group starts at the same position.
-/// Clones share that position. A group does not keep the node alive.
+/// A group follows membership changes, and uses the node's selector. It starts its rotation through
+/// the members at a random position, which its clones share. It does not keep the node alive.
 #[derive(Clone)]
 pub struct Group {
     shared: Arc<Shared>,
@@ -45,7 +44,12 @@ impl Group {
         let all = self.shared.view.topology();
         self.parts.members.of(all.version(), |before| {
             let members = self.shared.view.members();
-            all.part(before, |id| members.get(id).is_some_and(&self.parts.is_in))
+            let part = all.part(before, |id| members.get(id).is_some_and(&self.parts.is_in));
+            // With the node's own seed, a new group for each call would always pick one member.
+            match before {
+                None => part.seeded(self.shared.node.nonce ^ self.shared.next_caller()),
+                Some(_) => part,
+            }
         })
     }
 

@@ -14,6 +14,7 @@ use chinwag_core::time::Instant;
 
 use crate::base::runtime::BoxFuture;
 use crate::base::sync::lock;
+use crate::call::balanced::Asked;
 use crate::call::client::{Reply, receive};
 use crate::call::options::Timeout;
 use crate::call::target::{OutboundRequest, Streams, Target};
@@ -236,6 +237,8 @@ struct Pending {
     begun: Instant,
     entered: Option<Entered>,
     has_ended: bool,
+    /// The member and the method, if the call is balanced.
+    asked: Option<Asked>,
     _outstanding: Option<Outstanding>,
 }
 
@@ -262,6 +265,9 @@ impl Pending {
         self.has_ended = true;
         self.meter.received(response.len());
         self.meter.end(response.error(), at.since(self.begun));
+        if let Some(asked) = self.asked {
+            asked.note(&self.shared, response.result.as_ref().err());
+        }
         if let Some(entered) = &mut self.entered {
             entered.finish(response.result.as_ref().map(drop), at);
         }
@@ -318,9 +324,14 @@ fn begin(
     } else {
         open_remotely(target, &request, deadline, shape, chunk_len_max)
     };
+    let asked = Asked { member: target.peer, service: request.service, method: request.method };
+    let asked = target.is_balanced.then_some(asked);
     let (call, end, outstanding) = match opened {
         Ok(opened) => opened,
         Err(status) => {
+            if let Some(asked) = asked {
+                asked.note(shared, Some(&status));
+            }
             let at = shared.node.runtime.now().mono;
             measured.end(Some(status.code), at);
             if let Some(entered) = &mut entered {
@@ -336,6 +347,7 @@ fn begin(
         begun: measured.go_on(),
         entered,
         has_ended: false,
+        asked,
         _outstanding: outstanding,
     };
     let is_default = matches!(target.options.timeout, Timeout::NodeDefault)

@@ -15,6 +15,9 @@ impl Node {
     /// keys move, and a joining node takes only the keys that it owns from then on (rendezvous
     /// hashing).
     ///
+    /// To call a key's owner, use [`Balanced::by_key`](crate::Balanced::by_key) instead. A node
+    /// owns keys as soon as it has joined, even before it has added its services.
+    ///
     /// Member lists can differ briefly, and throughout a partition. Two nodes can then both
     /// consider themselves the first owner. [The guide][sharding] says how to handle that.
     ///

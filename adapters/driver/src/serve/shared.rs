@@ -24,11 +24,12 @@ use crate::link::task::LinkTask;
 use crate::serve::guests::Guests;
 use crate::serve::one_way::mailbox::Mailboxes;
 use crate::serve::registry::Registry;
+use crate::stats::balancer::Lacking;
 use crate::stats::condition::Conditions;
 use crate::stats::counters::Role;
 use crate::stats::extension::ExtensionMetrics;
 use crate::stats::interceptor::{Chain, Interceptor};
-use crate::stats::meter::Meters;
+use crate::stats::meter::{ByName, Meters};
 use crate::stats::part;
 use crate::stats::trace::TraceIds;
 
@@ -53,7 +54,7 @@ impl Access<Seal<Cipher>> for SharedSeal {
 /// `await`. Locks nest only in this order: the endpoint; the seal, the table of links, or the table
 /// of shared channels; a shared channel; a link's state; a pipe of its streams, the node's losses,
 /// or the list of retired links. Apart from those, a method's balancer comes before the cached
-/// survey of its members.
+/// survey of its members, and before the table of the members that lack it.
 pub(crate) struct Shared {
     pub(crate) node: Arc<NodeState>,
     pub(crate) links: Arc<Links>,
@@ -70,6 +71,8 @@ pub(crate) struct Shared {
     pub(crate) mailboxes: Mailboxes,
     /// The per-method counters of the calls that this node makes.
     pub(crate) meters: Meters,
+    /// The members that have lacked a method in a balanced call, by service.
+    pub(crate) lacking: ByName<Lacking>,
     pub(crate) extension_metrics: ExtensionMetrics,
     pub(crate) conditions: Arc<Conditions>,
     pub(crate) parts: part::Parts,
@@ -177,6 +180,7 @@ impl Shared {
                 registry,
                 mailboxes: Mailboxes::new(&node, node.nonce),
                 meters: Meters::default(),
+                lacking: ByName::default(),
                 extension_metrics: ExtensionMetrics::default(),
                 conditions,
                 parts: part::Parts::default(),

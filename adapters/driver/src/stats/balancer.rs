@@ -5,6 +5,7 @@
 //! but still gets enough calls to warm a cache or to answer a long poll.
 
 mod candidates;
+mod lacking;
 
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use chinwag_core::time::Instant;
 
 use self::candidates::Survey;
 pub(crate) use self::candidates::{CandidateSets, Candidates};
+pub(crate) use self::lacking::{CHECK_INTERVAL, Lacking, LackingMethod, Missing};
 use crate::base::id_map::IdMap;
 
 /// The number of failed or unanswered calls that make a member sick. Envoy also counts five.
@@ -203,7 +205,7 @@ impl Balancer {
         {
             return is_ejected;
         }
-        let survey = self.survey(now, &among.members);
+        let survey = self.survey(now, among);
         among.set_survey(now, survey);
         let is_ejected = has_substitute(survey);
         if is_ejected && !record.is_reported {
@@ -213,10 +215,11 @@ impl Balancer {
         is_ejected
     }
 
-    fn survey(&self, now: Instant, members: &Topology) -> Survey {
+    fn survey(&self, now: Instant, among: &Candidates<'_>) -> Survey {
         let mut serving = 0;
-        let mut times = Vec::with_capacity(members.len());
-        for record in members.iter().map(|id| self.record(id)) {
+        let mut times = Vec::with_capacity(among.members.len());
+        for record in among.members.iter().filter(|id| !among.lacks(*id)).map(|id| self.record(id))
+        {
             serving += usize::from(!record.has_refused);
             if record.may_succeed(now) {
                 times.push(record.latest.max(record.silence(now)));

@@ -10,14 +10,13 @@ use chinwag_core::time::{Instant, Now, nanos};
 
 use super::Balanced;
 use super::chooser::{Attempt, Chooser};
-use crate::base::limits::{RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN};
+use crate::base::limits::{RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN};
 use crate::base::runtime::{Alarm, Runtime};
 use crate::message::member_fault;
 use crate::serve::inbound::LEAVING;
 
-/// The number of members that a call may ask without using an attempt, because they are leaving or
-/// lack the method. Many members may leave at once, and new members often add their services some
-/// time after they have joined.
+/// The number of members that a call may ask without using an attempt, because they are leaving.
+/// Many members may leave at once.
 const SKIPS_MAX: u32 = 32;
 
 /// The retry state of one balanced call: its deadline, the members tried, and how they failed.
@@ -27,8 +26,12 @@ pub(super) struct Attempts {
     /// The selector's pick for the first attempt, if that could not begin at once.
     picked: Option<NodeId>,
     count: u32,
-    /// The number of attempts whose member was leaving, or lacked the service or the method.
+    /// The number of attempts whose member was leaving.
     skipped: u32,
+    /// The number of attempts whose member lacked the service or the method.
+    lacked: u32,
+    /// The members that are left to ask although they have lacked the method, the next one last.
+    lacking_left: Vec<NodeId>,
     /// Whether the member of the last attempt was connected when it was chosen.
     was_connected: bool,
     /// The number of attempts that ended with `Overloaded`.
@@ -52,6 +55,8 @@ impl Attempts {
             picked: None,
             count: 0,
             skipped: 0,
+            lacked: 0,
+            lacking_left: Vec::new(),
             was_connected: false,
             overloaded: 0,
             last: Status::unsent(Code::Unavailable, String::new()),
@@ -84,8 +89,9 @@ impl Attempts {
         client: &Balanced<S>,
         chooser: &Chooser<'_>,
     ) -> Option<NodeId> {
-        let skips = if client.attempts < RETRY_ATTEMPTS_DEFAULT { 0 } else { SKIPS_MAX };
-        if self.is_final || self.count - self.skipped.min(skips) >= client.attempts {
+        let free =
+            if client.skips_for_free() { self.skipped.min(SKIPS_MAX) + self.lacked } else { 0 };
+        if self.is_final || self.count - free >= client.attempts {
             return None;
         }
         // Such a retry would only take the place of a call that can still finish.
@@ -93,7 +99,8 @@ impl Attempts {
             return None;
         }
         let picked = self.picked.take();
-        let member = chooser.choose_for(&self.last, picked, &mut self.tried, self.deadline).await?;
+        let Self { last, tried, lacking_left, deadline, .. } = self;
+        let member = chooser.choose_for(last, picked, tried, lacking_left, *deadline).await?;
         if self.count > 0 {
             let counters = &client.target.shared.links.counters;
             if is_charged(&self.last) && !client.budget.withdraw() {
@@ -122,20 +129,25 @@ impl Attempts {
         self.may_have_run |= status.may_have_run();
         self.is_final = !is_worth_another(&status, is_idempotent);
         self.skipped += u32::from(self.is_skip(&status));
+        if lacks_method(&status) {
+            self.lacked += 1;
+        } else {
+            self.lacking_left.clear();
+        }
         let before = std::mem::replace(&mut self.last, status);
         if self.count > 1 && !lacks_method(&before) {
             self.earlier = Some(Box::new(before));
         }
     }
 
-    /// Returns whether `status` shows that the member is leaving, or lacks the method. Other
-    /// refusals use an attempt, so that an outage of all members does not multiply the calls.
+    /// Returns whether `status` shows that the member is leaving. Other refusals as `Unavailable`
+    /// use an attempt, so that an outage of all members does not multiply the calls.
     fn is_skip(&self, status: &Status) -> bool {
         match status.code {
             // The member's connection has gone away under the call, and no other could be made.
             Code::Unavailable | Code::PeerGone if status.never_sent() => self.was_connected,
             Code::Unavailable => status.message == LEAVING && !status.may_have_run(),
-            _ => lacks_method(status),
+            _ => false,
         }
     }
 

@@ -10,15 +10,16 @@ use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::{NodeSelector, Picks, Topology};
 use chinwag_core::time::{Instant, Now};
 
+use super::method_check::{self, Asked};
 use super::search::{Choice, search};
 use super::selection::Selection;
-use super::{Balanced, destination};
+use super::{Balanced, Policy, destination};
 use crate::base::limits::BALANCED_DIAL_WAIT;
 use crate::base::sync::lock;
 use crate::call::group::Group;
 use crate::call::target::OutboundRequest;
-use crate::serve::shared::Shared;
-use crate::stats::balancer::{Call, Candidates, Outcome};
+use crate::serve::shared::{Shared, SharedRef};
+use crate::stats::balancer::{Call, Candidates, Lacking, Outcome};
 use crate::stats::meter::Meter;
 
 /// The most members that are dialled in advance, before any call has chosen them, after one dial
@@ -31,6 +32,10 @@ pub(super) struct Chooser<'a> {
     selector: Option<&'a dyn NodeSelector>,
     group: Option<&'a Group>,
     includes_local: bool,
+    is_by_key: bool,
+    /// Whether the call can go on without loss after a member has lacked the method.
+    may_ask_again: bool,
+    lacking: &'a Lacking,
     service: &'static str,
     method: &'static str,
     pub(super) meter: &'a Meter,
@@ -57,12 +62,37 @@ impl<'a> Chooser<'a> {
     pub(super) fn new<S>(client: &'a Balanced<S>, request: &OutboundRequest) -> Self {
         Self {
             shared: &client.target.shared,
-            selector: client.selector.as_deref(),
+            selector: client.policy.selector(),
             group: client.group.as_ref(),
             includes_local: client.may_choose_local(),
+            is_by_key: matches!(client.policy, Policy::Key(_)),
+            may_ask_again: client.skips_for_free(),
+            lacking: client.target.shared.lacking.of(request.service),
             service: request.service,
             method: request.method,
             meter: client.target.meter(request),
+        }
+    }
+
+    /// Returns the chooser of a stream that sends chunks, which stays with its first member.
+    pub(super) fn without_second_choice(self) -> Self {
+        Self { may_ask_again: false, ..self }
+    }
+
+    /// Updates the record of the members that have lacked the method. Call it before a choice.
+    #[inline]
+    pub(super) fn review_lacking(&self, shared: &SharedRef, now: Now) {
+        if let Some(lacking) = self.lacking.of(self.method) {
+            method_check::review(shared, self.service, lacking, now.mono);
+        }
+    }
+
+    /// Records whether `member` has the method, after an attempt has ended with `failure` or with a
+    /// reply.
+    #[inline]
+    pub(super) fn note_answer(&self, member: NodeId, failure: Option<&Status>) {
+        if failure.is_some() || self.lacking.of(self.method).is_some() {
+            Asked { member, service: self.service, method: self.method }.note(self.shared, failure);
         }
     }
 
@@ -71,7 +101,9 @@ impl<'a> Chooser<'a> {
     pub(super) fn begin_at_once(&self, now: Now) -> Result<Attempt<'_>, Option<NodeId>> {
         self.with_selection(now, |selection| {
             let picked = selection.pick();
-            let member = picked.filter(|member| selection.is_answering(*member)).ok_or(picked)?;
+            let is_usual =
+                |id: &NodeId| selection.is_answering(*id) && !selection.is_last_resort(*id);
+            let member = picked.filter(is_usual).ok_or(picked)?;
             if !selection.allows_ejection() {
                 return Ok(Attempt { member, begun: now, observation: None });
             }
@@ -99,19 +131,34 @@ impl<'a> Chooser<'a> {
     /// Returns a member for the next attempt that is not in `tried`, preferably a reachable one. If
     /// none is left and the `last` attempt ended with `Overloaded`, clears `tried` and chooses
     /// again. Otherwise returns `None`. `picked` is the selector's pick, if it has been asked.
+    ///
+    /// Once only members that have lacked the method are left, `lacking_left` holds them. A search
+    /// for each would take quadratic time when no member has the method.
     pub(super) async fn choose_for(
         &self,
         last: &Status,
         mut picked: Option<NodeId>,
         tried: &mut Picks,
+        lacking_left: &mut Vec<NodeId>,
         deadline: Option<Instant>,
     ) -> Option<NodeId> {
         let member = self.with_selection(self.now(), |selection| {
+            while let Some(member) = lacking_left.pop() {
+                if !tried.contains(&member) && !selection.avoids_as_silent(member) {
+                    return Some(member);
+                }
+            }
             loop {
                 let may_return = last.code == Code::Overloaded && !tried.is_empty();
-                // A member that was overloaded is more likely to answer than a silent one.
-                let mut accepts = |member| !(may_return && selection.avoids_as_silent(member));
-                match search(selection, picked.take(), tried, &mut accepts).map(Choice::member) {
+                // A member that was overloaded is more likely to answer than these.
+                let is_unlikely =
+                    |id| selection.avoids_as_silent(id) || selection.is_last_resort(id);
+                let mut accepts = |member| !(may_return && is_unlikely(member));
+                let choice = search(selection, picked.take(), tried, &mut accepts);
+                if let Some(Choice::Lacking(_)) = choice {
+                    *lacking_left = selection.lacking_in_reverse();
+                }
+                match choice.map(Choice::member) {
                     Some(first) if selection.is_connected(first) => {
                         return Some(selection.balance(first, tried));
                     }
@@ -135,8 +182,9 @@ impl<'a> Chooser<'a> {
 
     #[inline]
     fn with_selection<T>(&self, now: Now, choose: impl FnOnce(&Selection<'_>) -> T) -> T {
-        let Self { shared, service, method, meter, .. } = *self;
-        let among = self.candidates();
+        let Self { shared, service, method, meter, may_ask_again, is_by_key, .. } = *self;
+        let mut among = self.candidates();
+        among.lacking = self.lacking.of(method);
         if self.selector.is_none() {
             self.warn_of_default_selector(&among.members);
         }
@@ -153,6 +201,8 @@ impl<'a> Chooser<'a> {
                 routes,
                 selector,
                 preference,
+                may_ask_again,
+                is_by_key,
             })
         })
     }

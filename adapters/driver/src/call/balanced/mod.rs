@@ -3,6 +3,7 @@
 
 mod attempts;
 mod chooser;
+mod method_check;
 mod search;
 mod selection;
 
@@ -17,10 +18,11 @@ use chinwag_core::drain::Phase;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::Status;
-use chinwag_core::select::NodeSelector;
+use chinwag_core::select::{NodeSelector, Rendezvous};
 
 use self::attempts::Attempts;
 use self::chooser::{Attempt, Chooser};
+pub(super) use self::method_check::Asked;
 use crate::base::limits::RETRY_ATTEMPTS_DEFAULT;
 use crate::base::retries::RetryBudget;
 use crate::base::runtime::{Alarm, BoxFuture};
@@ -70,7 +72,19 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// ```
 ///
 /// It calls only other members, unless you set [`including_local`](Self::including_local).
-/// [`among`](Self::among) restricts it to a group.
+/// [`among`](Self::among) restricts it to a group, and [`by_key`](Self::by_key) calls the owner of
+/// a key.
+///
+/// # Members without the service
+///
+/// Members can add and remove services at any time. A node remembers which members have lacked a
+/// method, and its calls go to those only if no better member is left. It forgets that when the
+/// member restarts. Every 3 s it asks again in the background, at most one member for each call.
+/// So among 60 members and at 50 calls a second, a member that adds the service is found within
+/// 5 s.
+///
+/// If calls are too rare for that, a call by key asks such a member itself, unless it has fewer
+/// than three [attempts](Self::attempts) or is a stream that sends chunks.
 ///
 /// # Unreachable members
 ///
@@ -139,14 +153,33 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// [`BALANCED_DIAL_WAIT`]: crate::limits::BALANCED_DIAL_WAIT
 pub struct Balanced<S> {
     target: Target,
-    /// The selector that chooses members. `None` means the node's selector.
-    selector: Option<Arc<dyn NodeSelector>>,
+    policy: Policy,
     /// The group of members that may be called. `None` means all members.
     group: Option<Group>,
     includes_local: bool,
     attempts: u32,
     budget: Arc<RetryBudget>,
     service: PhantomData<fn() -> S>,
+}
+
+/// The rule by which a client chooses members.
+#[derive(Clone)]
+enum Policy {
+    OfNode,
+    Selector(Arc<dyn NodeSelector>),
+    Key(Rendezvous),
+}
+
+impl Policy {
+    /// Returns the client's selector, or `None` if it uses the node's.
+    #[inline]
+    fn selector(&self) -> Option<&dyn NodeSelector> {
+        match self {
+            Self::OfNode => None,
+            Self::Selector(selector) => Some(&**selector),
+            Self::Key(ranking) => Some(ranking),
+        }
+    }
 }
 
 call_options!(Balanced);
@@ -157,7 +190,7 @@ impl<S: Service> Balanced<S> {
     pub(crate) fn new(target: Target) -> Self {
         Self {
             target: Target { is_balanced: true, ..target },
-            selector: None,
+            policy: Policy::OfNode,
             group: None,
             includes_local: false,
             attempts: RETRY_ATTEMPTS_DEFAULT,
@@ -173,11 +206,45 @@ impl<S: Service> Balanced<S> {
     }
 
     /// Sets the selector that chooses members. The default is the node's selector. If the selector
-    /// has a fixed order for a key ([`Rendezvous`](crate::Rendezvous)), retries follow that order.
+    /// has a fixed order, retries follow that order. To call the owner of a key, use
+    /// [`by_key`](Self::by_key): with [`Rendezvous`] alone, an owner would skip itself.
     #[must_use]
     pub fn selector(mut self, selector: impl NodeSelector + 'static) -> Self {
-        self.selector = Some(Arc::new(selector));
+        self.policy = Policy::Selector(Arc::new(selector));
         self
+    }
+
+    /// Returns a clone that calls the owner of `key`, which may be this node. It replaces the
+    /// selector, and is cheap enough to call for each request.
+    ///
+    /// ```
+    /// use chinwag_tokio::{Balanced, Status, service};
+    ///
+    /// struct Users;
+    ///
+    /// #[service(name = "users")]
+    /// impl Users {
+    ///     #[method(name = "visit")]
+    ///     async fn visit(&self, name: String) {}
+    /// }
+    ///
+    /// async fn visit(users: &Balanced<Users>, name: &str) -> Result<(), Status> {
+    ///     UsersClient(users.by_key(name)).visit(name.into()).await?;
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
+    /// It ranks the members as [`Node::owners`](crate::Node::owners) does, within the group if
+    /// [`among`](Self::among) sets one, and calls the first that has the method. Once views and
+    /// services have been stable for 5 s, all nodes and guests call the same member. A leaving node
+    /// stops choosing itself at its announcement, unless no other member is left.
+    ///
+    /// **The owner is not exclusive.** An overloaded or unreachable owner is passed over for the
+    /// next in rank, and views can differ. A sick owner, whose handlers fail or hang, is not passed
+    /// over. For one owner at a time, use the slots of `chinwag-leases`.
+    #[must_use]
+    pub fn by_key(&self, key: impl AsRef<[u8]>) -> Self {
+        Self { policy: Policy::Key(Rendezvous::new(key.as_ref())), ..self.clone() }
     }
 
     /// Restricts calls to the members of `group`.
@@ -200,8 +267,8 @@ impl<S: Service> Balanced<S> {
     }
 
     /// Sets the maximum number of attempts per call, including the first. 0 counts as 1. The
-    /// default is [`RETRY_ATTEMPTS_DEFAULT`]. Unless the limit is lower than that, up to 32
-    /// members that are leaving, or lack the service or the method, do not count.
+    /// default is [`RETRY_ATTEMPTS_DEFAULT`]. Unless the limit is lower than that, members that
+    /// lack the service or the method do not count, nor do up to 32 members that are leaving.
     #[must_use]
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts.max(1);
@@ -236,6 +303,7 @@ impl<S: Service> Balanced<S> {
         let mut outbound = packed::<S, M>(request, self.target.options.headers.clone())?;
         let chooser = Chooser::new(self, &outbound);
         let now = chooser.now();
+        chooser.review_lacking(&self.target.shared, now);
         let mut attempts = Attempts::begin(self, now);
         let mut first = attempts.first(&chooser, now);
         if first.is_none() {
@@ -250,6 +318,7 @@ impl<S: Service> Balanced<S> {
                 },
             };
             let result = self.send(&mut attempt, &chooser, &mut outbound, request, &attempts).await;
+            chooser.note_answer(attempt.member, result.as_ref().err());
             let result = result.and_then(|arrived| receive::<M>(arrived.body));
             if let Some(observation) = attempt.observation {
                 observation.end(match (&result, M::__IS_ERROR) {
@@ -272,8 +341,9 @@ impl<S: Service> Balanced<S> {
     ///
     /// If the method has no chunks from the caller, as in a subscription, and a member refuses the
     /// call before its handler runs, the call moves to another member. A call that sends chunks
-    /// stays with the first member that is reached, so use [`among`](Balanced::among) if only some
-    /// members have the service.
+    /// stays with the first member that is reached. It fails if that member lacks the method and
+    /// this node does not know so yet, so use [`among`](Balanced::among) if only some members have
+    /// the service.
     ///
     /// # Errors
     /// As [`Balanced::call`].
@@ -318,7 +388,13 @@ impl<S: Service> Balanced<S> {
         mut attempts: Attempts,
     ) -> BoxFuture<Result<StreamCall<M>, Status>> {
         Box::pin(async move {
-            let chooser = Chooser::new(&self, &request);
+            let mut chooser = Chooser::new(&self, &request);
+            if M::SHAPE.streams_in {
+                chooser = chooser.without_second_choice();
+            }
+            if attempts.tried.is_empty() {
+                chooser.review_lacking(&self.target.shared, chooser.now());
+            }
             while let Some(member) = attempts.next(&self, &chooser).await {
                 attempts.tried.push(member);
                 let mut target = self.target.at(member);
@@ -390,7 +466,13 @@ impl<S: Service> Balanced<S> {
 impl<S> Balanced<S> {
     /// Returns whether a call that begins now may go to this node.
     fn may_choose_local(&self) -> bool {
-        self.includes_local && !self.target.shared.node.life.has_reached_or_ended(Phase::WorkEnded)
+        let includes_local = self.includes_local || matches!(self.policy, Policy::Key(_));
+        includes_local && !self.target.shared.node.life.has_reached_or_ended(Phase::WorkEnded)
+    }
+
+    /// Returns whether members that are leaving or lack the method use no attempt.
+    fn skips_for_free(&self) -> bool {
+        self.attempts >= RETRY_ATTEMPTS_DEFAULT
     }
 }
 
@@ -404,7 +486,7 @@ impl<S> Clone for Balanced<S> {
     fn clone(&self) -> Self {
         Self {
             target: self.target.clone(),
-            selector: self.selector.clone(),
+            policy: self.policy.clone(),
             group: self.group.clone(),
             includes_local: self.includes_local,
             attempts: self.attempts,

@@ -12,13 +12,15 @@ const TURNS_MAX: usize = 15;
 
 pub(super) enum Choice {
     Healthy(NodeId),
-    /// The last resort: an ejected member, or else one whose connection is silent.
+    /// A member that has lacked the method, because no better one is left.
+    Lacking(NodeId),
+    /// An ejected member, this node during its leave, or a member whose connection is silent.
     Sick(NodeId),
 }
 
 impl Choice {
     pub(super) fn member(self) -> NodeId {
-        let (Self::Healthy(member) | Self::Sick(member)) = self;
+        let (Self::Healthy(member) | Self::Lacking(member) | Self::Sick(member)) = self;
         member
     }
 }
@@ -32,9 +34,17 @@ pub(super) fn search(
     accepts: &mut dyn FnMut(NodeId) -> bool,
 ) -> Option<Choice> {
     let picked = picked.or_else(|| selection.pick())?;
-    let mut search =
-        Search { selection, passed, accepts, seen: Picks::new(), ejected: None, silent: None };
-    search.run(picked).break_value().or(search.ejected.or(search.silent).map(Choice::Sick))
+    let mut search = Search {
+        selection,
+        passed,
+        accepts,
+        seen: Picks::new(),
+        ejected: None,
+        lacking: None,
+        leaving: None,
+        silent: None,
+    };
+    search.run(picked).break_value().or_else(|| search.last_resort())
 }
 
 /// One search. Its methods break with the choice as soon as there is one.
@@ -46,6 +56,10 @@ struct Search<'a> {
     seen: Picks,
     /// The first acceptable pick that is ejected.
     ejected: Option<NodeId>,
+    /// The first acceptable pick that has lacked the method.
+    lacking: Option<NodeId>,
+    /// This node, if it is acceptable but avoided as leaving.
+    leaving: Option<NodeId>,
     /// The first acceptable pick whose connection is silent.
     silent: Option<NodeId>,
 }
@@ -70,6 +84,14 @@ impl Search<'_> {
             self.ask_for_few(&selection.find_substitutes())?;
         }
         self.ask(all, Consistency::All)
+    }
+
+    /// Returns the best of the avoided picks. A silent member comes last, because it can hold the
+    /// call until its deadline.
+    fn last_resort(&self) -> Option<Choice> {
+        let ejected = self.ejected.map(Choice::Sick);
+        let lacking = self.lacking.map(Choice::Lacking);
+        ejected.or(lacking).or(self.leaving.or(self.silent).map(Choice::Sick))
     }
 
     /// Asks for a single member as long as that yields new members, so that round-robin selection
@@ -108,6 +130,10 @@ impl Search<'_> {
                 return Break(Choice::Sick(pick));
             }
             self.silent.get_or_insert(pick);
+        } else if self.selection.avoids_as_lacking(pick) {
+            self.lacking.get_or_insert(pick);
+        } else if self.selection.avoids_as_leaving(pick) {
+            self.leaving = Some(pick);
         } else if self.selection.ejects(pick) {
             self.ejected.get_or_insert(pick);
         } else {

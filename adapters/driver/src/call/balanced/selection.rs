@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chinwag_core::drain::Phase;
 use chinwag_core::endpoint::Reach;
 use chinwag_core::id::NodeId;
 use chinwag_core::select::{Consistency, NodeSelector, Picks, Preference, Topology};
@@ -26,6 +27,9 @@ pub(super) struct Selection<'a> {
     pub(super) selector: &'a dyn NodeSelector,
     /// The selector's preference, or `None` if it allows no ejection.
     pub(super) preference: Option<Preference>,
+    /// Whether the call can go on without loss after a member has lacked the method.
+    pub(super) may_ask_again: bool,
+    pub(super) is_by_key: bool,
 }
 
 impl Selection<'_> {
@@ -57,7 +61,8 @@ impl Selection<'_> {
 
     fn balance_with(&self, balancer: &mut Balancer, picked: NodeId, tried: &[NodeId]) -> NodeId {
         let Some(preference) = self.preference else { return picked };
-        let is_usable = |id| !tried.contains(&id) && self.is_answering(id);
+        let is_usable =
+            |id| !tried.contains(&id) && self.is_answering(id) && !self.avoids_as_lacking(id);
         balancer.balance(self.now.mono, picked, preference, &self.among, is_usable)
     }
 
@@ -78,14 +83,50 @@ impl Selection<'_> {
         self.allows_ejection() && self.routes.is_silent(member)
     }
 
+    /// Returns whether the call goes to `member` last, because that has lacked the method.
+    #[inline]
+    pub(super) fn avoids_as_lacking(&self, member: NodeId) -> bool {
+        let Some(lacking) = self.among.lacking else { return false };
+        // A selector that binds calls to members must find the same member on every node.
+        if self.may_ask_again && !self.allows_ejection() {
+            lacking.contains_recent(self.now.mono, member)
+        } else {
+            lacking.contains(member)
+        }
+    }
+
+    /// Returns whether `member` is this node, and the other nodes no longer send it calls by key.
+    #[inline]
+    pub(super) fn avoids_as_leaving(&self, member: NodeId) -> bool {
+        let node = &self.shared.node;
+        self.is_by_key && node.is_at(member) && node.life.leave.has_reached(Phase::Announced)
+    }
+
+    /// Returns whether the call goes to `member` only if no other member is left.
+    #[inline]
+    pub(super) fn is_last_resort(&self, member: NodeId) -> bool {
+        self.avoids_as_lacking(member) || self.avoids_as_leaving(member)
+    }
+
     pub(super) fn ejects(&self, member: NodeId) -> bool {
         self.allows_ejection()
             && self.with_balancer(|balancer| balancer.ejects(self.now.mono, member, &self.among))
     }
 
-    /// Returns whether all calls pass over `member`, because it is silent, ejected or unreachable.
+    /// Returns whether all calls pass over `member`, because it lacks the method, or is silent,
+    /// ejected or unreachable.
     pub(super) fn avoids(&self, member: NodeId) -> bool {
-        self.avoids_as_silent(member) || self.ejects(member) || self.redials(member)
+        self.avoids_as_lacking(member)
+            || self.avoids_as_silent(member)
+            || self.ejects(member)
+            || self.redials(member)
+    }
+
+    /// Returns the members that have lacked the method, with the selector's first choice last.
+    pub(super) fn lacking_in_reverse(&self) -> Vec<NodeId> {
+        let mut picks = Picks::new();
+        _ = self.selector.select(&self.among.members, Consistency::All, &mut picks);
+        picks.iter().rev().copied().filter(|member| self.avoids_as_lacking(*member)).collect()
     }
 
     /// Returns the members that calls do not avoid, and keeps them for the next calls.

@@ -11,6 +11,7 @@ use chinwag_core::id::NodeId;
 use chinwag_core::select::Topology;
 use chinwag_core::time::Instant;
 
+use super::LackingMethod;
 use crate::base::rotation::Rotation;
 use crate::base::sync::lock;
 
@@ -39,6 +40,8 @@ struct Set {
 pub(crate) struct Candidates<'a> {
     /// The members, with the method's own round-robin cursors.
     pub(crate) members: Arc<Topology>,
+    /// The members that have lacked the method, if there may be any.
+    pub(crate) lacking: Option<LackingMethod<'a>>,
     set: &'a Set,
 }
 
@@ -74,11 +77,17 @@ impl CandidateSets {
             true => all().including_local(before),
             false => all().part(before, |_| true),
         });
-        Candidates { members, set }
+        Candidates { members, lacking: None, set }
     }
 }
 
 impl Candidates<'_> {
+    /// Returns whether `member` has lacked the method when it was last asked.
+    #[inline]
+    pub(crate) fn lacks(&self, member: NodeId) -> bool {
+        self.lacking.is_some_and(|lacking| lacking.contains(member))
+    }
+
     pub(super) fn recent_survey(&self, now: Instant) -> Option<Survey> {
         self.recent(now, &self.set.survey)
     }

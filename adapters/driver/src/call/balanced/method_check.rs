@@ -1,0 +1,104 @@
+//! Keeps a node's record of the members that lack a method up to date (`docs/protocol.md` §5.5.8).
+//!
+//! A *check* is a request with a fingerprint that no handler has. A member of any release answers
+//! `SchemaMismatch` if it has the method, and runs no interceptor or handler. Real calls cannot
+//! replace checks: a node whose calls cannot be repeated would never return to a member that it has
+//! met during that member's set-up.
+
+use chinwag_core::drain::Phase;
+use chinwag_core::id::{NodeId, fnv1a};
+use chinwag_core::rpc::{Code, Fingerprint, Headers, MethodName, Status};
+use chinwag_core::time::Instant;
+
+use crate::base::owned_task::OwnedTask;
+use crate::call::sending::RemoteCall;
+use crate::call::source::Source;
+use crate::call::target::{OutboundRequest, Target};
+use crate::message::archive::Packed;
+use crate::message::attachments::Attachments;
+use crate::serve::shared::{Shared, SharedRef};
+use crate::stats::balancer::{CHECK_INTERVAL, LackingMethod, Missing};
+
+const CHECK_FINGERPRINT: Fingerprint = Fingerprint::new(fnv1a(b"chinwag.method-check"));
+
+/// A method, and the member that was asked for it.
+#[derive(Clone, Copy)]
+pub(crate) struct Asked {
+    pub(crate) member: NodeId,
+    pub(crate) service: &'static str,
+    pub(crate) method: &'static str,
+}
+
+impl Asked {
+    /// Records what the end of a call shows about the member. `failure` is `None` after a reply.
+    #[cold]
+    pub(crate) fn note(self, shared: &Shared, failure: Option<&Status>) {
+        let code = failure.map(|status| (status.code, status.may_have_run()));
+        match code {
+            Some((Code::UnknownService, false)) => self.insert(shared, Missing::Service),
+            Some((Code::UnknownMethod, false)) => self.insert(shared, Missing::Method(self.method)),
+            None | Some((Code::AppError | Code::SchemaMismatch, _)) => {
+                if let Some(lacking) = shared.lacking.of(self.service).of(self.method) {
+                    lacking.remove(self.member);
+                }
+            }
+            // The member may not have looked for the method.
+            Some(_) => {}
+        }
+    }
+
+    fn insert(self, shared: &Shared, missing: Missing) {
+        let view = shared.view.members();
+        if let Some(member) = view.get(self.member) {
+            let now = shared.node.runtime.now().mono;
+            shared.lacking.of(self.service).insert(now, member.id, member.epoch, missing);
+        }
+    }
+}
+
+/// Forgets the runs that have ended, and starts one check in the background if any is due.
+#[cold]
+pub(super) fn review(
+    shared: &SharedRef,
+    service: &'static str,
+    lacking: LackingMethod<'_>,
+    now: Instant,
+) {
+    let view = shared.view.members();
+    lacking.handle_view(view.version(), |id| view.get(id).map(|member| member.epoch));
+
+    // A leave would wait for the check.
+    if shared.node.life.has_reached_or_ended(Phase::Begun) {
+        return;
+    }
+    if let Some((member, method)) = lacking.poll_check(now) {
+        let check = check(shared.clone(), Asked { member, service, method });
+        OwnedTask::spawn(&shared.node, Box::pin(check));
+    }
+}
+
+/// Asks for the method, and records the answer. The request passes no interceptor and no meter,
+/// because it is no call of the program.
+async fn check(shared: SharedRef, asked: Asked) {
+    let Asked { member, service, method } = asked;
+    if shared.node.is_at(member) {
+        let name = MethodName { service, method, fingerprint: CHECK_FINGERPRINT };
+        return asked.note(&shared, shared.registry.find(name).err().as_ref());
+    }
+
+    let request = OutboundRequest {
+        service,
+        method,
+        fingerprint: CHECK_FINGERPRINT,
+        headers: Headers::new(),
+        body: Packed::EMPTY,
+        attachments: Attachments::NONE,
+        is_isolated: false,
+    };
+    let target = Target::new(shared.clone(), member, shared.next_caller());
+    let target = Target { is_balanced: true, ..target };
+    let now = shared.node.runtime.now();
+    let deadline = Some(now.mono + CHECK_INTERVAL);
+    let (_, response) = RemoteCall::new(&target, now, Source::Kept(&request), deadline, None).await;
+    asked.note(&shared, response.result.as_ref().err());
+}

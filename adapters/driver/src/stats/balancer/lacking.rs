@@ -1,0 +1,145 @@
+//! [`Lacking`]: the members that have lacked a service, or one of its methods (`docs/protocol.md`
+//! §5.5.8).
+//!
+//! Balanced calls go to these members last. A member can add the service at any time, so each
+//! record is *checked* now and then, with a request that runs no handler.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use chinwag_core::id::{Epoch, NodeId};
+use chinwag_core::time::Instant;
+
+use crate::base::sync::lock;
+
+/// The time between two checks of one record. A call starts at most one check, so 50 calls a second
+/// need 1.2 s more for 60 members. A member that adds the service is then found within 5 s.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The age from which a record is stale, because calls were too rare to check it. It is below the
+/// 5 s after which all nodes must agree on the owner of a key.
+const STALE_AGE: Duration = Duration::from_millis(4_500);
+
+/// The part of a service that a member lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Missing {
+    Service,
+    Method(&'static str),
+}
+
+/// The members that have lacked one service or its methods. All clients of a node share it.
+#[derive(Debug, Default)]
+pub(crate) struct Lacking {
+    /// Whether the table has any record. Usually it has none, and calls then take no lock.
+    has_records: AtomicBool,
+    table: Mutex<Table>,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    records: BTreeMap<(NodeId, Missing), Record>,
+    /// The version of the view with which the records were last compared.
+    view_version: Option<u64>,
+    /// A time before which no check is due.
+    next_check_at: Instant,
+}
+
+#[derive(Debug)]
+struct Record {
+    epoch: Epoch,
+    /// The time of the member's latest refusal.
+    refused_at: Instant,
+    check_at: Instant,
+}
+
+/// The records that concern one method.
+#[derive(Clone, Copy)]
+pub(crate) struct LackingMethod<'a> {
+    lacking: &'a Lacking,
+    method: &'static str,
+}
+
+impl Lacking {
+    /// Returns the records that concern `method`, or `None` if the whole service has none.
+    #[inline]
+    pub(crate) fn of(&self, method: &'static str) -> Option<LackingMethod<'_>> {
+        self.has_records.load(Relaxed).then_some(LackingMethod { lacking: self, method })
+    }
+
+    /// Records that the run `epoch` of `member` has refused a request for want of `missing`.
+    pub(crate) fn insert(&self, now: Instant, member: NodeId, epoch: Epoch, missing: Missing) {
+        self.change(|table| {
+            // A member that lacks only a method has the service.
+            table.records.remove(&(member, Missing::Service));
+            let record = Record { epoch, refused_at: now, check_at: now + CHECK_INTERVAL };
+            table.records.insert((member, missing), record);
+        });
+    }
+
+    fn change<T>(&self, work: impl FnOnce(&mut Table) -> T) -> T {
+        let mut table = lock(&self.table);
+        let result = work(&mut table);
+        self.has_records.store(!table.records.is_empty(), Relaxed);
+        result
+    }
+}
+
+impl LackingMethod<'_> {
+    pub(crate) fn contains(self, member: NodeId) -> bool {
+        self.refused_at(member).is_some()
+    }
+
+    /// Returns whether `member` has a record that is not stale.
+    pub(crate) fn contains_recent(self, now: Instant, member: NodeId) -> bool {
+        self.refused_at(member).is_some_and(|at| now < at + STALE_AGE)
+    }
+
+    fn refused_at(self, member: NodeId) -> Option<Instant> {
+        let table = lock(&self.lacking.table);
+        let record = |missing| table.records.get(&(member, missing));
+        let found = record(Missing::Service).or_else(|| record(Missing::Method(self.method)));
+        found.map(|record| record.refused_at)
+    }
+
+    /// Records that `member` has the method.
+    pub(crate) fn remove(self, member: NodeId) {
+        self.lacking.change(|table| {
+            table.records.remove(&(member, Missing::Service));
+            table.records.remove(&(member, Missing::Method(self.method)));
+        });
+    }
+
+    /// Forgets the runs that have ended, if the view's `version` is new. `epoch_of` returns the
+    /// epoch of a member in that view.
+    pub(crate) fn handle_view(self, version: u64, epoch_of: impl Fn(NodeId) -> Option<Epoch>) {
+        self.lacking.change(|table| {
+            if table.view_version.replace(version) != Some(version) {
+                table.records.retain(|(member, _), record| epoch_of(*member) == Some(record.epoch));
+            }
+        });
+    }
+
+    /// Returns the member whose check is most overdue, if any, and the method to ask it for.
+    pub(crate) fn poll_check(self, now: Instant) -> Option<(NodeId, &'static str)> {
+        let mut table = lock(&self.lacking.table);
+        let Table { records, next_check_at, .. } = &mut *table;
+        if now < *next_check_at {
+            return None;
+        }
+
+        let (&(member, missing), record) =
+            records.iter_mut().min_by_key(|(_, record)| record.check_at)?;
+        if now < record.check_at {
+            *next_check_at = record.check_at;
+            return None;
+        }
+
+        record.check_at = now + CHECK_INTERVAL;
+        match missing {
+            Missing::Service => Some((member, self.method)),
+            Missing::Method(method) => Some((member, method)),
+        }
+    }
+}
