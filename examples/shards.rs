@@ -24,6 +24,7 @@ use chinwag_admin::Admin;
 use chinwag_examples::web::{self, Answer, answer};
 use chinwag_tokio::Secret;
 use clap::Parser;
+use futures_lite::future::or;
 use http_body_util::{BodyExt, Limited};
 use hyper::{Method, Request, StatusCode};
 use tracing_subscriber::filter::LevelFilter;
@@ -211,10 +212,15 @@ impl Cache {
         node.set_metadata_entry("role", "shards")?;
         let mut events = node.watch();
         let mover = cache.clone();
-        node.spawn(async move {
-            while events.next().await.is_some() {
-                mover.move_keys().await;
-            }
+        let leaving = node.leaving();
+        node.spawn_critical("moving keys", async move {
+            let follow = async {
+                while events.next().await.is_some() {
+                    mover.move_keys().await;
+                }
+            };
+            or(leaving, follow).await; // the other owner of each key copies it after the leave
+            Ok(())
         });
         Ok(cache)
     }
@@ -345,8 +351,6 @@ async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
     let view = node.members();
     let http = http.await?;
     eprintln!("node {} is at {} and serves http://{http}", view.local(), node.advertised_addr());
-    stopped.recv().await?;
-    node.leave().await?; // /ready fails from here on, and calls in flight finish
-    node.shutdown().await;
-    Ok(())
+    // During the leave, /ready fails, and open requests and calls finish.
+    Ok(node.run(async { Ok(()) }, stopped.recv()).await?)
 }

@@ -50,6 +50,12 @@ impl From<u64> for NodeId {
     }
 }
 
+impl From<NodeId> for u64 {
+    fn from(id: NodeId) -> Self {
+        id.0
+    }
+}
+
 impl From<&str> for NodeId {
     fn from(name: &str) -> Self {
         Self::from_name(name)

@@ -53,7 +53,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} refuses timestamps"
-          description: "The wall clock of a peer is more than drift_max ahead, or the one of this host is behind. Check NTP."
+          description: "Search this node's log for 'wall clock': the warning names the member that is ahead, and by how much. If no other node has this alert, this host's clock is behind. Check NTP."
 
       - alert: ChinwagUnencryptedRefused
         expr: increase(chinwag_seal_plain_total[10m]) > 0 and on (job) job:chinwag:disagrees

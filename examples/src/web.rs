@@ -11,11 +11,13 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::runtime::BoxFuture;
 use chinwag::{Node, OPENMETRICS_END, OPENMETRICS_TYPE, WeakNode};
+use futures_util::future::{Either, select};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -36,7 +38,7 @@ pub fn answer(status: StatusCode, body: impl Into<Bytes>) -> Answer {
 }
 
 /// Serves the endpoints of `node` at `addr` until the node ends. `other` handles all other paths.
-/// Returns the bound address.
+/// Returns the bound address. A leave waits for the requests that are open when it begins.
 ///
 /// # Errors
 /// When the address cannot be bound.
@@ -87,7 +89,18 @@ fn spawn_server(node: &Node, listener: TcpListener, other: Other) {
                 }
             });
             let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
-            node.spawn(async move { _ = connection.await });
+            // A connection that is opened during the leave, as by a probe, gets no guard.
+            let guard = node.work_guard("HTTP connection");
+            node.spawn(async move {
+                let mut connection = pin!(connection);
+                if let Ok(guard) = &guard {
+                    match select(connection.as_mut(), guard.leaving()).await {
+                        Either::Left(_) => return,
+                        Either::Right(((), open)) => open.graceful_shutdown(),
+                    }
+                }
+                _ = connection.await;
+            });
         }
     });
 }

@@ -6,5 +6,8 @@ mod http;
 mod middleware;
 mod outages;
 mod sessions;
+mod web_leave;
+#[expect(unreachable_pub, reason = "it is the text of a guide")]
+mod web_server;
 
 chinwag_sim::simulate_system!();

@@ -14,7 +14,10 @@ mod own_work;
 mod readiness;
 mod revocation;
 mod run;
+mod set_up_needs;
 mod slot_needs;
+mod tasks;
+mod wrong_clock;
 
 use chinwag_tests::{life, seeds};
 

@@ -52,14 +52,14 @@
 //! |---|---|
 //! | the start of a node, and its settings | [`Node::builder`], [`Builder`], [`Config`], [`StartError`] |
 //! | who is in the cluster | [`Node::members`], [`Node::watch`], [`Node::wait_for`], [`Event`] |
-//! | readiness, and the leave | [`Node::run`], [`Node::http_response`], [`Node::ready`], [`Node::leave`], [`Node::work_guard`] |
+//! | readiness, and the leave | [`Node::run`], [`Node::spawn_critical`], [`Node::http_response`], [`Node::ready`], [`Node::leave`], [`Node::work_guard`] |
 //! | seeds | [`Builder::seeds`], [`SeedProvider`], [`Node::add_seed`], [`Node::remove_seed`] |
 //! | services | [`#[service]`](service), [`#[message]`](macro@message), [`Node::add_service`], [`Context`], [`View`] |
 //! | services without macros | [`server`], [`Message`] |
 //! | messages that change, and other formats | [`Layouts`], [`check_layouts`], [`codec`], [the guide][messages] |
 //! | calls | [`Node::client`], [`Node::balanced`], [`Node::fan_out`], [`Status`], [`Code`] |
 //! | the choice of members | [`Node::select`], [`Consistency`], [`Node::group`], [`NodeSelector`] |
-//! | who owns a key | [`Node::owners`], [the guide][sharding] |
+//! | who owns a key | [`Balanced::by_key`], [`Node::owners`], [the guide][sharding] |
 //! | calls without being a member | [`Guest`], [`GuestBuilder`], [`Caller::is_guest`] |
 //! | timestamps | [`Node::clock`], [`Clock`], [`Stamp`] |
 //! | extensions | [`ClusterExtension`], [`Node::add_extension`], [`WeakNode`], [`Node::counter`], [`body`] |

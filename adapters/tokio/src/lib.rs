@@ -50,6 +50,7 @@ struct ExtensionsGuide;
 /// [messages.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/messages.md
 /// [protocol.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/protocol.md
 /// [service.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/service.md
+/// [sharding.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/sharding.md#owners-without-leases
 /// [simulation.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
 #[doc = include_str!("../docs/rpc.md")]
 pub mod guide {}
@@ -76,7 +77,7 @@ pub use chinwag_macros::{
     TokioLayout as Layout, tokio_message as message, tokio_service as service,
 };
 #[cfg(feature = "signal")]
-pub use signal::stop_signal;
+pub use signal::{stop_signal, stop_signal_or_exit};
 
 /// A handle to a cluster node that runs on tokio. It is cheap to clone.
 ///
@@ -112,16 +113,16 @@ pub use signal::stop_signal;
 /// | to | usually | for other cases |
 /// |---|---|---|
 /// | start a node | [`builder`](Builder), then [`start`](Builder::start) | a [`Guest`] makes calls without being a member |
-/// | run a service until SIGTERM | [`run`](chinwag::Node::run), with `stop_signal` | [`http_response`](chinwag::Node::http_response) answers health checks |
+/// | run a service until SIGTERM | [`run`](chinwag::Node::run), with `stop_signal_or_exit` | [`http_response`](chinwag::Node::http_response) answers health checks |
 /// | list the members | [`members`](chinwag::Node::members) | [`watch`](chinwag::Node::watch) reports each change, and [`wait_for`](chinwag::Node::wait_for) waits for a condition |
 /// | serve calls | [`#[service]`](crate::service), then [`add_service`](chinwag::Node::add_service) | [`add_interceptor`](chinwag::Node::add_interceptor) runs code around every call |
 /// | call any member | [`balanced`](chinwag::Node::balanced) | [`group`](chinwag::Node::group) defines a subset to call, such as the members with a role |
 /// | call one member | [`client`](chinwag::Node::client) | [`client_at`](chinwag::Node::client_at), if you know only its address |
 /// | call several members | [`fan_out`](chinwag::Node::fan_out) | [`select`](chinwag::Node::select) picks enough members for a consistency level |
-/// | find the owners of a key | [`owners`](chinwag::Node::owners) | [`owners_across_data_centers`](chinwag::Node::owners_across_data_centers) spreads the copies |
+/// | call the owner of a key | [`balanced`](chinwag::Node::balanced), then [`by_key`](Balanced::by_key) | [`owners`](chinwag::Node::owners) and [`owners_across_data_centers`](chinwag::Node::owners_across_data_centers) place several copies |
 /// | announce a role | [`set_metadata_entry`](chinwag::Node::set_metadata_entry) | [`set_metadata`](chinwag::Node::set_metadata) replaces all entries that are not pinned |
 /// | add a store or leases | [`add_extension`](chinwag::Node::add_extension), then [`ready`](chinwag::Node::ready) | [`condition`](chinwag::Node::condition) makes readiness wait for your own work |
-/// | run a background task | [`spawn`](chinwag::Node::spawn) | [`work_guard`](chinwag::Node::work_guard) makes a leave wait for it |
+/// | run a background task | [`spawn_critical`](chinwag::Node::spawn_critical) | [`spawn`](chinwag::Node::spawn), if the task may fail, and a leave need not wait for it |
 /// | monitor the node | [`readiness`](chinwag::Node::readiness), [`stats`](chinwag::Node::stats) | [`counter`](chinwag::Node::counter) and [`gauge`](chinwag::Node::gauge) add your own metrics |
 /// | stop the node | [`leave`](chinwag::Node::leave) | [`shutdown`](chinwag::Node::shutdown) ends it without a leave, and [`abort`](chinwag::Node::abort) imitates a crash |
 pub type Node = on::Node<Tokio>;

@@ -1,5 +1,7 @@
 //! [`stop_signal`]: the request that a process should end.
 
+mod forced_exit;
+
 use std::io;
 
 use chinwag::__private::simulated;
@@ -23,6 +25,24 @@ pub fn stop_signal() -> io::Result<impl Future<Output = ()> + Send + Unpin> {
     // Without a suitable runtime, tokio would panic.
     Tokio::current()?;
     listen()
+}
+
+/// Returns a future like [`stop_signal`], and also lets a second ctrl-C end the process at once,
+/// with the exit code 130. Requires the feature `signal`.
+///
+/// The second ctrl-C must come a second or more after the first, because wrappers can pass one key
+/// press on twice. From then on a line on stderr offers it. It works even if stderr or the caller's
+/// runtime is blocked, and runs no destructor. SIGTERM never forces the exit. In a program of the
+/// simulator, this is the same as [`stop_signal`].
+///
+/// # Errors
+/// As [`stop_signal`], or the system refuses a thread.
+pub fn stop_signal_or_exit() -> io::Result<impl Future<Output = ()> + Send + Unpin> {
+    let stop = stop_signal()?;
+    if simulated::terminated().is_none() {
+        forced_exit::watch()?;
+    }
+    Ok(stop)
 }
 
 #[cfg(unix)]

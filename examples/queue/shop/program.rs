@@ -3,7 +3,7 @@ use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration}
 use chinwag_leases::{Lease, Leases, Slots};
 use chinwag_openraft::{RedbLog, Replicated, Settings, StateMachine};
 use chinwag_store::{Keyspace, RedbStorage, StoreExtension};
-use chinwag_tokio::{Consistency, Node, NodeRuntime, Secret, Status, service, stop_signal};
+use chinwag_tokio::{Consistency, Node, NodeRuntime, Secret, Status, service, stop_signal_or_exit};
 use tracing_subscriber::{filter::Targets, prelude::*};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -23,7 +23,7 @@ struct Args {
 }
 
 async fn serve(args: Args) -> Result<(), Error> {
-    let stop = stop_signal()?;
+    let stop = stop_signal_or_exit()?;
     let builder = Node::builder(args.id, args.listen).cluster("shop").seeds([args.seeds]);
     let node = builder.secret(Secret::from_file(args.secret)?).start().await?;
     let set_up = async {
@@ -40,7 +40,7 @@ async fn serve(args: Args) -> Result<(), Error> {
 
         let leases = node.add_extension(Leases::voters(VOTERS)).await?;
         let slots = leases.spread("shipping", 8)?.needs(["raft orders"])?;
-        node.spawn(take_slots(slots, orders.clone()));
+        node.spawn_critical("slots", take_slots(slots, orders.clone()));
         node.add_service(Shop { prices, orders })?;
         Ok(())
     };
@@ -90,14 +90,16 @@ impl Shop {
     }
 }
 
-async fn take_slots(slots: Slots, orders: Replicated<Orders>) {
+async fn take_slots(slots: Slots, orders: Replicated<Orders>) -> Result<(), Error> {
     while let Some(lease) = slots.next().await {
-        NodeRuntime::current().spawn(ship(lease, slots.clone(), orders.clone()));
+        let worker = ship(lease, slots.clone(), orders.clone());
+        NodeRuntime::current().spawn_critical("shipping", worker);
     }
+    Ok(()) // the node is leaving
 }
 
 /// Ships the orders of one slot each second, until its lease is ending.
-async fn ship(lease: Lease, slots: Slots, orders: Replicated<Orders>) {
+async fn ship(lease: Lease, slots: Slots, orders: Replicated<Orders>) -> Result<(), Error> {
     let work = async {
         loop {
             let placed = orders.read(Stage::Placed).await.unwrap_or_default().into_iter();
@@ -108,6 +110,7 @@ async fn ship(lease: Lease, slots: Slots, orders: Replicated<Orders>) {
         }
     };
     tokio::select! { biased; _ = lease.ending() => {}, () = work => {} }
+    Ok(())
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]

@@ -127,15 +127,20 @@ impl Queue {
         });
         let mut changes = queue.topics.subscribe::<()>("limits").await?;
         let own = queue.clone();
-        node.spawn(async move {
-            // A gap may hide a change, so it clears the cache too.
-            while changes.next().await.is_some() {
-                own.cached_limits.clear();
-            }
-            // The subscription ends during a leave, while handlers still run.
+        let leaving = node.leaving();
+        node.spawn_critical("limit changes", async move {
+            let follow = async {
+                // A gap may hide a change, so it clears the cache too.
+                while changes.next().await.is_some() {
+                    own.cached_limits.clear();
+                }
+            };
+            or(leaving, follow).await;
+            // Handlers still run during the leave.
             own.cached_limits.disable();
+            Ok(())
         });
-        node.spawn(queue.clone().take_slots());
+        node.spawn_critical("slots", queue.clone().take_slots());
         Ok(queue)
     }
 
@@ -160,14 +165,15 @@ impl Queue {
     }
 
     /// Works on each slot that this node gets, until it leaves.
-    async fn take_slots(self: Arc<Self>) {
+    async fn take_slots(self: Arc<Self>) -> Result<(), Error> {
         while let Some(lease) = self.slots.next().await {
-            self.runtime.spawn(self.clone().work(lease));
+            self.runtime.spawn_critical("jobs", self.clone().work(lease));
         }
+        Ok(())
     }
 
     /// Runs the jobs of one slot until its lease is ending. The next holder repeats an open job.
-    async fn work(self: Arc<Self>, lease: Lease) {
+    async fn work(self: Arc<Self>, lease: Lease) -> Result<(), Error> {
         let key = format!("worker/{}/{}", lease.slot(), lease.token());
         _ = self.registry.set(&key, "");
         let run_jobs = async {
@@ -182,5 +188,6 @@ impl Queue {
         };
         or(lease.ending(), run_jobs).await;
         self.registry.remove(key);
+        Ok(())
     }
 }

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use chinwag_openraft::RedbLog;
 use chinwag_store::RedbStorage;
-use chinwag_tokio::{Secret, stop_signal};
+use chinwag_tokio::{Secret, stop_signal_or_exit};
 use clap::Parser;
 use clap::builder::BoolishValueParser;
 use queue::{Error, Mode, NodeSettings, Queue};
@@ -76,7 +76,7 @@ fn main() -> ExitCode {
 #[tokio::main]
 async fn run(settings: Settings, logs: &Logs) -> Result<(), Error> {
     let Settings { id, listen, seeds, secret_file, data, http, join, recover, .. } = settings;
-    let stop = stop_signal()?;
+    let stop = stop_signal_or_exit()?;
     let secret = Secret::from_file(secret_file)?;
     let node = queue::start_node(NodeSettings { id, listen, seeds, secret }).await?;
     let set_up = async {

@@ -49,7 +49,7 @@ fn keys_survive_the_death_of_each_node_in_turn() {
     });
 }
 
-/// Each leaving node sends its keys to the others, and does not learn that they are leaving too.
+/// A node may be sending its keys to the others, and does not learn that they are leaving too.
 #[test]
 fn all_stop_at_once_in_seconds() {
     check(0..8, |world: World| async move {
@@ -193,6 +193,32 @@ fn of_three_processes_one_is_killed_and_comes_back() {
         assert!(two.child.0.wait().expect("a child").success(), "it leaves in good order");
         wait_until("all keys are there", || has_all(&one) && has_all(&three));
     }
+}
+
+#[test]
+#[cfg(unix)]
+fn open_requests_finish_at_sigterm() {
+    let mut process = Process::start(1, "");
+    let begin = |key| {
+        let mut stream = TcpStream::connect(&process.http).expect("it listens");
+        let head = "Host: cache\r\nExpect: 100-continue\r\nContent-Length: 5";
+        write!(stream, "PUT /cache/{key} HTTP/1.1\r\n{head}\r\n\r\n").expect("sent");
+        stream.read_exact(&mut [0; b"HTTP/1.1 100 Continue\r\n\r\n".len()]).expect("it has begun");
+        stream
+    };
+    let requests = Vec::from_iter((0..12).map(begin));
+    let _idle = TcpStream::connect(&process.http).expect("it listens");
+
+    let pid = rustix::process::Pid::from_child(&process.child.0);
+    rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("it runs");
+    wait_until("it is leaving", || process.ask("GET", "/ready", b"").0 == 503);
+    for mut stream in requests {
+        stream.write_all(b"value").expect("sent");
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).expect("received");
+        assert!(answer.starts_with("HTTP/1.1 201"), "{answer}");
+    }
+    assert!(process.child.0.wait().expect("a child").success());
 }
 
 #[tokio::test]

@@ -1,5 +1,5 @@
 use chinwag_openraft::RedbLog;
-use chinwag_tokio::{Event, Node, Secret, Watch, stop_signal};
+use chinwag_tokio::{Event, Node, Secret, Watch, stop_signal_or_exit};
 
 #[tokio::main]
 async fn main() -> Result<(), tickets::Error> {
@@ -10,12 +10,17 @@ async fn main() -> Result<(), tickets::Error> {
     let builder = Node::builder(id as u64, own.parse()?).cluster("tickets").seeds(addresses);
     let node = builder.secret(Secret::from_file("tickets.key")?).start().await?;
     node.add_extension(chinwag_admin::Admin::default()).await?;
-    tokio::spawn(print_events(node.watch()));
+    let watch = node.watch();
+    let leaving = node.leaving();
+    node.spawn_critical("events", async move {
+        tokio::select! { () = leaving => {}, () = print_events(watch) => {} }
+        Ok(())
+    });
     let set_up = async {
         let log = RedbLog::open(format!("tickets-{id}.raft")).await?;
         tickets::set_up(&node, log).await
     };
-    node.run(set_up, stop_signal()?).await?;
+    node.run(set_up, stop_signal_or_exit()?).await?;
     Ok(())
 }
 

@@ -9,6 +9,9 @@ use chinwag::{Node, Status};
 /// The time between two checks. No event reports that an outage has lasted long enough to count.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The name of the condition that waits during the set-up of [`Node::run`].
+const SET_UP: &str = "set-up";
+
 #[derive(Default)]
 pub(crate) struct Needs {
     pub(crate) conditions: BTreeSet<String>,
@@ -20,6 +23,8 @@ pub(crate) struct Needs {
 pub(crate) enum Change {
     Met,
     Unmet(Status),
+    /// The node's set-up has not ended, as is normal after each start.
+    SettingUp,
 }
 
 impl Needs {
@@ -29,9 +34,11 @@ impl Needs {
 
     pub(crate) fn check(&mut self, node: &Node) -> Option<Change> {
         let result = self.conditions.iter().try_for_each(|name| node.check_need(name));
+        let awaits_set_up = || self.conditions.contains(SET_UP) && node.check_need(SET_UP).is_err();
         let was_lacking = std::mem::replace(&mut self.is_lacking, result.is_err());
         match result {
             Ok(()) if was_lacking => Some(Change::Met),
+            Err(_) if !was_lacking && awaits_set_up() => Some(Change::SettingUp),
             Err(refusal) if !was_lacking => Some(Change::Unmet(refusal)),
             _ => None,
         }

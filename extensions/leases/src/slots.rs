@@ -73,7 +73,9 @@ impl Slots {
     fn add_needs(&self, conditions: Vec<String>) -> Result<(), LeasesError> {
         let node = self.set().shared.node.upgrade().ok_or(LeasesError::Leaving)?;
         let known = Vec::from_iter(node.stats().conditions.into_iter().map(|it| it.name));
-        if let Some(name) = conditions.iter().find(|name| !known.contains(name)) {
+        // The condition of a set-up that has ended is met, but no longer listed.
+        let is_unknown = |name: &&String| !known.contains(name) && node.check_need(name).is_err();
+        if let Some(name) = conditions.iter().find(is_unknown) {
             return Err(LeasesError::UnknownCondition { name: name.clone(), known });
         }
         self.set().update(|state, _| state.needs.conditions.extend(conditions));

@@ -36,6 +36,17 @@ impl LeaveGuard {
         Ok(Self { life: life.clone(), key: key.ok_or(LeaveGuardError)? })
     }
 
+    /// Returns the work guard of a critical task. It has no effect if the leave has already stopped
+    /// waiting for guards.
+    pub(crate) fn of_task(life: &Arc<Life>, name: &str) -> Self {
+        let key = life.leave.with(|state| {
+            let is_leaving = life.leave.has_reached(Phase::Begun);
+            let kind = if is_leaving { GuardKind::OfHandler } else { GuardKind::Work };
+            state.guards.add(name.to_owned(), kind)
+        });
+        Self { life: life.clone(), key }
+    }
+
     /// Waits until a leave has begun or the node has ended, as
     /// [`Node::leaving`](crate::Node::leaving).
     pub fn leaving(&self) -> Leaving {

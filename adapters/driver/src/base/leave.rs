@@ -128,9 +128,9 @@ pub(crate) enum GuardKind {
     /// A work guard delays the announcement. After that, the leave waits for the guard as it does
     /// for a running handler.
     Work,
-    /// A work guard that a handler has taken during the leave. The leave waits for it as for a
-    /// running handler, but is announced regardless. Otherwise a steady flow of calls would delay
-    /// the announcement that stops those calls.
+    /// A work guard that a handler or a critical task has taken during the leave. The leave waits
+    /// for it as for a running handler, but is announced regardless. Otherwise a steady flow of
+    /// calls would delay the announcement that stops those calls.
     OfHandler,
     /// A work guard that waits for the handlers delays only the end of the leave.
     AfterHandlers,

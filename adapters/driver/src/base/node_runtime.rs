@@ -47,7 +47,7 @@ use crate::base::scope::{Scope, Scoped};
 /// ```
 #[derive(Clone)]
 pub struct NodeRuntime {
-    scope: Arc<Scope>,
+    pub(crate) scope: Arc<Scope>,
 }
 
 impl NodeRuntime {

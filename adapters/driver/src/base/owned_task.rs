@@ -1,7 +1,8 @@
 //! [`OwnedTask`]: a task that ends with its node.
 
+use std::any::Any;
 use std::future::Future;
-use std::panic::Location;
+use std::panic::{AssertUnwindSafe, Location, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -22,6 +23,8 @@ pub(crate) struct OwnedTask {
     /// registered there. The node ends only once, so only a changed waker needs registering again.
     key: Option<(u64, Waker)>,
     life: Arc<Life>,
+    /// The code that has spawned the task.
+    place: &'static Location<'static>,
     _alive: Alive,
 }
 
@@ -36,9 +39,10 @@ impl OwnedTask {
     #[track_caller]
     pub(crate) fn spawn_on(scope: &Arc<Scope>, future: BoxFuture<()>) {
         let life = scope.life.clone();
-        let task = Self { future: Some(future), key: None, _alive: Alive::new(&life), life };
+        let place = Location::caller();
+        let task = Self { future: Some(future), key: None, _alive: Alive::new(&life), life, place };
         let task = Scoped::new(scope.clone(), task);
-        scope.runtime.spawn_from(Box::pin(task), Location::caller());
+        scope.runtime.spawn_from(Box::pin(task), place);
     }
 
     /// Registers `waker` to be woken when the node ends, unless it is already registered.
@@ -63,10 +67,35 @@ impl Future for OwnedTask {
             return Poll::Ready(());
         }
         let Some(future) = &mut self.future else { return Poll::Ready(()) };
-        std::task::ready!(future.as_mut().poll(cx));
+        match catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx))) {
+            Ok(polled) => std::task::ready!(polled),
+            Err(panic) => {
+                report_panic(self.place, &*panic);
+                // Pass the panic on to the runtime, so that a simulation fails.
+                resume_unwind(panic);
+            }
+        }
         self.future = None;
         Poll::Ready(())
     }
+}
+
+/// Logs and counts the panic of the current task, which was spawned at `place`.
+#[cold]
+fn report_panic(place: &Location<'_>, panic: &(dyn Any + Send)) {
+    let Some(scope) = Scope::current() else { return };
+    scope.count_panic();
+    tracing::error!(
+        target: "chinwag::node",
+        local = %scope.id,
+        "the task that was spawned at {place} has panicked: {}",
+        panic_message(panic)
+    );
+}
+
+pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    formatted.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("it has no message")
 }
 
 impl Drop for OwnedTask {

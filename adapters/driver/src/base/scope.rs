@@ -4,6 +4,7 @@ use std::any::Any;
 use std::cell::RefCell;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
 
@@ -25,11 +26,21 @@ pub(crate) struct Scope {
     /// A weak reference to the node's handle, type-erased because the type belongs to a higher
     /// layer. A guest has none.
     handle: OnceLock<Weak<dyn Any + Send + Sync>>,
+    /// The number of the node's tasks that have panicked.
+    panics: AtomicU64,
 }
 
 impl Scope {
     pub(crate) fn new(runtime: Arc<dyn Runtime>, life: Arc<Life>, id: NodeId) -> Arc<Self> {
-        Arc::new(Self { runtime, life, id, handle: OnceLock::new() })
+        Arc::new(Self { runtime, life, id, handle: OnceLock::new(), panics: AtomicU64::new(0) })
+    }
+
+    pub(crate) fn count_panic(&self) {
+        self.panics.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn panics(&self) -> u64 {
+        self.panics.load(Relaxed)
     }
 
     pub(crate) fn current() -> Option<Arc<Self>> {

@@ -61,10 +61,10 @@ use crate::stats::view::ViewStats;
 /// | call any member | [`balanced`](Self::balanced) | [`group`](Self::group) defines a subset to call, such as the members with a role |
 /// | call one member | [`client`](Self::client) | [`client_at`](Self::client_at), if you know only its address |
 /// | call several members | [`fan_out`](Self::fan_out) | [`select`](Self::select) picks enough members for a consistency level |
-/// | find the owners of a key | [`owners`](Self::owners) | [`owners_across_data_centers`](Self::owners_across_data_centers) spreads the copies |
+/// | call the owner of a key | [`balanced`](Self::balanced), then [`by_key`](Balanced::by_key) | [`owners`](Self::owners) and [`owners_across_data_centers`](Self::owners_across_data_centers) place several copies |
 /// | announce a role | [`set_metadata_entry`](Self::set_metadata_entry) | [`set_metadata`](Self::set_metadata) replaces all entries that are not pinned |
 /// | add a store or leases | [`add_extension`](Self::add_extension), then [`ready`](Self::ready) | [`condition`](Self::condition) makes readiness wait for your own work |
-/// | run a background task | [`spawn`](Self::spawn) | [`work_guard`](Self::work_guard) makes a leave wait for it |
+/// | run a background task | [`spawn_critical`](Self::spawn_critical) | [`spawn`](Self::spawn), if the task may fail, and a leave need not wait for it |
 /// | monitor the node | [`readiness`](Self::readiness), [`stats`](Self::stats) | [`counter`](Self::counter) and [`gauge`](Self::gauge) add your own metrics |
 /// | stop the node | [`leave`](Self::leave) | [`shutdown`](Self::shutdown) ends it without a leave, and [`abort`](Self::abort) imitates a crash |
 ///
@@ -286,6 +286,9 @@ impl Node {
     /// Runs a task on the node's runtime until it is done or the node ends. When the node ends,
     /// the task is dropped at the `.await` where it waits, and [`Node::shutdown`] returns after
     /// that. Use the runtime's own `spawn` for a task that has to outlive the node.
+    ///
+    /// A panic in the task is logged and counted, and the node goes on. A leave does not wait for
+    /// the task. If the program needs the task, use [`Node::spawn_critical`].
     #[track_caller]
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         OwnedTask::spawn(&self.shared().node, Box::pin(task));
@@ -380,6 +383,7 @@ impl Node {
             health,
             conditions: shared.conditions.read(),
             needs: shared.conditions.read_needs(&shared.registry.needs()),
+            tasks_panicked: shared.node.tasks.panics(),
             one_ways_lost,
             extensions: shared.extension_metrics.read(),
             labelled: shared.extension_metrics.read_labelled(),
@@ -423,6 +427,9 @@ impl Node {
 impl Context {
     /// Returns the node that runs the handler, or `None` once its last handle is dropped. The
     /// result keeps the node alive, so do not store it in the service.
+    ///
+    /// It is a `chinwag::Node`. For a function that takes an adapter's `Node`, convert it with
+    /// `into`, or let the function take a `&chinwag::Node`, which accepts both.
     pub fn node(&self) -> Option<Node> {
         self.shared().handle().map(Node::from_handle)
     }

@@ -22,6 +22,7 @@ mod find;
 
 pub(crate) mod clock;
 pub(crate) mod connections;
+mod critical_task;
 mod dial;
 mod drain;
 pub(crate) mod extension;

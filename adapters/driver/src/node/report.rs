@@ -1,6 +1,8 @@
 //! Log messages for membership events. Operators rely on their targets and levels
 //! (`docs/troubleshooting.md`).
 
+use std::time::Duration;
+
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::{Cause, Event, Member};
 
@@ -135,6 +137,17 @@ fn report_member(local: NodeId, event: &Event, member: &Member) {
         }
         _ => tracing::debug!(target: "chinwag::node", %local, %id, name, "updated"),
     }
+}
+
+/// Logs that the timestamps of `member` are `ahead` of this node's wall clock.
+pub(super) fn report_clock(local: NodeId, member: NodeId, ahead: Duration) {
+    tracing::warn!(
+        target: "chinwag::node",
+        %local,
+        "the wall clock of member {member} is {:.1} s ahead of this node's, so its timestamps are \
+         refused: check NTP on both hosts",
+        ahead.as_secs_f64()
+    );
 }
 
 fn report_foreigner(local: NodeId, ours: &str, from: &str, theirs: Option<&str>) {

@@ -30,11 +30,13 @@ impl Node {
     /// Call it right after the node's start. Until `set_up` has returned, the condition `set-up`
     /// waits, so [`Node::readiness`] is not met. [`Node::ready`] ignores that condition, so
     /// `set_up` can await it. The value that `set_up` returns is kept until the node has left. If
-    /// the run ends earlier, `set_up` is dropped.
+    /// the run ends earlier, `set_up` is dropped. For a function with another type of error, such
+    /// as `anyhow::Result`, pass `async { Ok(set_up(&node).await?) }`.
     ///
-    /// The process needs a restart when a started Raft replica ends with `Failed`, or when the
-    /// store's file has a disk error other than a lack of space. A failed condition alone does not
-    /// end the run. Nor does an eviction or an operator's leave, which a restart would undo.
+    /// The process needs a restart when a [critical task](Node::spawn_critical) fails, when a
+    /// started Raft replica ends with `Failed`, or when the store's file has a disk error other
+    /// than a lack of space. A failed condition alone does not end the run. Nor does an eviction or
+    /// an operator's leave, which a restart would undo.
     ///
     /// # Errors
     /// See [`RunError`]. Exit with a failure then, so that the process is restarted.
@@ -57,7 +59,7 @@ impl Node {
                     && let Poll::Ready(result) = set_up.as_mut().poll(cx)
                 {
                     kept = Some(result.map_err(RunError::SetUp)?);
-                    condition.remove();
+                    condition.end_set_up();
                 }
                 stop.as_mut().poll(cx).map(|_| Ok(()))
             })
@@ -89,9 +91,17 @@ impl Node {
     #[inline(never)]
     fn end_run(&self, outcome: Result<(), RunError>) -> Boxed<'_, Result<(), RunError>> {
         Box::pin(async move {
+            let conditions = &self.shared().conditions;
+            if !self.is_leaving() {
+                conditions.begin_leave_of_run();
+            }
             let left = self.leave().await;
             self.shutdown().await;
+
             outcome?;
+            if let Some(condition) = conditions.task_failure() {
+                return Err(RunError::Failed(condition));
+            }
             left.map(drop).map_err(|_| RunError::Ended)
         })
     }
@@ -104,7 +114,7 @@ pub enum RunError {
     /// The set-up has returned this error.
     #[error(transparent)]
     SetUp(Box<dyn Error + Send + Sync>),
-    /// The part with this condition has failed, and works again only after a restart.
+    /// The part or task with this condition has failed, and works again only after a restart.
     #[error("{0}")]
     Failed(ConditionStatus),
     /// Other code has shut the node down, its task has panicked, or its runtime has ended.

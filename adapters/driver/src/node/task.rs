@@ -11,6 +11,7 @@ use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use chinwag_core::address::Address;
 use chinwag_core::drain::{Drain, Phase};
@@ -29,7 +30,7 @@ use crate::base::limits::{
 use crate::base::runtime::{Alarm, Listener, UdpSocket};
 use crate::base::sync::lock;
 use crate::base::warned::Warned;
-use crate::node::report::report;
+use crate::node::report::{report, report_clock};
 use crate::node::seeds::{self, Seeds};
 use crate::node::stall::{CatchUp, Stall};
 use crate::node::{dial, drain};
@@ -313,10 +314,12 @@ impl NodeTask {
         }
     }
 
-    fn publish(&mut self) -> bool {
+    fn publish(&mut self, now: Now) -> bool {
+        let refused_stamp;
         let snapshot = {
             let mut endpoint = endpoint(&self.shared);
             self.events.extend(std::iter::from_fn(|| endpoint.poll_event()));
+            refused_stamp = endpoint.membership_mut().take_refused_stamp();
             let membership = endpoint.membership();
             // Once the leave is acknowledged, this task publishes no more snapshots. `leaver_view`
             // then gets the view from another member.
@@ -324,6 +327,9 @@ impl NodeTask {
                 && self.shared.node.life.leave.report().is_none();
             is_new.then(|| membership.snapshot())
         };
+        if let Some((member, refusal)) = refused_stamp {
+            self.warn_of_clock(now, member, refusal.by);
+        }
         if self.events.is_empty() && snapshot.is_none() {
             return false;
         }
@@ -339,6 +345,14 @@ impl NodeTask {
             self.act_on(&event);
         }
         true
+    }
+
+    /// Logs a member whose timestamp was refused. All members share one warning a minute, because
+    /// a node whose own clock is behind refuses them all.
+    fn warn_of_clock(&mut self, now: Now, member: NodeId, ahead: Duration) {
+        if self.warned.admit(now.mono, "clock").is_some() {
+            report_clock(self.shared.node.id, member, ahead);
+        }
     }
 
     /// Logs `event`, and passes it to the connection or the drain that it concerns.
@@ -379,7 +393,7 @@ impl NodeTask {
             has_progressed |= self.receive(cx, now);
             has_progressed |= self.tick(cx, now);
             has_progressed |= self.send(cx, now);
-            has_progressed |= self.publish();
+            has_progressed |= self.publish(now);
             if !has_progressed {
                 return Poll::Pending;
             }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use chinwag_core::rpc::{Code, Status};
+use chinwag_core::time::Instant;
 
 use super::outage::Outage;
 use crate::base::runtime::Runtime;
@@ -122,6 +123,13 @@ impl Condition {
         self.all.waiters.wake_all();
     }
 
+    /// Removes the condition of a set-up that has succeeded. Work that needs it is accepted from
+    /// now on.
+    pub(crate) fn end_set_up(&self) {
+        lock(&self.all.table).has_set_up_ended = true;
+        self.remove();
+    }
+
     fn set(&self, state: ConditionState, reason: String) {
         let has_changed = {
             let mut table = lock(&self.all.table);
@@ -160,6 +168,28 @@ struct Table {
     set_up: Option<u64>,
     /// The first failure that only a restart repairs.
     fatal_failure: Option<ConditionStatus>,
+    has_set_up_ended: bool,
+    /// The first failure of a critical task.
+    task_failure: Option<ConditionStatus>,
+    /// Whether `Node::run` has begun the node's leave. Otherwise a leave is an operator's.
+    is_run_leaving: bool,
+}
+
+impl Table {
+    /// Returns whether `name` is that of a set-up that has ended, and so has left the list.
+    fn is_ended_set_up(&self, name: &str) -> bool {
+        self.has_set_up_ended && name == SET_UP
+    }
+
+    /// Returns whether the work that needs the condition `name` is refused.
+    fn refuses(&self, now: Instant, name: &str) -> bool {
+        match self.entries.get(name) {
+            None => !self.is_ended_set_up(name),
+            // A set-up is no passing outage, so it has no grace period.
+            Some(entry) if Some(entry.number) == self.set_up => true,
+            Some(entry) => entry.outage.refuses_calls(now),
+        }
+    }
 }
 
 struct Entry {
@@ -178,6 +208,9 @@ impl Conditions {
             added: 0,
             set_up: None,
             fatal_failure: None,
+            has_set_up_ended: false,
+            task_failure: None,
+            is_run_leaving: false,
         };
         Self { table: Mutex::new(table), waiters: WaitList::default() }
     }
@@ -213,6 +246,26 @@ impl Conditions {
         lock(&self.table).fatal_failure.clone()
     }
 
+    /// Adds the condition of the critical task `name`, as one that has failed fatally.
+    pub(crate) fn fail_task(self: &Arc<Self>, name: &str, reason: String) {
+        let name = format!("task {name}");
+        self.add(name.clone()).set_failed_fatally(reason.clone());
+        let status = ConditionStatus { name, state: ConditionState::Failed, reason };
+        lock(&self.table).task_failure.get_or_insert(status);
+    }
+
+    pub(crate) fn task_failure(&self) -> Option<ConditionStatus> {
+        lock(&self.table).task_failure.clone()
+    }
+
+    pub(crate) fn begin_leave_of_run(&self) {
+        lock(&self.table).is_run_leaving = true;
+    }
+
+    pub(crate) fn is_run_leaving(&self) -> bool {
+        lock(&self.table).is_run_leaving
+    }
+
     /// Returns all conditions, in the order of their names.
     pub(crate) fn read(&self) -> Vec<ConditionStatus> {
         lock(&self.table).entries.values().map(|entry| entry.status.clone()).collect()
@@ -227,7 +280,7 @@ impl Conditions {
         let names: BTreeSet<&str> = others.chain(services.iter().copied()).collect();
         let status = |name: &str| NeedStatus {
             condition: name.to_owned(),
-            is_refusing: table.entries.get(name).is_none_or(|it| it.outage.refuses_calls(now)),
+            is_refusing: table.refuses(now, name),
         };
         names.into_iter().map(status).collect()
     }
@@ -240,16 +293,19 @@ impl Conditions {
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
-        lock(&self.table).entries.contains_key(name)
+        let table = lock(&self.table);
+        table.entries.contains_key(name) || table.is_ended_set_up(name)
     }
 
     /// Checks a call that needs the condition `name`. Fails with `Unavailable` if there is no such
     /// condition, or if it has been unmet for too long in its current outage.
     pub(crate) fn check(&self, name: &str) -> Result<(), Status> {
         let table = lock(&self.table);
+        if !table.refuses(table.runtime.now().mono, name) {
+            return Ok(());
+        }
         let reason = match table.entries.get(name) {
             None => format!("it has no condition {name:?}"),
-            Some(entry) if !entry.outage.refuses_calls(table.runtime.now().mono) => return Ok(()),
             Some(entry) if entry.status.is_ready() => format!("{name} has only just recovered"),
             Some(entry) => entry.status.to_string(),
         };

@@ -73,6 +73,8 @@ pub struct Stats {
     pub retries_unaffordable: u64,
     /// The times that the balanced calls of a method began to pass over a sick member.
     pub ejections: u64,
+    /// The number of the node's tasks that have panicked. Handlers do not count.
+    pub tasks_panicked: u64,
     /// One-way messages that this node accepted for sending, but whose handler may never have
     /// begun.
     pub one_ways_lost: u64,
@@ -226,6 +228,7 @@ impl Counters {
             retries: self.retries.get(),
             retries_unaffordable: self.retries_unaffordable.get(),
             ejections: self.ejections.get(),
+            tasks_panicked: 0,
             one_ways_lost: 0,
             methods,
             extensions: Vec::new(),

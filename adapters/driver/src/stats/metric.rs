@@ -249,6 +249,8 @@ metrics! {
     EJECTIONS: Counter "chinwag_ejections_total" Count = Node(|s| s.ejections);
     /// One-way messages that were accepted here and may not have begun.
     ONE_WAYS_LOST: Counter "chinwag_one_ways_lost_total" Count = Node(|s| s.one_ways_lost);
+    /// Tasks of the node that have panicked.
+    TASKS_PANICKED: Counter "chinwag_tasks_panicked_total" Count = Node(|s| s.tasks_panicked);
     // Encryption.
     /// Handshakes of encrypted connections that failed.
     HANDSHAKES_REFUSED: Counter "chinwag_handshakes_refused_total" Count

@@ -50,7 +50,8 @@ impl Membership {
         if is_own_run || reply.id.is_some_and(|id| id != header.sender) {
             return self.out.stats.misdirected += 1;
         }
-        if self.clock.observe(now.wall, header.stamp).is_err() {
+        if let Err(refusal) = self.clock.observe(now.wall, header.stamp) {
+            self.out.refused_stamp = Some((header.sender, refusal));
             self.out.stats.stamps_refused += 1;
         }
         // On a quiet network, every second datagram is an ack from the current probe's target.

@@ -13,7 +13,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::address::Address;
-use crate::clock::SharedHlc;
+use crate::clock::{SharedHlc, TooFarAhead};
 use crate::id::{Fence, Incarnation, NodeId};
 use crate::membership::admission::AddressChecks;
 use crate::membership::admission::addresses::Addresses;
@@ -232,6 +232,13 @@ impl Membership {
     /// point adds one `probe_interval` between probes.
     pub fn awareness(&self) -> u8 {
         self.prober.awareness.score()
+    }
+
+    /// Returns the sender of the latest timestamp that was refused since the last call, for the
+    /// driver's log (`docs/protocol.md` §3.5).
+    #[doc(hidden)]
+    pub fn take_refused_stamp(&mut self) -> Option<(NodeId, TooFarAhead)> {
+        self.out.refused_stamp.take()
     }
 
     /// Returns the counters since the node started.

@@ -7,6 +7,7 @@ use core::net::SocketAddr;
 
 use bytes::Bytes;
 
+use crate::clock::TooFarAhead;
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::gossip::rumors::Broadcast;
 use crate::membership::shared::streams::Streams;
@@ -201,6 +202,8 @@ pub(crate) struct Outbox {
     seq: u32,
     /// The membership statistics since the node started.
     pub(crate) stats: Stats,
+    /// The sender of the latest timestamp that was refused, until the driver has taken it.
+    pub(crate) refused_stamp: Option<(NodeId, TooFarAhead)>,
 }
 
 impl Outbox {
@@ -214,6 +217,7 @@ impl Outbox {
             certified: Certified::default(),
             seq,
             stats: Stats::default(),
+            refused_stamp: None,
         }
     }
 

@@ -11,6 +11,8 @@ mod outages;
 mod processes;
 #[cfg(target_os = "linux")]
 mod recipes;
+#[cfg(unix)]
+mod second_ctrl_c;
 mod shop;
 mod simulated;
 mod slow_reads;

@@ -1,6 +1,6 @@
 use chinwag_openraft::RedbLog;
 use chinwag_sim::{Handles, Process, Supervisor, World, secs};
-use chinwag_tokio::{Node, stop_signal};
+use chinwag_tokio::{Node, stop_signal_or_exit};
 
 /// Runs servers 1, 2 and 3 on hosts 0, 1 and 2.
 pub async fn start(world: &World) -> Handles<Node> {
@@ -19,6 +19,6 @@ async fn main(process: Process<Node>) -> Result<(), tickets::Error> {
         let log = RedbLog::open_simulated(&process.disk(), "tickets.raft")?;
         tickets::set_up(&node, log).await
     };
-    node.run(set_up, stop_signal()?).await?;
+    node.run(set_up, stop_signal_or_exit()?).await?;
     Ok(())
 }

@@ -56,3 +56,14 @@ async fn ordinary_errors_become_a_status() -> Result<(), Status> {
     assert_eq!(failing.read().await.expect_err("fails").message, "unreadable");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_set_up_with_anyhow_compiles_as_the_guides_say() {
+    async fn set_up(node: &chinwag_tokio::chinwag::Node) -> anyhow::Result<()> {
+        anyhow::bail!("node {} has no file", u64::from(node.id()))
+    }
+
+    let [node, _] = cluster().await;
+    let failed = node.run(async { Ok(set_up(&node).await?) }, std::future::pending::<()>()).await;
+    assert_eq!(failed.expect_err("it fails").to_string(), "node 1 has no file");
+}

@@ -1,5 +1,5 @@
 use chinwag_sim::{Handles, Process, Supervisor, World, secs};
-use chinwag_tokio::{Node, stop_signal};
+use chinwag_tokio::{Node, stop_signal_or_exit};
 
 /// Runs servers 1, 2 and 3 on hosts 0, 1 and 2.
 pub async fn start(world: &World) -> Handles<Node> {
@@ -14,6 +14,6 @@ async fn main(process: Process<Node>) -> Result<(), tickets::Error> {
     let builder = Node::builder(id, "0.0.0.0:7200".parse()?).cluster("tickets");
     let node = builder.seeds(["tickets:7200"]).start().await?;
     process.ready(node.clone()); // hands the node to the test
-    node.run(tickets::set_up(&node), stop_signal()?).await?;
+    node.run(tickets::set_up(&node), stop_signal_or_exit()?).await?;
     Ok(())
 }

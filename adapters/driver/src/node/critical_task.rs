@@ -1,0 +1,118 @@
+//! Tasks that the program cannot do without.
+
+use std::error::Error;
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, Location, catch_unwind};
+use std::task::Poll;
+
+use chinwag_core::rpc::Status;
+
+use crate::base::guards::LeaveGuard;
+use crate::base::node_runtime::NodeRuntime;
+use crate::base::owned_task::{OwnedTask, panic_message};
+use crate::base::runtime::BoxFuture;
+use crate::message::answer::record_caught_panic;
+use crate::node::handle::Node;
+
+type TaskResult = Result<(), Box<dyn Error + Send + Sync>>;
+
+impl Node {
+    /// Runs a task that the program cannot do without, such as a worker loop or an HTTP server.
+    ///
+    /// ```
+    /// # async fn next_job() -> std::io::Result<()> { Ok(()) }
+    /// # fn example(node: &chinwag::Node) {
+    /// let own = node.clone();
+    /// node.spawn_critical("worker", async move {
+    ///     while !own.is_leaving() {
+    ///         next_job().await?;
+    ///     }
+    ///     Ok(())
+    /// });
+    /// # }
+    /// ```
+    ///
+    /// A leave waits for the task as for a [work guard](Node::work_guard), also if the task is
+    /// spawned during the leave. So **the task must end** when [`Node::leaving`] returns, or when
+    /// its lease is ending. An eviction and [`Node::shutdown`] do not wait for it.
+    ///
+    /// If the task panics or returns an error, the condition `task NAME` fails. [`Node::run`] then
+    /// leaves, and returns the error with that name. It also returns a failure during its own
+    /// leave. After an eviction, or a leave that `run` has not begun, a failure is only logged,
+    /// because a restart would undo an operator's decision. A task that returns `Ok` ends nothing.
+    ///
+    /// For a future with another type of error, write `async move { Ok(future.await?) }`.
+    #[track_caller]
+    pub fn spawn_critical(
+        &self,
+        name: impl Into<String>,
+        task: impl Future<Output = Result<(), Box<dyn Error + Send + Sync>>> + Send + 'static,
+    ) {
+        self.runtime().spawn_critical(name, task);
+    }
+
+    /// Fails the condition of the task `name`, unless an operator has ended this node's membership.
+    fn handle_task_failure(&self, name: &str, reason: String) {
+        let conditions = &self.shared().conditions;
+        let is_leaving_by_order = self.is_leaving() && !conditions.is_run_leaving();
+        if !is_leaving_by_order && !self.is_evicted() {
+            conditions.fail_task(name, reason);
+        }
+    }
+}
+
+impl NodeRuntime {
+    /// Runs a task that the program cannot do without, as [`Node::spawn_critical`]. A guest has no
+    /// leave and no `run`, so it only logs a failure.
+    #[track_caller]
+    pub fn spawn_critical(
+        &self,
+        name: impl Into<String>,
+        task: impl Future<Output = Result<(), Box<dyn Error + Send + Sync>>> + Send + 'static,
+    ) {
+        self.spawn_critical_boxed(name.into(), Box::pin(task));
+    }
+
+    #[track_caller]
+    #[inline(never)]
+    fn spawn_critical_boxed(&self, name: String, task: BoxFuture<TaskResult>) {
+        let place = Location::caller();
+        let scope = self.scope.clone();
+        let guard = LeaveGuard::of_task(&scope.life, &name);
+        let supervise = async move {
+            if let Err(reason) = outcome(task, || scope.count_panic()).await {
+                tracing::error!(
+                    target: "chinwag::node",
+                    local = %scope.id, %place, "the task {name:?} has failed: {reason}"
+                );
+                if let Some(node) = Node::current() {
+                    node.handle_task_failure(&name, reason);
+                }
+            }
+            // The leave may end only now that the failure is recorded.
+            drop(guard);
+        };
+        OwnedTask::spawn_on(&self.scope, Box::pin(supervise));
+    }
+}
+
+/// Awaits `task`, and returns the text of its error or its panic.
+async fn outcome(mut task: BoxFuture<TaskResult>, on_panic: impl Fn()) -> Result<(), String> {
+    poll_fn(move |cx| match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx))) {
+        Ok(polled) => polled.map_err(describe),
+        Err(panic) => {
+            record_caught_panic();
+            on_panic();
+            Poll::Ready(Err(format!("it panicked: {}", panic_message(&*panic))))
+        }
+    })
+    .await
+}
+
+/// Returns the text of `error` and of its sources.
+fn describe(error: Box<dyn Error + Send + Sync>) -> String {
+    match error.downcast::<Status>() {
+        Ok(status) => status.to_string(),
+        Err(error) => Status::from_error(error).message,
+    }
+}
