@@ -35,7 +35,8 @@ fn members_that_have_not_added_the_service_yet_fail_no_call() {
         let nodes = bare(&world, 6).await;
         nodes[5].add_service(Worker::new(&world)).expect("added");
         let patient = WorkerClient(nodes[0].balanced());
-        let limited = WorkerClient(nodes[0].balanced().attempts(2));
+        // On the first node, it would know from the other client who lacks the service.
+        let limited = WorkerClient(nodes[1].balanced().attempts(2));
         let mut refusals = 0;
         for _ in 0..20 {
             assert_eq!(patient.put(&zeros(0)).await.map(|id| id.to_native()), Ok(6));

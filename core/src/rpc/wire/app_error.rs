@@ -67,10 +67,6 @@ const DEPTH_MAX: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
 /// The error travels in a header of the failed response, so it must fit the caller's
 /// [`Config::headers_len_max`](crate::rpc::Config::headers_len_max), 8 KiB by default. A larger
 /// error ends the call as [`Code::TooLarge`]. Put long data in a reply, not in an error.
-#[diagnostic::on_unimplemented(
-    note = "to return any error from a handler, write `.map_err(Status::from_error)?`",
-    note = "for an error that callers can match, put `#[message(app_error = \"..\")]` on its type"
-)]
 pub trait AppError:
     fmt::Display
     + Sized
