@@ -1,5 +1,4 @@
 //! `stop_signal_or_exit`, in a process whose runtime and stderr are blocked.
-#![expect(clippy::disallowed_methods, reason = "processes run in real time")]
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Command, Stdio};
