@@ -15,7 +15,10 @@ mod raised_settings;
 mod readiness;
 mod revocation;
 mod run;
+mod set_up_needs;
 mod slot_needs;
+mod tasks;
+mod wrong_clock;
 
 use chinwag_tests::{life, seeds};
 
