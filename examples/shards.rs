@@ -212,14 +212,16 @@ impl Cache {
         node.set_metadata_entry("role", "shards")?;
         let mut events = node.watch();
         let mover = cache.clone();
+        let mut follow = Box::pin(async move {
+            while events.next().await.is_some() {
+                mover.move_keys().await;
+            }
+        });
+        let runtime = node.runtime();
         let leaving = node.leaving();
         node.spawn_critical("moving keys", async move {
-            let follow = async {
-                while events.next().await.is_some() {
-                    mover.move_keys().await;
-                }
-            };
-            or(leaving, follow).await; // the other owner of each key copies it after the leave
+            or(leaving, &mut follow).await;
+            runtime.spawn(follow); // keys still move during the leave, but do not delay it
             Ok(())
         });
         Ok(cache)

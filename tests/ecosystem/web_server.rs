@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use axum::Router;
-use chinwag::Node;
+use chinwag_tokio::Node;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 

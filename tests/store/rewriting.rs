@@ -54,6 +54,11 @@ impl Rewrites {
         self.is_over.store(true, Relaxed);
     }
 
+    /// Returns the number of acknowledged writes that were checked.
+    pub(crate) fn checked(&self) -> u64 {
+        self.checked.load(Relaxed)
+    }
+
     /// Panics if an earlier write has replaced an acknowledged one.
     pub(crate) fn assert_none_undone(&self) {
         let violations = self.violations.lock().expect("whole").clone();
@@ -201,7 +206,7 @@ async fn rewrite_on_slow_disks(world: &World, hangs: bool) -> Arc<Rewrites> {
 
     findings.assert_none_undone();
     assert!(store.stats().purged > 0, "no purge has run");
-    assert!(findings.abandoned.load(Relaxed) > 10 && findings.checked.load(Relaxed) > 10);
+    assert!(findings.abandoned.load(Relaxed) > 10 && findings.checked() > 10);
     findings
 }
 

@@ -41,6 +41,8 @@ pub(crate) struct Met {
     /// Messages refused because their sender was forgotten.
     forgotten: u64,
     dropped: u64,
+    /// Writes that followed an abandoned one, and were checked.
+    rewritten: u64,
 }
 
 /// Runs one read, write or delete, and records its result.
@@ -209,6 +211,7 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
     let mut met = Met {
         writes,
         looked,
+        rewritten: rewritten.checked(),
         losses: losers.len(),
         called_back: called_back.load(Ordering::Relaxed),
         ..Met::default()
@@ -269,6 +272,7 @@ fn nothing_acknowledged_is_lost_and_all_become_equal() {
         ("succeeded", sum(|met| met.writes[0] as u64)),
         ("kept", sum(|met| met.writes[1] as u64)),
         ("unknown", sum(|met| met.writes[3] as u64)),
+        ("rewritten", sum(|met| met.rewritten)),
         ("losses", sum(|met| met.losses as u64)),
         ("purged", sum(|met| met.purged)),
         ("purges failed", sum(|met| met.purges_failed)),

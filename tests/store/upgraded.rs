@@ -155,7 +155,7 @@ fn a_forgotten_replica_of_any_release_revives_no_key() {
     });
 
     check(seeds!(quick: 40, whole: 400), |world| {
-        let turn = usize::try_from(world.seed() % 10).expect("small");
+        let turn = usize::try_from(world.seed()).expect("small") % RELEASES.len();
         let (release, files) = releases[turn].clone();
         start_all(world, files, release)
     });

@@ -49,7 +49,7 @@ fn keys_survive_the_death_of_each_node_in_turn() {
     });
 }
 
-/// A node may be sending its keys to the others, and does not learn that they are leaving too.
+/// Each leaving node sends its keys to the others, and does not learn that they are leaving too.
 #[test]
 fn all_stop_at_once_in_seconds() {
     check(0..8, |world: World| async move {

@@ -12,7 +12,6 @@ use crate::node::{follower, leave, start_error};
 use crate::serve::{layout_file, service};
 
 __into_status!(
-    EncodeError,
     Malformed,
     follower::ConnectError,
     leave::LeaveError,
@@ -34,6 +33,13 @@ __into_status!(
     crate::node::security::RequireCertificatesError,
     crate::node::security::RequireError,
 );
+
+/// The code is `Internal`, as for a reply that cannot be encoded.
+impl From<EncodeError> for Status {
+    fn from(error: EncodeError) -> Self {
+        Self::new(Code::Internal, error.to_string())
+    }
+}
 
 impl<M: Method> From<FanOutError<M>> for Status {
     fn from(error: FanOutError<M>) -> Self {

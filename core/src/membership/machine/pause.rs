@@ -19,8 +19,8 @@ impl Membership {
         self.woke_at.is_some()
     }
 
-    /// Postpones the running deadlines if the node was paused. Each input and command begins with
-    /// this.
+    /// Postpones the running deadlines if the node was paused. Each input and command that takes
+    /// `now` begins with this.
     #[inline]
     pub(super) fn notice_pause(&mut self, now: Now) {
         let Some(due) = self.poll_timeout() else { return };

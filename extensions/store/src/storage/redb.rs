@@ -77,7 +77,7 @@ const READS_MAX: usize = 256;
 /// If the disk is merely full, the documents of a file with a journal stay readable, but
 /// [`load_mark`](Storage::load_mark) fails. Once there is room, the storage reopens its file at the
 /// next [`save_mark`](Storage::save_mark), which a store tries each second. Other calls wait
-/// meanwhile. It spends at most a fifth of the time on that.
+/// meanwhile. Reopening takes at most a fifth of the time.
 ///
 /// Opening reads and checks the whole file, so damage is an error then and not a wrong result
 /// later. That includes the last commit, unless a crash came just after it and took the journal's

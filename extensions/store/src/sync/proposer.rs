@@ -132,10 +132,10 @@ impl Proposer {
         if is_joining && !shared.readiness.could_vote_without(&BTreeSet::new())? {
             return Ok(idle);
         }
-        if is_joining {
+        let must_wait = is_joining && !self.greetings.allows_seat(&shared).await?;
+        if is_joining && !must_wait {
             replica.amend(State::release_unprotected_term).await?;
         }
-        let must_wait = is_joining && !self.greetings.allows_seat(&shared).await?;
         let chosen = if must_wait { None } else { self.propose(removes, next).await? };
         match chosen {
             Some(chosen) => replica.adopt(&chosen).await?,

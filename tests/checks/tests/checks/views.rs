@@ -141,6 +141,7 @@ async fn a_retry_sends_the_view_again() {
     for _ in 0..4 {
         assert_eq!(number(one.balanced::<Shop>().by_view().call(&order).await), 1_000);
     }
+    assert!(one.stats().retries > 0, "no call has met node 2");
     drop(two);
 }
 

@@ -75,7 +75,7 @@ impl<'a> Chooser<'a> {
     }
 
     /// Returns the chooser of a stream that sends chunks, which stays with its first member.
-    pub(super) fn without_second_choice(self) -> Self {
+    pub(super) fn never_asking_again(self) -> Self {
         Self { may_ask_again: false, ..self }
     }
 

@@ -407,7 +407,7 @@ impl<S: Service> Balanced<S> {
         Box::pin(async move {
             let mut chooser = Chooser::new(&self, &request);
             if M::SHAPE.streams_in {
-                chooser = chooser.without_second_choice();
+                chooser = chooser.never_asking_again();
             }
             if attempts.tried.is_empty() {
                 chooser.review_lacking(&self.target.shared, chooser.now());

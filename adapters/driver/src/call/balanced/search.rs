@@ -91,7 +91,12 @@ impl Search<'_> {
     fn last_resort(&self) -> Option<Choice> {
         let ejected = self.ejected.map(Choice::Sick);
         let lacking = self.lacking.map(Choice::Lacking);
-        ejected.or(lacking).or(self.leaving.or(self.silent).map(Choice::Sick))
+        let leaving = self.leaving.map(Choice::Sick);
+
+        // A call that cannot go on after a refusal needs a member that has the method.
+        let answering =
+            if self.selection.may_ask_again { lacking.or(leaving) } else { leaving.or(lacking) };
+        ejected.or(answering).or(self.silent.map(Choice::Sick))
     }
 
     /// Asks for a single member as long as that yields new members, so that round-robin selection

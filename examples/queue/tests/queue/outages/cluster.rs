@@ -88,6 +88,7 @@ impl Process {
                 Ok(())
             };
             if let Err(error) = node.run(set_up, self.stop_signal.notified()).await {
+                assert!(!error.to_string().contains("it panicked"), "{error}");
                 _ = self.error.set(error.into());
             }
         }));
