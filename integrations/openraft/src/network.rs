@@ -1,6 +1,7 @@
 //! [`Network`] and [`Peer`]: openraft's calls to other members.
 
 mod confirmed;
+mod heartbeat;
 mod pipeline;
 
 use std::collections::BTreeMap;
@@ -71,6 +72,12 @@ pub(crate) trait Sender<C: RaftGroup>: Send + Sync {
     /// Returns the longest time that a transaction of a working follower may take.
     fn stall_max(&self) -> Duration;
 
+    /// Returns the time for which the answer to a heartbeat counts.
+    fn silence_max(&self) -> Duration;
+
+    /// Returns whether the leader has paused its heartbeats, so that another is elected.
+    fn withholds_heartbeats(&self) -> bool;
+
     /// Returns whether appends must fail, because they would keep the followers from an election.
     fn withholds_appends(&self) -> bool;
 
@@ -124,8 +131,13 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
             sender: self.sender.clone(),
             confirmed: self.confirmed.entry(target).or_default().clone(),
             runtime: self.node.runtime(),
+            is_for_heartbeats: false,
             machine: PhantomData,
         }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &C::Node) -> Peer<C, M> {
+        Peer { is_for_heartbeats: true, ..self.new_client(target, node).await }
     }
 }
 
@@ -136,6 +148,8 @@ pub(crate) struct Peer<C: RaftGroup, M: Machine<C>> {
     sender: Option<Arc<dyn Sender<C>>>,
     confirmed: Arc<Confirmed>,
     runtime: NodeRuntime,
+    /// Whether openraft sends only heartbeats through it, from a task of their own.
+    is_for_heartbeats: bool,
     machine: PhantomData<fn(M)>,
 }
 
@@ -230,10 +244,25 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             answer
         };
         let answers = match self.sender.clone() {
+            Some(sender) if self.is_for_heartbeats => {
+                Box::pin(ready(Ok(self.heartbeats(sender, requests, option.hard_ttl()))))
+            }
             Some(sender) => Box::pin(ready(Ok(Pipeline::start(self, sender, requests)))),
             None => stream_append_sequential(self, requests, option),
         };
         Box::pin(async { Ok(Box::pin(answers.await?.map(checked)) as BoxStream<'_, _>) })
+    }
+
+    fn heartbeats(
+        &self,
+        sender: Arc<dyn Sender<C>>,
+        requests: BoxStream<'static, AppendEntriesRequest<C>>,
+        interval: Duration,
+    ) -> BoxStream<'_, Answer<C>> {
+        Box::pin(requests.then(move |request| {
+            let sender = sender.clone();
+            async move { heartbeat::send(self, &*sender, request, interval).await }
+        }))
     }
 
     /// Sends `request`, whose entries have the bytes `encoded`. It can take several calls, because
@@ -366,6 +395,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             let client = self.client(total == 0).await?;
             let timeout = TIME_PER_BYTE * u32::try_from(total).unwrap_or(u32::MAX);
             let client = match &self.sender {
+                Some(sender) if self.is_for_heartbeats => client.timeout(sender.silence_max()),
                 // The follower answers after its running transaction and the next one.
                 Some(sender) if total > 0 => client.timeout(timeout + 2 * sender.stall_max()),
                 None if total > SHORT_LEN_MAX => client.timeout(timeout),

@@ -4,6 +4,7 @@ pub mod channels;
 pub(crate) mod grid;
 mod home;
 mod instant;
+pub(crate) mod timeout_min;
 pub mod watch;
 
 use std::future::Future;
@@ -50,7 +51,7 @@ impl AsyncRuntime for OnNode {
         T: Future + Send + 'static,
         T::Output: Send + 'static,
     {
-        home::runtime().spawn(future)
+        home::runtime().spawn(timeout_min::scope(future))
     }
 
     fn sleep(duration: Duration) -> Sleep {
@@ -63,7 +64,7 @@ impl AsyncRuntime for OnNode {
     }
 
     fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> Timeout<F> {
-        home::runtime().timeout(duration, future)
+        home::runtime().timeout(duration.max(timeout_min::get()), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + Send>(deadline: Instant, future: F) -> Timeout<F> {

@@ -130,7 +130,6 @@ impl Settings {
             self.election_timeout.map_or(RANGE_DEFAULT, |_| (timeout, timeout * 2));
         let config = Config {
             cluster_name: name.to_owned(),
-            // openraft also uses this interval as the timeout of a heartbeat.
             heartbeat_interval: timeout * 3 / 10,
             election_timeout_min,
             election_timeout_max,

@@ -98,7 +98,7 @@ pub(crate) fn observe(replica: &Replica, member: &RaftMember) -> Facts {
         own: replica.answer(),
         leader: role.current_leader.is_some().then(|| role.vote.leader_id.into()),
         tenure: role.state.is_leader().then(|| role.vote.leader_id.into()),
-        can_serve: can_serve(member, &metrics),
+        can_serve: can_serve(member, &metrics, shared.timing.silence_max),
         unheard_for: unheard_for(&metrics, &runtime),
         committed: metrics.local_committed.map(Into::into),
         followers: followers.collect(),

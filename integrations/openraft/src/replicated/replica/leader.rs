@@ -11,7 +11,9 @@ use futures_lite::future::zip;
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftDataMetrics;
-use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt, RaftMetrics, ReadPolicy};
+use openraft::{
+    ChangeMembers, EmptyNode, LinearizerOption, LogIdOptionExt, RaftMetrics, ReadPolicy,
+};
 use tokio::sync::Mutex;
 
 use super::service::RaftMember;
@@ -26,14 +28,36 @@ use crate::replicated::wire::{Ids, LogId, Outcome, Report};
 pub(crate) struct Leader(pub(crate) Arc<RaftMember>);
 
 impl Leader {
-    pub(crate) fn of(member: &Arc<RaftMember>) -> Option<Self> {
-        can_serve(member, &member.raft.metrics().borrow_watched()).then(|| Self(member.clone()))
+    pub(crate) fn of(member: &Arc<RaftMember>, silence_max: Duration) -> Option<Self> {
+        let metrics = member.raft.metrics();
+        can_serve(member, &metrics.borrow_watched(), silence_max).then(|| Self(member.clone()))
     }
 
-    pub(crate) async fn read(self, query: AnyValue) -> Result<Outcome<AnyValue>, Status> {
+    /// Waits for the next answer of a majority, if openraft's lease has ended. Only that answer
+    /// tells a full link from a cut one. Gives up when the silence has lasted `silence_max`.
+    pub(crate) async fn await_late_answer(&self, silence_max: Duration) {
+        let runtime = self.0.node.runtime();
+        let mut metrics = self.0.raft.metrics();
+        let answered_at = metrics.borrow_watched().last_quorum_acked;
+        let silence = unheard_for(&metrics.borrow_watched(), &runtime);
+        if silence >= Duration::from_millis(self.0.raft.config().election_timeout_max) {
+            let answer = metrics.wait_until(|now| now.last_quorum_acked != answered_at);
+            let _may_be_cut_off =
+                runtime.timeout(silence_max.saturating_sub(silence), answer).await;
+        }
+    }
+
+    /// Answers `query`, if a majority confirms the leadership within `silence_max`.
+    pub(crate) async fn read(
+        self,
+        query: AnyValue,
+        silence_max: Duration,
+    ) -> Result<Outcome<AnyValue>, Status> {
         // `ReadIndex` has a majority confirm the leadership. The leader's lease is not enough,
         // because followers may end it early.
-        if self.0.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_err() {
+        let read_index =
+            LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(silence_max);
+        if self.0.raft.ensure_linearizable(read_index).await.is_err() {
             return Ok(deposed());
         }
         query_state(&self.0, query).await
@@ -208,13 +232,16 @@ async fn those<F: Future<Output = bool>>(ids: &Ids, test: impl Fn(u64) -> F) -> 
     ids.iter().zip(results).filter_map(|(&id, is_true)| is_true.then_some(id)).collect()
 }
 
-/// Returns whether the member is the leader, has recent acknowledgements from a majority, and is
+/// Returns whether the member is the leader, has heard a majority within `silence_max`, and is
 /// still a voter. A leader that is being removed would not learn the result of further writes.
-pub(crate) fn can_serve(member: &RaftMember, now: &RaftMetrics<AnyTypes>) -> bool {
-    let lease = Duration::from_millis(member.raft.config().election_timeout_max);
+pub(crate) fn can_serve(
+    member: &RaftMember,
+    now: &RaftMetrics<AnyTypes>,
+    silence_max: Duration,
+) -> bool {
     now.state.is_leader()
         && now.membership_config.voter_ids().any(|id| id == now.id)
-        && unheard_for(now, &member.node.runtime()) < lease
+        && unheard_for(now, &member.node.runtime()) < silence_max
         // With an entry of its own it has applied all earlier ones. Those include entry 1, which
         // gives the group the id that must be saved before any write is accepted.
         && now.last_applied.is_some_and(|last| last.leader_id == now.vote.leader_id)

@@ -116,7 +116,7 @@ impl Replica {
         if self.shared.leadership().pause().is_some() {
             return None;
         }
-        self.member.get().and_then(Leader::of)
+        Leader::of(self.member.get()?, self.shared.timing.silence_max)
     }
 
     #[inline(never)]
@@ -131,7 +131,7 @@ impl Replica {
 
     #[inline(never)]
     pub(crate) fn read(&self, query: AnyValue) -> BoxFuture<'_, Result<Outcome<AnyValue>, Status>> {
-        Box::pin(self.lead(|leader| leader.read(query)))
+        Box::pin(self.lead(|leader| leader.read(query, self.shared.timing.silence_max)))
     }
 
     /// Runs `work` if this replica is the leader, and otherwise answers `Outcome::NotNow`.
@@ -172,6 +172,10 @@ impl Handler<Probe> for Replica {
     async fn handle(&self, cx: &Context, _: Cbor<()>) -> Result<Cbor<Standing>, Status> {
         if !self.shared.identity.accepts(Claim::of(cx)) {
             self.shared.rivals.probed_by(cx.caller().id.get());
+        }
+        // A leader that is cut off must not draw the handles away from its successor.
+        if let Some(leader) = self.leader() {
+            leader.await_late_answer(self.shared.timing.silence_max).await;
         }
         Ok(self.answer().into())
     }

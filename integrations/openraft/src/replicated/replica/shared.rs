@@ -113,6 +113,14 @@ impl Sender<AnyTypes> for Shared {
         self.timing.stall_max
     }
 
+    fn silence_max(&self) -> Duration {
+        self.timing.silence_max
+    }
+
+    fn withholds_heartbeats(&self) -> bool {
+        self.leadership().pause().is_some()
+    }
+
     fn withholds_appends(&self) -> bool {
         self.leadership().pause() == Some(Pause::CannotCommit)
     }

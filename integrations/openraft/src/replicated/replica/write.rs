@@ -40,14 +40,20 @@ pub(crate) async fn write(
 
     let wait_max = remaining - REFUSAL_TIME.min(remaining / 10);
     let runtime = member.node.runtime();
+    let silence_max = time_to_election(&member);
+    let leader = || replica.leader().and(Leader::of(&member, silence_max));
     let loses_leadership = async {
-        while replica.leader().is_some() {
+        while leader().is_some() {
             runtime.sleep(CHECK_EVERY).await;
         }
         None
     };
     let turn = or(replica.shared.gate.enter(len, wait_max), loses_leadership).await;
-    if replica.leader().is_none() {
+    if let (Some(leader), Some(_)) = (leader(), &turn) {
+        // openraft would refuse the write without its lease.
+        leader.await_late_answer(silence_max).await;
+    }
+    if leader().is_none() {
         return Ok(deposed());
     }
     let Some(Turn { caller, permit }) = turn else { return Ok(Outcome::NotNow(OVERLOADED.into())) };
@@ -72,6 +78,13 @@ pub(crate) async fn write(
         Ok(Err(why)) => Err(unknown(why)),
         Err(_) => Err(unknown("its replica has stopped")),
     }
+}
+
+/// Returns the least silence after which the followers elect another leader. A waiting write is
+/// refused then, so that its handle knows that it has not run, and can repeat it at that leader.
+fn time_to_election(member: &RaftMember) -> Duration {
+    let config = member.raft.config();
+    Duration::from_millis(config.election_timeout_max + config.election_timeout_min)
 }
 
 fn is_lone_voter(member: &RaftMember) -> bool {

@@ -302,7 +302,7 @@ impl Group {
             own: self.standing(id),
             leader: Some(self.leader),
             tenure: is_elected.then_some(self.leader),
-            can_serve: is_elected && self.voters.contains(&id) && unheard_for < millis(850),
+            can_serve: is_elected && self.voters.contains(&id) && unheard_for < secs(2),
             unheard_for,
             committed: entry(self.committed),
             followers,

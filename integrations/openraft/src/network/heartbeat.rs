@@ -1,0 +1,47 @@
+//! The heartbeats of a replica, whose answers count even if a full link delays them.
+//!
+//! openraft has one heartbeat in flight for each follower. So an unanswered one is repeated at the
+//! usual interval, and the answer to any copy counts. That is safe for reads, because each copy
+//! leaves after the time that openraft has recorded. An earlier heartbeat's answer would be unsafe.
+
+use std::time::Duration;
+
+use futures_lite::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use openraft::raft::AppendEntriesRequest;
+
+use super::{Answer, Peer, Sender};
+use crate::group::RaftGroup;
+use crate::member::Machine;
+use crate::runtime::timeout_min;
+
+/// Sends `heartbeat` at each `interval`, and returns the first answer.
+pub(super) async fn send<C: RaftGroup, M: Machine<C>>(
+    peer: &Peer<C, M>,
+    sender: &dyn Sender<C>,
+    heartbeat: AppendEntriesRequest<C>,
+    interval: Duration,
+) -> Answer<C> {
+    // This takes effect from the next heartbeat on.
+    timeout_min::set(sender.silence_max());
+
+    let AppendEntriesRequest { vote, prev_log_id: last, leader_commit, .. } = heartbeat;
+    let call = || {
+        let copy = AppendEntriesRequest {
+            vote: vote.clone(),
+            prev_log_id: last.clone(),
+            entries: Vec::new(),
+            leader_commit: leader_commit.clone(),
+        };
+        peer.append_all(copy, Vec::new(), 0)
+    };
+    let mut calls = FuturesUnordered::from_iter([call()]);
+    loop {
+        if let Ok(Some(reply)) = peer.runtime.timeout(interval, calls.next()).await {
+            return Ok(reply?.into_stream_result(last.clone(), last.clone()));
+        }
+        if !sender.withholds_heartbeats() {
+            calls.push(call());
+        }
+    }
+}
