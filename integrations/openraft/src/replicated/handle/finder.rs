@@ -300,7 +300,8 @@ impl Finder {
             && self.founders.are_missing_from(&standing.all_voters())
     }
 
-    fn trusted(&self) -> Option<u64> {
+    /// Returns the leader, if it has answered within [`TRUST_TIME`].
+    pub(crate) fn trusted(&self) -> Option<u64> {
         let (leader, answered) = lock(&self.known).leader?;
         (self.now() < answered + TRUST_TIME).then_some(leader)
     }

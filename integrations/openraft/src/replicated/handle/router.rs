@@ -201,7 +201,7 @@ impl Router {
                 break self.finder.founders.refusal(self.name());
             }
             let call = self.attempt(&request, leader, deadline);
-            let reason = match or(call, self.replaced(leader)).await {
+            let reason = match or(call, self.replaced(leader, request.kind)).await {
                 Ok(Outcome::Done(value)) => {
                     self.finder.confirm(Found { leader, is_foreign });
                     if let Some(turn) = turn {
@@ -237,7 +237,9 @@ impl Router {
             };
             self.finder.forget(leader);
             refusals.insert(leader, reason);
-            self.peers.runtime.sleep(pause_after(self.now().since(began))).await;
+            if self.finder.trusted().is_none() {
+                self.peers.runtime.sleep(pause_after(self.now().since(began))).await;
+            }
         };
         // After the node has ended, nothing above waits. A caller's loop must still let its runtime
         // shut down.
@@ -298,8 +300,8 @@ impl Router {
     }
 
     /// Waits until a node other than `leader` leads, and then returns an error for the call that
-    /// `leader` has not answered.
-    async fn replaced<T>(&self, leader: u64) -> Result<T, Status> {
+    /// `leader` has not answered. A read can be repeated, and so gets no [`GRACE_TIME`].
+    async fn replaced<T>(&self, leader: u64, kind: Kind) -> Result<T, Status> {
         loop {
             self.peers.runtime.sleep(GRACE_TIME).await;
             // If the old leader answers no probe, the search counts towards its `GRACE_TIME`.
@@ -310,8 +312,10 @@ impl Router {
                 std::future::pending().await
             };
             if or(self.finder.leader(), probe).await.map(|it| it.leader) != Some(leader) {
-                let since = silent_since.unwrap_or_else(|| self.now());
-                self.peers.runtime.sleep_until(since + GRACE_TIME).await;
+                if !matches!(kind, Kind::Read) {
+                    let since = silent_since.unwrap_or_else(|| self.now());
+                    self.peers.runtime.sleep_until(since + GRACE_TIME).await;
+                }
                 let why = format!("node {leader} has lost the leadership, and has not answered");
                 return Err(Status::new(Code::Unavailable, why).having_run());
             }
