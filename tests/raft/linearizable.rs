@@ -12,6 +12,7 @@ use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::{chaos, seeds};
 
 use crate::group::{VOTERS, host, id, voters_of};
+use crate::links::{MBIT, Sink, flood, set_links};
 use crate::log::open_either;
 use crate::machine::{Command, Map};
 
@@ -68,6 +69,10 @@ async fn clients_under_faults(world: &World, reads_locally: bool) -> History<Key
             map.clone(),
             has_journal,
         ));
+        node.add_service(Sink).expect("added");
+        for peer in (0..HOSTS).map(id).filter(|peer| *peer != node.id().get()) {
+            flood(node, peer, &each.has_bulk);
+        }
         let handle = Replicated::client(node, VOTERS).timeout(secs(1));
         node.spawn(each.clone().run(node.runtime(), handle, map));
         Ok::<(), String>(())
@@ -91,6 +96,11 @@ async fn clients_under_faults(world: &World, reads_locally: bool) -> History<Key
     if world.seed() % 2 == 1 {
         // Delay the links, so that the leader has several batches in flight.
         world.now_goes_wrong().delay(millis(30), millis(15));
+    }
+    if world.seed() % 4 == 3 {
+        // Fill the links, so that answers are late.
+        set_links(world, Some(10 * MBIT), millis(40)).await;
+        workload.has_bulk.store(true, Ordering::SeqCst);
     }
     world
         .now_goes_wrong()
@@ -117,6 +127,7 @@ async fn clients_under_faults(world: &World, reads_locally: bool) -> History<Key
     }
     world.run_for(secs(2)).await;
     workload.is_done.store(true, Ordering::SeqCst);
+    workload.has_bulk.store(false, Ordering::SeqCst);
     world.calm().lasts(secs(1)).await;
     for host in 0..HOSTS {
         world.start(host).await;
@@ -158,6 +169,8 @@ struct Workload {
     /// A counter that gives each write a unique value.
     values: Arc<AtomicU64>,
     is_done: Arc<AtomicBool>,
+    /// Whether other streams fill all links.
+    has_bulk: Arc<AtomicBool>,
     reads_locally: bool,
 }
 
@@ -201,7 +214,7 @@ impl Workload {
 #[test]
 #[ignore = "slow"]
 fn clients_see_one_order_whatever_goes_wrong() {
-    check(0..3, |world| async move {
+    check(0..4, |world| async move {
         let history = clients_under_faults(&world, false).await;
         history.check().unwrap_or_else(|error| panic!("{error}"));
         let operations = history.operations();

@@ -16,6 +16,7 @@ mod leaderless;
 mod learners;
 mod ledger;
 mod linearizable;
+mod links;
 mod log;
 mod machine;
 mod overload;
