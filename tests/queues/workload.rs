@@ -83,8 +83,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the time for which a command occupies the link. A leader has about one batch of
-    /// 1 MiB on its way to a follower.
+    /// Returns the time for which a command occupies the link. A leader has at least one batch
+    /// of 1 MiB on its way to a follower.
     pub(crate) fn link_time(self, len: u32) -> Duration {
         if self.voters == 1 {
             return Duration::ZERO;

@@ -3,6 +3,7 @@
 mod bulk;
 mod cut_off;
 mod full;
+mod rates;
 mod watch;
 
 use std::time::Duration;

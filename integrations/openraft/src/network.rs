@@ -3,6 +3,7 @@
 mod confirmed;
 mod heartbeat;
 mod pipeline;
+mod window;
 
 use std::collections::BTreeMap;
 use std::future::{Future, pending, ready};
@@ -33,6 +34,7 @@ use serde::de::DeserializeOwned;
 
 use self::confirmed::Confirmed;
 use self::pipeline::Pipeline;
+pub(crate) use self::window::Borrowed;
 use crate::group::RaftGroup;
 use crate::member::Machine;
 use crate::methods::{
@@ -49,6 +51,10 @@ const SHORT_LEN_MAX: usize = 64 << 10;
 /// The timeout per byte of any other batch, which suits a link of 80 kbit/s. Without one, a
 /// member of [`start`](crate::start) could never purge the entries of a batch that hangs.
 const TIME_PER_BYTE: Duration = Duration::from_micros(100);
+
+/// The key of the empty header of a batch that may overtake an earlier one. The follower then waits
+/// for that one. Releases up to 0.1.9 ignore the header, and answer with a conflict.
+pub(crate) const FOLLOWS: &str = "raft follows";
 
 pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -80,6 +86,9 @@ pub(crate) trait Sender<C: RaftGroup>: Send + Sync {
 
     /// Returns whether appends must fail, because they would keep the followers from an election.
     fn withholds_appends(&self) -> bool;
+
+    /// Returns the account of the bytes in flight that this group shares with others.
+    fn borrowed(&self) -> Arc<Borrowed>;
 
     /// Returns the headers for the next call.
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>>;
@@ -124,6 +133,7 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
     async fn new_client(&mut self, target: u64, _: &C::Node) -> Peer<C, M> {
         let shard = self.sender.as_ref().and_then(|sender| sender.shard());
         Peer {
+            id: target,
             client: self
                 .node
                 .upgrade()
@@ -143,6 +153,7 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
 
 /// The connection to one other member.
 pub(crate) struct Peer<C: RaftGroup, M: Machine<C>> {
+    id: u64,
     /// The client for that member, or `None` if this node has ended.
     client: Option<Callee>,
     sender: Option<Arc<dyn Sender<C>>>,
@@ -216,8 +227,9 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
         let session = self.confirmed.begin();
         let last = snapshot.meta.last_log_id.index();
         let request = Cbor::new((vote, snapshot.meta));
-        let sent = self.stream::<Install<C>, _>(&request, snapshot.snapshot);
         or(async { Err(cancel.await.into()) }, async {
+            let client = self.client(false).await.map_err(unreachable)?;
+            let sent = Self::stream::<Install<C>, _>(client, &request, snapshot.snapshot);
             let reply = sent.await.map_err(unreachable)?;
             session.confirm(last).map_err(unreachable)?;
             Ok(reply)
@@ -329,6 +341,12 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         Ok(client)
     }
 
+    /// Returns a client for a batch that is sent behind `len_ahead` bytes of earlier ones.
+    async fn batch_client(&self, is_urgent: bool, len_ahead: usize) -> Result<Callee, Status> {
+        let client = self.client(is_urgent).await?;
+        if len_ahead > 0 { client.header(FOLLOWS, &[]) } else { Ok(client) }
+    }
+
     async fn call<K, R>(&self, request: &K::Request, option: &RPCOption) -> Result<R, RPCError<C>>
     where
         K: Method<Reply = Cbor<R>>,
@@ -392,7 +410,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     {
         if len <= C::BATCH_LEN_MAX {
             let total = len_ahead + len;
-            let client = self.client(total == 0).await?;
+            let client = self.batch_client(total == 0, len_ahead).await?;
             let timeout = TIME_PER_BYTE * u32::try_from(total).unwrap_or(u32::MAX);
             let client = match &self.sender {
                 Some(sender) if self.is_for_heartbeats => client.timeout(sender.silence_max()),
@@ -407,13 +425,14 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
                 reply => return reply.map(owned),
             }
         }
-        self.stream::<L, _>(&Cbor::new(()), body).await
+        let client = self.batch_client(false, len_ahead).await?;
+        Self::stream::<L, _>(client, &Cbor::new(()), body).await
     }
 
     /// Opens a stream with `request`, sends `data` in chunks, and returns the reply. It has no
     /// timeout, because none fits every length: the call ends when the peer or the connection does.
     async fn stream<K, R>(
-        &self,
+        client: Callee,
         request: &K::Request,
         mut data: impl SnapshotData,
     ) -> Result<R, Status>
@@ -421,7 +440,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         K: Streaming<In = Raw, Reply = Cbor<R>>,
         R: Serialize + DeserializeOwned + Send + Sync + 'static,
     {
-        let mut call = self.client(false).await?.open::<K>(request).await?;
+        let mut call = client.open::<K>(request).await?;
         loop {
             let chunk = data.read(K::CHUNK_LEN_MAX as usize).await.map_err(unsent)?;
             if chunk.is_empty() {
@@ -436,7 +455,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
 
 /// Returns the number of entries for one request: as many as fit into `len_max` bytes, and at least
 /// one if there is any.
-fn first_batch(entries: &[Bytes], len_max: usize) -> usize {
+pub(crate) fn first_batch(entries: &[Bytes], len_max: usize) -> usize {
     let mut len = 0;
     let fits = |entry: &&Bytes| {
         len += entry.len();

@@ -203,6 +203,25 @@ fn snapshots_of_64_shards_change_leaders_only_by_hand_overs() {
 
 #[test]
 #[ignore = "slow"]
+fn large_writes_that_fill_a_thin_link_leave_all_ready_and_reads_quick() {
+    check(0..1, |world| async move {
+        let (group, hosts) = Group::formed(&world).await;
+        let handles = hosts.map(|host| group.on(host));
+        let before = terms(&handles[..1]).await;
+        set_links(&world, Some(4 * MBIT), millis(40)).await;
+
+        let write = |command| keep_writing(&world, &handles[0], command, millis(1), secs(30));
+        let writes = zip(join_all((0..16).map(|_| write(large_put()))), write(put("a", "1")));
+        let ((_, small_write), seen) = zip(writes, watch(&world, &handles, secs(30))).await;
+        println!("{seen:?}, slowest small write {small_write:?}");
+        assert_eq!(terms(&handles[..1]).await, before, "an election");
+        assert_healthy(&seen);
+        assert!(seen.slowest_read < secs(3) && small_write < secs(5), "{seen:?}, {small_write:?}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_burst_of_large_writes_at_200_kb_a_second_costs_no_election() {
     check(0..1, |world| async move {
         let (group, [leader, ..]) = Group::formed(&world).await;

@@ -12,6 +12,7 @@ use openraft::{LogIdOptionExt, LogState, RaftLogReader, RaftTypeConfig};
 
 use super::tables::{Change, Mark};
 use super::{CodecFns, RedbLog, encode};
+use crate::network::first_batch;
 
 /// The bytes of entries after which reading for one request to a follower stops.
 const READ_LEN_MAX: usize = 4 << 20;
@@ -20,15 +21,33 @@ const READ_LEN_MAX: usize = 4 << 20;
 pub(crate) struct EntryLog<C: RaftTypeConfig> {
     log: RedbLog,
     codec: CodecFns<C::Entry>,
+    /// The size of a batch in bytes, if each request to a follower must be one batch.
+    batch_len_max: Option<usize>,
 }
 
 impl<C: RaftTypeConfig> EntryLog<C> {
     pub(crate) fn new(log: RedbLog, codec: CodecFns<C::Entry>) -> Self {
-        Self { log, codec }
+        Self { log, codec, batch_len_max: None }
+    }
+
+    /// Limits each request to one batch, because only whole requests can be in flight together.
+    pub(crate) fn in_batches_of(self, len_max: usize) -> Self {
+        Self { batch_len_max: Some(len_max), ..self }
     }
 
     async fn read(&self, range: Range<u64>, len_max: usize) -> io::Result<Vec<C::Entry>> {
         let saved = self.log.inner.entries(range, len_max).await?;
+        self.decode(saved)
+    }
+
+    async fn read_request(&self, range: Range<u64>) -> io::Result<Vec<C::Entry>> {
+        let Some(len_max) = self.batch_len_max else { return self.read(range, READ_LEN_MAX).await };
+        let mut saved = self.log.inner.entries(range, len_max).await?;
+        saved.truncate(first_batch(&saved, len_max));
+        self.decode(saved)
+    }
+
+    fn decode(&self, saved: Vec<Bytes>) -> io::Result<Vec<C::Entry>> {
         saved.into_iter().map(|bytes| self.codec.decode_saved(bytes)).collect()
     }
 
@@ -61,7 +80,7 @@ impl<C: RaftTypeConfig> RaftLogReader<C> for EntryLog<C> {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<C::Entry>> {
-        let entries = self.read(start..end, READ_LEN_MAX).await?;
+        let entries = self.read_request(start..end).await?;
         // A purge can overtake this read, and openraft would send the rest with a gap before it.
         Ok(if entries.first().map(RaftEntry::index) == Some(start) { entries } else { Vec::new() })
     }
@@ -82,7 +101,7 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for EntryLog<C> {
     }
 
     async fn get_log_reader(&mut self) -> Self {
-        Self::new(self.log.clone(), self.codec)
+        Self { log: self.log.clone(), ..*self }
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> io::Result<()> {

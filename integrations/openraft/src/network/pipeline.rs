@@ -21,6 +21,7 @@ use openraft::errors::RPCError;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::type_config::alias::LogIdOf;
 
+use super::window::{Flight, Window};
 use super::{Answer, BoxFuture, Peer, Sender, unreachable};
 use crate::group::RaftGroup;
 use crate::member::Machine;
@@ -31,9 +32,8 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 /// The time for which a new commit index waits for entries to travel with. That halves the calls
 /// for a client that writes one command after the other.
 const COMMIT_DELAY: Duration = Duration::from_millis(5);
-/// The number of unanswered requests, and the bytes of their entries, at which sending pauses.
+/// The number of unanswered requests at which sending pauses.
 const IN_FLIGHT_MAX: usize = 32;
-const IN_FLIGHT_LEN_MAX: usize = 256 << 10;
 
 type Reply<C> = Result<AppendEntriesResponse<C>, RPCError<C>>;
 
@@ -46,6 +46,7 @@ pub(super) struct Pipeline<'a, C: RaftGroup, M: Machine<C>> {
     /// The unanswered requests, in the same order as their `calls`.
     in_flight: VecDeque<Sent<C>>,
     calls: FuturesOrdered<BoxFuture<'a, Reply<C>>>,
+    window: Window,
     /// The index of the first entry that was not sent.
     next_index: u64,
     /// The time at which the latest request was sent, if it had entries.
@@ -58,8 +59,7 @@ struct Sent<C: RaftGroup> {
     prev: Option<LogIdOf<C>>,
     /// The request's last entry, or `prev` if it has none.
     last: Option<LogIdOf<C>>,
-    /// The bytes of its entries.
-    len: usize,
+    flight: Flight,
     /// Whether an earlier request was unanswered when this one was sent.
     may_overtake: bool,
 }
@@ -79,7 +79,9 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
     ) -> BoxStream<'a, Answer<C>> {
         let (in_flight, calls, next_index, batch_sent_at) = Default::default();
         let requests = Some(requests);
-        let pipeline = Self { peer, sender, requests, in_flight, calls, next_index, batch_sent_at };
+        let window = Window::new(sender.borrowed(), peer.id);
+        let pipeline =
+            Self { peer, sender, requests, in_flight, calls, window, next_index, batch_sent_at };
         Box::pin(stream::unfold(pipeline, |mut it| async { Some((it.next_answer().await?, it)) }))
     }
 
@@ -101,7 +103,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
     /// Waits for the reply to the oldest request, or for a request that may be sent now.
     async fn next_event(&mut self) -> Event<C> {
         let (runtime, count) = (&self.peer.runtime, self.in_flight.len());
-        let has_room = count < IN_FLIGHT_MAX && self.in_flight_len() < IN_FLIGHT_LEN_MAX;
+        let has_room = count < IN_FLIGHT_MAX && self.window.has_room(runtime.now().mono);
         let reply = async {
             let Some(reply) = self.calls.next().await else { return pending().await };
             Event::Reply(reply)
@@ -129,28 +131,29 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         let encoded = peer.encoded(&request.entries).await;
         let len = encoded.iter().flatten().map(Bytes::len).sum();
         self.next_index = last.next_index();
-        self.batch_sent_at = (last != prev).then(|| peer.runtime.now().mono);
-        let (may_overtake, ahead) = (!self.in_flight.is_empty(), self.in_flight_len());
-        self.in_flight.push_back(Sent { prev, last, len, may_overtake });
-        let call =
-            async move { peer.append_all(request, encoded.map_err(unreachable)?, ahead).await };
+        let now = peer.runtime.now().mono;
+        self.batch_sent_at = (last != prev).then_some(now);
+        let may_overtake = !self.in_flight.is_empty();
+        let flight = self.window.handle_send(len, now);
+        self.in_flight.push_back(Sent { prev, last, flight, may_overtake });
+        let call = async move {
+            peer.append_all(request, encoded.map_err(unreachable)?, flight.len_ahead).await
+        };
         self.calls.push_back(Box::pin(call));
-    }
-
-    fn in_flight_len(&self) -> usize {
-        self.in_flight.iter().map(|sent| sent.len).sum()
     }
 
     /// Takes the reply to the oldest request, and returns the answer for openraft, if it gets one.
     fn answer(&mut self, reply: Reply<C>) -> Option<Answer<C>> {
         let sent = self.in_flight.pop_front()?;
         if let Ok(AppendEntriesResponse::Success) = reply {
+            self.window.handle_success(sent.flight, self.peer.runtime.now().mono);
             // openraft would take this answer for that of a later request without entries too, and
             // could confirm a read by it. That request's own answer covers both.
             let is_repeated = self.in_flight.front().is_some_and(|next| next.last == sent.last);
             return (!is_repeated).then_some(Ok(Ok(sent.last)));
         }
         (self.requests, self.in_flight, self.calls) = Default::default();
+        self.window.clear();
         match reply {
             // openraft would conclude that the follower has lost its log.
             Ok(AppendEntriesResponse::Conflict) if sent.may_overtake => None,

@@ -21,6 +21,7 @@ use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, CborBytes, Install, MayStand,
     PreVote, Transfer, Vote,
 };
+use crate::network::FOLLOWS;
 use crate::replicated::history::Claim;
 use crate::replicated::state::AnyTypes;
 use crate::replicated::wire::LogId;
@@ -40,6 +41,12 @@ impl Replica {
     ) -> AppendReply {
         let member = self.member()?;
         let runtime = member.node.runtime();
+        if let Some(prev) = request.prev_log_id
+            && !self.await_overtaken(cx, prev.index).await?
+        {
+            // openraft would take the old call for a sign of the leader, and delay an election.
+            return Ok(Cbor::new(AppendEntriesResponse::Conflict));
+        }
         let vote = request.vote;
         let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|it| it.log_id));
         let ids: Vec<LogId> = ids.collect();
@@ -70,6 +77,18 @@ impl Replica {
             self.shared.snapshots.compare(cx, self.shared.name);
         }
         Ok(Cbor::new(reply))
+    }
+
+    /// Waits for the entry at `index`, if the call may have overtaken it. Returns `false` if that
+    /// entry has not come in time.
+    async fn await_overtaken(&self, cx: &Context, index: u64) -> Result<bool, Status> {
+        if cx.headers().get(FOLLOWS).is_none() || !self.shared.identity.accepts(Claim::of(cx)) {
+            return Ok(true);
+        }
+        admit(cx)?;
+        let runtime = self.member()?.node.runtime();
+        let appended = self.shared.log.appended(index);
+        Ok(runtime.timeout(self.shared.timing.silence_max, appended).await.is_ok())
     }
 
     async fn append_verbatim(&self, cx: &Context, body: &[u8]) -> AppendReply {

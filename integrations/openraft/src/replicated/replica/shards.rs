@@ -9,33 +9,39 @@ use chinwag::{
 
 use super::service::Replica;
 use crate::ReplicaError;
+use crate::network::Borrowed;
 use crate::shards::HEADER;
 
 /// The service that passes each call to its shard's replica. It stays when the last shard stops.
 #[derive(Default)]
-pub(crate) struct Shards(RwLock<BTreeMap<u64, Arc<Replica>>>);
+pub(crate) struct Shards {
+    replicas: RwLock<BTreeMap<u64, Arc<Replica>>>,
+    borrowed: Arc<Borrowed>,
+}
 
 impl Shards {
     pub(crate) fn insert(&self, shard: u64, replica: Arc<Replica>) -> Result<(), ReplicaError> {
-        let mut shards = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut shards = self.replicas.write().unwrap_or_else(PoisonError::into_inner);
         if shards.contains_key(&shard) {
             let name = replica.shared.name.machine;
             let why = format!("this node runs shard {shard} of {name:?} already");
             return Err(ReplicaError::Invalid(why));
         }
+        replica.shared.borrowed.get_or_init(|| self.borrowed.clone());
         shards.insert(shard, replica);
         Ok(())
     }
 
     pub(crate) fn remove(&self, shard: u64) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).remove(&shard);
+        self.replicas.write().unwrap_or_else(PoisonError::into_inner).remove(&shard);
     }
 
     pub(crate) fn called_by(&self, cx: &Context) -> Result<Arc<Replica>, Status> {
         let shard = cx.headers().get(HEADER).and_then(|value| value.first_chunk().copied());
         let shard = shard.ok_or_else(|| Status::new(Code::AppError, "the call names no shard"))?;
         let shard = u64::from_le_bytes(shard);
-        let found = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&shard).cloned();
+        let found =
+            self.replicas.read().unwrap_or_else(PoisonError::into_inner).get(&shard).cloned();
         found.ok_or_else(|| Status::new(Code::UnknownService, format!("it runs no shard {shard}")))
     }
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::ops::Range;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use chinwag::codec::CodecError;
@@ -13,14 +13,14 @@ use openraft::raft::AppendEntriesRequest;
 use tokio::sync::Notify;
 
 use crate::log::{EntryLog, Mark};
-use crate::network::{BoxFuture, Header, Sender};
+use crate::network::{Borrowed, BoxFuture, Header, Sender};
 use crate::replicated::gate::{Gate, Limit};
 use crate::replicated::history::{Claim, Founders, Identity, Rivals};
 use crate::replicated::leadership::{Leadership, Metrics, Pause, Timing};
 use crate::replicated::name::GroupName;
 use crate::replicated::state::{AnyTypes, Shell, Snapshots};
 use crate::replicated::wire::{LogId, Position};
-use crate::{RedbLog, Settings, lock};
+use crate::{RaftGroup, RedbLog, Settings, lock};
 
 /// The state that one replica keeps beside openraft's.
 pub(crate) struct Shared {
@@ -35,6 +35,8 @@ pub(crate) struct Shared {
     pub(crate) rivals: Rivals,
     /// The queue in which writes wait for room in the backlog.
     pub(crate) gate: Arc<Gate>,
+    /// The account of bytes in flight. A shard gets the one of all shards when it is added.
+    pub(crate) borrowed: OnceLock<Arc<Borrowed>>,
     pub(crate) timing: Timing,
     leadership: Mutex<Leadership>,
     /// Wakes the driver of the leadership when a leader calls after a silence.
@@ -65,6 +67,7 @@ impl Shared {
             metrics,
             rivals: Rivals::default(),
             gate: Gate::new(runtime, Limit::Measured),
+            borrowed: OnceLock::new(),
             timing: settings.timing(),
             leadership: Mutex::new(Leadership::new(settings.timing())),
             leader_returned: Notify::new(),
@@ -75,7 +78,7 @@ impl Shared {
 
     /// Returns the log in openraft's traits.
     pub(crate) fn entry_log(&self) -> EntryLog<AnyTypes> {
-        EntryLog::new(self.log.clone(), self.shell.entries)
+        EntryLog::new(self.log.clone(), self.shell.entries).in_batches_of(AnyTypes::BATCH_LEN_MAX)
     }
 
     /// Returns the last entry that this replica knows as committed. The log learns of it before the
@@ -123,6 +126,10 @@ impl Sender<AnyTypes> for Shared {
 
     fn withholds_appends(&self) -> bool {
         self.leadership().pause() == Some(Pause::CannotCommit)
+    }
+
+    fn borrowed(&self) -> Arc<Borrowed> {
+        self.borrowed.get_or_init(Arc::default).clone()
     }
 
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>> {

@@ -1,0 +1,140 @@
+//! [`Window`]: the bytes of entries that a leader may have in flight to one follower.
+//!
+//! A far link needs megabytes in flight. On a thin link they would only delay heartbeats and reads,
+//! and their memory would multiply with the shards. So each shard has a small window of its own. It
+//! borrows more as far as its measured rate and latency ask, from an amount that all shards share.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use chinwag::protocol::time::Instant;
+
+use crate::lock;
+
+/// The bytes in flight below which a shard may always send another batch.
+const OWN_LEN: usize = 256 << 10;
+/// The further bytes that all shards share for one peer. It is Linux's limit for a send buffer.
+const BORROWED_LEN_MAX: usize = 4 << 20;
+/// The longest latency that a window covers. A longer one is mostly the wait in a queue.
+const LATENCY_MAX: Duration = Duration::from_millis(300);
+/// The longest wait that a window adds to the latency, and its most multiples of the latency. That
+/// surplus lets the rate grow, and keeps the link busy between two batches.
+const SURPLUS_MAX: Duration = Duration::from_millis(150);
+const SURPLUS_LATENCIES: u32 = 3;
+/// The time for which a measured rate counts, unless a higher one replaces it.
+const RATE_LIFETIME: Duration = Duration::from_secs(1);
+
+/// For each peer, the bytes that all shards have in flight beyond their own windows.
+#[derive(Default)]
+pub(crate) struct Borrowed(Mutex<BTreeMap<u64, usize>>);
+
+impl Borrowed {
+    fn has_room(&self, peer: u64) -> bool {
+        lock(&self.0).get(&peer).is_none_or(|len| *len < BORROWED_LEN_MAX)
+    }
+
+    /// Changes one shard's part from `old` bytes to `new`.
+    fn replace(&self, peer: u64, old: usize, new: usize) {
+        if old == new {
+            return;
+        }
+        let mut peers = lock(&self.0);
+        let len = peers.remove(&peer).unwrap_or(0) + new - old;
+        if len > 0 {
+            peers.insert(peer, len);
+        }
+    }
+}
+
+/// The window of one stream of batches. Dropping it returns the borrowed bytes.
+pub(super) struct Window {
+    borrowed: Arc<Borrowed>,
+    peer: u64,
+    in_flight_len: usize,
+    /// The shortest time to an answer, since a batch has last been sent alone.
+    latency: Duration,
+    /// The highest recent rate in bytes a second, and the time of its measurement.
+    rate: f64,
+    measured_at: Instant,
+}
+
+/// A batch in flight.
+#[derive(Clone, Copy)]
+pub(super) struct Flight {
+    sent_at: Instant,
+    len: usize,
+    /// The bytes of the earlier batches that were unanswered when it was sent.
+    pub(super) len_ahead: usize,
+}
+
+impl Window {
+    pub(super) const fn new(borrowed: Arc<Borrowed>, peer: u64) -> Self {
+        Self {
+            borrowed,
+            peer,
+            in_flight_len: 0,
+            latency: Duration::ZERO,
+            rate: 0.0,
+            measured_at: Instant::ZERO,
+        }
+    }
+
+    /// Returns whether another batch, of any size, may be sent.
+    pub(super) fn has_room(&self, now: Instant) -> bool {
+        if self.in_flight_len < OWN_LEN {
+            return true;
+        }
+        let surplus = SURPLUS_MAX.min(SURPLUS_LATENCIES * self.latency);
+        let wanted_len = self.recent_rate(now) * (self.latency + surplus).as_secs_f64();
+        (self.in_flight_len as f64) < wanted_len && self.borrowed.has_room(self.peer)
+    }
+
+    pub(super) fn handle_send(&mut self, len: usize, now: Instant) -> Flight {
+        let len_ahead = self.in_flight_len;
+        self.set_in_flight_len(len_ahead + len);
+        Flight { sent_at: now, len, len_ahead }
+    }
+
+    /// Records that the follower has saved the oldest batch.
+    pub(super) fn handle_success(&mut self, flight: Flight, now: Instant) {
+        self.set_in_flight_len(self.in_flight_len - flight.len);
+        let took = now.since(flight.sent_at);
+        if flight.len == 0 || took.is_zero() {
+            return;
+        }
+
+        if flight.len_ahead == 0 || took < self.latency {
+            self.latency = took.min(LATENCY_MAX);
+        }
+        // Answers count in order, so the follower has saved all these bytes meanwhile.
+        let rate = (flight.len_ahead + flight.len) as f64 / took.as_secs_f64();
+        if rate >= self.recent_rate(now) {
+            self.rate = rate;
+            self.measured_at = now;
+        }
+    }
+
+    /// Forgets all batches in flight.
+    pub(super) fn clear(&mut self) {
+        self.set_in_flight_len(0);
+    }
+
+    fn recent_rate(&self, now: Instant) -> f64 {
+        if now.since(self.measured_at) < RATE_LIFETIME { self.rate } else { 0.0 }
+    }
+
+    fn set_in_flight_len(&mut self, len: usize) {
+        let old = std::mem::replace(&mut self.in_flight_len, len);
+        self.borrowed.replace(self.peer, old.saturating_sub(OWN_LEN), len.saturating_sub(OWN_LEN));
+    }
+}
+
+impl Drop for Window {
+    fn drop(&mut self) {
+        self.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests;

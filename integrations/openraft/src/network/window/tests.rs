@@ -1,0 +1,57 @@
+use std::collections::VecDeque;
+
+use super::*;
+
+const BATCH_LEN: u32 = 64 << 10;
+
+/// Keeps the windows of `shards` full for a minute, on one link with `bandwidth` bytes a second and
+/// an endless queue. Returns the most bytes that were in flight.
+fn peak_len(shards: usize, bandwidth: u32, round_trip_ms: u64) -> usize {
+    let borrowed = Arc::<Borrowed>::default();
+    let mut windows = Vec::from_iter((0..shards).map(|_| Window::new(borrowed.clone(), 2)));
+    let mut flights = VecDeque::new();
+    let mut now = Instant::ZERO;
+    let mut link_free_at = now;
+    let mut peak = 0;
+    while now < Instant::ZERO + Duration::from_secs(60) {
+        for (shard, window) in windows.iter_mut().enumerate() {
+            while window.has_room(now) {
+                link_free_at =
+                    link_free_at.max(now) + Duration::from_secs(1) * BATCH_LEN / bandwidth;
+                let answered_at = link_free_at + Duration::from_millis(round_trip_ms);
+                flights.push_back((
+                    shard,
+                    window.handle_send(BATCH_LEN as usize, now),
+                    answered_at,
+                ));
+            }
+        }
+        peak = peak.max(flights.len() * BATCH_LEN as usize);
+
+        let (shard, flight, answered_at) = flights.pop_front().expect("no window is ever closed");
+        now = answered_at;
+        windows[shard].handle_success(flight, now);
+    }
+    drop(windows);
+    assert!(lock(&borrowed.0).is_empty(), "all borrowed bytes are returned");
+    peak
+}
+
+#[test]
+fn a_thin_link_borrows_nothing_and_a_near_one_at_most_a_batch() {
+    assert_eq!(peak_len(1, 500_000, 40), OWN_LEN);
+    assert!(peak_len(1, 5_000_000, 1) <= OWN_LEN + BATCH_LEN as usize);
+}
+
+#[test]
+fn a_far_link_is_filled_and_its_queue_stays_short() {
+    let time = peak_len(1, 5_000_000, 150) as f64 / 5e6;
+    assert!((0.15..0.35).contains(&time), "{time} s of data are in flight");
+}
+
+#[test]
+fn all_shards_together_borrow_no_more_than_one() {
+    for shards in [1, 16] {
+        assert_eq!(peak_len(shards, 100_000_000, 150), shards * OWN_LEN + BORROWED_LEN_MAX);
+    }
+}

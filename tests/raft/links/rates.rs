@@ -1,0 +1,83 @@
+//! The bytes a second that a group commits over far links.
+
+use std::time::Duration;
+
+use chinwag_sim::{World, check, millis, secs};
+use futures_util::future::join_all;
+
+use super::{MBIT, set_links};
+use crate::group::Group;
+use crate::machine::put;
+
+/// The time in which the connections and the leader learn the speed of the links.
+const WARM_UP: Duration = secs(3);
+const MEASURED: Duration = secs(3);
+
+struct Load {
+    bandwidth: Option<u32>,
+    round_trip: Duration,
+    workers: u32,
+    command_len: u32,
+}
+
+impl Load {
+    /// Returns the megabytes a second that the workers write through the leader.
+    async fn rate(self, world: &World) -> f64 {
+        let (group, [leader, ..]) = Group::formed(world).await;
+        set_links(world, self.bandwidth, self.round_trip).await;
+        let handle = group.on(leader);
+        let command = put("a", &"x".repeat(self.command_len as usize));
+        let measured = world.now() + WARM_UP..world.now() + WARM_UP + MEASURED;
+        let worker = async |_| {
+            let mut count = 0;
+            while world.now() < measured.end {
+                handle.write(command.clone()).await.expect("written");
+                count += u32::from(measured.contains(&world.now()));
+            }
+            count
+        };
+        let count: u32 = join_all((0..self.workers).map(worker)).await.into_iter().sum();
+        f64::from(count) * f64::from(self.command_len) / 1e6 / MEASURED.as_secs_f64()
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn large_commands_fill_a_link_of_100_mbit_a_second() {
+    check(0..1, |world| async move {
+        let bandwidth = Some(100 * MBIT);
+        let load = Load { bandwidth, round_trip: millis(40), workers: 8, command_len: 1_000_000 };
+        let share = load.rate(&world).await / 12.5;
+        println!("{share:.2} of the link");
+        assert!(share >= 0.9, "{share:.2} of the link");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn large_commands_reach_20_mb_a_second_at_a_round_trip_of_150_ms() {
+    for (workers, command_len) in [(40, 200_000), (8, 1_000_000)] {
+        check(0..1, move |world| async move {
+            let load = Load { bandwidth: None, round_trip: millis(150), workers, command_len };
+            let rate = load.rate(&world).await;
+            println!("{rate:.1} MB/s with commands of {command_len} bytes");
+            assert!(rate >= 20.0, "{rate:.1} MB/s");
+        });
+    }
+}
+
+/// It takes too long for the whole suite, so it runs only if `SIM_SEEDS` is set.
+#[test]
+#[ignore = "slow"]
+fn small_commands_reach_10_mb_a_second_at_a_round_trip_of_150_ms() {
+    if std::env::var_os("SIM_SEEDS").is_none() {
+        return;
+    }
+    check(0..1, |world| async move {
+        let round_trip = millis(150);
+        let load = Load { bandwidth: None, round_trip, workers: 4_000, command_len: 1_000 };
+        let rate = load.rate(&world).await;
+        println!("{rate:.1} MB/s with small commands");
+        assert!(rate >= 10.0, "{rate:.1} MB/s");
+    });
+}
