@@ -67,6 +67,12 @@ jobs:
           cargo test --locked --profile whole
           -p chinwag-tests --test raft -- --include-ignored clients_see admission:: failover::
           acknowledged_entries histories:: shards::moves sessions::seeded
+      - name: Raft on full and far links, on fresh seeds
+        env:
+          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}020
+        run: >
+          cargo test --locked --profile whole -p chinwag-tests --test raft links::
+          -- --include-ignored
       - name: The machine of Raft's leadership, on more seeds
         env:
           LEADERSHIP_SEEDS: 1000
