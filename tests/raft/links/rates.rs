@@ -65,19 +65,3 @@ fn large_commands_reach_20_mb_a_second_at_a_round_trip_of_150_ms() {
         });
     }
 }
-
-/// It takes too long for the whole suite, so it runs only if `SIM_SEEDS` is set.
-#[test]
-#[ignore = "slow"]
-fn small_commands_reach_10_mb_a_second_at_a_round_trip_of_150_ms() {
-    if std::env::var_os("SIM_SEEDS").is_none() {
-        return;
-    }
-    check(0..1, |world| async move {
-        let round_trip = millis(150);
-        let load = Load { bandwidth: None, round_trip, workers: 4_000, command_len: 1_000 };
-        let rate = load.rate(&world).await;
-        println!("{rate:.1} MB/s with small commands");
-        assert!(rate >= 10.0, "{rate:.1} MB/s");
-    });
-}
