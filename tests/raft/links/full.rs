@@ -62,8 +62,7 @@ async fn assert_streams_do_no_harm(world: &World, group: &Group, is_duplex: bool
     fill(world, &flows[..if is_duplex { 4 } else { 2 }]);
 
     let writes = keep_writing(world, &handles[1], put("a", "1"), secs(6), secs(20));
-    let (slowest_write, seen) = zip(writes, watch(world, &handles, secs(20))).await;
-    println!("duplex {is_duplex}: {seen:?}, slowest write {slowest_write:?}");
+    let (_, seen) = zip(writes, watch(world, &handles, secs(20))).await;
     assert_eq!(terms(&handles[..1]).await, before, "an election");
     assert_healthy(&seen);
 }
