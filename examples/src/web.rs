@@ -27,6 +27,9 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 
+/// The time for which an idle connection stays open during a leave. Its request may be on the way.
+const REQUEST_WAIT: Duration = Duration::from_secs(1);
+
 /// An HTTP response with a fully buffered body.
 pub type Answer = Response<Full<Bytes>>;
 
@@ -94,7 +97,11 @@ fn spawn_server(node: &Node, listener: TcpListener, other: Other) {
             node.spawn(async move {
                 let mut connection = pin!(connection);
                 if let Ok(guard) = &guard {
-                    match select(connection.as_mut(), guard.leaving()).await {
+                    let closing = pin!(async {
+                        guard.leaving().await;
+                        tokio::time::sleep(REQUEST_WAIT).await;
+                    });
+                    match select(connection.as_mut(), closing).await {
                         Either::Left(_) => return,
                         Either::Right(((), open)) => open.graceful_shutdown(),
                     }

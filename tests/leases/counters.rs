@@ -59,10 +59,11 @@ pub(crate) fn start(node: &Node, leases: &Leases) -> Result<Slots, Box<dyn Error
     let slots = leases.spread("counters", 64)?;
     let counters = Arc::new(Counters { slots: slots.clone(), shards: Mutex::default() });
     node.add_service(counters.clone())?;
-    node.spawn(async move {
+    node.spawn_critical("slots", async move {
         while let Some(lease) = counters.slots.next().await {
             NodeRuntime::current().spawn(keep(counters.clone(), lease));
         }
+        Ok(())
     });
     Ok(slots)
 }

@@ -265,7 +265,8 @@ pub async fn a_balanced_call_finds_a_member_that_can(host: &dyn Host) {
     let stats = nodes[0].0.stats();
     assert!(stats.retries > 0, "the selector does not know who has it");
 
-    let once = balanced.clone().attempts(1);
+    // The first node knows by now which members lack the service.
+    let once = nodes[1].0.balanced::<Mixed>().timeout(PATIENCE).attempts(1);
     let mut refused = 0;
     for _ in 0..6 {
         refused += usize::from(once.call(&Repeat { byte: 1, times: 2 }).await.is_err());
