@@ -281,17 +281,19 @@ fn a_disk_that_is_full_only_at_a_sync_is_read_for_a_fifth_of_the_time() {
         write(&storage, 0..2_000, &value(1)).expect("there is room");
         drop(storage);
 
-        disk.state().read_time = Duration::from_millis(10);
+        // Count the reads of an opening, and let them take a second together.
+        disk.state().read_time = Duration::from_millis(1);
         let storage = disk.open();
-        let opening = disk.state().now;
-        assert!(opening > Duration::from_millis(500), "{format}: opening takes {opening:?}");
+        let reads = u32::try_from(disk.state().now.as_millis()).expect("few");
+        let opening = Duration::from_secs(1);
+        disk.state().read_time = opening / reads;
 
         disk.state().is_full_at_sync = true;
         write(&storage, 0..1, &value(2)).expect_err("the disk is full");
         let time = Duration::from_secs(120);
         let busy = probe_for(&disk, &storage, time).expect("the disk is full");
         // The pause after the last reopening may lie beyond `time`.
-        assert!(busy <= time / 5 + opening, "{format}: {busy:?}, {opening:?} for each opening");
+        assert!(busy <= time / 5 + opening, "{format}: {busy:?}");
 
         disk.state().is_full_at_sync = false;
         assert_eq!(probe_for(&disk, &storage, Duration::from_secs(30)), None, "{format}");
