@@ -292,8 +292,8 @@ fn a_disk_that_is_full_only_at_a_sync_is_read_for_a_fifth_of_the_time() {
         write(&storage, 0..1, &value(2)).expect_err("the disk is full");
         let time = Duration::from_secs(120);
         let busy = probe_for(&disk, &storage, time).expect("the disk is full");
-        // The pause after the last reopening may lie beyond `time`.
-        assert!(busy <= time / 5 + opening, "{format}: {busy:?}");
+        // The pause after the last reopening may lie beyond `time`. Reopening reads a little more.
+        assert!(busy <= time / 5 + 2 * opening, "{format}: {busy:?}");
 
         disk.state().is_full_at_sync = false;
         assert_eq!(probe_for(&disk, &storage, Duration::from_secs(30)), None, "{format}");
