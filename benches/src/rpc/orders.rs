@@ -32,7 +32,7 @@ const ITEM_LEN: usize = 128;
 /// The number of callers, which share one connection.
 const CALLERS: usize = 64;
 
-/// Who sends the order, and who reads it.
+/// The route of the order from its sender to its reader.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Shape {
     /// The server reads the caller's order.
