@@ -33,6 +33,7 @@ use chinwag::{Builder, Client, Code, Config, Guest, Node, OnRuntime, Status};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::keys::secret;
+use chinwag_tests::wait::until;
 use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
 
@@ -71,10 +72,8 @@ async fn disconnected_pair(
     // large cluster are idle in the same way.
     let config = Config { refusals: false, sync_interval: secs(3_600), ..Config::lan() };
     let (nodes, worker) = cluster_of(world, 2, config, configure).await;
-    while nodes[0].stats().connections > 0 {
-        assert!(world.now() < secs(3_000), "an idle connection closes");
-        world.run_for(secs(10)).await;
-    }
+    let is_closed = async || nodes[0].stats().connections == 0;
+    until(world, secs(3_000), secs(10), "the idle connection is closed", is_closed).await;
     (nodes, worker)
 }
 

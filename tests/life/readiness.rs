@@ -8,7 +8,7 @@ use chinwag::{ConditionState, Consistency, Health, Node};
 use chinwag_leases::Leases;
 use chinwag_sim::{check, secs};
 use chinwag_store::{MemoryStorage, StoreExtension};
-use chinwag_tests::failing::{DiskFault, Failing};
+use chinwag_tests::failing::{DiskFault, failing};
 use chinwag_tests::life::Error;
 use chinwag_tests::life::parts::Parts;
 use futures_util::StreamExt as _;
@@ -136,8 +136,8 @@ fn a_failed_storage_makes_its_node_unready_until_it_works_again() {
     check(0..1, |world| async move {
         let (node, is_full) = (bare(&world, 1).await.remove(0), Arc::<AtomicBool>::default());
         let flag = is_full.clone();
-        let fault = Box::new(move || flag.load(SeqCst).then_some(DiskFault::Full));
-        let storage = Failing { below: MemoryStorage::new(), fault };
+        let fault = move || flag.load(SeqCst).then_some(DiskFault::Full);
+        let storage = failing(MemoryStorage::new(), fault);
         let store = node.add_extension(StoreExtension::new(storage)).await;
         let keyspace = store.expect("it opens").keyspace("k").expect("a good name");
         node.ready(secs(10)).await.expect("it is alone");

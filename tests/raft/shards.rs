@@ -9,6 +9,7 @@ use chinwag::{Guest, Health, Node, Role};
 use chinwag_openraft::{Once, RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::wait::{holds_by, until};
 
 use crate::founding::nodes;
 use crate::group::{Refuse, VOTERS, is_ready, throttle};
@@ -315,10 +316,13 @@ fn a_slow_copy_goes_on_between_calls_and_the_move_ends() {
         check(0..1, |world| async move {
             let group = with_a_slow_copy(&world).await;
             let began = world.now();
-            while let Err(status) = group.set_voters([2]).await {
-                assert!(world.now() < began + secs(40), "{status}");
-                world.run_for(secs(pause)).await;
-            }
+            let mut failure = None;
+            let has_moved = async || {
+                failure = group.set_voters([2]).await.err();
+                failure.is_none()
+            };
+            let has_moved = holds_by(&world, began + secs(40), secs(pause), has_moved).await;
+            assert!(has_moved, "the move does not end: {failure:?}");
             assert!(world.now() > began + secs(19), "the copy was quick");
             assert!(group.report().await.expect("a leader").voters.iter().eq(&[2]));
         });
@@ -335,20 +339,17 @@ fn a_leader_that_completes_its_interrupted_removal_steps_down() {
         start(&world, 2, 0, &[]).await;
         world.run_for(secs(2)).await;
         node(&world, 0).spawn(async move { _ = old.set_voters([2, 3]).await });
-        let is_joint = || {
+        let is_joint = async || {
             let parts = node(&world, 0).parts().all();
             parts["raft map shard 0"].status().is_some_and(|status| status.voters.len() == 2)
         };
-        while !is_joint() {
-            assert!(world.now() < secs(5), "the change does not begin");
-            world.run_for(millis(1) / 5).await;
-        }
+        until(&world, secs(5), millis(1) / 5, "the change has begun", is_joint).await;
         // Block the new voters' vote requests for 5 s, so that the old leader is elected again.
         for host in [1, 2] {
             let runtime = node(&world, host).runtime();
-            let until = runtime.now().mono + secs(5);
+            let end = runtime.now().mono + secs(5);
             let refuse = Refuse(move |call: &chinwag::CallInfo| {
-                call.method().ends_with("vote") && runtime.now().mono < until
+                call.method().ends_with("vote") && runtime.now().mono < end
             });
             node(&world, host).add_interceptor(chinwag::Role::Outbound, refuse);
         }

@@ -7,6 +7,7 @@ use chinwag_openraft::Settings;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::log::Log;
+use chinwag_tests::wait::until;
 
 use crate::group::{
     Group, Refuse, VOTERS, drop_entries, id, is_ready, limit_batches, restart_empty, throttle,
@@ -201,10 +202,8 @@ fn a_replica_that_returns_right_after_a_burst_is_ready_only_with_all_of_it() {
         world.start(late).await;
         let began = world.now();
         world.run_for(millis(20)).await;
-        while !is_ready(&world, late) {
-            assert!(world.now() - began < secs(30), "it never becomes ready");
-            world.run_for(millis(20)).await;
-        }
+        let is_late_ready = async || is_ready(&world, late);
+        until(&world, began + secs(30), millis(20), "the late node is ready", is_late_ready).await;
         assert!(group.map(late).get("7").is_some(), "ready after {:?}", world.now() - began);
     });
 }

@@ -9,6 +9,7 @@ use chinwag_share::{Change, Changes, InitError, Registry, RegistryExtension, Set
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::log::Log;
+use chinwag_tests::wait::until;
 use futures_lite::future::zip;
 
 use crate::cluster::Cluster;
@@ -335,9 +336,8 @@ fn a_plan_is_replaced_as_a_whole_or_not_at_all() {
             .expect("fits");
         world.now_goes_wrong().links(Quality { bandwidth: Some(1_000_000), ..Quality::default() });
         let deadline = world.now() + secs(5);
-        while reader.list("") == old && world.now() < deadline {
-            world.run_for(millis(1)).await;
-        }
+        let has_changed = async || reader.list("") != old;
+        until(&world, deadline, millis(1), "the reader sees a change", has_changed).await;
         assert_eq!(reader.list("a/").len(), 50);
         assert!(reader.list("") == writer.list("a/"));
         nodes[0].leave().await.expect("it leaves");

@@ -8,7 +8,7 @@ use chinwag::{Bytes, Node};
 use chinwag_sim::{check, millis, secs};
 use chinwag_store::limits::VALUE_LEN_MAX;
 use chinwag_store::{ExportError, ImportError, Key, MemoryStorage, ReadError, Store};
-use chinwag_tests::failing::{DiskFault, Failing};
+use chinwag_tests::failing::{DiskFault, failing};
 use futures_lite::io::{Cursor, sink};
 
 use crate::cluster::{Stores, contents, id, quick};
@@ -114,8 +114,8 @@ fn an_export_names_the_failure_of_its_own_disk() {
         let switch = is_full.clone();
         let open = move |node: &Node| {
             let is_full = if node.id() == id(0) { switch.clone() } else { Arc::default() };
-            let fault = Box::new(move || is_full.load(Relaxed).then_some(DiskFault::Full));
-            Failing { below: MemoryStorage::new(), fault }
+            let fault = move || is_full.load(Relaxed).then_some(DiskFault::Full);
+            failing(MemoryStorage::new(), fault)
         };
         let stores = Stores::start(&world, 3, open, quick).await;
         let [broken, other] = [0, 1].map(|host| stores.at(host).expect("started"));

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use chinwag::{Consistency, Node};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Keyspace, MemoryStorage};
-use chinwag_tests::failing::{DiskFault, Failing};
+use chinwag_tests::failing::{DiskFault, failing};
 
-use crate::cluster::{Disk, Stores, TINY_CACHE_LEN, quick};
+use crate::cluster::{Disk, Stores, TINY_CACHE_LEN, open_disk, quick};
 
 fn disk(node: &Node) -> Disk {
-    Disk::new(MemoryStorage::new(), node)
+    open_disk(MemoryStorage::new(), node)
 }
 
 fn keyspace(stores: &Stores, host: usize, name: &str) -> Keyspace {
@@ -70,8 +70,8 @@ fn a_write_that_fails_but_takes_effect_is_read() {
         let flag = is_failing.clone();
         let open = move |node: &Node| {
             let flag = flag.clone();
-            let fault = Box::new(move || flag.load(Relaxed).then_some(DiskFault::After));
-            Failing { below: disk(node), fault }
+            let fault = move || flag.load(Relaxed).then_some(DiskFault::After);
+            failing(disk(node), fault)
         };
         let own = keyspace(&Stores::start(&world, 1, open, |it| it).await, 0, "k");
         own.put(1, "a", Consistency::None).await.expect("written");
@@ -91,7 +91,7 @@ fn a_key_that_is_being_written_is_read_from_the_disk() {
     check(0..1, |world| async move {
         let slow = |node: &Node| {
             let disk = disk(node);
-            disk.stalls.store(100, Relaxed);
+            disk.hooks.stalls.store(100, Relaxed);
             disk
         };
         let own = keyspace(&Stores::start(&world, 1, slow, quick).await, 0, "k");

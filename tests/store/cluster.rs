@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use chinwag::{Bytes, Node, NodeId, WeakNode};
 use chinwag_sim::{World, millis, secs};
-use chinwag_store::{Document, Entry, Key, MemoryStorage, Storage, Store, StoreExtension, Version};
+use chinwag_store::{Document, Key, MemoryStorage, Storage, Store, StoreExtension};
+use chinwag_tests::hooked::{Call, Hooked, Hooks};
+use chinwag_tests::wait::{holds_by, until};
 
 use crate::switched::{DiskState, Switch};
 
@@ -50,8 +52,24 @@ impl Disks {
 
 /// A storage whose operations take simulated time. It calls back into the node before and after
 /// each operation and when it is dropped, as a user's storage may.
-pub(crate) struct Disk {
-    pub(crate) below: MemoryStorage,
+pub(crate) type Disk = Hooked<DiskHooks>;
+
+/// Opens a [`Disk`] of `node`, which keeps its data in `below`.
+pub(crate) fn open_disk(below: MemoryStorage, node: &Node) -> Disk {
+    let hooks = DiskHooks {
+        node: node.downgrade(),
+        real_time: Duration::ZERO,
+        called_back: Some(Arc::default()),
+        stalls: Arc::default(),
+        under_way: Arc::default(),
+        merged: None,
+        rosters: None,
+    };
+    Hooked { below, hooks }
+}
+
+/// The delays of a [`Disk`], and its records of the calls.
+pub(crate) struct DiskHooks {
     pub(crate) node: WeakNode,
     /// The real time for which each operation blocks. It does not advance simulated time.
     pub(crate) real_time: Duration,
@@ -64,6 +82,13 @@ pub(crate) struct Disk {
     pub(crate) merged: Option<Arc<Mutex<Vec<Key>>>>,
     /// A log of the saved values of the mark `v1.roster`.
     pub(crate) rosters: Option<Arc<Mutex<Vec<Bytes>>>>,
+}
+
+/// An operation of a [`Disk`] that has begun.
+pub(crate) struct Operation {
+    /// Whether the result takes time to return.
+    returns_late: bool,
+    _merging: Option<Merging>,
 }
 
 /// The current and the peak size of the values that are being merged, in bytes.
@@ -92,20 +117,7 @@ impl Drop for Merging {
     }
 }
 
-impl Disk {
-    pub(crate) fn new(below: MemoryStorage, node: &Node) -> Self {
-        Self {
-            below,
-            node: node.downgrade(),
-            real_time: Duration::ZERO,
-            called_back: Some(Arc::default()),
-            stalls: Arc::default(),
-            under_way: Arc::default(),
-            merged: None,
-            rosters: None,
-        }
-    }
-
+impl DiskHooks {
     /// Takes every lock of the node that users can reach.
     fn calls_back(&self) {
         if let Some((count, node)) = self.called_back.as_ref().zip(self.node.upgrade()) {
@@ -127,77 +139,49 @@ impl Disk {
     }
 }
 
-impl Storage for Disk {
+impl Hooks for DiskHooks {
     type Error = Infallible;
+    type State = Operation;
 
-    async fn keyspaces(&self) -> Result<Vec<String>, Infallible> {
+    async fn before(&self, call: Call<'_>) -> Result<Operation, Infallible> {
         self.calls_back();
-        self.below.keyspaces().await
-    }
 
-    async fn scan(
-        &self,
-        keyspace: &str,
-        after: Option<&Key>,
-        max: usize,
-    ) -> Result<Vec<Entry>, Infallible> {
-        self.calls_back();
-        self.below.scan(keyspace, after, max).await
-    }
-
-    async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, Infallible> {
-        self.calls_back();
-        let documents = self.below.get(keyspace, keys).await;
-        self.takes(millis(1)).await;
-        self.calls_back();
-        documents
-    }
-
-    async fn merge(
-        &self,
-        keyspace: &str,
-        documents: Vec<(Key, Document)>,
-    ) -> Result<(), Infallible> {
-        self.calls_back();
-        if let Some(merged) = &self.merged {
-            merged.lock().expect("whole").extend(documents.iter().map(|(key, _)| key.clone()));
+        let mut merging = None;
+        match call {
+            Call::Merge(documents) => {
+                if let Some(merged) = &self.merged {
+                    let keys = documents.iter().map(|(key, _)| key.clone());
+                    merged.lock().expect("whole").extend(keys);
+                }
+                merging = Some(Merging::begin(&self.under_way, documents));
+                self.takes(millis(2 + self.stalls.load(Ordering::Relaxed))).await;
+            }
+            Call::Purge(_) => self.takes(millis(2)).await,
+            Call::SaveMark(name, mark) => {
+                self.takes(millis(2)).await;
+                if name == "v1.roster"
+                    && let Some(rosters) = &self.rosters
+                {
+                    rosters.lock().expect("whole").push(mark.clone());
+                }
+            }
+            Call::Keyspaces | Call::Scan | Call::Get(_) | Call::LoadMark => {}
         }
-        let _merging = Merging::begin(&self.under_way, &documents);
-        self.takes(millis(2 + self.stalls.load(Ordering::Relaxed))).await;
-        self.below.merge(keyspace, documents).await?;
-        self.takes(millis(1)).await;
-        self.calls_back();
-        Ok(())
+
+        let returns_late = call.is_write() || matches!(call, Call::Get(_));
+        Ok(Operation { returns_late, _merging: merging })
     }
 
-    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), Infallible> {
-        self.calls_back();
-        self.takes(millis(2)).await;
-        self.below.purge(keyspace, entries).await?;
-        self.takes(millis(1)).await;
-        self.calls_back();
-        Ok(())
-    }
-
-    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, Infallible> {
-        self.calls_back();
-        self.below.load_mark(name).await
-    }
-
-    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), Infallible> {
-        self.calls_back();
-        self.takes(millis(2)).await;
-        if let Some(rosters) = self.rosters.as_ref().filter(|_| name == "v1.roster") {
-            rosters.lock().expect("whole").push(mark.clone());
+    async fn after(&self, operation: Operation) -> Result<(), Infallible> {
+        if operation.returns_late {
+            self.takes(millis(1)).await;
+            self.calls_back();
         }
-        self.below.save_mark(name, mark).await?;
-        self.takes(millis(1)).await;
-        self.calls_back();
         Ok(())
     }
 }
 
-impl Drop for Disk {
+impl Drop for DiskHooks {
     fn drop(&mut self) {
         self.calls_back();
     }
@@ -238,27 +222,22 @@ impl Stores {
             Ok::<(), Infallible>(())
         };
         world.cluster(count, boot).await;
-        let until = world.now() + secs(30);
-        while !(0..count)
-            .all(|at| stores.at(at).is_some_and(|store| store.replicas().len() == count - 1))
-        {
-            assert!(world.now() < until, "not all replicas know each other");
-            world.run_for(millis(100)).await;
-        }
+
+        let deadline = world.now() + secs(30);
+        let knows_all = |at| stores.at(at).is_some_and(|store| store.replicas().len() == count - 1);
+        let have_met = async || (0..count).all(knows_all);
+        until(world, deadline, millis(100), "all replicas know each other", have_met).await;
         stores
     }
 
     /// Waits for the next start of `host`, and returns its new store.
     pub(crate) async fn next(&self, world: &World, host: usize) -> Store {
         self.0.lock().expect("whole").remove(&id(host));
-        let until = world.now() + secs(60);
-        loop {
-            if let Some(store) = self.at(host) {
-                return store;
-            }
-            assert!(world.now() < until, "host {host} does not start again");
-            world.run_for(millis(1)).await;
-        }
+
+        let deadline = world.now() + secs(60);
+        let goal = format!("host {host} has started again");
+        until(world, deadline, millis(1), &goal, async || self.at(host).is_some()).await;
+        self.at(host).expect("it has started")
     }
 
     /// The latest store of a host.
@@ -319,20 +298,21 @@ pub(crate) async fn alike_within(
     time: Duration,
     looked_at: fn(&Document) -> bool,
 ) -> BTreeMap<(String, Key), Document> {
-    let until = world.now() + time;
+    let deadline = world.now() + time;
     let of = |host: &usize| {
         let mut held = contents(&disks.of(id(*host)));
         held.retain(|_, document| looked_at(document));
         held
     };
-    loop {
-        let held: Vec<_> = hosts.iter().map(of).collect();
-        if held.windows(2).all(|pair| pair[0] == pair[1]) {
-            return held.into_iter().next().expect("a host");
-        }
-        assert!(world.now() < until, "replicas differ: {}", difference(hosts, &held));
-        world.run_for(millis(200)).await;
-    }
+
+    let mut held = Vec::new();
+    let are_alike = async || {
+        held = hosts.iter().map(of).collect();
+        held.windows(2).all(|pair| pair[0] == pair[1])
+    };
+    let are_alike = holds_by(world, deadline, millis(200), are_alike).await;
+    assert!(are_alike, "replicas differ: {}", difference(hosts, &held));
+    held.into_iter().next().expect("a host")
 }
 
 fn difference(hosts: &[usize], held: &[BTreeMap<(String, Key), Document>]) -> String {

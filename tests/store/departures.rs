@@ -11,10 +11,11 @@ use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::ReplicaState::{Left, Removed};
 use chinwag_store::{ForgetError, StoreExtension, WriteError};
-use chinwag_tests::failing::{DiskFault, Failing};
+use chinwag_tests::failing::{DiskFault, failing};
+use chinwag_tests::wait::holds_by;
 use futures_lite::future::{or, zip};
 
-use crate::cluster::{Disk, Disks, Stores, id};
+use crate::cluster::{Disks, Stores, id, open_disk};
 use crate::deployment::{Deployment, End, Shape};
 
 pub(crate) const MINUTE: Duration = secs(60);
@@ -180,8 +181,8 @@ fn a_leaver_repeats_a_hand_over_that_has_failed() {
         let switch = is_full.clone();
         let open = move |node: &Node| {
             let is_full = if node.id() == id(0) { Arc::default() } else { switch.clone() };
-            let fault = Box::new(move || is_full.load(Relaxed).then_some(DiskFault::Full));
-            Failing { below: Disk::new(disks.of(node.id()), node), fault }
+            let fault = move || is_full.load(Relaxed).then_some(DiskFault::Full);
+            failing(open_disk(disks.of(node.id()), node), fault)
         };
         let stores = Stores::start(&world, 3, open, |it| it).await;
         let keyspace = |host| stores.at(host).expect("started").keyspace("k").expect("a name");
@@ -290,14 +291,14 @@ fn a_successor_replaces_the_last_voter_of_its_site() {
             let is_seen = || (0..3).all(|host| deployment.store(host).missing() == [id(3)]);
             deployment.until(MINUTE, "its end is seen", is_seen).await;
             deployment.up([4]).await;
-            let until = world.now() + MINUTE;
-            let written = loop {
-                match deployment.keyspace(0).put(1, "x", EachQuorum).await {
-                    Ok(written) => break written,
-                    Err(error) => assert!(world.now() < until, "{error}{}", deployment.describe()),
-                }
-                world.run_for(millis(2)).await;
+            let mut result = None;
+            let is_written = async || {
+                let put = deployment.keyspace(0).put(1, "x", EachQuorum).await;
+                result.insert(put).is_ok()
             };
+            let is_written = holds_by(&world, world.now() + MINUTE, millis(2), is_written).await;
+            assert!(is_written, "no write succeeds: {result:?}{}", deployment.describe());
+            let written = result.and_then(Result::ok).expect("it is written");
             assert!(written.replicas.contains(&id(4)), "{written:?}");
             assert_eq!(deployment.state(0, 3), Some(Removed));
         });

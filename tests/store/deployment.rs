@@ -13,10 +13,12 @@ use chinwag_sim::{World, millis, secs};
 use chinwag_store::{
     Document, Key, Keyspace, OpenError, ReplicaState, Storage, Store, StoreExtension, Version,
 };
+use chinwag_tests::hooked::Hooked;
+use chinwag_tests::wait::holds_by;
 use futures_lite::future::block_on;
 use futures_util::future::join_all;
 
-use super::cluster::{Disk, Disks, TINY_CACHE_LEN, contents, id};
+use super::cluster::{Disks, TINY_CACHE_LEN, contents, id, open_disk};
 use super::switched::Switched;
 
 /// The size and settings of a deployment.
@@ -143,11 +145,11 @@ impl Deployment {
             let rosters = rosters.clone();
             let may_found = may_found.load(Relaxed);
             let extension = move |node: &Node| {
-                let mut disk = Disk::new(disks.of(node.id()), node);
+                let mut disk = open_disk(disks.of(node.id()), node);
                 // Callbacks into the node are slow, and the tests in `swarm` cover them.
-                disk.called_back = None;
-                disk.rosters = Some(rosters.clone());
-                let disk = Switched { below: disk, switch: disks.switch(node.id()) };
+                disk.hooks.called_back = None;
+                disk.hooks.rosters = Some(rosters.clone());
+                let disk = Hooked { below: disk, hooks: Switched(disks.switch(node.id())) };
                 let extension = StoreExtension::new(disk).read_cache_len(TINY_CACHE_LEN);
                 (shape.configure)(extension.may_found(may_found))
             };
@@ -338,11 +340,7 @@ impl Deployment {
 
     /// Waits up to `time` for `is_so` to hold, and returns whether it does.
     pub(crate) async fn within(&self, time: Duration, is_so: impl Fn() -> bool) -> bool {
-        let until = self.world.now() + time;
-        while !is_so() && self.world.now() < until {
-            self.world.run_for(millis(50)).await;
-        }
-        is_so()
+        holds_by(&self.world, self.world.now() + time, millis(50), async || is_so()).await
     }
 
     /// Returns a line for each running replica, with its readiness, roster and pending hand-overs.

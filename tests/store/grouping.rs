@@ -5,10 +5,11 @@ use std::io;
 use std::sync::{Arc, Mutex};
 
 use chinwag::Consistency::{All, None as Local, Quorum};
-use chinwag::{Bytes, CallInfo, Interceptor, Node, Role, Status, Timestamp};
+use chinwag::{CallInfo, Interceptor, Node, Role, Status, Timestamp};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
-use chinwag_store::{Document, Entry, Key, MemoryStorage, ReadError, Storage, Version, WriteError};
+use chinwag_store::{Document, ReadError, Storage, Version, WriteError};
+use chinwag_tests::hooked::{Call, Hooked, Hooks};
 use futures_lite::future::{poll_once, zip};
 use futures_util::future::join_all;
 use tracing::{Instrument as _, Span};
@@ -174,8 +175,7 @@ fn an_exhausted_or_refused_write_fails_alone() {
 #[test]
 fn an_unreadable_document_fails_only_its_reader() {
     check(0..1, |world| async move {
-        let stores =
-            Stores::start(&world, 2, |_: &Node| Damaged(MemoryStorage::new()), quick).await;
+        let stores = Stores::start(&world, 2, |_: &Node| Hooked::<Damaged>::default(), quick).await;
         let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
         let read = join_all((0..4).map(|key| keyspace.get(key, All))).await;
         assert!(matches!(read[..], [Ok(_), Ok(_), Err(ReadError::Storage(_)), Ok(_)]), "{read:?}");
@@ -212,45 +212,18 @@ fn a_waiting_write_ends_with_its_caller_or_its_node() {
     }
 }
 
-/// A storage that cannot read the key 2.
-struct Damaged(MemoryStorage);
+/// The hooks of a storage that cannot read the key 2.
+#[derive(Default)]
+struct Damaged;
 
-impl Storage for Damaged {
+impl Hooks for Damaged {
     type Error = io::Error;
+    type State = ();
 
-    async fn get(&self, keyspace: &str, keys: &[Key]) -> io::Result<Vec<Option<Document>>> {
-        if keys.contains(&2.into()) {
-            return Err(io::ErrorKind::InvalidData.into());
+    async fn before(&self, call: Call<'_>) -> io::Result<()> {
+        match call {
+            Call::Get(keys) if keys.contains(&2.into()) => Err(io::ErrorKind::InvalidData.into()),
+            _ => Ok(()),
         }
-        self.0.get(keyspace, keys).await.map_err(io::Error::other)
-    }
-
-    async fn keyspaces(&self) -> io::Result<Vec<String>> {
-        self.0.keyspaces().await.map_err(io::Error::other)
-    }
-
-    async fn scan(
-        &self,
-        keyspace: &str,
-        after: Option<&Key>,
-        max: usize,
-    ) -> io::Result<Vec<Entry>> {
-        self.0.scan(keyspace, after, max).await.map_err(io::Error::other)
-    }
-
-    async fn merge(&self, keyspace: &str, documents: Vec<(Key, Document)>) -> io::Result<()> {
-        self.0.merge(keyspace, documents).await.map_err(io::Error::other)
-    }
-
-    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> io::Result<()> {
-        self.0.purge(keyspace, entries).await.map_err(io::Error::other)
-    }
-
-    async fn load_mark(&self, name: &str) -> io::Result<Option<Bytes>> {
-        self.0.load_mark(name).await.map_err(io::Error::other)
-    }
-
-    async fn save_mark(&self, name: &str, mark: Bytes) -> io::Result<()> {
-        self.0.save_mark(name, mark).await.map_err(io::Error::other)
     }
 }

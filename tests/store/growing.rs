@@ -8,7 +8,7 @@ use chinwag_sim::{check, secs};
 use chinwag_store::MemoryStorage;
 use chinwag_store::limits::{TAKEN_LEN_MAX, VALUE_LEN_MAX};
 
-use crate::cluster::{Disk, Disks, Stores, UnderWay, id, quick};
+use crate::cluster::{Disks, Stores, UnderWay, id, open_disk, quick};
 
 /// PROTOCOL.md §6.5.3: one purge round removes all tombstones that are old enough, however many.
 #[test]
@@ -45,10 +45,10 @@ fn a_storage_that_stalls_piles_up_nothing() {
         let (disks, under_way) = (Disks::default(), Arc::new(UnderWay::default()));
         let seen = under_way.clone();
         let open = move |node: &Node| {
-            let mut disk = Disk::new(disks.of(node.id()), node);
+            let mut disk = open_disk(disks.of(node.id()), node);
             if node.id() == id(1) {
-                disk.under_way = seen.clone();
-                disk.stalls.store(3_600_000, Relaxed);
+                disk.hooks.under_way = seen.clone();
+                disk.hooks.stalls.store(3_600_000, Relaxed);
             }
             disk
         };
@@ -68,7 +68,7 @@ fn a_storage_that_stalls_piles_up_nothing() {
 fn writes_that_nobody_polls_keep_no_room() {
     check(0..1, |world| async move {
         let stores =
-            Stores::start(&world, 1, |node| Disk::new(MemoryStorage::new(), node), quick).await;
+            Stores::start(&world, 1, |node| open_disk(MemoryStorage::new(), node), quick).await;
         let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
         let value = chinwag::Bytes::from(vec![7; VALUE_LEN_MAX]);
         let put = |_| Box::pin(keyspace.put(1, value.clone(), Consistency::None));

@@ -9,17 +9,14 @@ use std::time::Duration;
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, Consistency, Health, Node, NodeRuntime};
 use chinwag_sim::{World, check, millis, secs};
-use chinwag_store::{
-    Document, Entry, IsKept, Key, Keyspace, MemoryStorage, ReadError, Storage, StoreExtension,
-    Version, WriteError,
-};
+use chinwag_store::{IsKept, Key, Keyspace, ReadError, StoreExtension, WriteError};
+use chinwag_tests::hooked::{Call, Hooked, Hooks};
 use futures_util::future::{join, join_all};
 use tokio::sync::RwLock;
 
-/// A storage whose reads or writes wait while the test holds their lock.
+/// The hooks of a storage whose reads or writes wait while the test holds their lock.
 #[derive(Default)]
 struct Hanging {
-    below: MemoryStorage,
     reads: RwLock<()>,
     writes: RwLock<()>,
     /// The number of merges that have begun.
@@ -54,57 +51,32 @@ impl Hanging {
     }
 }
 
-impl Storage for Hanging {
+impl Hooks for Hanging {
     type Error = Infallible;
+    type State = ();
 
-    async fn keyspaces(&self) -> Result<Vec<String>, Infallible> {
-        self.below.keyspaces().await
-    }
-
-    async fn scan(
-        &self,
-        keyspace: &str,
-        after: Option<&Key>,
-        max: usize,
-    ) -> Result<Vec<Entry>, Infallible> {
-        drop(self.reads.read().await);
-        self.below.scan(keyspace, after, max).await
-    }
-
-    async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, Infallible> {
-        drop(self.reads.read().await);
-        self.below.get(keyspace, keys).await
-    }
-
-    async fn merge(&self, keyspace: &str, all: Vec<(Key, Document)>) -> Result<(), Infallible> {
-        self.merges.fetch_add(1, SeqCst);
-        if self.loses_next_merge.swap(false, SeqCst) {
-            return std::future::pending().await;
+    async fn before(&self, call: Call<'_>) -> Result<(), Infallible> {
+        if let Call::Merge(_) = call {
+            self.merges.fetch_add(1, SeqCst);
+            if self.loses_next_merge.swap(false, SeqCst) {
+                return std::future::pending().await;
+            }
         }
-        self.commit().await;
-        self.below.merge(keyspace, all).await
-    }
 
-    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), Infallible> {
-        self.commit().await;
-        self.below.purge(keyspace, entries).await
-    }
-
-    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, Infallible> {
-        self.below.load_mark(name).await
-    }
-
-    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), Infallible> {
-        self.commit().await;
-        self.below.save_mark(name, mark).await
+        if call.is_write() {
+            self.commit().await;
+        } else if call.reads_documents() {
+            drop(self.reads.read().await);
+        }
+        Ok(())
     }
 }
 
 /// Starts three replicas. Returns the node, the storage and a keyspace of the first, and a keyspace
 /// of the second.
-async fn cluster(world: &World) -> (Node, Arc<Hanging>, Keyspace, Keyspace) {
+async fn cluster(world: &World) -> (Node, Arc<Hooked<Hanging>>, Keyspace, Keyspace) {
     let boot = |node: Node| async move {
-        let storage = Arc::<Hanging>::default();
+        let storage = Arc::<Hooked<Hanging>>::default();
         let store = StoreExtension::new(storage.clone()).replicas_at_least(3);
         let store = node.add_extension(store).await;
         store.map(|store| (storage, store.keyspace("k").expect("a name")))
@@ -130,7 +102,7 @@ async fn error_of<T: Debug, E>(node: &Node, operation: impl Future<Output = Resu
 fn writes_end_at_their_timeout_and_do_not_pile_up() {
     check(0..1, |world| async move {
         let (node, storage, own, other) = cluster(&world).await;
-        let hang = storage.writes.write().await;
+        let hang = storage.hooks.writes.write().await;
         // The first write runs alone, the next ones in a group, and the last ones wait for memory.
         let lens = [1; 4].into_iter().chain([1 << 20; 34]);
         let zeros = Bytes::from(vec![0; 1 << 20]);
@@ -140,13 +112,13 @@ fn writes_end_at_their_timeout_and_do_not_pile_up() {
             assert!(matches!(error, WriteError::Storage(_)), "{error}");
             assert_eq!(error.is_kept(), IsKept::Maybe);
         }
-        let merges = storage.merges.load(SeqCst);
+        let merges = storage.hooks.merges.load(SeqCst);
         for _ in 0..100 {
             own.delete("old", Consistency::None).await.expect_err("the disk hangs");
         }
         other.put("new", "2", Consistency::Quorum).await.expect("two of three");
         world.run_for(secs(2)).await;
-        assert_eq!(storage.merges.load(SeqCst), merges);
+        assert_eq!(storage.hooks.merges.load(SeqCst), merges);
         assert_eq!(node.health(), Health::Failed);
         assert_eq!(own.get("old", Consistency::Quorum).await.expect("read"), Some("1".into()));
 
@@ -164,7 +136,7 @@ fn writes_end_at_their_timeout_and_do_not_pile_up() {
 fn a_read_that_must_repair_the_local_replica_ends_at_its_timeout() {
     check(0..1, |world| async move {
         let (node, storage, own, other) = cluster(&world).await;
-        let hang = storage.writes.write().await;
+        let hang = storage.hooks.writes.write().await;
         other.put("old", "2", Consistency::None).await.expect("written");
         let error = error_of(&node, own.get("old", Consistency::All)).await;
         assert!(matches!(error, ReadError::Storage(_)), "{error}");
@@ -178,7 +150,7 @@ fn a_read_that_must_repair_the_local_replica_ends_at_its_timeout() {
 fn reads_and_listings_end_at_their_timeout() {
     check(0..1, |world| async move {
         let (node, storage, own, _) = cluster(&world).await;
-        let _hang = (storage.reads.write().await, storage.writes.write().await);
+        let _hang = (storage.hooks.reads.write().await, storage.hooks.writes.write().await);
         let gets = [Consistency::None, Consistency::Quorum, Consistency::Quorum];
         let mut errors = join_all(gets.map(|level| error_of(&node, own.get("old", level)))).await;
         errors.push(error_of(&node, own.keys(.., 10)).await);
@@ -210,7 +182,7 @@ fn a_write_outlasts_its_timeout_only_while_the_disk_advances() {
     for (commit_secs, times) in &cases {
         check(0..1, move |world| async move {
             let (_, storage, own, _) = cluster(&world).await;
-            storage.set_commit_time(secs(*commit_secs));
+            storage.hooks.set_commit_time(secs(*commit_secs));
             let slowest = slowest_of_steady_puts(&world, &own).await;
             assert!(times.contains(&slowest), "{slowest:?} with commits of {commit_secs} s");
         });
@@ -221,7 +193,7 @@ fn a_write_outlasts_its_timeout_only_while_the_disk_advances() {
 fn a_write_that_hangs_ends_although_later_ones_complete() {
     check(0..1, |world| async move {
         let (node, storage, own, _) = cluster(&world).await;
-        storage.loses_next_merge.store(true, SeqCst);
+        storage.hooks.loses_next_merge.store(true, SeqCst);
         let others = async {
             for key in 0..6_u64 {
                 world.run_for(secs(1)).await;
@@ -246,7 +218,7 @@ fn a_replica_is_unready_for_as_long_as_its_disk_is_too_slow() {
     for (commit_time, is_ready, health) in cases {
         check(0..1, move |world| async move {
             let (node, storage, own, _) = cluster(&world).await;
-            storage.set_commit_time(commit_time);
+            storage.hooks.set_commit_time(commit_time);
             // The checks go on after the last put, because an unready node may get no more calls.
             let watch = async {
                 world.run_for(secs(10)).await;
@@ -257,7 +229,7 @@ fn a_replica_is_unready_for_as_long_as_its_disk_is_too_slow() {
                 }
             };
             join(slowest_of_steady_puts(&world, &own), watch).await;
-            storage.set_commit_time(Duration::ZERO);
+            storage.hooks.set_commit_time(Duration::ZERO);
             node.ready(secs(20)).await.expect("it recovers");
         });
     }

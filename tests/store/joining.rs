@@ -10,7 +10,7 @@ use chinwag_store::limits::{KEYSPACES_MAX, SCANNED_LEN_MAX};
 use chinwag_store::{ReadError, ReplicaState, Store, StoreExtension};
 use futures_lite::future::zip;
 
-use crate::cluster::Disk;
+use crate::cluster::open_disk;
 use crate::deployment::{Deployment, End, id_of};
 
 fn bytes(text: &'static str) -> Option<Bytes> {
@@ -321,8 +321,8 @@ fn a_fifth_replica_is_sent_the_data_once_and_in_order() {
         }
         world.run_for(secs(2)).await;
         let (node, merged) = (world.node(4).expect("it runs"), Arc::new(Mutex::new(Vec::new())));
-        let mut disk = Disk::new(deployment.disks.of(id_of(4)), &node);
-        disk.merged = Some(merged.clone());
+        let mut disk = open_disk(deployment.disks.of(id_of(4)), &node);
+        disk.hooks.merged = Some(merged.clone());
         let store = node.add_extension(StoreExtension::new(disk)).await.expect("it opens");
         store.ready().await.expect("it runs");
         world.run_for(secs(20)).await;

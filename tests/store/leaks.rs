@@ -5,13 +5,12 @@ use std::convert::Infallible;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use chinwag::{Bytes, Consistency, Node};
+use chinwag::{Consistency, Node};
 use chinwag_sim::{check, millis, secs};
-use chinwag_store::{
-    Document, Entry, Key, ReadError, Storage, StoreExtension, Version, WriteError,
-};
+use chinwag_store::{ReadError, StoreExtension, WriteError};
+use chinwag_tests::hooked::{Call, Hooked, Hooks};
 
-use crate::cluster::{Disk, Disks, id, quick};
+use crate::cluster::{Disks, id, open_disk, quick};
 
 /// A lock file, which only one process can hold at a time.
 struct Lock {
@@ -33,50 +32,13 @@ impl Drop for Lock {
     }
 }
 
-/// A disk whose process holds a lock.
-struct Locked {
-    disk: Disk,
-    _lock: Lock,
-}
-
-impl Storage for Locked {
+/// A storage with these hooks holds the lock until it is dropped.
+impl Hooks for Lock {
     type Error = Infallible;
+    type State = ();
 
-    async fn keyspaces(&self) -> Result<Vec<String>, Infallible> {
-        self.disk.keyspaces().await
-    }
-
-    async fn scan(
-        &self,
-        keyspace: &str,
-        after: Option<&Key>,
-        max: usize,
-    ) -> Result<Vec<Entry>, Infallible> {
-        self.disk.scan(keyspace, after, max).await
-    }
-
-    async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, Infallible> {
-        self.disk.get(keyspace, keys).await
-    }
-
-    async fn merge(
-        &self,
-        keyspace: &str,
-        documents: Vec<(Key, Document)>,
-    ) -> Result<(), Infallible> {
-        self.disk.merge(keyspace, documents).await
-    }
-
-    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), Infallible> {
-        self.disk.purge(keyspace, entries).await
-    }
-
-    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, Infallible> {
-        self.disk.load_mark(name).await
-    }
-
-    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), Infallible> {
-        self.disk.save_mark(name, mark).await
+    async fn before(&self, _: Call<'_>) -> Result<(), Infallible> {
+        Ok(())
     }
 }
 
@@ -89,8 +51,8 @@ fn nothing_is_left_of_a_store_whose_node_was_shut_down() {
         let lock_of = move |node: &Node| path.join(node.id().to_string());
         let (opened, lock_at) = (disks.clone(), lock_of.clone());
         let boot = move |node: Node| {
-            let disk = Disk::new(opened.of(node.id()), &node);
-            let storage = Locked { disk, _lock: Lock::take(&lock_at(&node)) };
+            let disk = open_disk(opened.of(node.id()), &node);
+            let storage = Hooked { below: disk, hooks: Lock::take(&lock_at(&node)) };
             async move { node.add_extension(quick(StoreExtension::new(storage))).await }
         };
         let (nodes, stores) = world.cluster_of(3, boot).await;
@@ -130,8 +92,9 @@ fn a_store_is_closed_and_opened_again() {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), Infallible>(())).await;
         let open = async |node: &Node| {
             let path = folder.path().join(node.id().to_string());
-            let disk = Disk::new(disks.of(node.id()), node);
-            let extension = quick(StoreExtension::new(Locked { disk, _lock: Lock::take(&path) }));
+            let disk = open_disk(disks.of(node.id()), node);
+            let extension =
+                quick(StoreExtension::new(Hooked { below: disk, hooks: Lock::take(&path) }));
             node.add_extension(extension.replicas_at_least(3)).await.expect("it opens")
         };
         let first = open(&nodes[0]).await;

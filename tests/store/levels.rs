@@ -8,14 +8,15 @@ use std::time::Duration;
 use chinwag::{Consistency, Node};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{IsKept, MemoryStorage, StoreExtension, WriteError};
+use chinwag_tests::wait::{holds_by, until};
 
-use crate::cluster::{Disk, Disks, Stores, id, quick};
+use crate::cluster::{Disks, Stores, id, open_disk, quick};
 
 use Consistency::{All, EachQuorum, LocalQuorum, None as Local, One, Quorum};
 
 async fn three(world: &World) -> Stores {
     let disks = Disks::default();
-    Stores::start(world, 3, move |node| Disk::new(disks.of(node.id()), node), quick).await
+    Stores::start(world, 3, move |node| open_disk(disks.of(node.id()), node), quick).await
 }
 
 /// A replica that restarts behind a partition still counts the others, so it refuses reads and
@@ -113,7 +114,7 @@ fn no_write_fails_while_the_level_can_be_met() {
             let open = move |node: &Node| {
                 // All replicas share a data centre, so that `EachQuorum` tolerates the crash.
                 node.set_metadata_entry("dc", "here").expect("there is room");
-                Disk::new(disks.of(node.id()), node)
+                open_disk(disks.of(node.id()), node)
             };
             let stores = Stores::start(&world, 3, open, quick).await;
             let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
@@ -153,9 +154,9 @@ fn a_slow_replica_gets_the_write_in_the_background() {
         let (opened, stalls) = (disks.clone(), Arc::new(AtomicU64::new(0)));
         let slow = stalls.clone();
         let open = move |node: &Node| {
-            let mut disk = Disk::new(opened.of(node.id()), node);
+            let mut disk = open_disk(opened.of(node.id()), node);
             if node.id() == id(1) {
-                disk.stalls = slow.clone();
+                disk.hooks.stalls = slow.clone();
             }
             disk
         };
@@ -199,11 +200,10 @@ fn replicas_that_join_are_whole_soon() {
                 stores.push(open(at).await);
             }
             let len = |store: &chinwag_store::Store| store.keyspace("k").expect("a name").len();
-            while stores.iter().any(|store| len(store) < 1_000) {
-                world.run_for(millis(10)).await;
-                let lens: Vec<usize> = stores.iter().map(len).collect();
-                assert!(world.now() - begun <= within, "{lens:?} after {within:?}");
-            }
+            let have_all = async || stores.iter().all(|store| len(store) >= 1_000);
+            let have_all = holds_by(&world, begun + within, millis(10), have_all).await;
+            let lens: Vec<usize> = stores.iter().map(len).collect();
+            assert!(have_all && world.now() - begun <= within, "{lens:?} after {within:?}");
         }
     });
 }
@@ -367,11 +367,9 @@ fn who_has_never_spoken_counts_no_more_when_it_has_died() {
             stores[0].ready().await.expect("it runs");
             stores.truncate(3);
             let see = async |count: usize| {
-                let until = world.now() + secs(60);
-                while stores.iter().any(|store| store.replicas().len() != count) {
-                    assert!(world.now() < until, "they do not see {count} others");
-                    world.run_for(millis(100)).await;
-                }
+                let goal = format!("they see {count} others");
+                let do_see = async || stores.iter().all(|store| store.replicas().len() == count);
+                until(&world, world.now() + secs(60), millis(100), &goal, do_see).await;
             };
             if has_left {
                 see(3).await;

@@ -49,7 +49,7 @@ impl Mutant {
 
     /// Purges all tombstones that are older than a second, without asking other replicas.
     async fn age(&self, keyspace: &str) -> Result<(), Infallible> {
-        let Some(node) = self.disk.node.upgrade() else { return Ok(()) };
+        let Some(node) = self.disk.hooks.node.upgrade() else { return Ok(()) };
         let before = node.now().wall.as_micros().saturating_sub(1_000_000);
         let entries = self.disk.below.scan(keyspace, None, usize::MAX).await?;
         let old =
@@ -114,7 +114,7 @@ impl Storage for Mutant {
             Wrong::AcknowledgesFirst => {
                 self.memory.merge(keyspace, documents.clone()).await?;
                 let (below, keyspace) = (self.disk.below.clone(), keyspace.to_owned());
-                later(&self.disk.node, async move {
+                later(&self.disk.hooks.node, async move {
                     below.merge(&keyspace, documents).await.expect("infallible");
                 });
                 return Ok(());
@@ -129,7 +129,7 @@ impl Storage for Mutant {
             let (below, keyspace, entries) =
                 (self.disk.below.clone(), keyspace.to_owned(), entries.to_vec());
             // Writes become durable in their order.
-            later(&self.disk.node, async move {
+            later(&self.disk.hooks.node, async move {
                 below.purge(&keyspace, &entries).await.expect("infallible");
             });
             return Ok(());

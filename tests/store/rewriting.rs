@@ -11,6 +11,7 @@ use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{
     Document, Keyspace, MemoryStorage, Store, StoreExtension, Version, WriteError, Written,
 };
+use chinwag_tests::hooked::Hooked;
 use chinwag_tests::reports::nothing;
 use chinwag_tests::seeds;
 use tokio::sync::RwLock;
@@ -176,8 +177,8 @@ async fn rewrite_on_slow_disks(world: &World, hangs: bool) -> Arc<Rewrites> {
     let hang = Arc::new(RwLock::new(()));
     let mut stores = Vec::new();
     for node in &nodes {
-        let below = MemoryStorage::new();
-        let storage = Uneven { below, runtime: node.runtime(), write_time_max, hang: hang.clone() };
+        let hooks = Uneven { runtime: node.runtime(), write_time_max, hang: hang.clone() };
+        let storage = Hooked { below: MemoryStorage::new(), hooks };
         let extension = quick(StoreExtension::new(storage)).replicas(3);
         let extension = extension.purge_interval(millis(20)).purge_after(millis(100));
         stores.push(node.add_extension(extension).await.expect("it opens"));

@@ -7,6 +7,7 @@ use std::time::Duration;
 use chinwag::Consistency::{All, LocalQuorum, Quorum};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Bytes, ReplicaState, Storage};
+use chinwag_tests::wait::holds_by;
 use futures_lite::future::zip;
 use futures_util::future::join_all;
 
@@ -81,11 +82,10 @@ impl Deployment {
 
     /// Waits until `host` has saved a roster that lists it.
     async fn seated(&self, host: u32) {
-        let until = self.world.now() + secs(30);
-        while !self.voters(host).contains(&host) {
-            assert!(self.world.now() < until, "it is not seated{}", self.describe());
-            self.world.run_for(millis(1)).await;
-        }
+        let deadline = self.world.now() + secs(30);
+        let is_seated = async || self.voters(host).contains(&host);
+        let is_seated = holds_by(&self.world, deadline, millis(1), is_seated).await;
+        assert!(is_seated, "it is not seated{}", self.describe());
         assert_eq!(self.state(host, host), Some(ReplicaState::Joining));
     }
 
@@ -102,10 +102,9 @@ impl Deployment {
                 errors.borrow_mut().extend(got.err().map(|it| it.to_string()));
                 // The next write comes at once if the voters change.
                 let voters = self.voters(0);
-                let until = self.world.now() + millis(300);
-                while self.voters(0) == voters && self.world.now() < until {
-                    self.world.run_for(millis(10)).await;
-                }
+                let deadline = self.world.now() + millis(300);
+                let have_changed = async || self.voters(0) != voters;
+                let _may_stay = holds_by(&self.world, deadline, millis(10), have_changed).await;
             }
         };
         let step = async {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chinwag::Consistency;
 use chinwag_sim::{World, check, secs};
 
-use crate::cluster::{Disk, Disks, Stores, id, quick};
+use crate::cluster::{Disks, Stores, id, open_disk, quick};
 
 const HOSTS: usize = 5;
 
@@ -29,8 +29,8 @@ async fn all_write_at_once(world: &World, real_time: Duration) {
     let disks = Disks::default();
     let opened = disks.clone();
     let open = move |node: &chinwag::Node| {
-        let mut disk = Disk::new(opened.of(node.id()), node);
-        disk.real_time = real_time;
+        let mut disk = open_disk(opened.of(node.id()), node);
+        disk.hooks.real_time = real_time;
         disk
     };
     let stores = Stores::start(world, HOSTS, open, quick).await;

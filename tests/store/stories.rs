@@ -1,6 +1,6 @@
 //! Scenario tests of the store.
 
-use crate::cluster::{Disk, Disks, Stores, contents, equal_within, id, quick};
+use crate::cluster::{Disks, Stores, contents, equal_within, id, open_disk, quick};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use chinwag::Consistency;
 use chinwag_sim::{check, millis, secs};
 use chinwag_store::IsKept;
-use chinwag_tests::failing::{DiskFault, Failing};
+use chinwag_tests::failing::{DiskFault, failing};
+use chinwag_tests::wait::holds_by;
 
 use Consistency::{All, None as Local, One, Quorum};
 
@@ -18,7 +19,7 @@ fn what_is_written_is_read_everywhere() {
         let disks = Disks::default();
         let opened = disks.clone();
         let stores =
-            Stores::start(&world, 3, move |node| Disk::new(opened.of(node.id()), node), quick)
+            Stores::start(&world, 3, move |node| open_disk(opened.of(node.id()), node), quick)
                 .await;
         let keyspaces: Vec<_> = (0..3)
             .map(|at| stores.at(at).expect("started").keyspace("k").expect("a name"))
@@ -58,7 +59,7 @@ fn writes_spread_in_the_background() {
         let disks = Disks::default();
         let opened = disks.clone();
         let stores =
-            Stores::start(&world, 3, move |node| Disk::new(opened.of(node.id()), node), quick)
+            Stores::start(&world, 3, move |node| open_disk(opened.of(node.id()), node), quick)
                 .await;
         let store = stores.at(0).expect("started");
         let keyspace = store.keyspace("k").expect("a name");
@@ -80,7 +81,7 @@ fn a_failed_write_says_what_is_left_of_it() {
         let disks = Disks::default();
         let opened = disks.clone();
         let stores =
-            Stores::start(&world, 3, move |node| Disk::new(opened.of(node.id()), node), quick)
+            Stores::start(&world, 3, move |node| open_disk(opened.of(node.id()), node), quick)
                 .await;
         let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
         let three =
@@ -110,8 +111,8 @@ fn a_write_that_nobody_waits_for_spreads() {
         let (disks, stalls) = (Disks::default(), Arc::new(AtomicU64::new(0)));
         let slow = stalls.clone();
         let open = move |node: &chinwag::Node| {
-            let mut disk = Disk::new(disks.of(node.id()), node);
-            disk.stalls = slow.clone();
+            let mut disk = open_disk(disks.of(node.id()), node);
+            disk.hooks.stalls = slow.clone();
             disk
         };
         let seldom = |extension| quick(extension).exchange_interval(secs(3_600));
@@ -140,7 +141,7 @@ fn a_deleted_key_stays_deleted_when_one_comes_back() {
         let disks = Disks::default();
         let opened = disks.clone();
         let stores =
-            Stores::start(&world, 3, move |node| Disk::new(opened.of(node.id()), node), quick)
+            Stores::start(&world, 3, move |node| open_disk(opened.of(node.id()), node), quick)
                 .await;
         let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
         keyspace.put(1, "old", All).await.expect("all are there");
@@ -152,15 +153,9 @@ fn a_deleted_key_stays_deleted_when_one_comes_back() {
         assert_eq!(contents(&disks.of(id(0))).len(), 1, "the tombstone waits");
         assert!(stores.at(0).expect("started").stats().purges_failed > 0);
         world.calm().converges_within(secs(60)).await;
-        let until = world.now() + secs(60);
-        while (0..3).any(|at| !contents(&disks.of(id(at))).is_empty()) {
-            assert!(
-                world.now() < until,
-                "purged in the end: {:?}",
-                stores.at(0).expect("started").stats()
-            );
-            world.run_for(millis(500)).await;
-        }
+        let is_purged = async || (0..3).all(|at| contents(&disks.of(id(at))).is_empty());
+        let is_purged = holds_by(&world, world.now() + secs(60), millis(500), is_purged).await;
+        assert!(is_purged, "purged in the end: {:?}", stores.at(0).expect("started").stats());
         for at in 0..3 {
             let store = stores.at(at).expect("started");
             let keyspace = store.keyspace("k").expect("a name");
@@ -185,7 +180,7 @@ fn a_forgotten_replica_is_cleansed() {
         let stores = Stores::start(
             &world,
             3,
-            move |node| Disk::new(opened.of(node.id()), node),
+            move |node| open_disk(opened.of(node.id()), node),
             |extension| quick(extension).forget_after(secs(5)),
         )
         .await;
@@ -222,7 +217,7 @@ fn nobody_is_forgotten_while_most_restart() {
         let disks = Disks::default();
         let opened = disks.clone();
         let stores =
-            Stores::start(&world, 3, move |node| Disk::new(opened.of(node.id()), node), quick)
+            Stores::start(&world, 3, move |node| open_disk(opened.of(node.id()), node), quick)
                 .await;
         let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
         keyspace.put_many([(1, "deleted"), (2, "stays")], All).await.expect("all are there");
@@ -245,7 +240,7 @@ fn nobody_is_forgotten_while_most_restart() {
 fn a_leaver_among_three_holds_back_purges_until_forget_after() {
     check(0..1, |world| async move {
         let disks = Disks::default();
-        let open = move |node: &chinwag::Node| Disk::new(disks.of(node.id()), node);
+        let open = move |node: &chinwag::Node| open_disk(disks.of(node.id()), node);
         let configure = |extension| quick(extension).forget_after(secs(3_800));
         let store = Stores::start(&world, 3, open, configure).await.at(0).expect("started");
         store.keyspace("k").expect("a name").delete(1, All).await.expect("all are there");
@@ -266,7 +261,7 @@ fn a_purge_that_fails_keeps_nobody_out() {
         check(0..2, |world| async move {
             let disks = Disks::default();
             let opened = disks.clone();
-            let open = move |node: &chinwag::Node| Disk::new(opened.of(node.id()), node);
+            let open = move |node: &chinwag::Node| open_disk(opened.of(node.id()), node);
             let configure = |extension| quick(extension).purge_after(secs(200));
             let all: Vec<usize> = (0..count as usize).collect();
             let stores = Stores::start(&world, all.len(), open, configure).await;
@@ -298,7 +293,7 @@ fn a_clock_that_was_set_back_loses_no_write() {
         let disks = Disks::default();
         let opened = disks.clone();
         let stores =
-            Stores::start(&world, 3, move |node| Disk::new(opened.of(node.id()), node), quick)
+            Stores::start(&world, 3, move |node| open_disk(opened.of(node.id()), node), quick)
                 .await;
         let keyspace = stores.at(2).expect("started").keyspace("k").expect("a name");
         let first = keyspace.put(1, "first", All).await.expect("all are there");
@@ -325,8 +320,8 @@ fn a_disk_that_fails_is_believed_nothing() {
             let (opened, switch) = (disks.clone(), fails.clone());
             let open = move |node: &chinwag::Node| {
                 let fails = if node.id() == id(0) { switch.clone() } else { Arc::default() };
-                let fault = Box::new(move || fails.load(Relaxed).then_some(fault));
-                Failing { below: Disk::new(opened.of(node.id()), node), fault }
+                let fault = move || fails.load(Relaxed).then_some(fault);
+                failing(open_disk(opened.of(node.id()), node), fault)
             };
             let stores = Stores::start(&world, 3, open, quick).await;
             let store = stores.at(0).expect("started");
@@ -361,7 +356,7 @@ fn a_clock_that_is_decades_behind_writes_nothing() {
     check(0..3, |world| async move {
         let disks = Disks::default();
         let opened = disks.clone();
-        let open = move |node: &chinwag::Node| Disk::new(opened.of(node.id()), node);
+        let open = move |node: &chinwag::Node| open_disk(opened.of(node.id()), node);
         let stores = Stores::start(&world, 3, open, quick).await;
         let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
         keyspace.put(1, "old", All).await.expect("all are there");

@@ -9,10 +9,10 @@ use chinwag::protocol::rng::Rng;
 use chinwag::{Bytes, Consistency, Node, NodeId};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Document, Keyspace, Storage, StoreExtension};
-use chinwag_tests::failing::{DiskFault, Failing};
+use chinwag_tests::failing::{DiskFault, Failing, failing};
 use chinwag_tests::seeds;
 
-use super::cluster::{Disk, Disks, Stores, alike_within, quick};
+use super::cluster::{Disk, Disks, Stores, alike_within, open_disk, quick};
 use super::oracle::{Past, UserLog};
 use super::rewriting::{self, Rewrites};
 
@@ -173,8 +173,8 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
             opened.lose(node.id());
             lost.insert(node.id());
         }
-        let mut disk = Disk::new(opened.of(node.id()), node);
-        disk.called_back = Some(calls.clone());
+        let mut disk = open_disk(opened.of(node.id()), node);
+        disk.hooks.called_back = Some(calls.clone());
         open(disk)
     };
     let configure = if forgets { forgetful } else { quick };
@@ -320,7 +320,7 @@ fn nothing_that_all_have_had_is_lost_when_replicas_are_forgotten() {
 
 /// Makes a disk fail in about a quarter of the seconds from the 10th to the 30th after its start.
 fn now_and_then(below: Disk) -> Failing<Disk> {
-    let node = below.node.clone();
+    let node = below.hooks.node.clone();
     let (start, seed) = node
         .upgrade()
         .map(|it| (it.now().mono, it.epoch().get() ^ it.id().get() << 48))
@@ -330,7 +330,7 @@ fn now_and_then(below: Disk) -> Failing<Disk> {
         let drawn = Rng::new(seed ^ second).index(4 * DiskFault::ALL.len());
         DiskFault::ALL.get(drawn).copied().filter(|_| (10..30).contains(&second))
     };
-    Failing { below, fault: Box::new(fault) }
+    failing(below, fault)
 }
 
 /// PROTOCOL.md §6.1.3.

@@ -1,18 +1,13 @@
-//! [`Switched`]: a disk that a test can hang, fail and repair.
+//! [`Switched`]: the hooks of a disk that a test can hang, fail and repair.
 
 use std::io;
 use std::sync::{Arc, Mutex};
 
-use chinwag::Bytes;
-use chinwag_store::{Document, Entry, Key, Storage, Version};
+use chinwag_tests::hooked::{Call, Hooks};
 use tokio::sync::Notify;
 
-use crate::cluster::Disk;
-
-pub(crate) struct Switched {
-    pub(crate) below: Disk,
-    pub(crate) switch: Arc<Switch>,
-}
+/// Hangs or fails the calls as its switch says. It lets `keyspaces` and `load_mark` pass.
+pub(crate) struct Switched(pub(crate) Arc<Switch>);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum DiskState {
@@ -66,44 +61,16 @@ impl Switch {
     }
 }
 
-impl Storage for Switched {
+impl Hooks for Switched {
     type Error = io::Error;
+    type State = ();
 
-    async fn keyspaces(&self) -> io::Result<Vec<String>> {
-        self.below.keyspaces().await.map_err(io::Error::other)
-    }
-
-    async fn scan(
-        &self,
-        keyspace: &str,
-        after: Option<&Key>,
-        max: usize,
-    ) -> io::Result<Vec<Entry>> {
-        self.switch.allows_read().await?;
-        self.below.scan(keyspace, after, max).await.map_err(io::Error::other)
-    }
-
-    async fn get(&self, keyspace: &str, keys: &[Key]) -> io::Result<Vec<Option<Document>>> {
-        self.switch.allows_read().await?;
-        self.below.get(keyspace, keys).await.map_err(io::Error::other)
-    }
-
-    async fn merge(&self, keyspace: &str, all: Vec<(Key, Document)>) -> io::Result<()> {
-        self.switch.allows_write().await?;
-        self.below.merge(keyspace, all).await.map_err(io::Error::other)
-    }
-
-    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> io::Result<()> {
-        self.switch.allows_write().await?;
-        self.below.purge(keyspace, entries).await.map_err(io::Error::other)
-    }
-
-    async fn load_mark(&self, name: &str) -> io::Result<Option<Bytes>> {
-        self.below.load_mark(name).await.map_err(io::Error::other)
-    }
-
-    async fn save_mark(&self, name: &str, mark: Bytes) -> io::Result<()> {
-        self.switch.allows_write().await?;
-        self.below.save_mark(name, mark).await.map_err(io::Error::other)
+    async fn before(&self, call: Call<'_>) -> io::Result<()> {
+        if call.is_write() {
+            self.0.allows_write().await?;
+        } else if call.reads_documents() {
+            self.0.allows_read().await?;
+        }
+        Ok(())
     }
 }

@@ -11,7 +11,9 @@ use chinwag_sim::{World, check, millis, secs, step};
 use chinwag_store::{
     Document, Key, MemoryStorage, RedbStorage, Storage, Store, StoreExtension, Version,
 };
+use chinwag_tests::hooked::Hooked;
 use chinwag_tests::seeds;
+use chinwag_tests::wait::until;
 use futures_lite::future::block_on;
 use futures_util::future::join_all;
 
@@ -89,9 +91,8 @@ async fn open_late(world: &World, node: &Node, disk: &MemoryStorage) -> Store {
     };
     let write_time_max = draw(&[0, 20, 400]);
     let open = || {
-        let below = disk.clone();
-        let storage =
-            Uneven { below, runtime: node.runtime(), write_time_max, hang: Arc::default() };
+        let hooks = Uneven { runtime: node.runtime(), write_time_max, hang: Arc::default() };
+        let storage = Hooked { below: disk.clone(), hooks };
         node.add_extension(StoreExtension::new(storage).replicas_at_least(3))
     };
 
@@ -104,10 +105,8 @@ async fn open_late(world: &World, node: &Node, disk: &MemoryStorage) -> Store {
     }
 
     let deadline = world.now() + secs(120);
-    while !store.is_ready() {
-        assert!(world.now() < deadline, "replica {} is not ready", node.id());
-        world.run_for(millis(200)).await;
-    }
+    let goal = format!("replica {} is ready", node.id());
+    until(world, deadline, millis(200), &goal, async || store.is_ready()).await;
     store
 }
 

@@ -9,6 +9,8 @@ use chinwag::runtime::BoxFuture;
 use chinwag_sim::{Chaos, Process, Supervisor, World, secs};
 use futures_util::future::{Either, select};
 
+use crate::wait::holds_by;
+
 /// The result of a part, which runs until it fails.
 pub type Failure = Result<Infallible, Box<dyn Error + Send + Sync>>;
 
@@ -37,10 +39,10 @@ pub async fn run<F: Future<Output = Failure> + Send + 'static>(
 pub async fn until_all_are_ready(world: &World, hosts: u32) {
     let deadline = world.now() + secs(120);
     let readiness = |host| world.node(host).map(|node| node.readiness());
-    while let Some(host) = (0..hosts).find(|it| !readiness(*it).is_some_and(|it| it.is_ready())) {
-        assert!(world.now() < deadline, "host {host} is not ready: {:?}", readiness(host));
-        world.run_for(secs(1)).await;
-    }
+    let is_ready = |host| readiness(host).is_some_and(|readiness| readiness.is_ready());
+
+    let are_ready = holds_by(world, deadline, secs(1), async || (0..hosts).all(is_ready)).await;
+    assert!(are_ready, "not all hosts are ready: {:?}", Vec::from_iter((0..hosts).map(readiness)));
 }
 
 async fn main(

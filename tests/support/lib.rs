@@ -4,12 +4,14 @@ pub mod authority;
 pub mod chaos;
 pub mod child;
 pub mod failing;
+pub mod hooked;
 pub mod keys;
 pub mod life;
 pub mod log;
 pub mod reports;
 pub mod timed_disk;
 pub mod twice;
+pub mod wait;
 
 /// Returns the seeds of a test: `whole` of them if `TEST_ALL_SEEDS` is set, and otherwise `quick`.
 #[macro_export]

@@ -4,10 +4,11 @@ use std::convert::Infallible;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use chinwag::NodeRuntime;
 use chinwag::protocol::time::Instant;
-use chinwag::{Bytes, NodeRuntime};
 use chinwag_sim::secs;
-use chinwag_store::{Document, Entry, Key, MemoryStorage, Storage, Version};
+
+use crate::hooked::{Call, Hooked, Hooks};
 
 /// How concurrent writes share the disk.
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,22 +41,26 @@ impl Speed {
 }
 
 /// A storage in memory, with the [`Speed`] of a disk.
+pub type TimedDisk = Hooked<Schedule>;
+
+impl TimedDisk {
+    /// Sets the speed of the writes that begin from now on.
+    pub fn set_speed(&self, speed: Speed) {
+        *self.hooks.speed.lock().expect("whole") = speed;
+    }
+}
+
+/// The hooks of a [`TimedDisk`], which delay each write until its transaction ends.
 #[derive(Default)]
-pub struct TimedDisk {
-    below: MemoryStorage,
+pub struct Schedule {
     speed: Mutex<Speed>,
     /// The start and the end of each transaction.
     transactions: Mutex<Vec<(Instant, Instant)>>,
 }
 
-impl TimedDisk {
-    /// Sets the speed of the writes that begin from now on.
-    pub fn set_speed(&self, speed: Speed) {
-        *self.speed.lock().expect("whole") = speed;
-    }
-
+impl Schedule {
     /// Adds `keys` to a transaction, and returns its position.
-    fn schedule(&self, keys: usize, now: Instant) -> usize {
+    fn add(&self, keys: usize, now: Instant) -> usize {
         let speed = *self.speed.lock().expect("whole");
         let time = speed.key * u32::try_from(keys).expect("few");
         let mut all = self.transactions.lock().expect("whole");
@@ -72,7 +77,7 @@ impl TimedDisk {
 
     async fn commit(&self, keys: usize) {
         let runtime = NodeRuntime::current();
-        let at = self.schedule(keys, runtime.now().mono);
+        let at = self.add(keys, runtime.now().mono);
         let end = || self.transactions.lock().expect("whole")[at].1;
         while runtime.now().mono < end() {
             runtime.sleep_until(end()).await;
@@ -80,42 +85,17 @@ impl TimedDisk {
     }
 }
 
-impl Storage for TimedDisk {
+impl Hooks for Schedule {
     type Error = Infallible;
+    type State = ();
 
-    async fn keyspaces(&self) -> Result<Vec<String>, Infallible> {
-        self.below.keyspaces().await
-    }
-
-    async fn scan(
-        &self,
-        keyspace: &str,
-        after: Option<&Key>,
-        max: usize,
-    ) -> Result<Vec<Entry>, Infallible> {
-        self.below.scan(keyspace, after, max).await
-    }
-
-    async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, Infallible> {
-        self.below.get(keyspace, keys).await
-    }
-
-    async fn merge(&self, keyspace: &str, all: Vec<(Key, Document)>) -> Result<(), Infallible> {
-        self.commit(all.len()).await;
-        self.below.merge(keyspace, all).await
-    }
-
-    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), Infallible> {
-        self.commit(entries.len()).await;
-        self.below.purge(keyspace, entries).await
-    }
-
-    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, Infallible> {
-        self.below.load_mark(name).await
-    }
-
-    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), Infallible> {
-        self.commit(1).await;
-        self.below.save_mark(name, mark).await
+    async fn before(&self, call: Call<'_>) -> Result<(), Infallible> {
+        match call {
+            Call::Merge(documents) => self.commit(documents.len()).await,
+            Call::Purge(entries) => self.commit(entries.len()).await,
+            Call::SaveMark(..) => self.commit(1).await,
+            Call::Keyspaces | Call::Scan | Call::Get(_) | Call::LoadMark => {}
+        }
+        Ok(())
     }
 }

@@ -7,6 +7,7 @@ use chinwag::{CallInfo, Node, Role};
 use chinwag_openraft::{RedbLog, Replicated};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::wait::holds_by;
 
 use super::{node, start_on};
 use crate::group::{Group, Refuse, VOTERS, host};
@@ -121,10 +122,8 @@ fn leaders_are_even_again_after_a_rolling_restart_and_no_write_fails() {
             roll(&world, host).await;
         }
         let deadline = world.now() + secs(30);
-        while leading(&world) != [4; 3] {
-            assert!(world.now() < deadline, "they lead {:?}", leading(&world));
-            world.run_for(secs(1)).await;
-        }
+        let is_even = holds_by(&world, deadline, secs(1), async || leading(&world) == [4; 3]).await;
+        assert!(is_even, "they lead {:?}", leading(&world));
         world.run_for(secs(3)).await;
         failures.assert_none();
     });

@@ -12,6 +12,7 @@ use chinwag_sim::disk::Disk;
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::history::{Completion, History, KeyValue, KeyValueOp};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::wait::holds_by;
 
 use super::leaders::until_called;
 use super::{NO_VOTERS, node};
@@ -107,10 +108,11 @@ fn each_shard_is_linearizable_and_keeps_to_its_keys_while_it_moves() {
         let deadline = world.now() + secs(60);
         let unready =
             || (0..HOSTS).map(|it| node(&world, it).readiness()).find(|it| !it.is_ready());
-        while unready().is_some() || !groups.iter().all(|group| group.have_copies_converged()) {
-            assert!(world.now() < deadline, "copies differ, or a node is unready: {:?}", unready());
-            world.run_for(millis(200)).await;
-        }
+        let is_settled = async || {
+            unready().is_none() && groups.iter().all(|group| group.have_copies_converged())
+        };
+        let is_settled = holds_by(&world, deadline, millis(200), is_settled).await;
+        assert!(is_settled, "copies differ, or a node is unready: {:?}", unready());
     });
 }
 

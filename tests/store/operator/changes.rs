@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use chinwag::{Consistency, NodeId};
-use chinwag_sim::secs;
+use chinwag_sim::{millis, secs};
 use chinwag_store::{ReplicaState, Store};
+use chinwag_tests::wait::holds_by;
 use futures_lite::future::{or, zip};
 use futures_util::future::join_all;
 
@@ -166,9 +167,7 @@ impl Operator {
         self.add(1).await;
         let has_met = || deployment.state(host, voter) == Some(ReplicaState::Ready);
         let deadline = deployment.world.now() + secs(5);
-        while !has_met() && deployment.world.now() < deadline {
-            self.pause(&[2]).await;
-        }
+        let _may_fail = holds_by(&deployment.world, deadline, millis(2), async || has_met()).await;
         self.pause(&[0, 5, 20, 100]).await;
         self.are_users_paused.set(false);
         if !has_met() {

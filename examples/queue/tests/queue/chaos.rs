@@ -4,6 +4,7 @@ use chinwag_openraft::RedbLog;
 use chinwag_sim::{Chaos, Process, Supervisor, World, check, secs};
 use chinwag_store::RedbStorage;
 use chinwag_tests::keys;
+use chinwag_tests::wait::{holds_by, until};
 use chinwag_tokio::{Node, stop_signal};
 use futures_lite::future::or;
 use futures_util::future::{FutureExt, join_all};
@@ -54,18 +55,20 @@ async fn story(world: World) {
 
     // The queue must also take a new job.
     let deadline = world.now() + secs(60);
-    while submit(100).await.is_none() {
-        assert!(world.now() < deadline, "the queue takes no job");
-        world.run_for(secs(1)).await;
-    }
+    let takes_job = async || submit(100).await.is_some();
+    until(&world, deadline, secs(1), "the queue takes a job", takes_job).await;
+    assert!(world.now() < deadline, "the queue takes a job too late");
     open.push(100);
-    while !open.is_empty() {
-        assert!(world.now() < deadline, "the accepted jobs {open:?} are not done");
-        world.run_for(secs(1)).await;
+
+    world.run_for(secs(1)).await;
+    let are_done = async || {
         if let Some(queue) = queue_on(0)
             && let Ok(done) = queue.done().await
         {
             open.retain(|id| !done.iter().any(|it| it == id));
         }
-    }
+        open.is_empty()
+    };
+    let are_done = holds_by(&world, deadline, secs(1), are_done).await;
+    assert!(are_done, "the accepted jobs {open:?} are not done");
 }

@@ -4,10 +4,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use chinwag::{Bytes, Node, NodeRuntime};
+use chinwag::{Node, NodeRuntime};
 use chinwag_openraft::RedbLog;
 use chinwag_sim::{check, millis, secs};
-use chinwag_store::{Document, Entry, Key, MemoryStorage, Storage, Version};
+use chinwag_store::MemoryStorage;
+use chinwag_tests::hooked::{Call, Hooked, Hooks};
 use futures_util::future::join;
 use queue::{Mode, Queue};
 
@@ -20,11 +21,8 @@ fn a_slow_read_delays_no_other_tenant() {
         let is_slow = Arc::new(AtomicBool::new(false));
         let shared = is_slow.clone();
         let boot = move |node: Node| {
-            let storage = SlowReads {
-                inner: MemoryStorage::new(),
-                runtime: node.runtime(),
-                is_slow: shared.clone(),
-            };
+            let hooks = SlowReads { runtime: node.runtime(), is_slow: shared.clone() };
+            let storage = Hooked { below: MemoryStorage::new(), hooks };
             Queue::set_up(&node, RedbLog::in_memory(), storage, Mode::Found)
         };
         let (_nodes, queues) = world.cluster_of(3, boot).await;
@@ -64,47 +62,25 @@ async fn a_limit_that_changes_during_its_read_is_not_cached() {
     assert_eq!(get(5).await, 5);
 }
 
-/// A storage that delays the result of each read that begins while `is_slow` is set.
+/// The hooks that delay the result of each read that begins while `is_slow` is set.
 struct SlowReads {
-    inner: MemoryStorage,
     runtime: NodeRuntime,
     is_slow: Arc<AtomicBool>,
 }
 
-type Result<T> = std::result::Result<T, Infallible>;
-
-impl Storage for SlowReads {
+impl Hooks for SlowReads {
     type Error = Infallible;
+    /// Whether the result is delayed.
+    type State = bool;
 
-    async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>> {
-        let found = self.inner.get(keyspace, keys).await;
-        if self.is_slow.load(Ordering::SeqCst) {
+    async fn before(&self, call: Call<'_>) -> Result<bool, Infallible> {
+        Ok(matches!(call, Call::Get(_)) && self.is_slow.load(Ordering::SeqCst))
+    }
+
+    async fn after(&self, is_delayed: bool) -> Result<(), Infallible> {
+        if is_delayed {
             self.runtime.sleep(secs(3)).await;
         }
-        found
-    }
-
-    async fn keyspaces(&self) -> Result<Vec<String>> {
-        self.inner.keyspaces().await
-    }
-
-    async fn scan(&self, keyspace: &str, after: Option<&Key>, max: usize) -> Result<Vec<Entry>> {
-        self.inner.scan(keyspace, after, max).await
-    }
-
-    async fn merge(&self, keyspace: &str, documents: Vec<(Key, Document)>) -> Result<()> {
-        self.inner.merge(keyspace, documents).await
-    }
-
-    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<()> {
-        self.inner.purge(keyspace, entries).await
-    }
-
-    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>> {
-        self.inner.load_mark(name).await
-    }
-
-    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<()> {
-        self.inner.save_mark(name, mark).await
+        Ok(())
     }
 }

@@ -9,6 +9,7 @@ use chinwag_openraft::RedbLog;
 use chinwag_sim::{Process, Supervisor, World, millis, secs};
 use chinwag_store::RedbStorage;
 use chinwag_tests::keys;
+use chinwag_tests::wait::until;
 use clap::Parser as _;
 use futures_util::future::join_all;
 
@@ -77,10 +78,7 @@ impl Cluster {
     /// Waits for at most 30 s.
     pub(super) async fn until(&self, goal: &str, is_reached: impl Fn() -> bool) {
         let deadline = self.world.now() + secs(30);
-        while !is_reached() {
-            assert!(self.world.now() < deadline, "it is not true after 30 s that {goal}");
-            self.world.run_for(millis(20)).await;
-        }
+        until(&self.world, deadline, millis(20), goal, async || is_reached()).await;
     }
 
     /// Begins `rate` numbered calls a second for `seconds`. Returns the errors of those that began
