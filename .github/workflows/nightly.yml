@@ -72,6 +72,10 @@ jobs:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}020
         run: >
           cargo test --locked --profile whole -p chinwag-tests --test raft links::
+          -- --include-ignored --skip on_hosts --skip 4_000_workers
+      - name: Raft with 4,000 workers on a far link
+        run: >
+          cargo test --locked --profile whole -p chinwag-tests --test raft 4_000_workers
           -- --include-ignored
       - name: The machine of Raft's leadership, on more seeds
         env:

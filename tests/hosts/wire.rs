@@ -63,8 +63,10 @@ pub struct Wire(Arc<Mutex<Switch>>);
 struct Switch {
     ends: BTreeMap<u8, Arc<AsyncDevice>>,
     lines: BTreeMap<(u8, u8), Line>,
-    /// The time at which each line with a bottleneck has sent its queue.
-    busy_until: BTreeMap<(u8, u8), Instant>,
+    /// The hosts whose lines share one queue.
+    shared_uplinks: BTreeSet<u8>,
+    /// The time at which each queue is sent, by its sender and, unless it is shared, its receiver.
+    busy_until: BTreeMap<(u8, Option<u8>), Instant>,
     /// The external address of each host behind a NAT, by its internal address.
     translated: BTreeMap<u8, u8>,
     counts: Counts,
@@ -81,6 +83,7 @@ impl Wire {
         Self(Arc::new(Mutex::new(Switch {
             ends: BTreeMap::new(),
             lines: BTreeMap::new(),
+            shared_uplinks: BTreeSet::new(),
             busy_until: BTreeMap::new(),
             translated: BTreeMap::new(),
             counts: Counts::default(),
@@ -124,6 +127,11 @@ impl Wire {
             self.set_one_way(one, other, line);
             self.set_one_way(other, one, line);
         }
+    }
+
+    /// Makes all lines from `host` pass the same bottleneck, so that they share its rate.
+    pub fn share_uplink(&self, host: u8) {
+        self.switch().shared_uplinks.insert(host);
     }
 
     /// Drops all further packets of the present TCP connections, as a restarted firewall does.
@@ -199,7 +207,7 @@ impl Switch {
         let end = self.ends.get(&to).cloned();
         let line = self.lines.get(&(from, to)).copied().unwrap_or_default();
         let sent_at = match line.bottleneck {
-            Some(bottleneck) => self.enqueue((from, to), bottleneck, packet.len()),
+            Some(bottleneck) => self.enqueue(from, to, bottleneck, packet.len()),
             None => Some(Instant::now()),
         };
         let is_lost = line.is_cut
@@ -224,11 +232,12 @@ impl Switch {
         Some((end?, sent_at? + line.delay + Duration::from_nanos(more)))
     }
 
-    /// Returns the time at which a packet of `len` bytes has passed the bottleneck of `line`, or
+    /// Returns the time at which a packet of `len` bytes has passed the bottleneck of its line, or
     /// `None` if its queue is full.
-    fn enqueue(&mut self, line: (u8, u8), bottleneck: Bottleneck, len: usize) -> Option<Instant> {
+    fn enqueue(&mut self, from: u8, to: u8, bottleneck: Bottleneck, len: usize) -> Option<Instant> {
         let now = Instant::now();
-        let busy_until = self.busy_until.entry(line).or_insert(now);
+        let receiver = if self.shared_uplinks.contains(&from) { None } else { Some(to) };
+        let busy_until = self.busy_until.entry((from, receiver)).or_insert(now);
         if *busy_until > now + bottleneck.queue {
             return None;
         }

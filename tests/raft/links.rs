@@ -3,6 +3,8 @@
 mod bulk;
 mod cut_off;
 mod full;
+#[cfg(target_os = "linux")]
+mod on_hosts;
 mod rates;
 mod watch;
 

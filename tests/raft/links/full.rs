@@ -161,18 +161,19 @@ fn twelve_shards_with_spread_leaders_stay_ready_under_overload() {
     });
 }
 
-/// Each of the two leading nodes sends 10 MB. Every second shard is small, so that the restarted
-/// node leads some shards while its links are still full.
+/// Each of the two leading nodes sends 10 MB, most of it in two snapshots. The other shards catch
+/// up early, so the restarted node leads some of them while its links are still full.
 #[test]
 #[ignore = "slow"]
 fn snapshots_of_64_shards_change_leaders_only_by_hand_overs() {
     check(0..1, |world| async move {
         let hosts = shards(&world, 64, Settings::default().snapshot_every(5)).await;
         let handles = hosts.get(0).expect("it runs");
-        for (handle, large) in handles.iter().zip([625_000, 1_000].into_iter().cycle()) {
-            for len in [large, large, large, 1, 1, 1, 1, 1] {
-                let key = if len == 1 { "small" } else { "large" };
-                handle.write(put(key, &"x".repeat(len))).await.expect("written");
+        for (shard, handle) in handles.iter().enumerate() {
+            let len = if [0, 1, 3, 4].contains(&shard) { 5_000_000 } else { 1_000 };
+            let large = put("large", &"x".repeat(len));
+            for command in [vec![large; 3], vec![put("small", "x"); 5]].concat() {
+                handle.write(command).await.expect("written");
             }
         }
         world.now_goes_wrong().kill(2);
@@ -196,7 +197,7 @@ fn snapshots_of_64_shards_change_leaders_only_by_hand_overs() {
             hand_overs += has_returned;
         }
         println!("{hand_overs} hand-overs, slowest write {slowest:?}");
-        assert!(hand_overs >= 10, "the small shards have returned");
+        assert_eq!(hand_overs, 21, "every third shard has returned");
     });
 }
 

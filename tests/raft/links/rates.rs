@@ -65,3 +65,15 @@ fn large_commands_reach_20_mb_a_second_at_a_round_trip_of_150_ms() {
         });
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn small_commands_of_4_000_workers_reach_10_mb_a_second() {
+    check(0..1, |world| async move {
+        let load =
+            Load { bandwidth: None, round_trip: millis(150), workers: 4_000, command_len: 1_000 };
+        let rate = load.rate(&world).await;
+        println!("{rate:.1} MB/s");
+        assert!(rate >= 10.0, "{rate:.1} MB/s");
+    });
+}

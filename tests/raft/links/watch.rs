@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use crate::group::is_ready;
 use crate::machine::Map;
 
-const SAMPLE_EVERY: Duration = millis(500);
+pub(super) const SAMPLE_EVERY: Duration = millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct Seen {

@@ -82,6 +82,7 @@ pub(crate) async fn write(
 
 /// Returns the least silence after which the followers elect another leader. A waiting write is
 /// refused then, so that its handle knows that it has not run, and can repeat it at that leader.
+/// With `silence_max`, the clients of a cut-off leader would reach its successor up to 0.4 s later.
 fn time_to_election(member: &RaftMember) -> Duration {
     let config = member.raft.config();
     Duration::from_millis(config.election_timeout_max + config.election_timeout_min)
