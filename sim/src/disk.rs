@@ -7,6 +7,7 @@
 //! use chinwag_sim::{check, secs};
 //!
 //! check(0..3, |world| async move {
+//!     world.strict();
 //!     world.cluster(1, |_: &Node| Ok::<(), String>(())).await;
 //!     let mut log = world.disk(0).append("log").expect("opened");
 //!     log.write_all(b"safe").expect("written");
@@ -29,7 +30,8 @@
 //! even if the file itself was synced. A power cut undoes the latest of these operations that were
 //! not synced, each as a whole. Directories need not be created.
 //!
-//! Operations take no time unless the disk or its syncs are [slow](crate::fault::DiskFault).
+//! Operations take no time unless the disk or its syncs are [slow](crate::fault::DiskFault), or
+//! chaos has drawn [`SyncLatency`](crate::FaultKind::SyncLatency).
 //!
 //! # A slow sync
 //!
@@ -54,7 +56,6 @@ use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chinwag::protocol::time::Instant;
 use chinwag::runtime::Timer as _;
 
 use crate::node::files::{FileId, Files};
@@ -107,7 +108,7 @@ impl Disk {
     /// Returns the contents of a file.
     pub fn read(&self, path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
         let file = self.open(path)?;
-        self.access(Access::Read, |files| Ok(files.contents(file.id).to_vec()))
+        self.access(Access::Read, |files| Ok(files.contents(file.id)))
     }
 
     /// Replaces the contents of a file, or creates it. Like [`std::fs::write`], it syncs nothing.
@@ -162,24 +163,10 @@ impl Disk {
             work()
         };
         let mut timer = VirtualTimer::new(&self.world, None);
-        timer.reset(self.end_of_work(&timer));
+        let end = self.world.state().end_of_job(self.host, timer.id());
+        timer.reset(end);
         timer.await;
         done
-    }
-
-    /// Returns the time at which the work that has just run in [`Disk::unblock`] ends. If that is
-    /// due to slow syncs, the end of their fault lets `timer` expire.
-    fn end_of_work(&self, timer: &VirtualTimer) -> Instant {
-        let mut state = self.world.state();
-        let now = state.now;
-        let disk = &mut state.host_state(self.host).disk;
-        let sync_time = std::mem::take(&mut disk.sync_time);
-        let mut end = disk.idle_at;
-        if sync_time > 0 {
-            disk.sync_timers.push(timer.id());
-            end = end.max(now).saturating_add(sync_time);
-        }
-        Instant::ZERO + std::time::Duration::from_nanos(end)
     }
 
     fn file(&self, id: FileId) -> File {
@@ -229,7 +216,7 @@ impl File {
 
     /// Returns the length of the file, in bytes.
     pub fn size(&self) -> io::Result<u64> {
-        self.disk.access(Access::Read, |files| Ok(files.contents(self.id).len() as u64))
+        self.disk.access(Access::Read, |files| Ok(files.len(self.id)))
     }
 
     /// Truncates the file to `len` bytes, or extends it with a hole, which reads as zeros and
@@ -276,7 +263,7 @@ impl Read for File {
 impl Write for File {
     fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
         let (at, len) = self.disk.access(Access::Write, |files| {
-            let at = if self.appends { files.contents(self.id).len() as u64 } else { self.at };
+            let at = if self.appends { files.len(self.id) } else { self.at };
             Ok((at, files.write(self.id, at, buf)?))
         })?;
         self.at = at + len as u64;

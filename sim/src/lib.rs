@@ -1,6 +1,24 @@
 //! [The guide]: guide
 //!
 #![doc = include_str!("../README.md")]
+//!
+//! # A map of `World`
+//!
+//! A story gets a [`World`], and uses it roughly in this order.
+//!
+//! | to | usually | for other cases |
+//! |---|---|---|
+//! | begin | [`strict`](World::strict), then `use_tokio` for tokio code | `preempt_tasks` finds races between tasks |
+//! | check that the test tests something | [`must_reach`](World::must_reach), with a [point](chinwag::point) | |
+//! | lay out the network | [`name`](World::name) | [`regions`](World::regions), [`spare_hosts`](World::spare_hosts) |
+//! | cause faults | [`chaos`](World::chaos) | [`at`](World::at) and [`now_goes_wrong`](World::now_goes_wrong) cause a chosen one |
+//! | start the hosts | [`processes`](World::processes) | [`cluster`](World::cluster) and [`cluster_of`](World::cluster_of) build the nodes for you |
+//! | let time pass | [`run_for`](World::run_for) | [`now`](World::now) reads it |
+//! | make a random choice | [`choose`](World::choose) | [`seed`](World::seed) |
+//! | look at a host | [`Handles::get`] | [`node`](World::node), [`disk`](World::disk), [`runtime`](World::runtime) |
+//! | act as an operator | [`start`](World::start), [`restart`](World::restart) | [`shut_down`](World::shut_down) |
+//! | explain a failure | [`note`](World::note) | [`history`] checks what clients have seen |
+//! | end the faults | [`calm`](World::calm), then [`converges_within`](check::Calm::converges_within) | |
 #![deny(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

@@ -13,6 +13,7 @@
 //! use tokio::io::{AsyncReadExt, AsyncWriteExt};
 //!
 //! check(0..2, |world| async move {
+//!     world.strict();
 //!     world.use_tokio().await;
 //!     let boot = |_: Node| async {
 //!         let listener = TcpListener::bind("0.0.0.0:80").await?;

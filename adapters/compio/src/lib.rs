@@ -22,8 +22,8 @@ pub use chinwag::*;
 pub use chinwag::{
     Balanced, Builder, ByView, Bytes, Client, Clock, ClusterExtension, Code, Config, Consistency,
     Context, Event, Incoming, Member, Members, NodeId, Outgoing, Raw, Runtime, Status, Timestamp,
-    View, Watch, body, client, cluster, codec, error, limits, messages, monitoring, on, protocol,
-    rkyv, runtime, security, select, server, with,
+    View, Watch, body, client, cluster, codec, error, limits, messages, monitoring, on,
+    plain_point, point, protocol, rkyv, runtime, security, select, server, with,
 };
 #[cfg(feature = "macros")]
 pub use chinwag_macros::{

@@ -67,6 +67,7 @@
 //! | counters, and metrics for Prometheus | [`Node::stats`], [`Stats`], [`Metric`], [`Node::connections`] |
 //! | encryption | [`Builder::secret`], [`Secret`], [`Node::security`], [the guide][security] |
 //! | time, tasks and randomness for libraries | [`NodeRuntime`], [`Node::current`] |
+//! | places for the simulator to count, and to aim faults at | [`point`], [`plain_point`] |
 //! | a runtime of your own | [`Runtime`], [`runtime`] |
 //! | a driver of your own | [`protocol`], [`secure`] |
 //!
@@ -174,6 +175,7 @@ pub use rkyv;
 pub use rustls;
 
 pub use base::node_runtime;
+pub use base::point::{plain_point, point};
 pub use base::runtime::Runtime;
 #[cfg(feature = "secure")]
 pub use base::secure::Secret;

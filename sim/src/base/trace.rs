@@ -81,6 +81,20 @@ pub(crate) fn short_digest(bytes: &[u8]) -> u32 {
 
 /// The number of lines with one message that a full [`Story`] keeps in preference to older lines.
 const REPEATS_KEPT: usize = 3;
+/// The number of lines that a [`Story`] keeps about each topic but the cluster.
+const ACTIVITY_LINES_MAX: usize = 10;
+
+/// The subject of a line in a [`Story`]. Each has its own limit, so that a hot point does not push
+/// the faults out of a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Topic {
+    /// Faults, processes and views.
+    Cluster,
+    Point,
+    Stall,
+    Note,
+    FailedCall,
+}
 
 /// A bounded buffer of the last log lines of a run, which a failure report shows. A line is a time,
 /// a space and a message.
@@ -92,6 +106,7 @@ pub struct Story {
 
 #[derive(Debug)]
 struct Line {
+    topic: Topic,
     text: String,
     /// The number of later lines with the same message that were dropped.
     repeats: u64,
@@ -112,23 +127,34 @@ impl Story {
     /// Adds a line. A full buffer drops a repeat of a frequent message, or else its oldest line.
     /// Calls `line` only if lines are kept.
     pub fn record(&mut self, line: impl FnOnce() -> String) {
-        if self.lines_max == 0 {
-            return;
-        }
-        self.lines.push_back(Line { text: line(), repeats: 0 });
-        if self.lines.len() > self.lines_max && !self.drop_repeat() {
-            self.lines.pop_front();
+        if self.lines_max > 0 {
+            self.record_about(Topic::Cluster, line());
         }
     }
 
-    /// Drops the second line of a frequent message, and counts it in the first. Returns whether
-    /// there is such a message.
-    fn drop_repeat(&mut self) -> bool {
+    /// Adds a line like [`Story::record`], but it can replace only a line about the same `topic`.
+    pub(crate) fn record_about(&mut self, topic: Topic, text: String) {
+        self.lines.push_back(Line { topic, text, repeats: 0 });
+
+        let lines_max = if topic == Topic::Cluster { self.lines_max } else { ACTIVITY_LINES_MAX };
+        let is_about_topic = |line: &Line| line.topic == topic;
+        let is_full = self.lines.iter().filter(|line| is_about_topic(line)).count() > lines_max;
+        if is_full
+            && !self.drop_repeat(is_about_topic)
+            && let Some(oldest) = self.lines.iter().position(is_about_topic)
+        {
+            self.lines.remove(oldest);
+        }
+    }
+
+    /// Drops the second line of a frequent message, and counts it in the first. It looks only at
+    /// the lines that `may_drop` accepts. Returns whether there is such a message.
+    fn drop_repeat(&mut self, may_drop: impl Fn(&Line) -> bool) -> bool {
         let mut positions = BTreeMap::<_, Vec<_>>::new();
-        for (position, line) in self.lines.iter().enumerate() {
+        for (position, line) in self.lines.iter().enumerate().filter(|(_, line)| may_drop(line)) {
             positions.entry(line.message()).or_default().push(position);
         }
-        let Some(equal) = positions.into_values().find(|it| it.len() > REPEATS_KEPT) else {
+        let Some(equal) = positions.into_values().find(|equal| equal.len() > REPEATS_KEPT) else {
             return false;
         };
         self.lines[equal[0]].repeats += 1;
@@ -144,8 +170,8 @@ impl Story {
 
     /// Returns the kept lines, oldest first.
     pub fn into_lines(mut self) -> Vec<String> {
-        while self.drop_repeat() {}
-        let texts = self.lines.into_iter().map(|Line { text, repeats }| match repeats {
+        while self.drop_repeat(|_| true) {}
+        let texts = self.lines.into_iter().map(|Line { text, repeats, .. }| match repeats {
             0 => text,
             _ => format!("{text} (repeats not shown: {repeats})"),
         });

@@ -20,7 +20,7 @@ impl World {
     /// kind. `cargo test -- --nocapture` shows it.
     ///
     /// # Panics
-    /// The test fails if an exempt host does not exist, if no host or kind is left, or if
+    /// The test fails if an exempt host does not exist, if no host or possible kind is left, or if
     /// [`FaultKind::LostHost`] is allowed in a world without spare hosts.
     ///
     /// [kinds]: crate::FaultKind

@@ -1,6 +1,6 @@
 //! [`Coverage`]: what the seeds of a passing test have tested.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::outcome::StoryOutcome;
@@ -10,37 +10,56 @@ use crate::node::Terminations;
 /// The number of terminations of a host from which it is suspicious that none was clean.
 const TERMINATIONS_TO_WARN: u64 = 3;
 
-/// The faults of chaos and the terminations in all seeds of a test.
+/// The faults of chaos, the terminations and the points in all seeds of a test.
 #[derive(Default)]
 pub(super) struct Coverage {
     /// The count of each kind that some seed has allowed.
     kinds: BTreeMap<FaultKind, Count>,
     /// The terminations of each host.
     terminations: BTreeMap<usize, Terminations>,
+    /// The count of each point that some seed has reached.
+    points: BTreeMap<&'static str, Count>,
+    demanded_points: BTreeSet<String>,
     is_strict: bool,
 }
 
 #[derive(Default)]
 struct Count {
-    faults: u64,
+    times: u64,
     seeds: u64,
+}
+
+impl Count {
+    /// Adds a seed in which the event has happened this many `times`.
+    fn add_seed(&mut self, times: u64) {
+        self.times += times;
+        self.seeds += u64::from(times > 0);
+    }
 }
 
 impl Coverage {
     pub(super) fn add(&mut self, outcome: &StoryOutcome) {
         self.is_strict |= outcome.is_strict;
         for (&kind, &faults) in &outcome.begun {
-            let count = self.kinds.entry(kind).or_default();
-            count.faults += faults;
-            count.seeds += u64::from(faults > 0);
+            self.kinds.entry(kind).or_default().add_seed(faults);
         }
+        for (&name, &times) in &outcome.points {
+            self.points.entry(name).or_default().add_seed(times);
+        }
+        self.demanded_points.extend(outcome.demanded_points.iter().cloned());
         for (host, terminations) in outcome.terminations.iter().enumerate() {
             *self.terminations.entry(host).or_default() += *terminations;
         }
     }
 
-    pub(super) fn has_chaos(&self) -> bool {
-        !self.kinds.is_empty()
+    pub(super) fn is_empty(&self) -> bool {
+        self.kinds.is_empty() && self.points.is_empty() && self.demanded_points.is_empty()
+    }
+
+    /// Returns the demanded points that no seed has reached.
+    pub(super) fn missed_points(&self) -> Vec<&str> {
+        let demanded = self.demanded_points.iter().map(String::as_str);
+        demanded.filter(|name| !self.points.contains_key(name)).collect()
     }
 
     /// Describes a host whose shutdown has never worked, if there is one. A single run cannot show
@@ -51,11 +70,9 @@ impl Coverage {
         let (host, it) = self.terminations.iter().find(|(_, it)| is_broken(it))?;
         Some(format!("the program on host {host} never terminates cleanly: {}", describe(it)))
     }
-}
 
-impl fmt::Display for Coverage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "  {:<16}{:>8}{:>8}", "kind", "faults", "seeds")?;
+    fn write_faults(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "\n  {:<16}{:>8}{:>8}", "kind", "faults", "seeds")?;
         for kind in FaultKind::all() {
             write!(f, "\n  {:<16}", format!("{kind:?}"))?;
             match self.kinds.get(&kind) {
@@ -63,13 +80,40 @@ impl fmt::Display for Coverage {
                     f.write_str("  not tested: needs `World::strict`")?;
                 }
                 None => f.write_str("  not tested: left out")?,
-                Some(Count { faults: 0, .. }) => f.write_str("  not tested: never happened")?,
-                Some(Count { faults, seeds }) => write!(f, "{faults:>8}{seeds:>8}")?,
+                Some(Count { times: 0, .. }) => f.write_str("  not tested: never happened")?,
+                Some(Count { times, seeds }) => write!(f, "{times:>8}{seeds:>8}")?,
             }
         }
         let mut all = Terminations::default();
         self.terminations.values().for_each(|of_host| all += *of_host);
         write!(f, "\n  programs asked to terminate: {}", describe(&all))
+    }
+
+    fn write_points(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let missed = self.missed_points();
+        let names = self.points.keys().chain(&missed);
+        let Some(width) = names.map(|name| name.chars().count().max(14) + 2).max() else {
+            return Ok(());
+        };
+
+        write!(f, "\n  {:<width$}{:>8}{:>8}", "point", "times", "seeds")?;
+        for (name, Count { times, seeds }) in &self.points {
+            write!(f, "\n  {name:<width$}{times:>8}{seeds:>8}")?;
+        }
+        for name in missed {
+            write!(f, "\n  {name:<width$}  never reached")?;
+        }
+        Ok(())
+    }
+}
+
+/// Formats the tables of faults and of points. Each line begins with a line break.
+impl fmt::Display for Coverage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.kinds.is_empty() {
+            self.write_faults(f)?;
+        }
+        self.write_points(f)
     }
 }
 

@@ -10,8 +10,8 @@ use crate::base::pool::lock;
 use crate::node::Hook;
 
 /// The value that the current process of each host has returned from its start; see
-/// [`World::processes`], [`World::programs`] and [`World::cluster_of`]. A value is dropped when its
-/// process ends, which frees its resources for the next one. Clones share the values.
+/// [`World::processes`] and [`World::cluster_of`]. A value is dropped when its process ends, which
+/// frees its resources for the next one. Clones share the values.
 pub struct Handles<T> {
     pub(super) world: World,
     by_host: Arc<Mutex<BTreeMap<u32, Entry<T>>>>,
@@ -95,7 +95,7 @@ impl<T> Handles<T> {
     ///
     /// # Panics
     /// If there is no such host, or it is lost. The test fails after a wait of five minutes, unless
-    /// a fault explains it as for [`World::programs`].
+    /// a fault explains it as for [`World::processes`].
     pub async fn start(&self, host: u32) {
         self.world.start_process(host, false).await;
         self.wait_for(host).await;

@@ -39,6 +39,7 @@ impl World {
     /// use chinwag_sim::{check, millis};
     ///
     /// check(0..1, |world| async move {
+    ///     world.strict();
     ///     world.regions(
     ///         &[("eu", &[0, 1]), ("us", &[2, 3]), ("ap", &[4])],
     ///         &[("eu", "us", millis(80)), ("us", "ap", millis(120)), ("eu", "ap", millis(200))],
@@ -75,7 +76,7 @@ impl World {
     /// a spare one, or one whose node has crashed, left or shut down. Other faults continue. If a
     /// node already runs there, returns that node.
     ///
-    /// With [`World::programs`], it starts the program, and returns as soon as that has a node.
+    /// With [`World::processes`], it starts the program, and returns as soon as that has a node.
     /// [`Handles::start`](super::Handles::start) waits for the whole program, and needs no node.
     ///
     /// # Panics

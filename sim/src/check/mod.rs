@@ -25,11 +25,15 @@
 //! deterministic. `SIM_REPLAY=TOKEN` repeats one failing run from the token that it printed.
 //! `SIM_HASHES=FILE` appends the trace hash of each seed to a file.
 //!
-//! A token is `SEED[.FAULTS[.calm-KINDS]]`. `FAULTS` is `none`, `all`, or the numbers of the faults
-//! that shrinking has kept. A story's faults are numbered in order, and random ones from 1000. In
-//! `0-3h2w1`, fault 3 is halved twice and has its weaker form 1. `KINDS` are the sources of
-//! randomness that are off: `network`, `tasks`, `splits`, `nodes` and `story`. If the story's own
-//! faults lose packets, the token ends in `.v2`. Without that, it gives the losses of 0.1.4.
+//! A token is `SEED[.FAULTS[.calm-KINDS]][.VERSION]`. `FAULTS` is `none`, `all`, or the numbers of
+//! the faults that shrinking has kept. A story's faults are numbered in order, and random ones from
+//! 1000. In `0-3h2w1`, fault 3 is halved twice and has its weaker form 1. `KINDS` are the sources
+//! of randomness that are off: `network`, `tasks`, `splits`, `nodes` and `story`.
+//!
+//! | version | printed for | a token without it |
+//! |---|---|---|
+//! | `v3` | a run under strict chaos | draws the faults of 0.1.9, even if it is a bare seed |
+//! | `v2` | another run in which the story's own faults lose packets | gives the losses of 0.1.4, unless it is a bare seed |
 
 mod at;
 mod attacker;
@@ -38,11 +42,13 @@ mod coverage;
 mod handles;
 mod hosts;
 mod outcome;
+mod points;
 mod processes;
 mod programs;
 mod report;
 mod seeds;
 mod shrink;
+mod slow_seed;
 mod starts;
 mod story;
 mod strict;

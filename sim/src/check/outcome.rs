@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use super::token::{Token, Version};
 use crate::base::trace::TraceHash;
 use crate::base::trace::record::Record;
 use crate::checker::Violation;
@@ -90,11 +91,27 @@ pub(super) struct StoryOutcome {
     pub(super) begun: BTreeMap<FaultKind, u64>,
     /// The terminations of each host.
     pub(super) terminations: Vec<Terminations>,
+    /// The number of times that each point was reached.
+    pub(super) points: BTreeMap<&'static str, u64>,
+    /// The points that some seed of the test must reach.
+    pub(super) demanded_points: BTreeSet<String>,
 }
 
 impl StoryOutcome {
+    /// Returns `token`, which has given this run, with the lowest version that gives it too.
+    pub(super) fn with_lowest_version(&self, token: &Token) -> Token {
+        let needed = if self.begun.keys().any(|kind| kind.needs_version_3()) {
+            Version::V3
+        } else if self.has_own_loss() {
+            Version::V2
+        } else {
+            Version::V1
+        };
+        Token { version: needed.min(token.version), ..token.clone() }
+    }
+
     /// Returns whether a fault that the test has scheduled itself loses packets.
-    pub(super) fn has_own_loss(&self) -> bool {
+    fn has_own_loss(&self) -> bool {
         self.faults.range(..SWARM_FIRST).any(|(_, own)| match own.timed.fault {
             Fault::Link { quality, .. } => quality.loss > 0 || quality.burst.is_some(),
             _ => false,

@@ -17,11 +17,27 @@ impl World {
     ///
     /// This call waits until each host has been [ready](Process::ready) once, or has ended for
     /// good. It returns the values that they have passed there. If faults have begun, a host may be
-    /// down again by then. Nodes, names and limits are as for [`World::programs`].
+    /// down again by then. It does not wait until the nodes see each other.
+    ///
+    /// In `main` and its tasks, `Node::builder(..).start()` and `Guest::builder(..).connect()` of
+    /// any adapter run on the simulated host. So the program chooses its node's id, settings and
+    /// seeds, and the oracles check that node.
+    ///
+    /// - Listen on `0.0.0.0`, and find other hosts by a [name](World::name). Host 3 is also called
+    ///   `node3`, which `Identity::of_host` returns.
+    /// - A process has at most one member at a time, and all members have one cluster name. A
+    ///   program without a node, such as a mock database, suffers the same faults.
     ///
     /// [`At::leave`](super::At::leave) and a rolling restart ask the process to
     /// [terminate](Process::terminated). The `supervisor` kills it after a grace period, and may
     /// restart a program that ends by itself. [`World::shut_down`] ends it without asking.
+    ///
+    /// # Limits
+    /// - Hosts share statics, the environment and the global log subscriber.
+    /// - `member_file` and `keyring_file` are ignored, with a warning.
+    /// - The world cannot change the builder. So [`World::regions`] sets no data centre, the faults
+    ///   `Twin` and `Foreign` do not happen, and a crash has neither `moves` nor `keeps_clock`.
+    /// - An address cannot move to another host. Move a name, or restart the host with another id.
     ///
     /// # Panics
     /// If the world already has a cluster. The test fails in these cases:

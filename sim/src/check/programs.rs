@@ -11,35 +11,20 @@ use super::world::{ClusterOrder, Start, World};
 use crate::node::{Program, Startup};
 
 impl World {
-    /// Runs `program` on `count` hosts, and returns the values that it has returned on each. It
-    /// gets the host's index, and runs at every start of a process, also after a crash. This call
-    /// takes the place of [`World::cluster`], also for the methods that must come before or after
-    /// that one. It does not wait until the nodes see each other.
+    /// Runs `program` on `count` hosts, like [`World::processes`], which can do all that this does.
+    /// `program` gets the host's index, and returns once it has started. The call returns those
+    /// values.
     ///
-    /// In a program and its tasks, `Node::builder(..).start()` and `Guest::builder(..).connect()`
-    /// of any adapter run on the simulated host. So the program chooses its node's id, settings and
-    /// seeds, and the oracles check that node. To test its exit too, use [`World::processes`].
-    ///
-    /// - Listen on `0.0.0.0`, and find other hosts by a [name](World::name). Host 3 is also called
-    ///   `node3`, which `Identity::of_host` returns.
-    /// - Return once the program has started, and spawn its loops. Keep the node in the returned
-    ///   value or in a task, because [`World::node`] does not keep it alive.
-    /// - A process has at most one member at a time, and all members have one cluster name. A
-    ///   program without a node, such as a mock database, suffers the same faults.
-    /// - A process ends by a crash, [`At::leave`](super::At::leave), [`World::shut_down`] or a
-    ///   restart. It outlives a node that it ends itself, until [`World::start`] replaces it.
-    ///
-    /// # Limits
-    /// - Hosts share statics, the environment and the global log subscriber.
-    /// - `member_file` and `keyring_file` are ignored, with a warning.
-    /// - The world cannot change the builder. So [`World::regions`] sets no data centre, the faults
-    ///   `Twin` and `Foreign` do not happen, and a crash has neither `moves` nor `keeps_clock`.
-    /// - An address cannot move to another host. Move a name, or restart the host with another id.
+    /// Spawn the program's loops. Keep its node in the returned value or in a task, because
+    /// [`World::node`] does not keep it alive. A process ends by a crash,
+    /// [`At::leave`](super::At::leave), [`World::shut_down`] or a restart. It outlives a node that
+    /// it ends itself, until [`World::start`] replaces it.
     ///
     /// # Panics
     /// If the world already has a cluster. The test fails if a program ever returns an error, or if
     /// this call waits five minutes for one, not counting the time of random faults. If a fault
     /// without an end keeps a host from starting, the call returns without that host's value.
+    #[doc(hidden)]
     pub async fn programs<T, E, F>(
         &self,
         count: usize,

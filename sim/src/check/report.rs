@@ -85,28 +85,43 @@ impl Test {
         }
     }
 
-    /// Prints the faults under which `seeds` have passed, if the story has asked for chaos.
+    /// Prints the faults under which `seeds` have passed, and the points that they have reached.
     pub(super) fn report_coverage(&self, seeds: &Range<u64>, coverage: &Coverage) {
         if let Some(warning) = coverage.describe_broken_shutdown() {
             let line = format!("chinwag-sim: warning: {}: {warning}\n", self.name);
             _ = std::io::stderr().write_all(line.as_bytes());
         }
-        if coverage.has_chaos() {
-            say(&format!("{}: the seeds {seeds:?} pass under these faults\n{coverage}", self.name));
+        if !coverage.is_empty() {
+            say(&format!(
+                "{}: the seeds {seeds:?} pass, and have tested this{coverage}",
+                self.name
+            ));
         }
     }
 
-    /// Prints that `seed` has failed, before the reruns and the shrinking, which may take long. It
+    /// Reports that none of `seeds` has reached the `missed` points, and panics.
+    pub(super) fn report_missed_points(&self, seeds: &Range<u64>, missed: &[&str]) {
+        let names = Vec::from_iter(missed.iter().map(|name| format!("{name:?}"))).join(", ");
+        fail(format!(
+            "{}: none of the seeds {seeds:?} reaches {names}, which `World::must_reach` demands\n  \
+             Check the name. Then let the story do what leads there, or run more seeds.\n",
+            self.name
+        ));
+    }
+
+    /// Prints that the run of `token` has failed, before the reruns and the shrinking, which may take long. It
     /// bypasses the harness's output capture, which would delay the lines until the test ends.
-    pub(super) fn announce(&self, seed: u64, failed: &Failed) {
+    pub(super) fn announce(&self, token: &Token, failed: &Failed) {
         let what = failed.violation.to_string();
         // Print no full command here: scripts read the first `SIM_REPLAY=` as the shrunk run's
         // token.
         let text = format!(
-            "chinwag-sim: {}: found at seed {seed}: {}\n  making it small; meanwhile, SIM_REPLAY \
-             repeats it with the token {seed}\n",
+            "chinwag-sim: {}: found at seed {}: {}\n  making it small; meanwhile, SIM_REPLAY \
+             repeats it with the token {}\n",
             self.name,
-            what.lines().next().unwrap_or_default()
+            token.seed,
+            what.lines().next().unwrap_or_default(),
+            token.text()
         );
         // Ignore a write error, because the full report follows anyway.
         _ = std::io::stderr().write_all(text.as_bytes());
@@ -130,29 +145,26 @@ impl Test {
         let mut text = format!("seed {} fails: {failed}\n", input.token.seed);
         lines_of(&mut text, outcome);
         causes_of(&mut text, &input.token, outcome, shrunk.map(|it| &it.needed));
-        // The token's suffix `.v2` only affects packet loss that the test has scheduled itself.
-        // Omit it if the run has no such loss.
-        let is_v2 = input.token.is_v2 && outcome.has_own_loss();
-        let token = Token { is_v2, ..input.token.clone() };
+        let token = outcome.with_lowest_version(&input.token);
         // `--nocapture` shows the message of a replay that passes, which the harness would hide.
         let replay = self.command(&format!("SIM_REPLAY={}", token.text()), "--nocapture");
         writeln!(text, "  repeat it with: {replay}").expect(TAKES_ALL);
         let seed = input.token.seed;
-        let note = if shrunk.is_some_and(|it| it.may_prove_nothing) {
-            format!(
+        let note = match shrunk {
+            Some(Shrunk { may_prove_nothing: true, original, .. }) => format!(
                 "\n  This simplified run lacks or weakens faults that the test schedules. If the \
-                 test relies on them, use `SIM_REPLAY={seed}`, which repeats the original run."
-            )
-        } else {
-            String::new()
+                 test relies on them, use `SIM_REPLAY={}`, which repeats the original run.",
+                original.text()
+            ),
+            _ => String::new(),
         };
         self.leave_and_fail(text, outcome, failed, (replay, &note), seed);
     }
 
     /// Reports a failure whose seed was not run again, and panics.
-    pub(super) fn report_without_trace(&self, seed: u64, failed: &Failed) {
-        let replay = self.command(&format!("SIM_REPLAY={seed}"), "--nocapture");
-        fail(format!("seed {seed} fails: {failed}\n  repeat it with: {replay}\n"));
+    pub(super) fn report_without_trace(&self, token: &Token, failed: &Failed) {
+        let replay = self.command(&format!("SIM_REPLAY={}", token.text()), "--nocapture");
+        fail(format!("seed {} fails: {failed}\n  repeat it with: {replay}\n", token.seed));
     }
 
     /// Reports a nondeterministic seed, and panics. `first` is the original failure, and `again`

@@ -38,6 +38,9 @@ const REPEATS_MAX: usize = 6;
 /// two runs are compared. With `SIM_TWICE=all` in the environment, every seed is. A failure that
 /// does not recur when its seed is repeated is reported too, with a list of likely causes.
 ///
+/// A run that takes 10 s of real time prints its seed and its virtual time, and does so again at
+/// 20 s, 40 s and so on.
+///
 /// Runs execute on separate threads outside any async runtime, even if `check` is called inside
 /// one. Their log lines reach the caller's `tracing` subscriber, with the seed, host and virtual
 /// time ([`Moment`](super::Moment)). `SIM_SEEDS`, `SIM_JOBS`, `SIM_TWICE` and `SIM_REPLAY` in the
@@ -45,7 +48,8 @@ const REPEATS_MAX: usize = 6;
 ///
 /// # Panics
 /// If a seed fails: an invariant is violated, or the story panics, waits for ever, or depends on
-/// something other than its seed. Also if `seeds` is empty, or an environment variable is invalid.
+/// something other than its seed. Also if no seed reaches a point of [`World::must_reach`], if
+/// `seeds` is empty, or if an environment variable is invalid.
 pub fn check<F, S>(seeds: Range<u64>, story: F)
 where
     F: Fn(World) -> S + Sync,
@@ -58,10 +62,11 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
     let test = Test::here();
     if let Some(token) = variable("SIM_REPLAY") {
         let token = Token::parse(&token).unwrap_or_else(|| {
-            panic!("SIM_REPLAY={token} is no token: 17, 17.0-3 or 17.0h2-3.calm-tasks")
+            panic!("SIM_REPLAY={token} is no token: 17, 17.v3, 17.0-3 or 17.0h2-3.calm-tasks")
         });
         return replay(&test, &RunInput { token, traces: true }, story);
     }
+    let named_count = count(&seeds);
     let seeds = variable("SIM_SEEDS").map_or(seeds, |text| {
         parse_seeds(&text).unwrap_or_else(|| panic!("SIM_SEEDS={text} are no seeds: 0..100"))
     });
@@ -74,16 +79,29 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
         "all" => Twice::All,
         _ => panic!("SIM_TWICE={text} is not known: all"),
     });
-    if let Some((seed, first)) = first_failing(&test, &seeds, jobs, twice, story) {
-        test.announce(seed, &first);
-        examine(&test, seed, &first, story);
+    match run_seeds(&test, &seeds, jobs, twice, story) {
+        Ok(coverage) => {
+            test.report_coverage(&seeds, &coverage);
+            let missed = coverage.missed_points();
+            if !missed.is_empty() && count(&seeds) >= named_count {
+                test.report_missed_points(&seeds, &missed);
+            }
+        }
+        Err((token, first)) => {
+            test.announce(&token, &first);
+            examine(&test, &token, &first, story);
+        }
     }
+}
+
+const fn count(seeds: &Range<u64>) -> u64 {
+    seeds.end.saturating_sub(seeds.start)
 }
 
 /// Repeats the run of a token, and panics with its report if it fails.
 fn replay(test: &Test, input: &RunInput, story: &BoxedStory<'_>) {
     // The first run in a process initialises lazy statics, which can change the order of hash maps
-    // (see `first_failing`). The token came from a later run, so do a silent run first.
+    // (see `run_seeds`). The token came from a later run, so do a silent run first.
     let silent = || with_default(NoSubscriber::new(), || quietly(|| run_story_here(input, story)));
     let first = overrides::are_linked().then(|| isolated(silent));
     let outcome = isolated(|| run_story(input, story));
@@ -102,13 +120,14 @@ fn replay(test: &Test, input: &RunInput, story: &BoxedStory<'_>) {
 
 /// Reruns a failed seed, shrinks it if it is deterministic, and panics with the report. The
 /// original failure `first` is reported even if the reruns pass.
-fn examine(test: &Test, seed: u64, first: &Failed, story: &BoxedStory<'_>) {
+fn examine(test: &Test, token: &Token, first: &Failed, story: &BoxedStory<'_>) {
+    let seed = token.seed;
     let traced = |input: &RunInput| {
         let input = RunInput { traces: true, ..input.clone() };
         isolated(|| quietly(|| run_story(&input, story)))
     };
     if first.is_slow_to_repeat() {
-        return test.report_without_trace(seed, first);
+        return test.report_without_trace(token, first);
     }
     let what = first.clone().what();
     let fails_alike =
@@ -190,25 +209,27 @@ fn check_input<S: Future<Output = ()>>(test: &Test, bytes: &[u8], story: impl Fn
     }
 }
 
-/// Runs `seeds` on `jobs` threads until one fails. Returns the lowest failing seed among those that
-/// ran, with its failure.
-fn first_failing(
+/// Runs `seeds` on `jobs` threads until one fails. Returns what they have tested, or the token and
+/// the failure of the lowest failing seed among those that ran.
+#[expect(clippy::result_large_err, reason = "a test gets one result")]
+fn run_seeds(
     test: &Test,
     seeds: &Range<u64>,
     jobs: usize,
     twice: Twice,
     story: &BoxedStory<'_>,
-) -> Option<(u64, Failed)> {
+) -> Result<Coverage, (Token, Failed)> {
     let failing = Mutex::new(Vec::new());
     let coverage = Mutex::new(Coverage::default());
     let done = AtomicU64::new(0);
-    let progress = Progress::new(seeds.end.saturating_sub(seeds.start));
+    let progress = Progress::new(count(seeds));
     pool::for_each(seeds.clone(), jobs, |seed| {
         let run = || quietly(|| run_story(&RunInput::of(seed), story));
         let outcome = run();
         test.log_hash(seed, outcome.hash);
         test.warn(seed, &outcome);
         lock(&coverage).add(&outcome);
+        let token = outcome.with_lowest_version(&Token::of(seed));
         let failed = outcome.failed.or_else(|| {
             let mut hash = outcome.hash;
             let mut again = twice.holds(seed - seeds.start).then(run)?;
@@ -224,14 +245,16 @@ fn first_failing(
         });
         progress.done(done.fetch_add(1, Ordering::Relaxed) + 1);
         let Some(failed) = failed else { return ControlFlow::Continue(()) };
-        lock(&failing).push((seed, failed));
+        lock(&failing).push((token, failed));
         ControlFlow::Break(())
     });
     progress.end();
-    if lock(&failing).is_empty() {
-        test.report_coverage(seeds, &lock(&coverage));
+
+    let lowest = lock(&failing).drain(..).min_by_key(|(token, _)| token.seed);
+    match lowest {
+        Some(failure) => Err(failure),
+        None => Ok(std::mem::take(&mut lock(&coverage))),
     }
-    lock(&failing).drain(..).min_by_key(|(seed, _)| *seed)
 }
 
 #[expect(clippy::disallowed_methods, reason = "how a test is run is its environment's to say")]

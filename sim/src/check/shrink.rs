@@ -24,6 +24,8 @@ const NEIGHBOURS: u64 = 4;
 /// The result of shrinking a failing run.
 pub(super) struct Shrunk {
     pub(super) input: RunInput,
+    /// The token of the run before shrinking.
+    pub(super) original: Token,
     /// Whether shrinking dropped or weakened the test's own faults without a passing seed as a
     /// control. The shrunk run may then fail only because the test relies on those faults.
     pub(super) may_prove_nothing: bool,
@@ -58,6 +60,7 @@ impl Needed {
 pub(super) fn shrink(input: &RunInput, story: &BoxedStory<'_>) -> Shrunk {
     let mut limit = TimeLimit::start();
     let outcome = run_story(input, story);
+    let original = outcome.with_lowest_version(&input.token);
     // A candidate counts only if it fails at the same assertion or oracle.
     let what = outcome.failed.map(Failed::what);
     let kept = outcome.faults.keys().map(|&number| KeptFault::all_of(number)).collect();
@@ -85,7 +88,7 @@ pub(super) fn shrink(input: &RunInput, story: &BoxedStory<'_>) -> Shrunk {
     let may_run = |best: &Minimised<RunInput, _>| best.runs < RUNS_MAX && limit.allows(best);
     let small = minimise_while(first, faults, may_run, fails).scenario;
     let may_prove_nothing = control.is_none() && named(&small.token) != named(&all.token);
-    Shrunk { input: small, may_prove_nothing, needed }
+    Shrunk { input: small, original, may_prove_nothing, needed }
 }
 
 /// Returns the kept faults of `token` that the test schedules itself, without those of a swarm.

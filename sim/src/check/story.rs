@@ -13,8 +13,9 @@ use chinwag::protocol::time::Instant;
 
 use super::hosts::no_host;
 use super::outcome::{Failed, SWARM_FIRST, StoryOutcome};
+use super::slow_seed;
 use super::starts::STARTS_WITHIN;
-use super::token::{Token, Without};
+use super::token::{Token, Version, Without};
 use super::world::{ClusterOrder, Look, World};
 use crate::base::choices::{Choices, Seeded};
 use crate::base::clock::nanos;
@@ -89,15 +90,18 @@ pub(super) fn run_story_with<F: Future<Output = ()>>(
     choices: Box<dyn Choices>,
     story: impl FnOnce(World) -> F,
 ) -> StoryOutcome {
-    system::simulated(input.token.seed, || run_in_new_world(input, choices, story))
+    let world = World::new(input.token.seed);
+    let _watch = slow_seed::watch(&world);
+    system::simulated(input.token.seed, || run_in(world, input, choices, story))
 }
 
-fn run_in_new_world<F: Future<Output = ()>>(
+#[expect(clippy::needless_pass_by_value, reason = "the world ends under the simulated clocks")]
+fn run_in<F: Future<Output = ()>>(
+    world: World,
     input: &RunInput,
     choices: Box<dyn Choices>,
     story: impl FnOnce(World) -> F,
 ) -> StoryOutcome {
-    let world = World::new(input.token.seed);
     let mut _ended_runtime = None;
     let mut tokio = None;
     let begun = caught(|| {
@@ -112,7 +116,10 @@ fn run_in_new_world<F: Future<Output = ()>>(
     });
     let (mut story, order) = match begun {
         Err(panic) => return failed_before(panic_of(&panic), panic.place),
-        Ok((_, Poll::Ready(()))) => return StoryOutcome::default(),
+        Ok((_, Poll::Ready(()))) => {
+            let demanded_points = world.orders(|orders| orders.demanded_points.clone());
+            return StoryOutcome { demanded_points, ..StoryOutcome::default() };
+        }
         Ok((story, Poll::Pending)) => (story, world.orders(|orders| orders.cluster.take())),
     };
     let Some(order) = order else {
@@ -480,7 +487,9 @@ impl<'a> StoryRun<'a> {
             self.numbers_in_cluster.insert(number, self.cluster.plan.faults.len());
             match is_of_swarm {
                 true => self.cluster.schedule_drawn(timed),
-                false if self.input.token.is_v2 => self.cluster.schedule_with_exact_loss(timed),
+                false if self.input.token.version >= Version::V2 => {
+                    self.cluster.schedule_with_exact_loss(timed)
+                }
                 false => self.cluster.schedule(timed),
             }
         }
@@ -509,6 +518,7 @@ impl<'a> StoryRun<'a> {
     }
 
     fn outcome(&mut self, failed: Option<Failed>) -> StoryOutcome {
+        self.cluster.log_activity();
         failed.iter().for_each(|failed| self.cluster.trace(None, || failed.violation.record()));
         if failed.is_none() {
             self.warn_of_future_faults(Mistake::AfterTheEnd);
@@ -537,6 +547,8 @@ impl<'a> StoryRun<'a> {
             warnings,
             terminations: self.cluster.terminations(),
             begun: std::mem::take(&mut self.cluster.chaos.begun),
+            points: self.cluster.engine.with(|state| std::mem::take(&mut state.points.reached)),
+            demanded_points: self.world.orders(|orders| orders.demanded_points.clone()),
         }
     }
 }

@@ -8,7 +8,8 @@ impl World {
     ///
     /// [`World::chaos`] then also draws the kinds from [`CutInSend`](crate::FaultKind::CutInSend)
     /// on, and has more seeds with few kinds or without restarts. A power cut can lose the data of
-    /// a [sync that has not returned](crate::disk#a-slow-sync).
+    /// a [sync that has not returned](crate::disk#a-slow-sync). When a release adds a kind, a
+    /// strict world gains it, but a saved replay token keeps its faults.
     ///
     /// These findings fail the seed, and are otherwise only warnings:
     ///
@@ -24,6 +25,9 @@ impl World {
     ///   grace period. It is excused by a fault in the last 30 s, a peer that is down or has
     ///   restarted in the last 10 s, or a node that is not ready. A broken connection that the
     ///   process still holds also excuses it, as does an earlier error of its disk.
+    ///   [Stalled tasks](crate::FaultKind::StalledTask) and
+    ///   [brief syncs](crate::FaultKind::SyncLatency) do not. Instead, none begins while a program
+    ///   terminates.
     ///
     /// # Panics
     /// After [`World::processes`], or another call that starts the hosts.

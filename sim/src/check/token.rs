@@ -143,25 +143,36 @@ pub(super) struct Token {
     pub(super) kept: Option<Vec<KeptFault>>,
     /// The sources of randomness that are switched off.
     pub(super) calm: Vec<Chance>,
-    /// Whether packet loss that the test schedules hits TCP segments with exactly the given odds.
-    /// It is false for shrunk tokens of releases up to 0.1.4, where such loss causes the longer
-    /// stream delays of a swarm (random fault plan).
-    pub(super) is_v2: bool,
+    pub(super) version: Version,
+}
+
+/// The rules by which a [`Token`] is turned into a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Version {
+    /// Packet loss that the test schedules causes the longer stream delays of a swarm, as in the
+    /// releases up to 0.1.4.
+    V1,
+    /// Such loss hits TCP segments with exactly the given odds. Chaos draws the kinds of 0.1.9. A
+    /// bare seed has this version.
+    V2,
+    /// Strict chaos also draws the kinds from `FaultAtPoint` on.
+    V3,
 }
 
 impl Token {
+    /// Returns the token of the whole run of `seed`.
     pub(super) const fn of(seed: u64) -> Self {
-        Self { seed, kept: None, calm: Vec::new(), is_v2: true }
+        Self { seed, kept: None, calm: Vec::new(), version: Version::V3 }
     }
 
-    /// Formats the token as `SEED`, `SEED.FAULTS` or `SEED.FAULTS.calm-KINDS`. The last two may
-    /// end in `.v2`.
+    /// Formats the token as `SEED`, `SEED.FAULTS` or `SEED.FAULTS.calm-KINDS`, and its version.
     pub(super) fn text(&self) -> String {
         let mut text = self.seed.to_string();
         let kept =
             self.kept.as_ref().map(|kept| kept.iter().map(KeptFault::text).collect::<Vec<_>>());
         match kept {
-            None if self.calm.is_empty() => return text,
+            None if self.calm.is_empty() && self.version < Version::V3 => return text,
+            None if self.calm.is_empty() => {}
             None => text += ".all",
             Some(kept) if kept.is_empty() => text += ".none",
             Some(kept) => text += &format!(".{}", kept.join("-")),
@@ -170,15 +181,21 @@ impl Token {
             text += ".calm";
             self.calm.iter().for_each(|kind| text += &format!("-{}", kind.name()));
         }
-        if self.is_v2 {
-            text += ".v2";
+        text + match self.version {
+            Version::V1 => "",
+            Version::V2 => ".v2",
+            Version::V3 => ".v3",
         }
-        text
     }
 
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let is_v2 = text.ends_with(".v2") || !text.contains('.');
-        let mut parts = text.strip_suffix(".v2").unwrap_or(text).split('.');
+        let (text, version) = match text.rsplit_once('.') {
+            None => (text, Version::V2),
+            Some((rest, "v2")) => (rest, Version::V2),
+            Some((rest, "v3")) => (rest, Version::V3),
+            Some(_) => (text, Version::V1),
+        };
+        let mut parts = text.split('.');
         let seed = parts.next()?.parse().ok()?;
         let kept = match parts.next() {
             None | Some("all") => None,
@@ -192,7 +209,7 @@ impl Token {
                 list.strip_prefix("calm-")?.split('-').map(named).collect::<Option<_>>()?
             }
         };
-        parts.next().is_none().then_some(Self { seed, kept, calm, is_v2 })
+        parts.next().is_none().then_some(Self { seed, kept, calm, version })
     }
 }
 
@@ -209,13 +226,20 @@ mod tests {
             ("42", None, vec![]),
             ("42.none", Some(vec![]), vec![]),
             ("42.4.v2", Some(vec![KeptFault::all_of(4)]), vec![]),
+            ("42.v3", None, vec![]),
+            ("42.4.calm-tasks.v3", Some(vec![KeptFault::all_of(4)]), vec![Chance::Tasks]),
             ("42.4", Some(vec![KeptFault::all_of(4)]), vec![]),
             ("42.0-3h2w0w12", Some(vec![KeptFault::all_of(0), half]), vec![]),
             ("42.all.calm-tasks", None, vec![Chance::Tasks]),
             ("42.none.calm-network-story", Some(vec![]), vec![Chance::Network, Chance::Story]),
         ];
         for (text, kept, calm) in texts {
-            let token = Token { seed: 42, kept, calm, is_v2: ["42", "42.4.v2"].contains(&text) };
+            let version = match text {
+                "42" | "42.4.v2" => Version::V2,
+                "42.v3" | "42.4.calm-tasks.v3" => Version::V3,
+                _ => Version::V1,
+            };
+            let token = Token { seed: 42, kept, calm, version };
             assert_eq!(token.text(), text);
             assert_eq!(Token::parse(text), Some(token));
         }
@@ -229,6 +253,7 @@ mod tests {
             "1.2h",
             "1.2w",
             "1.none.x",
+            "1.v4",
             "1.none.calm-x",
             "1.2.calm-tasks.4",
         ] {

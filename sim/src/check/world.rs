@@ -1,6 +1,6 @@
 //! [`World`]: the interface through which a test controls the simulator.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
@@ -17,7 +17,6 @@ use super::handles::Handles;
 use crate::base::choices::{Odds, Site};
 use crate::base::panics::raise;
 use crate::base::pool::lock;
-use crate::base::trace::record::RecordKind;
 use crate::fault::{Chaos, Concern, Mistake, Scheduled};
 use crate::network::Regions;
 use crate::node::{Boot, Configure, Hook, Inner, Obstacle, Startup, Virtual, VirtualTimer};
@@ -59,7 +58,6 @@ pub const fn millis(count: u64) -> Duration {
 /// | call | use it for |
 /// |---|---|
 /// | [`processes`](World::processes) | a whole program: its start, its shutdown and its restarts |
-/// | [`programs`](World::programs) | only a program's start-up code |
 /// | [`cluster`](World::cluster) | services, on nodes that the world builds |
 /// | [`cluster_of`](World::cluster_of) | the same with an async start, as extensions need |
 /// | [`cluster_with`](World::cluster_with) | `cluster` with other settings |
@@ -97,6 +95,7 @@ pub(super) struct Orders {
     pub(super) wants_tokio: bool,
     preempts_tasks: bool,
     pub(super) is_strict: bool,
+    pub(super) demanded_points: BTreeSet<String>,
     pub(super) warnings: Vec<(Concern, String)>,
     /// The DNS names that the test has defined before the hosts exist.
     pub(super) names: BTreeMap<String, Vec<u32>>,
@@ -259,6 +258,7 @@ impl World {
     /// }
     ///
     /// check(0..2, |world| async move {
+    ///     world.strict();
     ///     let boot = |node: Node| async move { node.add_extension(Name).await };
     ///     let (nodes, names) = world.cluster_of(3, boot).await;
     ///     assert_eq!(nodes.len(), 3);
@@ -409,6 +409,7 @@ impl World {
     /// use chinwag_sim::check::check;
     ///
     /// check(0..2, |world| async move {
+    ///     world.strict();
     ///     let nodes = world.cluster(3, |_: &Node| Ok::<(), AddServiceError>(())).await;
     ///     let seeds = nodes.iter().map(|node| node.advertised_addr().to_string());
     ///     let guest = Guest::builder(seeds).connect_on(world.runtime(0)).await;
@@ -417,7 +418,8 @@ impl World {
     /// });
     /// ```
     ///
-    /// Do not start a member on it, because the oracles would not know it. Use [`World::programs`].
+    /// Do not start a member on it, because the oracles would not know it. Use
+    /// [`World::processes`].
     ///
     /// [`Guest`]: chinwag::Guest
     ///
@@ -470,11 +472,12 @@ impl World {
     }
 
     /// Injects a few random faults within `time` from now (at least four seconds). **New stories
-    /// use [`World::chaos`]**, which finds more. This method keeps the faults of saved seeds.
+    /// use [`World::chaos`]**, which finds more. Only a swarm corrupts datagrams, wakes timers
+    /// early, offsets clocks for good, and restarts a node on another port.
     ///
-    /// They come from all families except the rare ones of `odd_swarm`. No node leaves, and no disk
-    /// fails. Each call of a run draws the same faults, and their number does not grow with `time`.
-    /// A second swarm before the next await replaces the first, with a warning.
+    /// The faults come from all families except the rare ones of `odd_swarm`. No node leaves, and
+    /// no disk fails. Each call of a run draws the same faults, and their number does not grow with
+    /// `time`. A second swarm before the next await replaces the first, with a warning.
     pub fn swarm(&self, time: Duration) {
         self.order_swarm(time, false);
     }
@@ -513,7 +516,7 @@ impl World {
     }
 
     /// Shuts down the node on host `index`, and returns when it has ended. The node does not
-    /// restart by itself. A [program](World::programs) ends too, even one without a node.
+    /// restart by itself. A [program](World::processes) ends too, even one without a node.
     ///
     /// # Panics
     /// The test fails if the node does not end within two seconds, or if the node or its extensions
@@ -533,14 +536,6 @@ impl World {
         runs_programs && self.orders(|orders| orders.shut_down.contains(&index))
     }
 
-    /// Writes a line into the trace and the timeline of a failing run. The check of determinism
-    /// does not compare these lines.
-    pub fn note(&self, text: &str) {
-        let mut state = self.engine().state();
-        let at = state.now;
-        state.trace.record(at, None, || RecordKind::Note { text: text.to_owned() });
-    }
-
     pub(super) fn warn(&self, mistake: Mistake, fault: impl Display, at: u64) {
         self.orders(|orders| {
             orders.warnings.push((Concern::Fault(mistake), mistake.warning(fault, at)));
@@ -552,7 +547,7 @@ impl World {
     }
 
     pub(super) fn engine(&self) -> &Arc<Inner> {
-        self.shared.engine.get().expect("`World::programs` or `World::cluster` comes first")
+        self.shared.engine.get().expect("`World::processes` or `World::cluster` comes first")
     }
 
     pub(super) fn orders<T>(&self, act: impl FnOnce(&mut Orders) -> T) -> T {
@@ -594,7 +589,7 @@ pub struct Calm {
 
 impl Calm {
     /// Waits until every healthy node has a correct view of all others, and every running
-    /// [program](World::programs) has returned from its start. The test fails if that takes longer
+    /// [program](World::processes) has returned from its start. The test fails if that takes longer
     /// than `time`.
     ///
     /// If a program has just exited with an error, a [strict](World::strict) world uses up to a

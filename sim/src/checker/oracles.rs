@@ -7,7 +7,7 @@ use super::deaths::{Deaths, Truth, seconds};
 use super::mutant::{Mutant, Mutation};
 use super::views::{Views, Word, index};
 use super::{Check, ensure};
-use crate::base::trace::Story;
+use crate::base::trace::{Story, Topic};
 
 /// The oracles (invariant checks) of one simulated cluster, with the injected defect, if any, and
 /// the last lines of the run's log. Times are nanoseconds of virtual time.
@@ -44,7 +44,12 @@ impl Oracles {
 
     /// Adds a line with the time `now` to the run's log, if a log is kept.
     pub(crate) fn note(&mut self, now: u64, line: impl FnOnce() -> String) {
-        self.story.record(|| format!("{:>12.6} {}", seconds(now), line()));
+        self.story.record(|| timed(now, &line()));
+    }
+
+    /// Adds a line about a program's activity to the run's log.
+    pub(crate) fn note_about(&mut self, topic: Topic, now: u64, line: &str) {
+        self.story.record_about(topic, timed(now, line));
     }
 
     /// Adds a line about an `event` of `node` to the run's log. It names members by their hosts.
@@ -130,4 +135,9 @@ fn describe(event: &Event, host: Option<u32>) -> String {
         Event::Forgotten(id) => format!("forgets the member with the id {id}"),
         other => format!("reports {other:?}"),
     }
+}
+
+/// Returns a line of the run's log: the time `now` in seconds, and the `message`.
+fn timed(now: u64, message: &str) -> String {
+    format!("{:>12.6} {message}", seconds(now))
 }

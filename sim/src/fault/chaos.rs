@@ -139,6 +139,19 @@ pub enum FaultKind {
     /// Opt-in: one byte of a synced file changes for good, without an error. In one run this
     /// happens only on one host, and once to each file.
     DamagedByte,
+    /// A [point](chinwag::point) is the cue for a kill, a power cut or a partition of its host or
+    /// another, as far as those kinds are allowed. Rare points get their share beside hot ones.
+    FaultAtPoint,
+    /// A host crashes within 3 s after an operation of its disk has failed. It needs
+    /// [`FaultKind::Kill`] or [`FaultKind::PowerOff`]. It may also cause that error, if
+    /// [`FaultKind::DiskError`] is allowed.
+    CrashAfterError,
+    /// Throughout the chaos, tasks stall for 1 to 128 ms at an awaited [point](chinwag::point), or
+    /// before they see the answer of a call. It needs [`FaultKind::Pause`].
+    StalledTask,
+    /// Throughout the chaos, each sync takes a random time of up to 32 ms. It needs
+    /// [`FaultKind::SlowDisk`].
+    SyncLatency,
 }
 
 impl FaultKind {
@@ -171,12 +184,39 @@ impl FaultKind {
             Self::DiskError,
             Self::AcceptError,
             Self::DamagedByte,
+            Self::FaultAtPoint,
+            Self::CrashAfterError,
+            Self::StalledTask,
+            Self::SyncLatency,
         ]
         .into_iter()
     }
 
     pub(crate) fn needs_strict(self) -> bool {
         self >= Self::CutInSend
+    }
+
+    /// Returns whether only a replay token of version 3 draws this kind.
+    pub(crate) fn needs_version_3(self) -> bool {
+        self >= Self::FaultAtPoint
+    }
+
+    /// Returns whether a fault of this kind is no incident, but part of a healthy host's life. It
+    /// lasts for the whole chaos, and excuses no failed shutdown.
+    pub(crate) const fn is_background(self) -> bool {
+        matches!(self, Self::StalledTask | Self::SyncLatency)
+    }
+
+    /// Returns whether the `allowed` kinds include an effect that this kind can have.
+    pub(crate) fn has_effect_among(self, allowed: &BTreeSet<Self>) -> bool {
+        let effects: &[Self] = match self {
+            Self::FaultAtPoint => &[Self::Kill, Self::PowerOff, Self::Partition],
+            Self::CrashAfterError => &[Self::Kill, Self::PowerOff],
+            Self::StalledTask => &[Self::Pause],
+            Self::SyncLatency => &[Self::SlowDisk],
+            _ => return true,
+        };
+        effects.iter().any(|effect| allowed.contains(effect))
     }
 }
 
@@ -211,4 +251,8 @@ pub(crate) enum Action {
     FailOperation,
     /// A byte changes. The random number `place` selects it.
     DamageByte { place: u64 },
+    /// Tasks stall at points and at answers.
+    StallTasks,
+    /// Slow syncs, each of which takes a random part of the fault's time.
+    VarySyncs,
 }

@@ -43,7 +43,7 @@ pub enum DiskFault {
     /// Reads and writes work. Up to three more syncs succeed, and then each one
     /// [fails](crate::disk#a-failed-sync).
     FailingSyncs,
-    /// Each sync takes this time, or returns when the fault ends. So with [`Duration::MAX`] the
+    /// Each sync takes this time, or returns when this fault ends. So with [`Duration::MAX`] the
     /// disk hangs. Reads and writes take no time, and syncs do not wait for each other. A sync
     /// blocks the whole process, unless it runs in [`Disk::unblock`](crate::disk::Disk::unblock).
     SlowSyncs(Duration),
@@ -129,6 +129,10 @@ impl Scheduled {
             (Action::CutConnection, _) => write!(f, "a connection of host {node} breaks"),
             (Action::FailOperation, _) => write!(f, "host {node} gets one error"),
             (Action::DamageByte { .. }, _) => write!(f, "host {node} has a damaged byte"),
+            (Action::StallTasks, _) => write!(f, "host {node} stalls tasks"),
+            (Action::VarySyncs, Some(HostFault::Disk(DiskFault::SlowSyncs(time)))) => {
+                write!(f, "host {node} has syncs that take up to {:?}", rounded(time))
+            }
             (_, Some(of_host)) => write!(f, "host {node} {of_host}"),
             _ => write!(f, "{}", self.timed.fault),
         }

@@ -30,7 +30,7 @@ pub(crate) use mistakes::{Concern, Mistake};
 pub use odd::{Addresses, Answers, ODD_FAMILIES};
 pub(crate) use odd::{Impostor, Return};
 pub use quality::{HALF_OPEN_FOR, QUEUE_MAX, Quality};
-pub(crate) use trigger::{Cue, Trigger};
+pub(crate) use trigger::{AtPoint, Cue, Trigger};
 pub use watched::watched_by;
 pub(crate) use weaker::weaker;
 

@@ -17,6 +17,19 @@ pub(crate) struct Trigger {
     pub(crate) sent_percent: usize,
     /// The end of the chaos.
     pub(crate) before: u64,
+    /// The further condition of a [`Cue::Point`].
+    pub(crate) at_point: AtPoint,
+}
+
+/// The part of a [`Trigger`] that concerns points.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct AtPoint {
+    /// A random number that selects the points which count as cues.
+    pub(crate) salt: u64,
+    /// Whether the fault crashes the process that has reached the point.
+    pub(crate) is_fatal: bool,
+    /// The point that has fired the trigger.
+    pub(crate) name: Option<&'static str>,
 }
 
 /// An act of a process for which a trigger can wait. Most sends are heartbeats, so the rarer sorts
@@ -43,6 +56,10 @@ pub(crate) enum Cue {
     End,
     /// The process's node declares a member dead.
     DeclaredDeath,
+    /// The program reaches a [point](chinwag::point).
+    Point,
+    /// An operation of the disk fails.
+    DiskFailure,
 }
 
 /// Formats the trigger as a phrase that follows its fault, such as `in a read of its disk`.
@@ -62,6 +79,11 @@ impl fmt::Display for Trigger {
             Cue::Start => write!(f, "soon after host {host} starts"),
             Cue::End => write!(f, "soon after the process of host {host} ends"),
             Cue::DeclaredDeath => write!(f, "soon after host {host} declares a member dead"),
+            Cue::Point => match self.at_point.name {
+                Some(name) => write!(f, "as host {host} reaches {name:?}"),
+                None => write!(f, "as host {host} reaches a point"),
+            },
+            Cue::DiskFailure => f.write_str("soon after an error of its disk"),
         }
     }
 }

@@ -127,9 +127,9 @@ impl Bridge {
                 self.failure = Some(TokioFailure::Blocked { host });
             }
         }
-        // Ignore a panic after a power cut: a real process would not have run that far.
+        // Ignore a panic after a crash: a real process would not have run that far.
         if let Some(panic) = event_loop.take_panic()
-            && !host.is_some_and(|host| world.state().has_lost_power(host))
+            && !host.is_some_and(|host| world.state().has_crashed(host))
         {
             self.failure.get_or_insert(TokioFailure::Panic { host, panic });
         }

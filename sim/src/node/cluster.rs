@@ -29,6 +29,7 @@ use self::chaos::ChaosState;
 pub(crate) use self::obstacles::Obstacle;
 use self::supervision::Supervised;
 pub(crate) use self::supervision::Terminations;
+use super::activity::Activity;
 #[cfg(feature = "lab")]
 use super::clear::Clear;
 use super::engine::{Engine, EngineStep};
@@ -179,7 +180,7 @@ pub(crate) struct Cluster {
     /// The numbers of the faults that a test's swarm or chaos has picked at random.
     drawn: BTreeSet<usize>,
     pub(crate) chaos: ChaosState,
-    /// The true time at which a fault last ended, in nanoseconds. Leaves do not count.
+    /// The true time at which a fault last ended, in nanoseconds. Only incidents count.
     fault_ended_at: u64,
     /// The true time of the last `calm`, unless the story has stopped a process since then.
     calm_at: Option<u64>,
@@ -280,6 +281,7 @@ impl Cluster {
 
     /// Executes all steps that are due: process starts, and the begin, flap or end of faults.
     pub(crate) fn take_steps(&mut self) -> Check {
+        self.log_activity();
         loop {
             let step = self.engine.inner().state().steps.pop_front();
             let Some(step) = step else { return Ok(()) };
@@ -331,6 +333,17 @@ impl Cluster {
         self.oracles.note(self.engine.now(), line);
     }
 
+    /// Moves the lines about the programs' latest activity into the run's log.
+    pub(crate) fn log_activity(&mut self) {
+        if !self.setup.traces {
+            return;
+        }
+        let activity = std::mem::take(&mut self.engine.inner().state().activity);
+        for Activity { at, topic, text } in activity {
+            self.oracles.note_about(topic, at, &text);
+        }
+    }
+
     /// Writes a record of `host` into the trace, if one is kept.
     pub(crate) fn trace(&self, host: impl Into<Option<u32>>, what: impl FnOnce() -> RecordKind) {
         self.engine.with(|state| state.record(host, what));
@@ -347,6 +360,7 @@ impl Cluster {
         self.trace(host, || RecordKind::Stop { why: why.into() });
         self.has_new_nodes = true;
         self.sites[host as usize].process = None;
+        self.update_can_crash(host);
         self.seed_spare_hosts();
     }
 
@@ -590,7 +604,7 @@ impl Cluster {
             return;
         }
         let fault = self.plan.faults[number].fault.clone();
-        if !fault.is_operation() {
+        if self.is_incident(number) {
             self.fault_ended_at = self.engine.now();
         }
         self.end_action(number);

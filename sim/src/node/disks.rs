@@ -1,11 +1,13 @@
 //! Simulated disks of hosts: access by processes, latency, and faults.
 
+mod slow_syncs;
 mod syncs;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::time::Duration;
 
+use self::slow_syncs::SlowSyncs;
+pub(super) use self::slow_syncs::SyncTime;
 use self::syncs::PendingSyncs;
 use super::moment::Moment;
 use super::state::{State, Step};
@@ -22,8 +24,6 @@ const ROOM_MAX: u32 = 64;
 const GOOD_SYNCS_MAX: u32 = 3;
 /// The most writes and syncs that succeed between arming a power cut and the cut itself.
 const FUSE_MAX: u32 = 15;
-/// The longest time of a slow sync. It outlasts any test, and sums of it do not overflow.
-const SYNC_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// The kind of a disk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,10 +60,7 @@ pub(crate) struct HostDisk {
     blocks_until: u64,
     /// The number of running `Disk::unblock` calls. Operations inside them do not block the thread.
     pub(crate) unblocked: u32,
-    /// The nanoseconds that the slow syncs of the running `Disk::unblock` call have taken.
-    pub(crate) sync_time: u64,
-    /// The timers with which `Disk::unblock` calls have waited for slow syncs.
-    pub(crate) sync_timers: Vec<u64>,
+    slow_syncs: SlowSyncs,
     fuse: Fuse,
     /// The number of syncs that will still succeed under [`DiskFault::FailingSyncs`].
     good_syncs: u32,
@@ -81,15 +78,6 @@ impl HostDisk {
 
     fn has(&self, fault: DiskFault) -> bool {
         self.faults.values().any(|begun| *begun == fault)
-    }
-
-    /// Returns the nanoseconds that each sync takes, if syncs are slow.
-    fn time_per_sync(&self) -> Option<u64> {
-        let slow = self.faults.values().filter_map(|fault| match fault {
-            DiskFault::SlowSyncs(time) => Some(nanos(SYNC_TIME_MAX.min(*time))),
-            _ => None,
-        });
-        slow.max()
     }
 
     /// Returns whether an active fault makes this operation fail. A sync uses up one `good_syncs`.
@@ -129,14 +117,15 @@ impl State {
         act: impl FnOnce(&mut Files) -> io::Result<T>,
     ) -> io::Result<T> {
         let dead = || io::Error::other("the process that uses the simulated disk has crashed");
-        if self.is_discarding || self.host_state(host).process != process {
+        let host_state = &self.host_states[host as usize];
+        if self.is_discarding || host_state.process != process || host_state.has_crashed_at_point {
             return Err(dead());
         }
         if !matches!(access, Access::Open | Access::Read) {
             self.host_state(host).disk.written_at = Some(self.now);
             self.burn_fuse(host);
         }
-        if self.has_lost_power(host) {
+        if self.has_crashed(host) {
             return Err(dead());
         }
         self.wait_for_disk(host);
@@ -148,19 +137,27 @@ impl State {
         let fails_once = is_of_process && self.cue(host, access.cue()).is_some();
         let disk = &mut self.host_state(host).disk;
         if fails_once || disk.fails(access) {
-            disk.has_failed = true;
             if let Access::Sync(Some(id)) = access {
                 disk.files.fail_sync(id);
             }
+            self.record_disk_failure(host, is_of_process);
             return Err(io::Error::other("the simulated disk fails"));
         }
         if self.is_strict && matches!(access, Access::Sync(_)) {
             self.begin_sync(host);
         }
-        let disk = &mut self.host_state(host).disk;
-        let result = act(&mut disk.files);
-        disk.has_failed |= result.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::StorageFull);
+        let result = act(&mut self.host_state(host).disk.files);
+        if result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull) {
+            self.record_disk_failure(host, is_of_process);
+        }
         result
+    }
+
+    fn record_disk_failure(&mut self, host: u32, is_of_process: bool) {
+        self.host_state(host).disk.has_failed = true;
+        if is_of_process {
+            self.cue(host, Cue::DiskFailure);
+        }
     }
 
     /// Keeps the sync that `host` begins now at risk until it returns.
@@ -169,7 +166,7 @@ impl State {
         let disk = &mut self.host_state(host).disk;
         let is_unblocked = disk.unblocked > 0;
         let returns_at = if is_unblocked {
-            disk.idle_at.max(now).saturating_add(disk.sync_time)
+            disk.idle_at.max(now).saturating_add(disk.slow_syncs.time_of_running_job())
         } else {
             disk.blocks_until
         };
@@ -188,15 +185,10 @@ impl State {
         }
     }
 
-    /// Returns whether `host` has lost power during the current poll.
-    pub(super) fn has_lost_power(&mut self, host: u32) -> bool {
-        self.host_state(host).disk.has_lost_power()
-    }
-
     /// Returns whether a real process would still be stuck in a disk operation: the disk is slow,
-    /// or the power is off. The task's stream writes must wait meanwhile.
+    /// or the process has crashed. The task's stream writes must wait meanwhile.
     pub(crate) fn is_in_disk(&mut self, host: u32) -> bool {
-        self.has_lost_power(host) || self.now < self.host_state(host).disk.blocks_until
+        self.has_crashed(host) || self.now < self.host_state(host).disk.blocks_until
     }
 
     /// Arms a power cut: fault number `crash` happens at a random one of the next writes of `host`.
@@ -232,32 +224,19 @@ impl State {
             let count = self.choose(Site::Disk, host, 0, Odds::up_to(GOOD_SYNCS_MAX));
             self.host_state(host).disk.good_syncs = count;
         }
+        if let DiskFault::SlowSyncs(time) = fault {
+            self.begin_slow_syncs(host, number, SyncTime::Exactly(time));
+        }
         self.host_state(host).disk.faults.insert(number, fault);
     }
 
     pub(super) fn end_disk_fault(&mut self, host: u32, number: usize) {
         let disk = &mut self.host_state(host).disk;
-        let ended = disk.faults.remove(&number);
+        disk.faults.remove(&number);
         if !disk.has(DiskFault::Full) {
             disk.files.set_room(None);
         }
-        if matches!(ended, Some(DiskFault::SlowSyncs(_))) && disk.time_per_sync().is_none() {
-            self.finish_syncs(host);
-        }
-    }
-
-    /// Lets the slow syncs of `host` return now.
-    fn finish_syncs(&mut self, host: u32) {
-        let now = self.now;
-        let host_state = self.host_state(host);
-        host_state.disk.pending_syncs.finish();
-        if host_state.disk.blocks_until > now {
-            host_state.disk.blocks_until = now;
-            host_state.stalled_until = now;
-        }
-        for timer in std::mem::take(&mut host_state.disk.sync_timers) {
-            self.expire_timer(timer);
-        }
+        self.end_slow_syncs(host, number);
     }
 
     /// Closes all files of `host` after its process has died. If `cuts_power` is set, also loses a
@@ -266,6 +245,7 @@ impl State {
         let disk = &mut self.host_states[host as usize].disk;
         disk.idle_at = 0;
         disk.blocks_until = 0;
+        disk.slow_syncs.forget_process();
         disk.fuse = Fuse::None;
         disk.has_failed = false;
         if let Some(earlier) = disk.pending_syncs.interrupt(self.now)
@@ -296,20 +276,6 @@ impl State {
             Fuse::Lit { crash, writes } => *fuse = Fuse::Lit { crash, writes: writes - 1 },
             Fuse::None | Fuse::Blown => {}
         }
-    }
-
-    /// Adds the time of one sync, if syncs are slow. It blocks as in [`State::wait_for_disk`].
-    fn wait_for_sync(&mut self, host: u32) {
-        let now = self.now;
-        let disk = &mut self.host_state(host).disk;
-        let Some(time) = disk.time_per_sync() else { return };
-        if disk.unblocked > 0 {
-            disk.sync_time = disk.sync_time.saturating_add(time);
-            return;
-        }
-        disk.blocks_until = disk.blocks_until.max(now).saturating_add(time);
-        let time = disk.blocks_until - now;
-        self.stall(host, time);
     }
 
     /// Adds the latency of one operation, if the disk is slow. It blocks the thread of the process,

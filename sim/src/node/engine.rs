@@ -10,6 +10,7 @@ use chinwag::__private::simulated;
 use chinwag::Runtime;
 
 use super::bridge::{Bridge, Entry, EventLoop, TokioFailure};
+use super::observer::Scope;
 use super::program::ProgramProcess;
 use super::runtime::Virtual;
 use super::spin::SPINS_AFTER;
@@ -204,8 +205,8 @@ impl Engine {
         });
         if simulated::take_caught_panic() {
             let mut state = self.inner.state();
-            // Ignore a panic after a power cut: a real process would not have run that far.
-            if !state.host_states.iter().any(|it| it.disk.has_lost_power()) {
+            // Ignore a panic after a crash: a real process would not have run that far.
+            if !(0..).take(state.host_states.len()).any(|host| state.has_crashed(host)) {
                 state.caught_panic = panics::last().map(|panic| (host, panic));
             }
         }
@@ -216,7 +217,7 @@ impl Engine {
     pub(crate) fn enter_dead<T>(&self, host: Option<u32>, work: impl FnOnce() -> T) -> T {
         system::enter(host, || self.inner.state().now_of(host));
         let moment = self.inner.state().moment(host);
-        moment.enter(work)
+        Scope::new(&self.inner, host).enter(|| moment.enter(work))
     }
 
     /// Returns whether a task or the test is woken, or a task was spawned since the last call.
@@ -313,9 +314,9 @@ impl Engine {
         discard(running.future);
         let mut state = self.inner.state();
         state.tasks.end(id);
-        // Ignore a panic after a power cut: a real process would not have run that far.
+        // Ignore a panic after a crash: a real process would not have run that far.
         if let Err(panic) = polled
-            && !state.has_lost_power(host)
+            && !state.has_crashed(host)
         {
             state.panics.push((host, message(&*panic)));
         }

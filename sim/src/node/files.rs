@@ -104,18 +104,19 @@ impl Files {
         Ok(())
     }
 
-    pub(crate) fn contents(&self, id: FileId) -> &[u8] {
-        self.files[&id].contents.image().bytes()
+    pub(crate) fn contents(&self, id: FileId) -> Vec<u8> {
+        self.files[&id].contents.image().to_vec()
+    }
+
+    /// Returns the length of a file, in bytes.
+    pub(crate) fn len(&self, id: FileId) -> u64 {
+        self.files[&id].contents.image().len() as u64
     }
 
     /// Reads from offset `at` into `buf`, up to the end of the file. Returns the number of bytes
     /// read.
     pub(crate) fn read(&self, id: FileId, at: u64, buf: &mut [u8]) -> usize {
-        let rest = usize::try_from(at).ok().and_then(|at| self.contents(id).get(at..));
-        let rest = rest.unwrap_or_default();
-        let len = rest.len().min(buf.len());
-        buf[..len].copy_from_slice(&rest[..len]);
-        len
+        self.files[&id].contents.image().read(usize::try_from(at).unwrap_or(usize::MAX), buf)
     }
 
     /// Writes as much of `buf` at offset `at` as the disk has space for, and returns that length.

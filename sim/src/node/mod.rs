@@ -21,6 +21,10 @@
 //!   files       the files of a disk, and their damage in a power cut
 //!   disks       disk access, latency and faults
 //!   triggers    faults that wait for an act of a process
+//!   observer    the hook through which programs report points and calls
+//!   points      the counts of points, and the faults that they fire
+//!   stalls      delays of single tasks
+//!   activity    the program's lines in the report of a failure
 //!   spin        the search for a task that never waits
 //!   moment      seed, host and time for log lines
 //!   faults      faults of hosts and of the network
@@ -51,6 +55,7 @@
 //! | `shutdown`, `leaks` | nodes end within 2 s, without leaking tasks or sockets |
 
 // This module belongs to the `search` layer. It is declared here only for its public path.
+mod activity;
 #[cfg(feature = "lab")]
 #[path = "../search/at_node_level.rs"]
 mod at_node_level;
@@ -67,10 +72,13 @@ pub(crate) mod files;
 pub(crate) mod ledger;
 mod moment;
 mod names;
+mod observer;
+mod points;
 mod program;
 mod runtime;
 mod signals;
 mod spin;
+mod stalls;
 mod state;
 mod supervisor;
 mod tasks;

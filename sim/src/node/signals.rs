@@ -26,6 +26,12 @@ impl State {
         }
     }
 
+    /// Returns whether some process has been asked to terminate, and has not ended. Background
+    /// faults rest meanwhile, because they must not be the reason why a shutdown fails.
+    pub(super) fn is_any_terminating(&self) -> bool {
+        self.host_states.iter().any(|host_state| host_state.signals.must_terminate)
+    }
+
     pub(super) fn ask_to_terminate(&mut self, host: u32) {
         let signals = &mut self.host_state(host).signals;
         signals.must_terminate = true;

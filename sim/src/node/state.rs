@@ -12,9 +12,12 @@ use chinwag::protocol::rng::mix;
 use chinwag::protocol::time::{Instant, Now};
 use chinwag::runtime::BoxFuture;
 
+use super::activity::Activity;
 use super::disks::HostDisk;
 use super::moment::Moment;
+use super::points::Points;
 use super::signals::Signals;
+use super::stalls::Stalls;
 use super::tasks::{PICKED_FROM_MAX, Running, Tasks, Wakeups, Woken};
 use super::tcp::{Conn, Listening};
 use super::triggers::Triggers;
@@ -116,8 +119,16 @@ pub(crate) struct HostState {
     /// The true time, in nanoseconds, at which the latest uninterrupted stall began.
     pub(crate) stalled_since: u64,
     pub(crate) disk: HostDisk,
-    /// Whether a send has fired a trigger in the current poll. Later sends wait for its fault.
+    pub(super) stalls: Stalls,
+    /// Whether a send or a point has fired a trigger in the current poll. Later sends wait for its
+    /// fault.
     pub(super) is_send_interrupted: bool,
+    /// Whether the host runs a process that a fault can crash. A node that the world builds is
+    /// spared during its start.
+    pub(super) can_crash: bool,
+    /// Whether a point has fired the crash of the process in the current poll. The task runs until
+    /// it yields, but nothing that it sends or writes has an effect.
+    pub(super) has_crashed_at_point: bool,
     /// Datagrams queued while the host's I/O is blocked, as `(source, destination, payload)`.
     /// `unsent_len` is the sum of their bytes.
     pub(crate) unsent: Vec<(SocketAddr, SocketAddr, Vec<u8>)>,
@@ -199,6 +210,8 @@ pub(crate) struct State {
     /// The nanoseconds by which [`State::creep`] has advanced time since no task was ready.
     pub(super) busy_for: u64,
     pub(super) triggers: Triggers,
+    pub(crate) points: Points,
+    pub(super) activity: Vec<Activity>,
     /// Whether the story has called `World::strict`.
     pub(crate) is_strict: bool,
     pub(super) uses_tokio: bool,
@@ -250,6 +263,8 @@ impl State {
             polled_last: None,
             busy_for: 0,
             triggers: Triggers::default(),
+            points: Points::default(),
+            activity: Vec::new(),
             is_strict: false,
             uses_tokio: false,
             preempts_tasks: false,
@@ -413,8 +428,13 @@ impl State {
 
     /// Makes the timer `id` expire now, and wakes its task.
     pub(super) fn expire_timer(&mut self, id: u64) {
+        self.expire_timer_by(id, Instant::ZERO);
+    }
+
+    /// Makes the timer `id` expire at `deadline`, unless it does so earlier.
+    pub(super) fn expire_timer_by(&mut self, id: u64, deadline: Instant) {
         if let Some(timing) = self.timers.get_mut(&id) {
-            timing.deadline = Instant::ZERO;
+            timing.deadline = deadline.min(timing.deadline);
             self.queue_timer(id);
         }
     }
@@ -522,6 +542,12 @@ impl State {
 
     // ---- processes ----
 
+    /// Returns whether `host` has crashed during the current poll, in a write or at a point.
+    pub(super) fn has_crashed(&self, host: u32) -> bool {
+        let host_state = &self.host_states[host as usize];
+        host_state.has_crashed_at_point || host_state.disk.has_lost_power()
+    }
+
     /// Ends the process of `host`, with its tasks and sockets. With `sends_reset`, the host closes
     /// its connections. Otherwise it loses power, and peers only notice when they send after it is
     /// up again.
@@ -532,6 +558,8 @@ impl State {
         host_state.is_shared = false;
         host_state.is_up = false;
         host_state.is_off = !sends_reset;
+        host_state.can_crash = false;
+        host_state.has_crashed_at_point = false;
         host_state.stalled_until = 0;
         host_state.unsent.clear();
         host_state.unsent_len = 0;

@@ -219,6 +219,9 @@ impl State {
     /// Begins to open a connection from `host` to `to`, and returns the connection's id. Fails if
     /// the host has no free descriptor or port.
     pub(super) fn dial(&mut self, host: u32, to: SocketAddr) -> io::Result<u64> {
+        if self.host_state(host).has_crashed_at_point {
+            return Err(NotConnected.into());
+        }
         self.network.descriptor(host)?;
         let book = &self.network.addresses;
         let own = if to.ip().is_loopback() {
@@ -421,6 +424,9 @@ impl State {
 
     /// Closes the sending direction of `end`, as `shutdown` does. The end can still read.
     pub(super) fn close_end(&mut self, id: u64, end: usize) -> io::Result<()> {
+        if self.is_left_to_crash(id, end) {
+            return Err(NotConnected.into());
+        }
         let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
         if let Some(error) = conn.ends[end].error {
             return Err(error.into());
@@ -434,6 +440,9 @@ impl State {
     /// Closes `end` completely. As a kernel does, resets the connection if it has unread input or
     /// was never accepted, and abandons a dial.
     pub(super) fn drop_end(&mut self, id: u64, end: usize) {
+        if self.is_left_to_crash(id, end) {
+            return;
+        }
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let phase = std::mem::replace(&mut conn.ends[end].phase, Phase::Gone);
         if phase == Phase::Gone {

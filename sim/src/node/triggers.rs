@@ -11,6 +11,8 @@ pub(super) struct Triggers {
     armed: BTreeMap<(u32, Cue), (usize, Trigger)>,
     /// The connection and its end whose send has fired each fault.
     pub(super) sends: BTreeMap<usize, (u64, usize)>,
+    /// The point that has fired each fault.
+    pub(super) points: BTreeMap<usize, &'static str>,
 }
 
 impl Triggers {
@@ -18,6 +20,11 @@ impl Triggers {
     /// the faults for a rare operation do not pile up.
     pub(super) fn arm(&mut self, number: usize, trigger: Trigger) {
         self.armed.insert((trigger.host, trigger.cue), (number, trigger));
+    }
+
+    /// Returns the trigger that waits for this `cue` of `host`.
+    pub(super) fn armed(&self, host: u32, cue: Cue) -> Option<Trigger> {
+        self.armed.get(&(host, cue)).map(|(_, trigger)| *trigger)
     }
 
     pub(super) fn disarm_all(&mut self) {

@@ -105,6 +105,9 @@ impl State {
         bytes: &[u8],
         to: SocketAddr,
     ) -> Poll<io::Result<()>> {
+        if self.host_state(host).has_crashed_at_point {
+            return Poll::Ready(Ok(()));
+        }
         let is_blocked = self.host_state(host).conditions.is_blocked();
         let is_full = self.host_state(host).unsent_len + bytes.len() > INBOX_LEN_MAX;
         let udp = self.udp.get_mut(&(host, port)).ok_or(NotConnected)?;

@@ -62,7 +62,7 @@ async fn story(world: World, bug: Option<Bug>) {
     world.name("db", [DATABASE]);
     world.name("cron", 1..4);
     world.spare_hosts(1);
-    let time = if world.seed() % 100 >= 80 { secs(300) } else { secs(40) };
+    let time = if world.seed() % 100 >= 90 { secs(300) } else { secs(40) };
     world.chaos(Chaos::lasting(time).with(FaultKind::all()));
     let ledger = Ledger::default();
     let own_ledger = ledger.clone();

@@ -1,5 +1,7 @@
 //! The simulator itself: its reports, faults, searches and oracles.
 
+#[cfg(tokio_unstable)]
+mod catalog;
 mod chaos;
 mod check;
 #[cfg(tokio_unstable)]
@@ -11,6 +13,8 @@ mod mistakes;
 mod mutants;
 mod network;
 mod node;
+#[cfg(tokio_unstable)]
+mod points;
 mod protocol;
 mod register;
 mod starts;

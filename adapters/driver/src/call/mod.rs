@@ -7,6 +7,7 @@ pub(crate) mod client;
 pub(crate) mod fan_out;
 pub(crate) mod group;
 pub(crate) mod nested;
+mod observed;
 mod one_way;
 pub(crate) mod options;
 mod refusal;

@@ -14,6 +14,8 @@ use chinwag_core::select::Outstanding;
 use chinwag_core::time::{Instant, Now};
 
 use crate::base::limits::CALL_ATTEMPTS_MAX;
+use crate::base::observer::{self, Observer};
+use crate::call::observed::CallName;
 use crate::call::source::Source;
 use crate::call::target::{Local, OutboundRequest, Streams, Target};
 use crate::link::call::Call;
@@ -34,6 +36,8 @@ pub(crate) struct Sending<'a> {
     /// The current time and the method's meter, if the caller has just read them.
     known: Option<(Now, &'a Meter)>,
     stage: Stage<'a>,
+    /// Whether the simulator is not asked about this call, because it is part of another.
+    is_inner: bool,
 }
 
 enum Stage<'a> {
@@ -47,7 +51,7 @@ enum Stage<'a> {
 impl<'a> Sending<'a> {
     #[inline]
     pub(super) fn new(target: &'a Target, source: Source<'a>, waiting: WhileWaiting<'a>) -> Self {
-        Self { target, known: None, stage: Stage::New(Some((source, waiting))) }
+        Self { target, known: None, stage: Stage::New(Some((source, waiting))), is_inner: false }
     }
 
     /// Saves the call from reading the clock and looking up its `meter`. Poll it at once.
@@ -62,6 +66,12 @@ impl<'a> Sending<'a> {
         source: Source<'a>,
         waiting: WhileWaiting<'a>,
     ) -> Poll<Outcome> {
+        if let Some(observer) = observer::installed()
+            && !self.is_inner
+            && observer.follows_calls()
+        {
+            return self.go_on_observed(cx, observer, source, waiting);
+        }
         if self.target.holds_back_calls() {
             return self.go_on_when_admitted(cx, source, waiting);
         }
@@ -93,6 +103,20 @@ impl<'a> Sending<'a> {
     }
 
     #[cold]
+    fn go_on_observed(
+        &mut self,
+        cx: &mut Context<'_>,
+        observer: &'static dyn Observer,
+        source: Source<'a>,
+        waiting: WhileWaiting<'a>,
+    ) -> Poll<Outcome> {
+        let name = CallName::new(source.request(), Some(self.target.peer));
+        let call =
+            Self { known: self.known, is_inner: true, ..Self::new(self.target, source, waiting) };
+        self.go_on(cx, name.observe(observer, call))
+    }
+
+    #[cold]
     fn go_on_when_admitted(
         &mut self,
         cx: &mut Context<'_>,
@@ -102,7 +126,7 @@ impl<'a> Sending<'a> {
         let target = self.target;
         self.go_on(cx, async move {
             target.await_admission(Target::holds_back_calls).await?;
-            Sending::new(target, source, waiting).await
+            Sending { is_inner: true, ..Sending::new(target, source, waiting) }.await
         })
     }
 

@@ -16,6 +16,7 @@ use crate::base::runtime::BoxFuture;
 use crate::base::sync::lock;
 use crate::call::balanced::Asked;
 use crate::call::client::{Reply, receive};
+use crate::call::observed::CallName;
 use crate::call::options::Timeout;
 use crate::call::target::{OutboundRequest, Streams, Target};
 use crate::link::call::Call;
@@ -233,6 +234,7 @@ fn is_refusal(status: &Status) -> bool {
 struct Pending {
     shared: SharedRef,
     call: Peer,
+    name: CallName,
     meter: Arc<Meter>,
     begun: Instant,
     entered: Option<Entered>,
@@ -257,6 +259,9 @@ impl Pending {
             Peer::Remote(call) => Pin::new(call).poll(cx),
             Peer::Local(call) => call.poll_ended(cx),
         });
+        if let Err(status) = &response.result {
+            self.name.report_failure(status);
+        }
         self.ended(at, &response);
         Poll::Ready(response)
     }
@@ -326,9 +331,11 @@ fn begin(
     };
     let asked = Asked { member: target.peer, service: request.service, method: request.method };
     let asked = target.is_balanced.then_some(asked);
+    let name = CallName::new(&request, Some(target.peer));
     let (call, end, outstanding) = match opened {
         Ok(opened) => opened,
         Err(status) => {
+            name.report_failure(&status);
             if let Some(asked) = asked {
                 asked.note(shared, Some(&status));
             }
@@ -343,6 +350,7 @@ fn begin(
     let answer = Pending {
         shared: shared.clone(),
         call,
+        name,
         meter: meter.clone(),
         begun: measured.go_on(),
         entered,

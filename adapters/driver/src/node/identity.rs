@@ -19,7 +19,7 @@ pub struct Identity {
 impl Identity {
     /// Names a node after its host. In Kubernetes that is the name of the pod, unless the pod uses
     /// the host's network. Two nodes on one host need other names. In the simulator's
-    /// `World::programs`, host 3 has the name `node3`.
+    /// `World::processes`, host 3 has the name `node3`.
     ///
     /// ```
     /// use chinwag_tokio::{Identity, Node};

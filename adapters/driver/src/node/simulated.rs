@@ -13,6 +13,7 @@ use crate::base::watch::Watch;
 use crate::node::builder::Builder;
 use crate::node::handle::Node;
 
+pub use crate::base::observer::{Observer, Stall, install_observer};
 pub use crate::message::answer::{record_caught_panic, take_caught_panic};
 
 thread_local! {

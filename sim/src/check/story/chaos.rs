@@ -3,6 +3,7 @@
 use super::StoryRun;
 use crate::check::hosts::no_host;
 use crate::check::outcome::SWARM_FIRST;
+use crate::check::token::Version;
 use crate::checker::{Check, Violation, ensure};
 use crate::fault::{Action, Chaos, Concern, FaultKind, Scheduled, swarm};
 
@@ -15,6 +16,7 @@ impl StoryRun<'_> {
             if !self.is_strict() {
                 self.remove_strict_kinds(&mut chaos);
             }
+            self.remove_impossible_kinds(&mut chaos)?;
             for kind in &chaos.kinds {
                 self.cluster.chaos.begun.entry(*kind).or_default();
             }
@@ -45,6 +47,20 @@ impl StoryRun<'_> {
         }
     }
 
+    /// Removes the kinds whose effects the story has left out, and those that the token predates.
+    fn remove_impossible_kinds(&self, chaos: &mut Chaos) -> Check {
+        let allowed = chaos.kinds.clone();
+        chaos.kinds.retain(|kind| kind.has_effect_among(&allowed));
+        ensure(allowed.is_empty() || !chaos.kinds.is_empty(), "test", || {
+            format!("a chaos has only {allowed:?}, without the kinds that their rustdoc asks for")
+        })?;
+
+        if self.input.token.version < Version::V3 {
+            chaos.kinds.retain(|kind| !kind.needs_version_3());
+        }
+        Ok(())
+    }
+
     fn draw_plan(&mut self, chaos: &Chaos) -> Result<Vec<Scheduled>, Violation> {
         let hosts = self.cluster.hosts_for(chaos);
         for &host in &chaos.exempt {
@@ -71,6 +87,7 @@ impl StoryRun<'_> {
         if self.held_faults.is_empty() || self.world.orders(|orders| orders.is_forming) {
             return;
         }
+        self.cluster.engine.with(|state| state.points.reached_in_chaos.clear());
         let now = self.cluster.engine.now();
         for fault in std::mem::take(&mut self.held_faults) {
             self.add(fault.delayed_by(now), true);

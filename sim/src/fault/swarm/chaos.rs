@@ -47,6 +47,7 @@ pub(crate) fn plan(
         replacements: Vec::new(),
         faults: Vec::new(),
     };
+    let background = planner.take_background_kinds();
     let kinds = if is_strict { planner.strict_kinds() } else { planner.usual_kinds() };
     // Faults of any kind come about every 1 to 6 s. Those of a strict world come on top, because
     // most of them are brief, or never fire.
@@ -55,7 +56,7 @@ pub(crate) fn plan(
     // Losses are drawn first, so that later faults can hit the replacements.
     let (losses, others): (Vec<_>, Vec<_>) =
         kinds.into_iter().partition(|kind| *kind == FaultKind::LostHost);
-    for kind in losses.into_iter().chain(others) {
+    for kind in losses.into_iter().chain(others).chain(background) {
         planner.add_kind(kind, mean_gap);
     }
     planner.faults
@@ -108,12 +109,15 @@ impl Planner<'_> {
             FaultKind::CrashInSend | FaultKind::SecondFault | FaultKind::DamagedByte => mean_gap,
             // These are brief, and each tries only one of many operations.
             FaultKind::CutInSend | FaultKind::DiskError => mean_gap / 2,
+            // The cues of these are rare, so a fault should nearly always be waiting.
+            FaultKind::FaultAtPoint => mean_gap / 4,
+            FaultKind::CrashAfterError => mean_gap / 2,
             _ => 2 * mean_gap,
         };
         let mut edges = self.edges();
         edges.sort_by_key(|edge| edge.at);
         let mut earliest = 0;
-        let mut latest = gap_max.min(self.span * 8 / 10);
+        let mut latest = if begins_at_once(kind) { 0 } else { gap_max.min(self.span * 8 / 10) };
         loop {
             let first = edges.partition_point(|edge| edge.at < earliest);
             let end = edges.partition_point(|edge| edge.at <= latest);
@@ -158,6 +162,8 @@ impl Planner<'_> {
             FaultKind::LongSilence => return self.long_silence(spot),
             FaultKind::RollingRestart => return self.rolling_restart(spot.at),
             FaultKind::LostHost => return self.lost_host(spot),
+            FaultKind::StalledTask => return self.stalled_tasks(),
+            FaultKind::SyncLatency => return self.sync_latency(),
             FaultKind::PacketLoss => self.packet_loss(spot),
             FaultKind::SlowLink => self.slow_link(spot),
             FaultKind::BadDatagrams => self.bad_datagrams(spot),
@@ -180,6 +186,8 @@ impl Planner<'_> {
             FaultKind::DiskError => self.disk_error(spot),
             FaultKind::AcceptError => self.accept_error(spot),
             FaultKind::DamagedByte => self.damaged_byte(spot),
+            FaultKind::FaultAtPoint => self.fault_at_point(spot.at),
+            FaultKind::CrashAfterError => self.crash_after_error(spot.at),
         }
         spot.at
     }
@@ -242,6 +250,11 @@ impl Planner<'_> {
             self.faults.push(fault);
         }
     }
+}
+
+/// Returns whether the first fault of `kind` comes at the beginning, to meet a program's start too.
+const fn begins_at_once(kind: FaultKind) -> bool {
+    kind.is_background() || matches!(kind, FaultKind::FaultAtPoint | FaultKind::CrashAfterError)
 }
 
 const fn family_of(kind: FaultKind) -> u32 {

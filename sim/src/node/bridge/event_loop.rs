@@ -16,6 +16,7 @@ use tokio::task::{Id, coop};
 use crate::base::panics::{self, Panic};
 use crate::base::pool::{isolated, lock};
 use crate::base::system;
+use crate::node::observer::Scope;
 use crate::node::spin::Polls;
 use crate::node::waiting::WaitingTask;
 
@@ -27,9 +28,10 @@ pub(crate) struct EventLoop {
     metrics: RuntimeMetrics,
     /// The reading of the host's monotonic clock to which tokio's clock has been moved.
     now: Instant,
-    /// The sender whose drop ends the *gate*, a job that waits on the only blocking thread. Other
-    /// jobs queue behind it. And while any job runs, tokio does not skip to its next timer.
-    gate: Option<mpsc::Sender<()>>,
+    /// The sender that ends the *gate*, a job that waits on the only blocking thread. It sends the
+    /// scope of the jobs that queue behind it. While any job runs, tokio does not skip to its next
+    /// timer.
+    gate: Option<mpsc::Sender<Option<Scope>>>,
     waker: Arc<Mutex<Option<Waker>>>,
     panic: Arc<Mutex<Option<Panic>>>,
     /// The operation at which the next task that is polled yields, or 0 for none.
@@ -173,9 +175,11 @@ impl EventLoop {
         let (start, started) = mpsc::channel();
         self.runtime().handle().spawn_blocking(move || {
             _ = start.send(());
-            _ = ended.recv();
+            Scope::replace(ended.recv().ok().flatten());
         });
-        self.gate = Some(gate);
+        if let Some(old_gate) = self.gate.replace(gate) {
+            _ = old_gate.send(Scope::current());
+        }
         system::unsimulated(|| started.recv_timeout(timeout).is_ok())
     }
 

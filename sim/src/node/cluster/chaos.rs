@@ -121,6 +121,11 @@ impl Cluster {
             }
             Action::FailOperation => "error",
             Action::DamageByte { .. } => "disk",
+            Action::StallTasks => {
+                let host = self.plan.faults[number].fault.node().expect("an action has a host");
+                self.engine.with(|state| state.begin_stalling(host, number));
+                "stalls"
+            }
             _ => return false,
         };
         let scheduled = self.scheduled(number);
@@ -139,6 +144,7 @@ impl Cluster {
             Action::WrongClock => self.correct_clock(number, host),
             Action::Loss { spare } => self.replace(host, spare),
             Action::CutConnection => self.engine.with(|state| state.reset_cut_connection(number)),
+            Action::StallTasks => self.engine.with(|state| state.end_stalling(host, number)),
             Action::CutInWrite { .. } if self.crashes_due.contains(&number) => {
                 self.crashes_due.remove(&number);
                 self.engine.with(|state| state.disarm_power_cut(host, number));

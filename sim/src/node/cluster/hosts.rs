@@ -4,6 +4,7 @@ use super::Cluster;
 use crate::base::trace::record::RecordKind;
 use crate::fault::{Action, Concern, DiskFault, HostFault, Scheduled};
 use crate::network::SEEDS;
+use crate::node::disks::SyncTime;
 use crate::node::state::Step;
 
 /// Nanoseconds that a power cut waits for a disk write before it happens anyway.
@@ -117,12 +118,16 @@ impl Cluster {
         };
         self.engine.with(|state| state.network.count_fault(family));
         self.trace(host, || RecordKind::begin(number, family, (vec![host], Vec::new()), text));
-        match self.action_of(number) {
-            Action::LateStart => self.sites[host as usize].crashed_by = Some(number),
-            Action::Loss { .. } => self.lose(host, number),
-            Action::CutInWrite { .. } => {
+        match (self.action_of(number), fault) {
+            (Action::LateStart, _) => self.sites[host as usize].crashed_by = Some(number),
+            (Action::Loss { .. }, _) => self.lose(host, number),
+            (Action::CutInWrite { .. }, _) => {
                 self.crashes_due.insert(number);
                 self.arm_power_cut(host);
+            }
+            (Action::VarySyncs, HostFault::Disk(DiskFault::SlowSyncs(time))) => {
+                self.engine
+                    .with(|state| state.begin_slow_syncs(host, number, SyncTime::UpTo(time)));
             }
             _ => self.apply_host_fault(number, host, fault),
         }

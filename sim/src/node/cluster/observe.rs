@@ -149,6 +149,7 @@ impl Cluster {
             is_ending: false,
             known: BTreeMap::new(),
         });
+        self.update_can_crash(host);
         self.seed_spare_hosts();
     }
 

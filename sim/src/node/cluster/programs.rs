@@ -19,6 +19,12 @@ impl Cluster {
         self.node(host).is_some() || (self.runs_programs() && self.is_started_process(host))
     }
 
+    /// Tells the engine whether a point may crash `host`. Call it when its process has changed.
+    pub(super) fn update_can_crash(&self, host: u32) {
+        let has_process = self.has_process(host);
+        self.engine.inner().state().host_state(host).can_crash = has_process;
+    }
+
     /// Returns whether the program of `host` runs, and has not completed its start.
     pub(super) fn is_program_starting(&self, host: u32) -> bool {
         let Startup::Program { has_returned, .. } = &self.setup.startup else { return false };
@@ -48,6 +54,7 @@ impl Cluster {
     pub(super) fn start_program(&self, host: u32, program: Program) {
         // Do not report the program's own tasks and sockets as leaks of its node.
         self.engine.with(|state| state.host_state(host).is_shared = true);
+        self.update_can_crash(host);
         self.spawn(host, async move { Post::ProgramEnded(program(host).await) });
     }
 

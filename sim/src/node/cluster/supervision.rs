@@ -255,8 +255,17 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns whether no fault has been active after `time`. Leaves do not count.
+    /// Returns whether no incident has been active after `time`.
     pub(super) fn is_faultless_since(&self, time: u64) -> bool {
-        self.fault_ended_at <= time && self.active_faults().all(|(_, it)| it.fault.is_operation())
+        self.fault_ended_at <= time
+            && !self.active_faults().any(|(number, _)| self.is_incident(number))
+    }
+
+    /// Returns whether fault `number` can excuse a program's failure. A leave cannot, nor can a
+    /// fault that is part of a healthy host's life.
+    pub(super) fn is_incident(&self, number: usize) -> bool {
+        let mark = self.chaos.faults.get(&number);
+        let is_background = mark.is_some_and(|mark| mark.kind.is_background());
+        !is_background && !self.plan.faults[number].fault.is_operation()
     }
 }

@@ -11,7 +11,11 @@ impl Cluster {
 
     /// Moves fault `number` to the time that its trigger has just decided.
     pub(super) fn fire(&mut self, number: usize) {
-        let trigger = self.chaos.faults[&number].trigger.expect("only a trigger fires");
+        let mark = self.chaos.faults.get_mut(&number);
+        let trigger = mark.and_then(|mark| mark.trigger.as_mut()).expect("only a trigger fires");
+        trigger.at_point.name = self.engine.with(|state| state.triggers.points.remove(&number));
+        let trigger = *trigger;
+
         self.chaos.unfired.remove(&number);
         let timed = &mut self.plan.faults[number];
         let lasts = timed.until - timed.at;

@@ -24,11 +24,16 @@ impl PendingSyncs {
     /// Records a sync of `files`. Earlier syncs are saved when it returns at the latest, so that
     /// no power cut undoes a sync that has returned.
     pub(super) fn begin(&mut self, now: u64, returns_at: u64, files: &Files) {
-        self.0.iter_mut().for_each(|sync| sync.saved_at = sync.saved_at.min(returns_at));
+        self.save_by(returns_at);
         self.0.retain(|sync| sync.saved_at > now);
         if returns_at > now && self.0.len() < PENDING_MAX {
             self.0.push(PendingSync { saved_at: returns_at, files_before: files.clone() });
         }
+    }
+
+    /// Saves all pending syncs at the time `at` at the latest.
+    pub(super) fn save_by(&mut self, at: u64) {
+        self.0.iter_mut().for_each(|sync| sync.saved_at = sync.saved_at.min(at));
     }
 
     pub(super) fn finish(&mut self) {

@@ -45,7 +45,7 @@ impl Contents {
     }
 
     pub(super) fn set_len(&mut self, len: usize) {
-        if len != self.cached.bytes().len() {
+        if len != self.cached.len() {
             self.change(Change::SetLen(len));
         }
     }
@@ -56,13 +56,15 @@ impl Contents {
 
     /// Returns the length of the part of the file that is both on the disk and in the cache.
     pub(super) fn synced_len(&self) -> usize {
-        self.durable.bytes().len().min(self.cached.bytes().len())
+        self.durable.len().min(self.cached.len())
     }
 
     /// Flips the `bits` of the byte at offset `at`, on the disk and in the cache.
     pub(super) fn flip(&mut self, at: usize, bits: u8) {
         for image in [&mut self.durable, &mut self.cached] {
-            image.write(at, &[image.bytes()[at] ^ bits]);
+            let mut byte = [0];
+            image.read(at, &mut byte);
+            image.write(at, &[byte[0] ^ bits]);
         }
     }
 
@@ -87,7 +89,7 @@ impl Contents {
         let dropped = dropped.then_some("what was written before a failed sync");
         let damage = self.save_some(choose);
         let how = dropped.or(damage)?;
-        let is_damaged = self.cached.bytes() != self.durable.bytes();
+        let is_damaged = self.cached.to_vec() != self.durable.to_vec();
         self.cached = self.durable.clone();
         is_damaged.then_some(how)
     }

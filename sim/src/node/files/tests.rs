@@ -20,7 +20,7 @@ fn outcomes(path: &str, work: impl Fn(&mut Files)) -> BTreeSet<Option<Vec<u8>>> 
         });
         let losses = files.cut_power(|_| panic!("what is left is durable"));
         assert!(losses.is_empty());
-        files.find(Path::new(path)).ok().map(|id| files.contents(id).to_vec())
+        files.find(Path::new(path)).ok().map(|id| files.contents(id))
     };
     (0..300).map(outcome).collect()
 }

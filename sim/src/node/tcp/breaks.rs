@@ -33,6 +33,14 @@ impl State {
         }
     }
 
+    /// Returns whether the process of `end` has crashed at a point. Its code runs on, but only the
+    /// crash decides what the peer sees of the end.
+    pub(super) fn is_left_to_crash(&self, id: u64, end: usize) -> bool {
+        let Some(conn) = self.conns.get(&id) else { return false };
+        let host_state = self.host_states.get(conn.ends[end].host as usize);
+        host_state.is_some_and(|host_state| host_state.has_crashed_at_point)
+    }
+
     /// Breaks all connections between hosts `a` and `b`, and returns their number. With
     /// `sends_reset`, both ends get a reset at once. Otherwise the connections silently stop
     /// delivering.

@@ -12,6 +12,8 @@ use super::Balanced;
 use super::chooser::{Attempt, Chooser};
 use crate::base::limits::{RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN};
 use crate::base::runtime::{Alarm, Runtime};
+use crate::call::observed::CallName;
+use crate::call::target::OutboundRequest;
 use crate::message::member_fault;
 use crate::serve::inbound::LEAVING;
 
@@ -154,12 +156,18 @@ impl Attempts {
     /// Returns the error of the whole call: the last attempt's status, marked as "may have run" if
     /// a handler may have run in any attempt. Yields now and then, so that a loop of failing calls
     /// does not block the thread.
-    pub(super) async fn give_up<S>(self, client: &Balanced<S>) -> Status {
+    pub(super) async fn give_up<S>(
+        self,
+        client: &Balanced<S>,
+        request: &OutboundRequest,
+    ) -> Status {
         client.target.shared.node.quick_calls.extend().await;
         if self.count == 0 {
             let life = &client.target.shared.node.life;
             let why = if life.is_closed() { life.why_closed() } else { "there is no other member" };
-            return Status::unsent(Code::Unavailable, why);
+            let status = Status::unsent(Code::Unavailable, why);
+            CallName::new(request, None).report_failure(&status);
+            return status;
         }
         let status = match self.earlier {
             // A member that is still starting must not hide why the others have failed.

@@ -323,7 +323,7 @@ impl<S: Service> Balanced<S> {
                 Some(attempt) => attempt,
                 None => match attempts.next(self, &chooser).await {
                     Some(member) => chooser.begin(member),
-                    None => return Err(attempts.give_up(self).await),
+                    None => return Err(attempts.give_up(self, &outbound).await),
                 },
             };
             let result = self.send(&mut attempt, &chooser, &mut outbound, request, &attempts).await;
@@ -428,7 +428,7 @@ impl<S: Service> Balanced<S> {
                     Err(status) => attempts.fail(status, false),
                 }
             }
-            Err(attempts.give_up(&self).await)
+            Err(attempts.give_up(&self, &request).await)
         })
     }
 

@@ -123,6 +123,21 @@ impl Planner<'_> {
         self.spoil_disk(spot, fault);
     }
 
+    pub(super) fn sync_latency(&mut self) -> u64 {
+        let fault = HostFault::Disk(DiskFault::SlowSyncs(self.draw.time(2 * MILLI, 32 * MILLI)));
+        for host in self.hosts.targets.clone() {
+            self.push(Scheduled::of_host(0, self.span, host, fault), Action::VarySyncs);
+        }
+        self.span
+    }
+
+    pub(super) fn stalled_tasks(&mut self) -> u64 {
+        for host in self.hosts.targets.clone() {
+            self.add_action(Spot { at: 0, host }, self.span, Action::StallTasks);
+        }
+        self.span
+    }
+
     pub(super) fn damaged_byte(&mut self, spot: Spot) {
         let place = self.draw.number(0, 1 << 20);
         self.add_action(spot, 0, Action::DamageByte { place });

@@ -10,9 +10,19 @@ const SHARES: [u32; 3] = [300_000, 500_000, 700_000];
 const STRICT_SHARES: [u32; 4] = [100_000, 300_000, 500_000, 700_000];
 /// The kinds whose probability is higher by up to [`FAVOUR`] in a strict world. They need many
 /// tries, or come only once or twice in a run.
-const FAVOURED: [FaultKind; 7] =
-    [PowerOffInWrite, LostHost, CutInSend, CrashInSend, SecondFault, DiskError, DamagedByte];
+const FAVOURED: [FaultKind; 8] = [
+    PowerOffInWrite,
+    LostHost,
+    CutInSend,
+    CrashInSend,
+    SecondFault,
+    DiskError,
+    DamagedByte,
+    CrashAfterError,
+];
 const FAVOUR: u32 = 200_000;
+/// The probability that a background kind is enabled, whatever the other kinds are.
+const BACKGROUND_SHARE: u32 = 500_000;
 /// The time from which a chaos is meant to test long outages.
 const LONG_SPAN_MIN: u64 = 180 * SECOND;
 
@@ -23,6 +33,16 @@ const RESTARTS: [FaultKind; 6] =
 const ERRORS: [FaultKind; 4] = [FullDisk, FailingDisk, DiskError, AcceptError];
 
 impl Planner<'_> {
+    /// Removes the background kinds from the allowed ones, and returns those that are enabled.
+    pub(super) fn take_background_kinds(&mut self) -> Vec<FaultKind> {
+        let mut kinds = Vec::from_iter(self.allowed.iter().copied());
+        self.allowed.retain(|kind| !kind.is_background());
+
+        let odds = Odds::chance(BACKGROUND_SHARE);
+        kinds.retain(|kind| kind.is_background() && self.choose(family_of(*kind), odds) > 0);
+        kinds
+    }
+
     pub(super) fn usual_kinds(&mut self) -> Vec<FaultKind> {
         let share = self.pick(&SHARES);
         self.enable(|_| share)
@@ -61,8 +81,13 @@ impl Planner<'_> {
     fn enable(&mut self, share_of: impl Fn(FaultKind) -> u32) -> Vec<FaultKind> {
         let mut enabled = Vec::new();
         for kind in self.allowed.clone() {
-            // The order of the starts hides no other bug.
-            let share = if kind == StartOrder { 900_000 } else { share_of(kind) };
+            let share = match kind {
+                // The order of the starts hides no other bug.
+                StartOrder => 900_000,
+                // A program reaches the most points in the seeds that have few other kinds.
+                FaultAtPoint => 700_000,
+                _ => share_of(kind),
+            };
             if self.choose(family_of(kind), Odds::chance(share)) > 0 {
                 enabled.push(kind);
             }
@@ -80,5 +105,5 @@ impl Planner<'_> {
 
 /// Returns whether faults of `kind` keep coming without the help of another kind.
 const fn recurs(kind: FaultKind) -> bool {
-    !matches!(kind, StartOrder | SecondFault)
+    !matches!(kind, StartOrder | SecondFault | FaultAtPoint | CrashAfterError)
 }

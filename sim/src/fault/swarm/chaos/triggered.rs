@@ -1,8 +1,8 @@
 //! The faults of a chaos that wait for a [`Trigger`].
 
 use super::{MILLI, Planner, SECOND, Spot};
-use crate::fault::FaultKind::{Kill, Partition, Pause, PowerOff};
-use crate::fault::{Action, Cue, HostFault, Trigger};
+use crate::fault::FaultKind::{DiskError, Kill, Partition, Pause, PowerOff};
+use crate::fault::{Action, AtPoint, Cue, Fault, FaultKind, HostFault, Scheduled, Trigger};
 
 const SENDS: [Cue; 4] = [Cue::Send, Cue::SendInStream, Cue::SendAfterWrite, Cue::SendAfterConnect];
 
@@ -25,8 +25,7 @@ impl Planner<'_> {
     }
 
     pub(super) fn second_fault(&mut self, spot: Spot) {
-        let mut kinds = vec![Kill, PowerOff, Pause, Partition];
-        kinds.retain(|kind| self.allowed.contains(kind));
+        let kinds = self.allowed_of(&[Kill, PowerOff, Pause, Partition]);
         if kinds.is_empty() {
             return;
         }
@@ -52,6 +51,70 @@ impl Planner<'_> {
                 _ => it.partition(spot),
             });
         }
+    }
+
+    /// Lets a fault wait for a point of each host. An exempt host is watched too, but its points
+    /// are cues only for faults of others.
+    pub(super) fn fault_at_point(&mut self, at: u64) {
+        let kinds = self.allowed_of(&[Kill, PowerOff, Partition]);
+        if kinds.is_empty() {
+            return;
+        }
+
+        let targets = self.targets(at);
+        for watched in (0..).take(self.hosts.count) {
+            let kind = self.pick(&kinds);
+            let hits_any = self.draw.one_in(4) || !targets.contains(&watched);
+            let host = if hits_any { self.pick(&targets) } else { watched };
+
+            let salt = self.draw.number(0, 1 << 20);
+            let is_fatal = host == watched && kind != Partition;
+            let at_point = AtPoint { salt, is_fatal, name: None };
+            let trigger = Trigger { at_point, ..self.trigger(watched, Cue::Point) };
+            self.add_with(trigger, |planner| planner.crash_or_cut_off(Spot { at, host }, kind));
+        }
+    }
+
+    pub(super) fn crash_after_error(&mut self, at: u64) {
+        let kinds = self.allowed_of(&[Kill, PowerOff]);
+        if kinds.is_empty() {
+            return;
+        }
+
+        for host in self.targets(at) {
+            let kind = self.pick(&kinds);
+            let delay = self.draw.scale(MILLI, 3 * SECOND);
+            let trigger = Trigger { delay, ..self.trigger(host, Cue::DiskFailure) };
+            self.add_with(trigger, |planner| planner.crash_or_cut_off(Spot { at, host }, kind));
+
+            // Other kinds seldom fail a write of the very host that is watched.
+            if self.allowed.contains(&DiskError) && self.draw.one_in(3) {
+                let cue = self.pick(&[Cue::Write, Cue::Sync]);
+                let trigger = Trigger { skips: self.skips(), ..self.trigger(host, cue) };
+                self.fail_operation(at, trigger);
+            }
+        }
+    }
+
+    /// Adds a fault of this `kind`. A crashed host returns soon, so that the run goes on to further
+    /// points.
+    fn crash_or_cut_off(&mut self, Spot { at, host }: Spot, kind: FaultKind) {
+        if kind == Partition {
+            let from = vec![host];
+            let to = self.draw.others(&from);
+            if !to.is_empty() {
+                self.add(at, Fault::Cut { from, to, one_way: false });
+            }
+            return;
+        }
+
+        let how = if kind == Kill { HostFault::Kill } else { HostFault::PowerOff };
+        let until = at + self.draw.scale(50 * MILLI, 6 * SECOND);
+        self.push(Scheduled::of_host(at, until, host, how), Action::Plain);
+    }
+
+    fn allowed_of(&self, kinds: &[FaultKind]) -> Vec<FaultKind> {
+        kinds.iter().copied().filter(|kind| self.allowed.contains(kind)).collect()
     }
 
     /// Crashes a host, and does so again during its next start.
@@ -97,8 +160,9 @@ impl Planner<'_> {
     }
 
     /// Returns a trigger that fires at once at the next `cue` of `host`.
-    const fn trigger(&self, host: u32, cue: Cue) -> Trigger {
-        Trigger { host, cue, skips: 0, delay: 0, sent_percent: 0, before: self.span }
+    fn trigger(&self, host: u32, cue: Cue) -> Trigger {
+        let at_point = AtPoint::default();
+        Trigger { host, cue, skips: 0, delay: 0, sent_percent: 0, before: self.span, at_point }
     }
 
     /// Draws up to 31 skips. It favours few, so that it also hits an operation that is rare.

@@ -1,0 +1,221 @@
+//! [`SlowSyncs`]: the faults that delay the syncs of one disk, and the code that waits for them.
+//!
+//! Each fault that is active when a sync begins *holds* that sync: for the fault's time, or until
+//! the fault ends. The sync returns when no fault holds it any more. Times are nanoseconds of true
+//! time.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chinwag::protocol::time::Instant;
+
+use crate::base::choices::{Odds, Site};
+use crate::base::clock::nanos;
+use crate::node::state::{HostEvent, State};
+
+/// The longest time of a slow sync. It outlasts any test, and sums of it do not overflow.
+const SYNC_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
+/// The number of times, from short to long, among which a varying fault draws for each sync.
+const STEPS: u32 = 8;
+
+#[derive(Debug, Default)]
+pub(super) struct SlowSyncs {
+    /// The active faults, by their numbers.
+    faults: BTreeMap<usize, SyncTime>,
+    /// The holds on the syncs of the running `Disk::unblock` call.
+    of_running_job: Holds,
+    waits: Vec<Wait>,
+}
+
+/// The time for which a fault holds each sync.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::node) enum SyncTime {
+    Exactly(Duration),
+    UpTo(Duration),
+}
+
+/// The time for which each fault holds a series of syncs, by the fault's number.
+#[derive(Debug, Default)]
+struct Holds(BTreeMap<usize, u64>);
+
+/// A wait for a series of syncs.
+#[derive(Debug)]
+struct Wait {
+    waiter: Waiter,
+    begins_at: u64,
+    holds: Holds,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Waiter {
+    /// The thread of the process.
+    Process,
+    /// A call of `Disk::unblock`, with its timer.
+    Job(u64),
+}
+
+impl Holds {
+    fn longest(&self) -> u64 {
+        self.0.values().copied().max().unwrap_or(0)
+    }
+
+    /// Appends the syncs of `later` to the series.
+    fn append(&mut self, later: Self) {
+        for (number, time) in later.0 {
+            let sum = self.0.entry(number).or_default();
+            *sum = sum.saturating_add(time);
+        }
+    }
+}
+
+impl Wait {
+    fn ends_at(&self) -> u64 {
+        self.begins_at.saturating_add(self.holds.longest())
+    }
+}
+
+impl SlowSyncs {
+    /// Returns the time that the syncs of the running `Disk::unblock` call have taken.
+    pub(super) fn time_of_running_job(&self) -> u64 {
+        self.of_running_job.longest()
+    }
+
+    /// Forgets the wait of a process that has died.
+    pub(super) fn forget_process(&mut self) {
+        self.waits.retain(|wait| wait.waiter != Waiter::Process);
+    }
+
+    /// Adds a wait. Further syncs of a process that still waits prolong its one wait.
+    fn add(&mut self, now: u64, new: Wait) {
+        self.waits.retain(|wait| wait.ends_at() > now);
+        match self.waits.iter_mut().find(|wait| wait.waiter == new.waiter) {
+            Some(wait) => wait.holds.append(new.holds),
+            None => self.waits.push(new),
+        }
+    }
+
+    /// Removes the holds of fault `number`. Returns the waits that this shortens, with their ends.
+    fn release(&mut self, now: u64, number: usize) -> Vec<(Waiter, u64)> {
+        let mut shortened = Vec::new();
+        for wait in &mut self.waits {
+            let old_end = wait.ends_at();
+            wait.holds.0.remove(&number);
+
+            let new_end = wait.ends_at().max(now);
+            if new_end < old_end {
+                shortened.push((wait.waiter, new_end));
+            }
+        }
+        shortened
+    }
+
+    fn has_exact_fault(&self) -> bool {
+        self.faults.values().any(|time| matches!(time, SyncTime::Exactly(_)))
+    }
+}
+
+impl State {
+    pub(in crate::node) fn begin_slow_syncs(&mut self, host: u32, number: usize, time: SyncTime) {
+        self.host_state(host).disk.slow_syncs.faults.insert(number, time);
+    }
+
+    /// Ends fault `number`, if it makes the syncs of `host` slow, and releases those that it holds.
+    pub(super) fn end_slow_syncs(&mut self, host: u32, number: usize) {
+        let now = self.now;
+        let slow_syncs = &mut self.host_state(host).disk.slow_syncs;
+        let Some(ended) = slow_syncs.faults.remove(&number) else { return };
+        if matches!(ended, SyncTime::Exactly(_)) && !slow_syncs.has_exact_fault() {
+            return self.finish_syncs(host);
+        }
+
+        for (waiter, at) in slow_syncs.release(now, number) {
+            self.host_state(host).disk.pending_syncs.save_by(at);
+            match waiter {
+                Waiter::Process => self.unblock_process(host, at),
+                Waiter::Job(timer) => self.expire_timer_by(timer, instant(at)),
+            }
+        }
+    }
+
+    /// Lets all syncs of `host` return now, also those that wait behind other slow operations.
+    fn finish_syncs(&mut self, host: u32) {
+        let now = self.now;
+        let host_state = self.host_state(host);
+        host_state.disk.pending_syncs.finish();
+        if host_state.disk.blocks_until > now {
+            host_state.disk.blocks_until = now;
+            host_state.stalled_until = now;
+        }
+
+        for wait in std::mem::take(&mut host_state.disk.slow_syncs.waits) {
+            if let Waiter::Job(timer) = wait.waiter {
+                self.expire_timer(timer);
+            }
+        }
+    }
+
+    fn unblock_process(&mut self, host: u32, at: u64) {
+        let host_state = self.host_state(host);
+        host_state.disk.blocks_until = at.min(host_state.disk.blocks_until);
+        host_state.stalled_until = at.min(host_state.stalled_until);
+        self.queue.push(at, HostEvent::GoesOn);
+    }
+
+    /// Adds the time of one sync, if syncs are slow. It blocks the thread of the process, or inside
+    /// `Disk::unblock` only delays the awaiting task.
+    pub(super) fn wait_for_sync(&mut self, host: u32) {
+        let holds = self.draw_holds(host);
+        if holds.0.is_empty() {
+            return;
+        }
+
+        let now = self.now;
+        let disk = &mut self.host_state(host).disk;
+        if disk.unblocked > 0 {
+            return disk.slow_syncs.of_running_job.append(holds);
+        }
+
+        let wait = Wait { waiter: Waiter::Process, begins_at: disk.blocks_until.max(now), holds };
+        disk.blocks_until = wait.ends_at();
+        disk.slow_syncs.add(now, wait);
+        let time = disk.blocks_until - now;
+        self.stall(host, time);
+    }
+
+    /// Returns the time at which the work that has just run in `Disk::unblock` ends. The end of a
+    /// fault that holds its syncs lets `timer` expire earlier.
+    pub(crate) fn end_of_job(&mut self, host: u32, timer: u64) -> Instant {
+        let now = self.now;
+        let disk = &mut self.host_state(host).disk;
+        let holds = std::mem::take(&mut disk.slow_syncs.of_running_job);
+        if holds.longest() == 0 {
+            return instant(disk.idle_at);
+        }
+
+        let wait = Wait { waiter: Waiter::Job(timer), begins_at: disk.idle_at.max(now), holds };
+        let end = wait.ends_at();
+        disk.slow_syncs.add(now, wait);
+        instant(end)
+    }
+
+    /// Returns the holds on a sync that `host` begins now.
+    fn draw_holds(&mut self, host: u32) -> Holds {
+        let mut holds = Holds::default();
+        for (number, time) in self.host_state(host).disk.slow_syncs.faults.clone() {
+            let time = match time {
+                SyncTime::Exactly(time) => time.min(SYNC_TIME_MAX),
+                SyncTime::UpTo(_) if self.is_any_terminating() => continue,
+                SyncTime::UpTo(time_max) => {
+                    let step = 1 + self.choose(Site::Disk, host, 1, Odds::up_to(STEPS - 1));
+                    time_max * step / STEPS
+                }
+            };
+            holds.0.insert(number, nanos(time));
+        }
+        holds
+    }
+}
+
+fn instant(at: u64) -> Instant {
+    Instant::ZERO + Duration::from_nanos(at)
+}
