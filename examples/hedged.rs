@@ -231,6 +231,7 @@ mod tests {
     #[ignore = "slow"]
     fn the_story_holds() {
         check(0..10, |world: World| async move {
+            world.strict();
             let boot = |node: Node| async move {
                 let replica = Replica::default();
                 // The first node is the client.

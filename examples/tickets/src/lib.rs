@@ -1,7 +1,7 @@
 mod counter;
 
 use chinwag_openraft::{Once, RedbLog, Replicated, Sessions};
-use chinwag_tokio::{Node, Status, service};
+use chinwag_tokio::{Node, Status, point, service};
 use counter::Counter;
 
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -21,7 +21,11 @@ pub struct Tickets {
 impl Tickets {
     #[method(name = "draw", needs = ["raft counter"])]
     pub async fn draw(&self) -> Result<u64, Status> {
-        self.counter.write(()).await
+        let drawn = self.counter.write(()).await;
+        if drawn.is_err() {
+            point("a write has failed").await;
+        }
+        drawn
     }
 }
 
