@@ -373,6 +373,14 @@ impl<S: Handler<M>, M: Method> Request<'_, S, M> {
     /// its body. A request may have at most
     /// [`ATTACHMENTS_MAX`](chinwag_core::rpc::config::ATTACHMENTS_MAX) attachments. Their bytes
     /// count towards the size of the message.
+    ///
+    /// Outside the kernel, a large attachment reaches its handler without a copy, and a large field
+    /// of a typed message with one. Encryption adds four copies to either, three of them inside
+    /// rustls.
+    ///
+    /// A request or reply of up to 32 KiB is copied once more on arrival, so that one read can
+    /// bring several. Above 8 KiB, the copy has a buffer of its own, so keeping it holds no other
+    /// message.
     pub fn attach(mut self, bytes: impl Into<Bytes>) -> Self {
         self.attachments.push(bytes.into());
         self

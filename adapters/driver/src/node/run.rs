@@ -33,6 +33,9 @@ impl Node {
     /// the run ends earlier, `set_up` is dropped. For a function with another type of error, such
     /// as `anyhow::Result`, pass `async { Ok(set_up(&node).await?) }`.
     ///
+    /// Do not return a [work guard](Node::work_guard) from `set_up`, because the leave would wait
+    /// for it. Blocking work in `set_up` delays the exit until that work ends.
+    ///
     /// The process needs a restart when a [critical task](Node::spawn_critical) fails, when a
     /// started Raft replica ends with `Failed`, or when the store's file has a disk error other
     /// than a lack of space. A failed condition alone does not end the run. Nor does an eviction or

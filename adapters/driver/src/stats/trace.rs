@@ -35,6 +35,10 @@ const TRACEPARENT_LEN: usize = 55;
 ///
 /// The clients of a handler's [`Context`](crate::Context) also forward the header `tracestate`,
 /// which is not part of this type.
+///
+/// If a call's headers are full, it goes without `traceparent` and `tracestate`. The limit is the
+/// peer's `headers_len_max`. But a stream or a one-way message that opens a connection is fitted to
+/// its own node's limit, so give all nodes the same one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TraceContext {
     trace_id: u128,

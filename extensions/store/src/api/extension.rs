@@ -44,6 +44,16 @@ impl StoreExtension {
     /// until it does. The replica is then unready too, but not before 5 s. So with a longer timeout
     /// it notices a hung disk later.
     ///
+    /// In a burst, the writer waits for its own disk, but the other replicas have only this long to
+    /// answer. So raise the timeout in these cases, in which some writes can miss their level:
+    ///
+    /// - The other replicas' disks are slower than the writer's.
+    /// - All replicas begin a burst at once.
+    /// - The writes come near the capacity of a disk that saves only 500 keys a second, and that
+    ///   disk also stalls or has syncs of 400 ms.
+    /// - The disk has long stalls. A write that has waited can meet one that it would have just
+    ///   escaped.
+    ///
     /// A message of an exchange (a comparison of two replicas) has up to about 4 MiB and may take
     /// twelve times as long. Raise the timeout for links below 1 Mbit/s.
     #[must_use]

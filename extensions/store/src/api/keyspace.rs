@@ -28,6 +28,19 @@ pub use writing::Written;
 ///
 /// Reads and writes take a [`Consistency`] level. The local replica always takes part, so `One`
 /// means the local replica and one other, and `None` means the local replica alone.
+///
+/// # Many writes at once
+///
+/// The writes of all keyspaces wait in one queue on their replica, oldest first (PROTOCOL.md
+/// §6.1.7). While callers give up, the newest writes take their places, so that the disk works for
+/// callers that still wait.
+///
+/// Wait for at least 2 s before you drop a write, because it may queue for most of a second on each
+/// of two replicas. After a start, a burst also takes about four more syncs, in which the replica
+/// measures its disk.
+///
+/// No write overtakes a waiting write of the same key. But concurrent writes can change their order
+/// outside the queue, so await or drop a write before you begin one that must replace it.
 #[derive(Clone)]
 pub struct Keyspace {
     shared: Arc<Shared>,

@@ -88,6 +88,16 @@ const READS_MAX: usize = 256;
 ///
 /// Dropping the storage blocks the thread until the running writes are done and the file is
 /// closed. It needs no runtime.
+///
+/// # Slow disks
+///
+/// The journal holds 27,000 small puts or more. In a store of a million keys, saving each put of a
+/// random key writes up to 8 kB, so saving the whole journal takes seconds on a slow disk.
+///
+/// A write waits for that work in proportion to its size, so small ones hardly do. Opening waits
+/// for all of it. So does a write or batch of 1 MiB or more, and the writes behind it: raise the
+/// [`timeout`](crate::StoreExtension::timeout) for that. Such a write also needs up to 8 kB of
+/// space for each key in the journal.
 pub struct RedbStorage {
     /// The writer thread's queue. `None` in the simulator, where calls run on the caller's thread.
     jobs: Option<Sender<Job>>,

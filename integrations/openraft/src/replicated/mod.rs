@@ -64,6 +64,43 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// file in three. A leader that reaches no majority for 2 s pauses its heartbeats, so that the
 /// other voters can elect a new one.
 ///
+/// # Overload
+///
+/// Writes wait in a queue before the leader's log, which holds only about half a second of work for
+/// `apply`. They also wait there if disks or links are the limit. Each shard has its own queue.
+/// Reads wait only for the writes that are in the log, and elections and readiness for none.
+///
+/// Writes begin in the order of their arrival, so a burst that the group can finish within its
+/// deadlines succeeds whole. When callers give up, the newest writes take their places. So no write
+/// has more writes ahead of it than at its arrival, but concurrent writes have no promised order.
+///
+/// A handle sends at most 10,240 writes at once to a group without shards, and fewer to a
+/// [shard](Self::shard). [`Sessions`] adds no load, because it does not repeat a write that is only
+/// slow or was refused. A write that is still waiting for its session fails as `Unavailable`, and
+/// has never run.
+///
+/// The queue has these limits:
+///
+/// - A long batch delays the group's other writers. If the batch has at most 16 writes under way,
+///   the others wait for at most 16 of them.
+/// - A write that waits can meet a stall of the disks, a long job or a full link that it would have
+///   just escaped. Let the [timeout](Self::timeout) cover the longest stall.
+/// - The log takes 2 MiB of writes before the leader knows the speed of its disks and links. Let
+///   the timeout cover the time of those bytes.
+/// - The leader learns the time of `apply` from recent commands. A burst of far slower ones delays
+///   the group by the time of 64 of them. The whole burst can enter the log if a commit takes over
+///   200 ms, or over an eighth of a waiting write's timeout. Bound such a job, and let the timeout
+///   cover ten writes on an idle group.
+/// - Reads wait behind the writes that fill a connection if a node lowers `in_flight_max`, or sets
+///   `held_max` below 512 MiB. Keep the defaults, or bound the writes.
+///
+/// # A link that drops large packets
+///
+/// If the leader's link drops large packets, the others elect a new leader within 20 s of the first
+/// entries that a replica does not get. That time grows with [`Settings::election_timeout`]. While
+/// the leader's own messages are small, it can stay and be ready, although large writes to it time
+/// out. A shard can also return to it as its preferred voter. So correct the link's MTU.
+///
 /// # Monitoring
 ///
 /// A replica adds the condition `raft NAME`, or `raft NAME shard N`, to [`Node::readiness`]. A
@@ -162,8 +199,8 @@ impl<S: StateMachine> Replicated<S> {
     /// unless this handle is of that shard already. It is cheap enough to call for each request.
     /// `stop`, `stopped`, `backup` and `read_stale` need the handle that `start_with` returned.
     ///
-    /// A handle, with all that are made from it, has at most 128 reads and writes under way to one
-    /// shard. Further ones wait, so that a slow shard leaves room on the connections for others.
+    /// A handle, with all that are made from it, sends at most 128 reads and 128 writes to a shard
+    /// at once. Further ones wait, so that a slow shard leaves room on the connections for others.
     /// Six times that many, from one node to one leader, make its other calls there wait too.
     #[must_use]
     pub fn shard(&self, shard: u64) -> Self {
