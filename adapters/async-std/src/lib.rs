@@ -20,9 +20,9 @@ pub use chinwag::Secret;
 pub use chinwag::*;
 pub use chinwag::{
     Balanced, Builder, ByView, Bytes, Client, Clock, ClusterExtension, Code, Config, Consistency,
-    Context, Event, Incoming, Member, Members, NodeId, Outgoing, Raw, Runtime, Status, Timestamp,
-    View, Watch, body, client, cluster, codec, error, limits, messages, monitoring, on, protocol,
-    rkyv, runtime, security, select, server, with,
+    Context, Event, Identity, Incoming, Member, Members, NodeId, NodeRuntime, Outgoing, Raw,
+    Runtime, Status, Timestamp, View, Watch, body, client, cluster, codec, error, limits, messages,
+    monitoring, on, protocol, rkyv, runtime, security, select, server, with,
 };
 #[cfg(feature = "macros")]
 pub use chinwag_macros::{

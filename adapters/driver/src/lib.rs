@@ -201,6 +201,10 @@ pub use serve::context::Context;
 #[doc(hidden)]
 pub use stats::part;
 
+// The guides import these two from the root, so the rustdoc shows them there.
+#[doc(inline)]
+pub use self::cluster::{Identity, NodeRuntime};
+
 // These modules' items are also exported at the root, so programs that import them from there
 // compile.
 #[doc(hidden)]

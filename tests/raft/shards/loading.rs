@@ -1,4 +1,4 @@
-//! The readiness of a node that opens its files as the guide does.
+//! The readiness of a node that holds a condition while it opens its files.
 
 use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_sim::fault::DiskFault;

@@ -102,15 +102,18 @@ impl Node {
         guard.map(WorkGuard)
     }
 
-    /// Leaves the cluster gracefully, in three steps:
+    /// Leaves the cluster gracefully, in four steps:
     ///
-    /// 1. It waits up to 5 s for [guards](Node::leave_guard), while everything works as before.
-    /// 2. It announces the leave, so the others report the node as left. New calls are refused as
-    ///    [`Unavailable`](crate::Code::Unavailable), never run. Open handlers, accepted one-way
-    ///    messages and [work guards](Node::work_guard) go on, and can use the cluster.
-    /// 3. When they have ended, the node is *drained*, and finishes its own calls and messages. New
-    ///    ones wait for the end of the leave, and then fail as `Unavailable`. A stream without a
-    ///    deadline that the node only reads is cancelled once it has been idle for 2 s.
+    /// 1. **Preparation.** [`Node::leaving`] returns. The node waits up to 5 s for
+    ///    [guards](Node::leave_guard), while everything works as before.
+    /// 2. **Announcement.** The others report the node as left. New calls are refused as
+    ///    [`Unavailable`](crate::Code::Unavailable), never run.
+    /// 3. **Drain.** The node waits for open handlers, accepted one-way messages and
+    ///    [work guards](Node::work_guard). They can still use the cluster.
+    /// 4. **End.** The node is *drained*. It finishes its own calls and messages, and closes its
+    ///    connections. New calls and messages wait for the end of the leave, and then fail as
+    ///    `Unavailable`. A stream without a deadline that the node only reads is cancelled once it
+    ///    has been idle for 2 s.
     ///
     /// All steps share [`drain_timeout`](chinwag_core::rpc::Config::drain_timeout), which is 30 s
     /// by default. Calls that are still open then end as
