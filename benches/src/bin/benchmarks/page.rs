@@ -11,8 +11,11 @@ const HEAD: &str = "\
 # Benchmark results
 
 `benches/run` writes this page, up to the experiments. `docs/benchmarks.md` has the main figures
-and the method. A figure is a median, and the brackets give the median ratio to the row that has no
-brackets. A dash means not measured.
+and the method. A figure is the median of its rounds. A dash means not measured.
+
+Brackets compare a row with the row that has none. Each round gives one ratio, and the brackets show
+the median of these, which cancels noise that slows a whole round. So a ratio can differ from that
+of the two figures. On a noisy host, it can even be below 1 beside the greater figure.
 ";
 
 /// The heading of the page's last section, which no bench writes and every run keeps.
