@@ -23,7 +23,7 @@ mod gate {
     pub(crate) mod policy;
 }
 
-#[path = "../../extensions/store/src/replica/queue"]
+#[path = "../../extensions/store/src/replica/disk/queue"]
 #[expect(dead_code, reason = "the model has no background batches")]
 mod queue {
     mod costs;

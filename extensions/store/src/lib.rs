@@ -37,9 +37,8 @@ pub use model::document::{Document, Entry, Version};
 pub use model::key::{IntoKey, Key, KeyError};
 pub use model::limits;
 pub use model::stats::Stats;
-pub use replica::OpenError;
 pub use replica::error::{
-    ForgetError, IsKept, LimitError, ReadError, RetireError, TooFew, WriteError,
+    ForgetError, IsKept, LimitError, OpenError, ReadError, RetireError, TooFew, WriteError,
 };
 pub use replica::repair::{Repaired, repair};
 pub use roster::census::ReplicaState;

@@ -55,7 +55,8 @@ impl Store {
         let dropped = replica.counters().dropped;
         self.check_voter(dropped)?;
         self.catch_up_boxed().await?;
-        let (mut writer, mut count) = (Writer::begin(output).await?, 0);
+        let mut writer = Writer::begin(output).await?;
+        let mut count = 0;
         for name in self.keyspaces() {
             let keyspace = self.keyspace(&name).map_err(ReadError::from)?;
             let mut next = Some(Bound::Unbounded);
@@ -84,7 +85,7 @@ impl Store {
         let replica = &self.shared.replica;
         let votes =
             |it: &Census<'_>| it.is_alone() || it.state.is_voting() && it.merging().is_empty();
-        let votes = replica.census(votes).map_err(ReadError::from)? && self.is_ready();
+        let votes = replica.standing.census(votes).map_err(ReadError::from)? && self.is_ready();
         (votes && replica.counters().dropped == dropped).then_some(()).ok_or(ExportError::NotReady)
     }
 
@@ -102,7 +103,8 @@ impl Store {
         level: Consistency,
     ) -> Result<Imported, ImportError> {
         drop(self.shared.replica.node_for_user().await.map_err(WriteError::from)?);
-        let (mut reader, mut imported) = (Reader::begin(input).await?, Imported::default());
+        let mut reader = Reader::begin(input).await?;
+        let mut imported = Imported::default();
         while let Some(Block { keyspace, documents }) = reader.next().await? {
             let keyspace = self.keyspace(&keyspace).map_err(WriteError::from)?;
             imported.documents += documents.len() as u64;
@@ -123,7 +125,7 @@ async fn catch_up(shared: Arc<Shared>) -> Result<(), ReadError> {
             }
             // An exchange that fails on the local storage would be blamed on its peer.
             Err(error) => {
-                return Err(shared.replica.storage_failure().map_or(error, ReadError::Storage));
+                return Err(shared.replica.disk.failure().map_or(error, ReadError::Storage));
             }
             Ok(()) => return Ok(()),
         }
@@ -132,7 +134,8 @@ async fn catch_up(shared: Arc<Shared>) -> Result<(), ReadError> {
 
 /// Runs exchanges with the live voters, until as many have ended as a `Quorum` read needs answers.
 async fn compare_with_quorum(shared: &Shared) -> Result<(), ReadError> {
-    let (node, asked) = (shared.replica.node()?, shared.readiness.evidence().tick());
+    let node = shared.replica.node()?;
+    let asked = shared.readiness.evidence().tick();
     let plan = shared.plan(
         &node,
         (Consistency::Quorum, Access::Read),
@@ -140,15 +143,16 @@ async fn compare_with_quorum(shared: &Shared) -> Result<(), ReadError> {
     );
     let plan = plan.await.map_err(ReadError::Select)?;
     drop(node);
-    let (roster, needed) = (plan.state.roster().id(), plan.quota.needed());
+    let roster = plan.state.roster().id();
+    let needed = plan.quota.needed();
     let compare = async |peer| {
         // An exchange that resumes an earlier one can miss the writes since then.
         while Exchange::run(shared, peer, Purpose::Equalise).await? < asked {}
         let counts = shared.readiness.evidence().compared(roster, asked).contains(&peer);
         counts.then_some(()).ok_or_else(|| Status::new(Code::AppError, "the voters have changed"))
     };
-    let (compare, voters) =
-        (&compare, BTreeSet::from_iter(plan.quota.order.iter().map(|(id, _)| *id)));
+    let compare = &compare;
+    let voters = BTreeSet::from_iter(plan.quota.order.iter().map(|(id, _)| *id));
     let mut running: FuturesUnordered<_> =
         voters.into_iter().map(|peer| async move { (peer, compare(peer).await) }).collect();
     let mut few = TooFew { answered: 1, needed: needed + 1, failures: Vec::new() };

@@ -180,7 +180,7 @@ impl StoreExtension {
             node.remove_service::<StoreService>();
             return Err(OpenError::Service(error));
         }
-        if let Err(error) = replica.advertise(node) {
+        if let Err(error) = replica.standing.advertise(node) {
             Store::remove_services(node);
             return Err(OpenError::Metadata(error));
         }

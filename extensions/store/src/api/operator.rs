@@ -53,7 +53,8 @@ pub struct Report {
 
 impl Handler<Describe> for Operator {
     async fn handle(&self, _: &Context, _: View<Describe>) -> Result<Report, Status> {
-        let (stats, roster) = (self.store.stats(), self.store.roster());
+        let stats = self.store.stats();
+        let roster = self.store.roster();
         Ok(Report {
             replicas: roster.into_iter().map(|(id, state)| (id.get(), state.to_string())).collect(),
             documents: stats.documents,

@@ -14,12 +14,12 @@ const OVERDUE_MAX: Duration = Duration::from_secs(600);
 
 impl Part for Replica {
     fn status(&self) -> Option<PartStatus> {
-        let mut status = self.census(status).ok()?;
+        let mut status = self.standing.census(status).ok()?;
         if status.warnings.is_empty() && self.purge_overdue() > OVERDUE_MAX {
             status.warnings.push(("purges have stopped on".into(), vec![self.me.get()]));
         }
-        if self.is_joining() {
-            let (documents, tombstones) = self.held();
+        if self.standing.is_joining() {
+            let (documents, tombstones) = self.documents.held();
             let wanted = self.counters().source_keys;
             status.lag = Some(wanted.saturating_sub((documents + tombstones) as u64));
         }
@@ -28,7 +28,8 @@ impl Part for Replica {
 }
 
 fn status(census: &Census<'_>) -> PartStatus {
-    let (roster, mut status) = (census.roster(), PartStatus::default());
+    let roster = census.roster();
+    let mut status = PartStatus::default();
     let live = census.peers.iter().map(|peer| peer.id).chain([census.state.me]);
     let voters = match roster.exists() {
         true => ids(roster.voters().keys().copied()),

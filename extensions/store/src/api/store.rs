@@ -43,19 +43,19 @@ impl Store {
     /// Returns the sorted names of the keyspaces in which the local replica holds a document or a
     /// tombstone.
     pub fn keyspaces(&self) -> Vec<String> {
-        self.shared.replica.roots().into_keys().collect()
+        self.shared.replica.documents.roots().into_keys().collect()
     }
 
     /// Returns the ids of the other live replicas, in ascending order.
     pub fn replicas(&self) -> Vec<NodeId> {
-        self.shared.replica.peers()
+        self.shared.replica.standing.peers()
     }
 
     /// Returns every replica that this one knows of, itself included, with its state as seen from
     /// here.
     pub fn roster(&self) -> BTreeMap<NodeId, ReplicaState> {
         let replica = &self.shared.replica;
-        let Ok(mut states) = replica.census(|census| census.states()) else {
+        let Ok(mut states) = replica.standing.census(|census| census.states()) else {
             return BTreeMap::new();
         };
         let own = if self.is_joining() { ReplicaState::Joining } else { ReplicaState::Ready };
@@ -75,6 +75,7 @@ impl Store {
     pub fn missing(&self) -> Vec<NodeId> {
         self.shared
             .replica
+            .standing
             .census(|census| Vec::from_iter(census.counted_absentees()))
             .unwrap_or_default()
     }
@@ -90,7 +91,8 @@ impl Store {
     /// A replica that stops while it is cut off still seems live for a while, and is not listed.
     /// So first wait until [`roster`](Self::roster) shows it as left or removed.
     pub fn pending_hand_overs(&self) -> Vec<NodeId> {
-        self.shared.replica.census(|census| census.pending_hand_overs()).unwrap_or_default()
+        let standing = &self.shared.replica.standing;
+        standing.census(|census| census.pending_hand_overs()).unwrap_or_default()
     }
 
     /// Removes a replica that is gone for good, so that it no longer counts for consistency levels
@@ -172,7 +174,7 @@ impl Store {
     /// [`ReadError::Closed`] if the store was closed or its node ended first.
     pub async fn ready(&self) -> Result<(), ReadError> {
         loop {
-            let stirred = self.shared.replica.stirred();
+            let stirred = self.shared.replica.standing.stirred();
             if self.is_ready() {
                 return Ok(());
             }
@@ -184,15 +186,15 @@ impl Store {
     /// Returns whether this replica has caught up, so that [`Store::ready`] would return at once.
     pub fn is_ready(&self) -> bool {
         self.shared.readiness.check();
-        self.shared.replica.is_ready()
+        self.shared.replica.standing.is_ready()
     }
 
     /// Returns whether to report this replica to users as joining (not yet counted for quorums). A
     /// replica that is ready and alone is not reported so, because it has nothing to catch up with.
     fn is_joining(&self) -> bool {
         let replica = &self.shared.replica;
-        replica.is_joining()
-            && !(self.is_ready() && replica.census(|it| it.is_alone()).unwrap_or(false))
+        replica.standing.is_joining()
+            && !(self.is_ready() && replica.standing.census(|it| it.is_alone()).unwrap_or(false))
     }
 
     pub(super) fn remove_services(node: &Node) {
@@ -216,7 +218,7 @@ impl Store {
         if let Ok(node) = replica.node() {
             how.report_to(&node);
             Self::remove_services(&node);
-            replica.withdraw(&node);
+            replica.standing.withdraw(&node);
         }
         replica.close(|| spread.wake()).await;
     }
@@ -224,9 +226,10 @@ impl Store {
     /// Returns the replica's current key counts and its counters.
     pub fn stats(&self) -> Stats {
         let replica = &self.shared.replica;
-        let (documents, tombstones) = replica.held();
+        let (documents, tombstones) = replica.documents.held();
         let mut stats = *replica.counters();
-        (stats.documents, stats.tombstones) = (documents as u64, tombstones as u64);
+        stats.documents = documents as u64;
+        stats.tombstones = tombstones as u64;
         stats.is_joining = self.is_joining();
         if let Ok(node) = replica.node() {
             let methods = node.stats().methods;
@@ -242,7 +245,7 @@ impl Store {
     /// Returns the name and checksum of each non-empty local keyspace. Equal checksums on two
     /// replicas mean equal contents (PROTOCOL.md §6.4.1).
     pub fn digests(&self) -> Vec<(String, u64)> {
-        self.shared.replica.roots().into_iter().collect()
+        self.shared.replica.documents.roots().into_iter().collect()
     }
 }
 

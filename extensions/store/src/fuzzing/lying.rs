@@ -64,7 +64,8 @@ impl Liar {
         draw: impl FnMut(u64) -> u64 + Send + 'static,
     ) -> Result<Self, OpenError> {
         let honest = honest.into_iter().map(NodeId::get).collect();
-        let (wall, epoch) = (node.now().wall, node.epoch().get());
+        let wall = node.now().wall;
+        let epoch = node.epoch().get();
         let lies = Lies { draw: Box::new(draw), wall, epoch, honest };
         let liar = Self(Arc::new(Mutex::new(lies)));
         node.add_service(liar.clone()).map_err(OpenError::Service)?;
@@ -74,7 +75,8 @@ impl Liar {
 
     /// Spawns a task that keeps sending random requests to the honest replicas.
     fn speak(&self, node: &Node) {
-        let (liar, speaker) = (self.clone(), node.clone());
+        let liar = self.clone();
+        let speaker = node.clone();
         node.spawn(async move {
             loop {
                 speaker.sleep(QUESTION_EVERY).await;
@@ -216,7 +218,8 @@ impl Lies {
     /// other keys survive.
     fn doc(&mut self) -> Doc {
         let raw = if self.is() { self.stamp() } else { self.number() };
-        let (key, node) = (self.key(), self.node());
+        let key = self.key();
+        let node = self.node();
         let hash = mix(raw ^ mix(node));
         let is_deleted = hash.is_multiple_of(4) && is_deleted(&key);
         let value = (!is_deleted).then(|| hash.to_be_bytes().to_vec());
@@ -261,9 +264,11 @@ impl Lies {
             let generation = 1 + self.below(9);
             let lie = AbsenceClaim { generation: generation.into(), horizon: stamp.into() };
             let members = (1..=self.honest.len() as u64 + 3).map(|id| (id, lie)).collect();
-            let (cleansed, wall) = (generation.into(), WallTime::from_nanos(self.number()).into());
+            let cleansed = generation.into();
+            let wall = WallTime::from_nanos(self.number()).into();
             let floor = self.stamp().min(later(self.wall, HOUR / 3_600).get()).into();
-            let (left, is_cleansed) = (self.some(4, Self::node), self.is());
+            let left = self.some(4, Self::node);
+            let is_cleansed = self.is();
             return LedgerClaim { members, left, rest: lie, is_cleansed, cleansed, floor, wall };
         }
         LedgerClaim {
@@ -318,7 +323,9 @@ impl Handler<Replicate> for Liar {
 impl Handler<Read> for Liar {
     async fn handle(&self, _: &Context, _: View<Read>) -> Result<ReadReply, Status> {
         let mut lies = lock(&self.0);
-        let (origin, answered, newer) = (lies.origin(), lies.small(), lies.some(3, Lies::doc));
+        let origin = lies.origin();
+        let answered = lies.small();
+        let newer = lies.some(3, Lies::doc);
         Ok(ReadReply { origin, answered, newer, older: lies.some(3, Lies::small) })
     }
 }
@@ -358,7 +365,8 @@ impl Handler<Fetch> for Liar {
 impl Handler<Scan> for Liar {
     async fn handle(&self, _: &Context, _: View<Scan>) -> Result<Scanned, Status> {
         let mut lies = lock(&self.0);
-        let (last, total) = (lies.is().then(|| lies.key()), lies.number());
+        let last = lies.is().then(|| lies.key());
+        let total = lies.number();
         Ok(Scanned { origin: lies.origin(), documents: lies.some(4, Lies::doc), last, total })
     }
 }
@@ -391,7 +399,8 @@ fn scan(lies: &mut Lies, keyspace: String) -> Scan {
 }
 
 fn confirm(lies: &mut Lies, keyspace: String) -> Confirm {
-    let (origin, tombstones) = (lies.origin(), lies.some(4, Lies::deleted));
+    let origin = lies.origin();
+    let tombstones = lies.some(4, Lies::deleted);
     let without = lies.some(6, |lies| (lies.node(), lies.absence()));
     Confirm { origin, keyspace, tombstones, without }
 }
@@ -422,7 +431,8 @@ mod tests {
     async fn users_write(world: &World, honest: &mut Honest) {
         let levels = [Consistency::None, Consistency::One, Consistency::Quorum];
         for number in 0..60_u64 {
-            let (at, level) = (world.choose(HONEST) as usize, levels[world.choose(3) as usize]);
+            let at = world.choose(HONEST) as usize;
+            let level = levels[world.choose(3) as usize];
             let put = u64::from(world.choose(u32::try_from(KEYS).expect("few")));
             let deleted = DELETED_KEYS + u64::from(world.choose(3));
             let value = Some(Bytes::from(format!("{number}")));
@@ -452,7 +462,10 @@ mod tests {
                 honest.become_equal().await;
                 honest.take_writes().await;
                 for store in &honest.stores {
-                    assert!(store.shared.replica.state().is_voting(), "nobody is forgotten");
+                    assert!(
+                        store.shared.replica.standing.state().is_voting(),
+                        "nobody is forgotten"
+                    );
                     let stats = store.stats();
                     let mut met = lock(met);
                     *met = (

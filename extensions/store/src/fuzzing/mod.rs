@@ -7,7 +7,7 @@ pub use crate::fuzzing::lying::{Honest, KEYS};
 use crate::model::document::{Entry, Version};
 use crate::model::key::Key;
 use crate::model::range::Range;
-use crate::replica::index::Index;
+use crate::replica::documents::index::Index;
 
 /// A replica's in-memory index of one keyspace, exposed for fuzzing: the version of each key, and
 /// checksums over ranges of key hashes.

@@ -1,15 +1,18 @@
-//! The replica's condition in the readiness of its node.
+//! The replica's *condition*: its entry in the readiness of its node (PROTOCOL.md §6.1.5, §6.1.6).
+//!
+//! - A storage is *stalled* while writes wait for it and none completes. It has *failed* after an
+//!   error or a long stall. It is *slow* if its transactions complete, but take too long.
+//! - A *probe* is a small write that shows whether the storage works again.
+//! - An index is *doubtful* if a write has failed, and may have taken effect all the same.
+//! - The replica is *ready* once it has caught up with a majority of the voters.
+//! - It is *advertised* by an entry in its node's metadata, which also tells peers of a failure.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{Node, NodeId};
+use chinwag::Node;
 
 use super::Replica;
-use crate::model::lock;
-use crate::roster::join;
-use crate::storage::any::StorageError;
 
 /// The name of the condition.
 pub(crate) const NAME: &str = "store";
@@ -33,8 +36,10 @@ impl Replica {
     /// the storage. A node that is not ready gets no requests, so no other write may ever show that
     /// the storage works.
     pub(crate) fn report_to(self: &Arc<Self>, node: &Node) {
-        self.condition.get_or_init(|| node.condition(NAME));
+        let condition = self.condition.get_or_init(|| node.condition(NAME));
+        self.disk.report_failures_to(condition);
         self.report();
+
         let runtime = node.runtime();
         let replica = self.clone();
         node.spawn(async move {
@@ -47,103 +52,77 @@ impl Replica {
         });
     }
 
+    /// Records that the replica has caught up, reports that, and wakes the tasks that wait for it.
+    pub(crate) fn set_ready(&self) {
+        self.standing.note_ready();
+        self.report();
+        self.standing.stir();
+    }
+
     /// Records a stall as a failure, and clears a failure once a write succeeds in time. Waits for
     /// as long as the disk hangs.
     async fn check_storage(self: &Arc<Self>) {
-        let local = self.me;
         let stall_max = self.config.timeout.max(STALL_FORGIVEN);
-        let stall = self.stall(stall_max);
-        if let Some(error) = &stall {
-            tracing::warn!(target: "chinwag::store", %local, "{error}");
-            self.counters().storage_errors += 1;
-            self.report_failure(error);
+        let was_stalled = self.disk.fail_if_stalled(stall_max);
+
+        if !self.recover_storage(stall_max).await {
+            return;
         }
-        while self.storage_failure().is_some() {
-            self.keep_advertised();
-            let took = match self.probe_storage().await {
-                Ok(took) => took,
-                Err(error) => return self.report_failed_probe(&error),
-            };
-            // The storage may have kept a write that has failed.
-            for keyspace in self.keyspaces() {
-                let Ok(()) = self.make_sure(&keyspace).await else { return };
-            }
-            if took < stall_max {
-                *lock(&self.failure) = None;
-                self.keep_advertised();
-            }
-        }
-        if stall.is_some() {
+        if was_stalled {
+            let local = self.me;
             tracing::info!(target: "chinwag::store", %local, "the storage works again");
         }
-        if self.is_storage_slow() && self.is_storage_idle() {
+
+        // Only a quick write ends the slow state, and an idle storage gets none.
+        if self.disk.is_slow() && self.disk.is_idle() {
             // The probe has a task of its own, so that this one still notices if it hangs.
             let replica = self.clone();
-            self.runtime().spawn(async move { replica.probe_storage().await });
+            self.runtime().spawn(async move { replica.standing.probe_storage().await });
         }
     }
 
-    /// Saves a mark again, unchanged. Returns the time that the storage took.
-    pub(super) async fn probe_storage(&self) -> Result<Duration, StorageError> {
-        let _saving = self.saving.lock().await;
-        let began = self.runtime().now().mono;
-        self.tracked(1, self.storage()?.save_mark(join::MARK, self.state().join.to_mark())).await?;
-        Ok(self.runtime().now().mono.since(began))
-    }
+    /// Probes a failed storage until a probe takes less than `time_max`, and then clears the
+    /// failure. Returns whether the storage works: `false` as soon as it gives another error.
+    async fn recover_storage(&self, time_max: Duration) -> bool {
+        while self.disk.failure().is_some() {
+            self.standing.keep_advertised();
+            let took = match self.standing.probe_storage().await {
+                Ok(took) => took,
+                Err(error) => {
+                    self.disk.note_failed_probe(&error);
+                    return false;
+                }
+            };
 
-    pub(super) fn report_failure(&self, error: &StorageError) {
-        // A refusal follows an error of the disk, and only that error names the cause.
-        let has_cause = self.storage_failure().is_some_and(|it| it.needs_reopening());
-        if !(has_cause && error.lacks_cause()) {
-            *lock(&self.failure) = Some(error.clone());
-        }
-        self.report();
-    }
-
-    /// Reports the `error` of a probe, and asks for a restart if the storage will not recover.
-    fn report_failed_probe(&self, error: &StorageError) {
-        self.report_failure(error);
-        if error.is_permanent()
-            && let Some(condition) = self.condition.get()
-            && let Some(cause) = self.storage_failure()
-        {
-            condition.set_failed_fatally(cause.to_string());
-        }
-    }
-
-    /// Returns the latest error of the storage, unless it is known to work again.
-    pub(crate) fn storage_failure(&self) -> Option<StorageError> {
-        lock(&self.failure).clone()
-    }
-
-    pub(super) fn report(&self) {
-        let Some(condition) = self.condition.get() else { return };
-        match self.storage_failure() {
-            Some(error) => condition.set_failed(error.to_string()),
-            None if self.is_storage_slow() => condition.set_waiting("its disk is too slow"),
-            None if self.is_ready() => condition.set_ready(),
-            None if !self.config.may_found && !self.state().roster().exists() => {
-                condition.set_waiting("it has not found the store, and `may_found` is off");
+            // The storage may have kept a write that has failed.
+            for keyspace in self.documents.keyspaces() {
+                if self.documents.rebuild_if_doubtful(&keyspace).await.is_err() {
+                    return false;
+                }
             }
-            None => condition.set_waiting(self.reason_to_wait()),
+
+            if took < time_max {
+                self.disk.clear_failure();
+                self.standing.keep_advertised();
+            }
         }
+        true
     }
 
-    /// Sets the voters that the next report names.
-    pub(crate) fn set_awaited(&self, voters: BTreeSet<NodeId>) {
-        *lock(&self.awaited) = voters;
-    }
+    /// Sets the condition. Trouble with the disk comes first, because it keeps even a replica that
+    /// has caught up from serving.
+    fn report(&self) {
+        let Some(condition) = self.condition.get() else { return };
 
-    fn reason_to_wait(&self) -> String {
-        let reason = "it has not caught up with a majority of the replicas";
-        let awaited = Vec::from_iter(lock(&self.awaited).iter().map(NodeId::to_string));
-        if awaited.is_empty() {
-            return reason.to_owned();
+        if let Some(error) = self.disk.failure() {
+            condition.set_failed(error.to_string());
+        } else if self.disk.is_slow() {
+            condition.set_waiting("its disk is too slow");
+        } else if self.standing.is_ready() {
+            condition.set_ready();
+        } else {
+            condition.set_waiting(self.standing.reason_to_wait());
         }
-        let state = self.state();
-        let others = state.roster().voters().keys().filter(|id| **id != self.me);
-        let others = Vec::from_iter(others.map(NodeId::to_string)).join(", ");
-        format!("{reason}: of the voters {others}, it waits for {}", awaited.join(", "))
     }
 }
 

@@ -1,16 +1,70 @@
 //! The errors of store operations, and whether a failed write was stored.
+//!
+//! A write is stored locally before it is sent to other replicas. So it can fail and still be
+//! *kept*, in which case it spreads later (PROTOCOL.md §6.3.2).
 
 use std::fmt;
 
-use chinwag::{NodeId, SelectError, Status};
+use chinwag::{Code, NodeId, SelectError, Status};
 
-use super::Failure;
 use crate::model::document::Version;
 use crate::model::key::KeyError;
 use crate::model::limits::{
     BATCH_LEN_MAX, BATCH_MAX, KEYSPACE_LEN_MAX, KEYSPACES_MAX, VALUE_LEN_MAX,
 };
 use crate::storage::any::StorageError;
+
+/// Why a store could not be opened.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum OpenError {
+    /// The storage failed.
+    #[error("{0}")]
+    Storage(#[source] StorageError),
+    /// The saved cluster state exists but cannot be decoded. Without it, deleted keys could come
+    /// back.
+    ///
+    /// The storage is probably sound if the build has changed. Any dependency can enable rkyv's
+    /// features `unaligned`, `big_endian`, `pointer_width_16` or `pointer_width_64`, which change
+    /// the format. Compare `cargo tree -e features -i rkyv` with that of the former build. Only if
+    /// they agree is the state damaged: then repair it, or start with an empty storage.
+    #[error(
+        "what the store remembers of the cluster cannot be read: it is damaged, or was saved by a \
+         build with other rkyv features (`unaligned`, `big_endian`, `pointer_width_16`, \
+         `pointer_width_64`), which `cargo tree -e features -i rkyv` lists"
+    )]
+    Mark,
+    /// The node already has a store, or another service with the store's service name.
+    #[error("{0}")]
+    Service(#[source] chinwag::AddServiceError),
+    /// The node's metadata has no room for the entry `store`.
+    #[error("{0}")]
+    Metadata(#[source] chinwag::MetadataError),
+}
+
+/// The reason why an operation on the local replica failed.
+#[derive(Clone, Debug)]
+pub(crate) enum Failure {
+    Storage(StorageError),
+    /// The node has ended, or the store was closed.
+    Closed,
+}
+
+impl From<StorageError> for Failure {
+    fn from(error: StorageError) -> Self {
+        Self::Storage(error)
+    }
+}
+
+impl From<Failure> for Status {
+    fn from(failure: Failure) -> Self {
+        let reason = match failure {
+            Failure::Storage(error) => error.to_string(),
+            Failure::Closed => "the replica has ended".to_owned(),
+        };
+        Self::new(Code::AppError, reason)
+    }
+}
 
 /// The limit that a request exceeds. The request had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,4 +1,9 @@
 //! Finds the cluster members that are replicas, by their metadata (PROTOCOL.md §6.1.1).
+//!
+//! A *replica* is a member with the metadata entry `store`. The value says whether it is *joining*,
+//! and so does not vote yet. An *old* replica runs release 0.1.1 or 0.1.2, which have other values.
+//! A *run* is one lifetime of a member's process, and its *epoch* names it. A *leaver* has left the
+//! cluster on purpose.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +23,7 @@ pub(crate) const fn value(is_joining: bool) -> &'static str {
     if is_joining { "e" } else { "2" }
 }
 
+/// Returns whether the value of that entry is one that only an old replica writes.
 fn is_old(value_of_entry: &str) -> bool {
     matches!(value_of_entry, "1" | "j" | "f")
 }
@@ -44,12 +50,16 @@ pub(crate) fn is_live(view: &Snapshot, caller: &Caller) -> bool {
     view.get(caller.id).is_some_and(is_replica)
 }
 
-/// Returns whether `caller` is a live replica, or the run of a replica that has left.
+/// Returns whether `caller` is a live replica, or the run of a replica that has left. Such a run
+/// still hands over its documents (PROTOCOL.md §6.6.1).
 pub(crate) fn is_live_or_leaving(view: &Snapshot, caller: &Caller) -> bool {
-    let is_leaver = |it: &Member| {
-        (it.id, it.epoch, it.state) == (caller.id, caller.epoch, State::Left) && is_replica(it)
-    };
-    is_live(view, caller) || view.gone().iter().any(|gone| is_leaver(&gone.member))
+    is_live(view, caller) || view.gone().iter().any(|gone| has_left_as(&gone.member, caller))
+}
+
+/// Returns whether `member` is a replica that has left, in the run that `caller` belongs to.
+fn has_left_as(member: &Member, caller: &Caller) -> bool {
+    let is_same_run = member.id == caller.id && member.epoch == caller.epoch;
+    is_same_run && member.state == State::Left && is_replica(member)
 }
 
 /// Returns whether the node sees another live member, or has no seeds through which to find one.
@@ -67,7 +77,8 @@ pub(crate) fn replicas(node: &Node) -> Vec<NodeId> {
 pub(crate) fn failed(node: &Node) -> BTreeSet<NodeId> {
     let view = node.members();
     let all = view.members().iter().chain([view.local()]);
-    all.filter(|it| it.metadata.get(KEY) == Some(FAILED)).map(|it| it.id).collect()
+    let failed = all.filter(|member| member.metadata.get(KEY) == Some(FAILED));
+    failed.map(|member| member.id).collect()
 }
 
 /// Returns the members that have left and are still in the member table, each with whether it ran a
@@ -75,6 +86,6 @@ pub(crate) fn failed(node: &Node) -> BTreeSet<NodeId> {
 pub(crate) fn leavers(node: &Node) -> Vec<(NodeId, bool)> {
     let members = node.members();
     let gone = members.gone().iter().map(|gone| &gone.member);
-    let leaver = |member: &Member| (member.id, member.metadata.get(KEY).is_some_and(is_old));
-    gone.filter(|member| member.state == State::Left).map(leaver).collect()
+    let left = gone.filter(|member| member.state == State::Left);
+    left.map(|member| (member.id, member.metadata.get(KEY).is_some_and(is_old))).collect()
 }

@@ -1,15 +1,19 @@
 //! [`repair`]: fixes a storage that holds timestamps from a very wrong clock (PROTOCOL.md
 //! §6.7).
+//!
+//! The greater version of a key wins, and peers refuse stamps that are far in the future. So a
+//! document with such a stamp can neither spread nor be replaced. To *restamp* it is to give it a
+//! current stamp. The *ledger*, the saved record of past purges, can have such stamps too.
 
 use std::collections::BTreeSet;
 
 use chinwag::Timestamp;
 use chinwag::protocol::time::WallTime;
 
-use crate::model::document::{Document, Entry, Version};
+use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::model::limits::{BATCH_MAX, STAMP_AHEAD_MAX};
-use crate::replica::OpenError;
+use crate::replica::error::OpenError;
 use crate::roster::claims::later;
 use crate::roster::ledger::{self, Ledger};
 use crate::storage::Storage;
@@ -49,13 +53,15 @@ pub struct Repaired {
 pub async fn repair(storage: &impl Storage, wall: WallTime) -> Result<Repaired, OpenError> {
     let failed = |error| OpenError::Storage(StorageError::new(error));
     let mut repaired = Repaired::default();
+
     if let Some(mark) = storage.load_mark(ledger::MARK).await.map_err(failed)? {
         let mut ledger = Ledger::from_mark(mark).ok_or(OpenError::Mark)?;
-        if ledger.put_right(wall) {
+        if ledger.reset_impossible_values(wall) {
             storage.save_mark(ledger::MARK, ledger.to_mark()).await.map_err(failed)?;
             repaired.roster = true;
         }
     }
+
     for keyspace in storage.keyspaces().await.map_err(failed)? {
         repaired.restamped += restamp(storage, &keyspace, wall).await.map_err(failed)?;
     }
@@ -69,33 +75,44 @@ async fn restamp<S: Storage>(
     keyspace: &str,
     wall: WallTime,
 ) -> Result<usize, S::Error> {
-    let mut absurd = BTreeSet::<(Version, Key)>::new();
+    let misdated = find_later_than(storage, keyspace, later(wall, STAMP_AHEAD_MAX)).await?;
+    let count = misdated.len();
+    let now = Timestamp::at(wall).get();
+
+    for ((version, key), offset) in misdated.into_iter().zip(1_u64..) {
+        let found = storage.get(keyspace, std::slice::from_ref(&key)).await?;
+        let Some(document) = found.into_iter().next().flatten() else {
+            continue;
+        };
+        let stamp = Timestamp::from_raw(now.saturating_add(offset)).min(Timestamp::MAX);
+        let restamped = Document { version: Version { stamp, ..version }, ..document };
+
+        // A merge keeps the greater version, so the old document must go first.
+        storage.purge(keyspace, &[(key.clone(), version)]).await?;
+        storage.merge(keyspace, vec![(key, restamped)]).await?;
+    }
+    Ok(count)
+}
+
+/// Returns the versions and keys of the entries with a stamp above `stamp_max`, oldest first.
+async fn find_later_than<S: Storage>(
+    storage: &S,
+    keyspace: &str,
+    stamp_max: Timestamp,
+) -> Result<BTreeSet<(Version, Key)>, S::Error> {
+    let mut found = BTreeSet::new();
     let mut after = None;
     loop {
         let entries = storage.scan(keyspace, after.as_ref(), BATCH_MAX).await?;
-        let is_last = entries.len() < BATCH_MAX;
+        let is_last_page = entries.len() < BATCH_MAX;
         after = entries.last().map(|entry| entry.key.clone());
-        let is_absurd = |entry: &Entry| entry.version.stamp > later(wall, STAMP_AHEAD_MAX);
-        let found = entries.into_iter().filter(is_absurd);
-        absurd.extend(found.map(|entry| (entry.version, entry.key)));
-        if is_last {
-            break;
+
+        let misdated = entries.into_iter().filter(|entry| entry.version.stamp > stamp_max);
+        found.extend(misdated.map(|entry| (entry.version, entry.key)));
+        if is_last_page {
+            return Ok(found);
         }
     }
-    let count = absurd.len();
-    let first = Timestamp::at(wall).get();
-    for ((version, key), at) in absurd.into_iter().zip(1_u64..) {
-        let got = storage.get(keyspace, std::slice::from_ref(&key)).await?;
-        let Some(document) = got.into_iter().next().flatten() else {
-            continue;
-        };
-        let stamp = Timestamp::from_raw(first.saturating_add(at)).min(Timestamp::MAX);
-        let new = Version { stamp, ..version };
-        storage.purge(keyspace, &[(key.clone(), version)]).await?;
-        let document = Document { version: new, ..document };
-        storage.merge(keyspace, vec![(key, document)]).await?;
-    }
-    Ok(count)
 }
 
 #[cfg(test)]

@@ -1,85 +1,36 @@
-//! Work that runs in tasks of the node, so that it does not depend on a caller's future.
-
-use std::sync::atomic::Ordering;
+//! Runs work in tasks of the node, so that it does not depend on a caller's future.
+//!
+//! A user may stop polling a future, or drop it. Work in that future would then stop halfway, and
+//! could hold a lock or the storage for ever. A task of the node is always polled, and ends with
+//! the node. Waiting for its result must not keep the node alive.
 
 use chinwag::Node;
-use chinwag::runtime::BoxFuture;
 use futures_lite::future::or;
 use futures_util::FutureExt as _;
+use tokio::sync::oneshot;
 
-use super::{Failure, Replica};
-use crate::model::lock;
-use crate::storage::any::{Closed, Opened, StorageError};
+use super::error::Failure;
 
-impl Replica {
-    /// Runs `call` on the storage, and counts a failure. Once any call has had to wait, calls run
-    /// in node tasks: a caller's future that held the storage would keep its file open after the
-    /// node has ended.
-    pub(super) async fn call<T: Send + 'static>(
-        &self,
-        call: impl FnOnce(&Opened) -> BoxFuture<Result<T, StorageError>> + Send + 'static,
-    ) -> Result<T, StorageError> {
-        let (storage, closed) = (self.storage.clone(), || StorageError::new(Closed));
-        let mut calling = Box::pin(async move {
-            let storage = lock(&storage).clone()?;
-            Some(call(&storage).await)
-        });
-        if !self.has_storage_waited() {
-            if let Some(result) = calling.as_mut().now_or_never() {
-                return self.counted(result.ok_or_else(closed)?);
-            }
-            self.has_storage_waited.store(true, Ordering::Relaxed);
+/// Starts `work` in a task of `node`, and returns the receiver of its result. Dropping the receiver
+/// cancels the work. The receiver fails if the node ends first.
+pub(super) fn spawn_while_wanted<T: Send + 'static>(
+    node: &Node,
+    work: impl Future<Output = T> + Send + 'static,
+) -> oneshot::Receiver<T> {
+    let (mut sender, receiver) = oneshot::channel();
+    node.spawn(async move {
+        let unwanted = sender.closed().map(|()| None);
+        let result = or(unwanted, work.map(Some)).await;
+        if let Some(result) = result {
+            let _wanted_or_not = sender.send(result);
         }
-        self.counted(self.while_wanted(calling).await.ok().flatten().ok_or_else(closed)?)
-    }
-
-    pub(crate) fn has_storage_waited(&self) -> bool {
-        self.has_storage_waited.load(Ordering::Relaxed)
-    }
-
-    /// Runs `work` like [`Self::to_the_end`], but without a task if it does not have to wait.
-    pub(super) async fn finish_inline_or_in_task<T: Send + 'static>(
-        &self,
-        work: impl Future<Output = T> + Send + 'static,
-    ) -> Result<T, Failure> {
-        let (node, mut work) = (self.node()?, Box::pin(work));
-        if !self.has_storage_waited()
-            && let Some(done) = node.runtime().enter(|| work.as_mut().now_or_never())
-        {
-            return Ok(done);
-        }
-        detach(node, work).await
-    }
-
-    /// Runs `work` in a node task and returns its result. The work continues while the caller's
-    /// future is not polled, and is cancelled when that future is dropped.
-    pub(crate) async fn while_wanted<T: Send + 'static>(
-        &self,
-        work: impl Future<Output = T> + Send + 'static,
-    ) -> Result<T, Failure> {
-        let (mut sender, receiver) = tokio::sync::oneshot::channel();
-        self.node()?.spawn(async move {
-            let unwanted = sender.closed().map(|()| None);
-            let done = or(unwanted, work.map(Some)).await;
-            if let Some(done) = done {
-                let _wanted_or_not = sender.send(done);
-            }
-        });
-        receiver.await.map_err(|_| Failure::Closed)
-    }
-
-    /// Runs `work` to completion in a node task and returns its result. The work continues even if
-    /// the caller's future is dropped, so a write is never left half done.
-    pub(crate) async fn to_the_end<T: Send + 'static>(
-        &self,
-        work: impl Future<Output = T> + Send + 'static,
-    ) -> Result<T, Failure> {
-        detach(self.node()?, work).await
-    }
+    });
+    receiver
 }
 
-/// Runs `work` in a task of `node`, and waits for its result without keeping the node alive.
-async fn detach<T: Send + 'static>(
+/// Runs `work` to completion in a task of `node`, and waits for its result without keeping the node
+/// alive.
+pub(super) async fn detach<T: Send + 'static>(
     node: Node,
     work: impl Future<Output = T> + Send + 'static,
 ) -> Result<T, Failure> {
@@ -88,6 +39,7 @@ async fn detach<T: Send + 'static>(
         // This fails only if the caller has stopped waiting.
         let _ = sender.try_send(work.await);
     });
+
     drop(node);
     receiver.recv().await.map_err(|_| Failure::Closed)
 }

@@ -1,4 +1,13 @@
 //! The messages between replicas, and the validation of received ones (PROTOCOL.md §6.6.1).
+//!
+//! - A *claim* is a value from a peer that is not validated yet. A type `ArchivedX` is an `X` as it
+//!   lies in a received message, and its method `check` validates it.
+//! - A *tombstone* is the record of a delete, and a *purge* removes it. Purges wait for the
+//!   *keepers*. A *receipt* is a keeper's word that it holds a tombstone.
+//! - The *freshness* of a message shows that its documents were not read before a purge. It has the
+//!   sender's *turn*, a sequence number, and may have a *ticket*, the receiver's count of purges.
+//! - The *roster* is the list of voters. A *motion* is a Paxos request about the next one.
+//! - A *range* is an interval of key hashes, by which replicas compare their documents.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +21,7 @@ use crate::model::limits::{
     VALUE_LEN_MAX,
 };
 use crate::model::range::Range;
-use crate::replica::index::{Contents, Listed};
+use crate::replica::documents::index::{Contents, Listed};
 use crate::roster::claims::{Bounds, ClockClaim, GenerationClaim, StampClaim, TurnClaim};
 pub(crate) use crate::roster::claims::{Invalid, ReadTurn};
 use crate::roster::keepers::{KeeperId, KeepersClaim};
@@ -307,6 +316,7 @@ impl From<&Motion> for MotionClaim {
 }
 
 impl ArchivedMotionClaim {
+    /// Validates the ballot, the proposed roster and the number of gone voters.
     pub(crate) fn check(&self) -> Result<Motion, Invalid> {
         Ok(match self {
             Self::Greet => Motion::Greet,
@@ -326,6 +336,7 @@ impl ArchivedMotionClaim {
 }
 
 impl ArchivedAgreed {
+    /// Validates a voter's reply, and returns its roster and its vote.
     pub(crate) fn check(&self) -> Result<(Roster, Vote), Invalid> {
         let accepted = match self.accepted.as_ref() {
             Some(accepted) => Some((accepted.0.check("a ballot")?, accepted.1.check()?)),
@@ -373,12 +384,12 @@ impl ArchivedTicket {
 }
 
 impl Doc {
-    /// Converts the documents of `got` to their wire form, skipping keys that have none.
+    /// Converts the documents of `found` to their wire form, skipping keys that have none.
     pub(crate) fn all_of<'a>(
-        got: impl IntoIterator<Item = &'a (Key, Option<Document>)>,
+        found: impl IntoIterator<Item = &'a (Key, Option<Document>)>,
     ) -> Vec<Self> {
-        let there = got.into_iter().filter_map(|(key, document)| Some((key, document.as_ref()?)));
-        there.map(|(key, document)| Self::new(key, document)).collect()
+        let pairs = found.into_iter();
+        pairs.filter_map(|(key, document)| Some(Self::new(key, document.as_ref()?))).collect()
     }
 
     pub(crate) fn new(key: &Key, document: &Document) -> Self {
@@ -405,6 +416,7 @@ impl Named {
     }
 }
 
+/// Validates the length of a received keyspace name.
 pub(crate) fn keyspace(name: &str) -> Result<&str, Invalid> {
     if (1..=KEYSPACE_LEN_MAX).contains(&name.len()) {
         Ok(name)
@@ -413,6 +425,7 @@ pub(crate) fn keyspace(name: &str) -> Result<&str, Invalid> {
     }
 }
 
+/// Validates the length of a received key.
 pub(crate) fn key(bytes: &[u8]) -> Result<Key, Invalid> {
     // The bytes are copied, so that the key does not keep the whole message in memory.
     Key::try_from(bytes).map_err(|_| Invalid("the length of a key"))
@@ -436,6 +449,7 @@ pub(crate) fn documents_up_to(
     if docs.len() > max {
         return Err(Invalid("the number of documents"));
     }
+
     let mut len = 0;
     let mut documents = Vec::with_capacity(docs.len());
     for doc in docs.iter() {
@@ -445,10 +459,12 @@ pub(crate) fn documents_up_to(
         if value_len > VALUE_LEN_MAX {
             return Err(Invalid("the length of a value"));
         }
+
         let stamp = doc.stamp.check(bounds)?;
         let version = Version { stamp, node: NodeId::new(doc.node.to_native()) };
         documents.push((key(&doc.key)?, Document { version, value }));
     }
+
     // A reply ends with the document that reaches `BATCH_LEN_MAX`. A reply for several ranges ends
     // with the range that reaches it, so that reply can be twice as long.
     if len > 2 * BATCH_LEN_MAX + VALUE_LEN_MAX + KEY_LEN_MAX {
@@ -466,6 +482,7 @@ pub(crate) fn questions(
     if named.len() > BATCH_MAX {
         return Err(Invalid("the number of keys"));
     }
+
     let question = |named: &ArchivedNamed| {
         let version = |stamp| Version { stamp, node: NodeId::new(named.node.to_native()) };
         Ok((key(&named.key)?, named.stamp.check_optional(bounds)?.map(version)))
@@ -483,13 +500,15 @@ pub(crate) fn entries(
     questions(named, bounds)?.into_iter().map(entry).collect()
 }
 
+/// Validates up to `max` received hash ranges, each given as its depth and its first hash.
 pub(crate) fn ranges(ranges: &Archived<Vec<(u8, u64)>>, max: usize) -> Result<Vec<Range>, Invalid> {
     debug_assert!(max == COMPARE_MAX || max == RANGES_MAX);
     if ranges.len() > max {
         return Err(Invalid("the number of ranges"));
     }
-    let range = |range: &Archived<(u8, u64)>| Range::from_wire(range.0, range.1.to_native());
-    ranges.iter().map(|it| range(it).ok_or(Invalid("a range"))).collect()
+
+    let decode = |range: &Archived<(u8, u64)>| Range::from_wire(range.0, range.1.to_native());
+    ranges.iter().map(|claim| decode(claim).ok_or(Invalid("a range"))).collect()
 }
 
 /// Decodes the turns of a purge: each node with the lowest sequence number that its messages may
@@ -501,7 +520,10 @@ pub(crate) fn turns(
     if turns.len() > ROSTER_MAX + 1 {
         return Err(Invalid("the number of turns"));
     }
-    Ok(turns.iter().map(|it| (NodeId::new(it.0.to_native()), it.1.of_third())).collect())
+
+    let decode =
+        |pair: &Archived<(u64, TurnClaim)>| (NodeId::new(pair.0.to_native()), pair.1.of_third());
+    Ok(turns.iter().map(decode).collect())
 }
 
 impl From<Contents> for Compared {
@@ -509,7 +531,9 @@ impl From<Contents> for Compared {
         match contents {
             Contents::Children(sums) => Self::Children(sums),
             Contents::Listed(list) => {
-                let triple = |it: &Listed| (it.hash, it.version.stamp.get(), it.version.node.get());
+                let triple = |Listed { hash, version }: &Listed| {
+                    (*hash, version.stamp.get(), version.node.get())
+                };
                 Self::Listed(list.iter().map(triple).collect())
             }
         }

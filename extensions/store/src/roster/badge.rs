@@ -1,5 +1,13 @@
 //! [`Badge`]: the sender's phase, storage id and roster id, sent in a message header
 //! (PROTOCOL.md §6.8.2).
+//!
+//! - The *roster* is the numbered list of voters. It *seats* a replica if it lists both its node id
+//!   and its storage id. A seated replica *votes* once it has finished *joining*.
+//! - A *keeper* is a replica for which purges of tombstones wait. It is *intact* if no purge has
+//!   ignored it since it began to vote. A *term* is a numbered period in which it takes writes.
+//! - To *found* a store is to create its first roster.
+//! - Releases 0.1.1 and 0.1.2 send no badge, so their *holder* is unknown. Releases up to 0.1.4
+//!   know no keepers, so their badge has no *suffix*.
 
 use chinwag::{Headers, NodeId};
 
@@ -33,6 +41,7 @@ pub(crate) enum Phase {
     Ready,
 }
 
+/// The summary of a replica's state that each of its messages carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Badge {
     pub(crate) phase: Phase,
@@ -56,6 +65,7 @@ pub(crate) struct Suffix {
 }
 
 impl Suffix {
+    /// Decodes the bytes after the holder, or returns `None` if they are too few.
     fn parse(bytes: &[u8]) -> Option<Self> {
         let (flags, rest) = bytes.split_first()?;
         let [keepers, term] = rest.as_chunks().0.first_chunk()?.map(u64::from_le_bytes);
@@ -83,6 +93,7 @@ impl Badge {
         if let Some(header) = headers.get(HEADER) {
             return Self::parse(header).ok_or(Invalid("the header `roster`"));
         }
+
         let phase = match headers.get(ledger::HEADER).and_then(<[u8]>::first) {
             Some(b'j' | b'e') => Phase::Joining,
             Some(b'f') => Phase::Founding,
@@ -91,6 +102,7 @@ impl Badge {
         Ok(Self { phase, holder: None, suffix: None })
     }
 
+    /// Decodes the value of the header `roster`, or returns `None` if it is invalid.
     pub(super) fn parse(header: &[u8]) -> Option<Self> {
         let (phase, rest) = header.split_first()?;
         let phase = match phase {
@@ -99,12 +111,17 @@ impl Badge {
             b'r' => Phase::Ready,
             _ => return None,
         };
+
         let [storage, number, origin, digest] =
             rest.as_chunks().0.first_chunk()?.map(u64::from_le_bytes);
         let roster = RosterId { number, origin: Origin(origin), digest };
         let holder = Some(Holder { storage: StorageId(storage), roster });
+
         let suffix = header.get(SUFFIX_AT..).and_then(Suffix::parse);
-        suffix.is_none_or(|it| it.term <= GENERATION_MAX).then_some(Self { phase, holder, suffix })
+        if suffix.is_some_and(|suffix| suffix.term > GENERATION_MAX) {
+            return None;
+        }
+        Some(Self { phase, holder, suffix })
     }
 
     /// Encodes the badge as the value of the header `roster`.
@@ -115,10 +132,12 @@ impl Badge {
             Phase::Behind => b'b',
             Phase::Ready => b'r',
         };
+
         if let Some(Holder { storage, roster }) = self.holder {
             let numbers = [storage.0, roster.number, roster.origin.0, roster.digest];
             header[1..SUFFIX_AT].copy_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
         }
+
         if let Some(Suffix { keepers, term, is_intact, may_found }) = self.suffix {
             header[SUFFIX_AT] = u8::from(is_intact) * INTACT + u8::from(may_found) * MAY_FOUND;
             header[SUFFIX_AT + 1..]
@@ -145,9 +164,10 @@ impl Badge {
     /// Returns whether `roster` lists the sender `id` with its current storage, and the sender is
     /// not joining.
     pub(crate) fn votes_in(&self, roster: &Roster, id: NodeId) -> bool {
-        let is_seated =
-            |voter: &super::Voter| self.holder.is_none_or(|holder| holder.storage == voter.storage);
-        !self.is_joining() && roster.voters().get(&id).is_some_and(is_seated)
+        let Some(voter) = roster.voters().get(&id) else { return false };
+        // A replica of 0.1.1 or 0.1.2 names no storage, so its node id must do.
+        let is_seated = self.holder.is_none_or(|holder| holder.storage == voter.storage);
+        is_seated && !self.is_joining()
     }
 
     /// Returns whether the answer of the sender `id` counts for a quorum: the sender holds

@@ -1,5 +1,18 @@
 //! [`Census`]: a replica's saved state combined with the list of live replicas (PROTOCOL.md
 //! §6.8.4).
+//!
+//! - A *peer* is another live replica. It is *heard* once it has sent a *badge*, the summary of its
+//!   state. Its *statement* is its *ledger*: its record of the other replicas and of past purges.
+//! - The *roster* is the numbered list of voters. A replica that it lists is *seated*, and *votes*
+//!   once it has finished *joining*. To *found* a store is to create its first roster.
+//! - A voter that is not live is *absent*, or *missing*. It has *left* if it stopped on purpose. It
+//!   is *gone* if it is permanently lost, and *lost* if it is to be removed without further
+//!   waiting.
+//! - A *purge* removes tombstones, the records of deletes. The *floor* is the stamp up to which
+//!   that may have happened. A *keeper* is a replica for which purges wait, and it is *intact* if
+//!   none has ignored it. A *generation* counts the purges that a replica has missed.
+//! - An *old* replica runs release 0.1.1 or 0.1.2. These have no roster, and count by the ledger. A
+//!   store of theirs is *upgrading* until it has a roster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,7 +20,8 @@ use std::sync::Arc;
 use chinwag::NodeId;
 use chinwag::protocol::time::WallTime;
 
-use super::badge::{Badge, Phase};
+use super::badge::{Badge, Holder, Phase, Suffix};
+use super::keepers::KeeperId;
 use super::ledger::Statement;
 use super::state::State;
 use super::{Roster, Voter};
@@ -79,8 +93,29 @@ impl std::fmt::Display for ReplicaState {
 }
 
 impl Peer<'_> {
+    /// Returns the latest badge that the peer has sent in its present run.
+    pub(super) fn badge(&self) -> Option<&Badge> {
+        Some(&self.heard?.badge)
+    }
+
+    /// Returns the ids of the peer's storage and roster, if it has reported them.
+    pub(super) fn holder(&self) -> Option<Holder> {
+        self.badge()?.holder
+    }
+
+    /// Returns the peer's node id and storage id, if it has reported the latter.
+    pub(super) fn keeper_id(&self) -> Option<KeeperId> {
+        Some(KeeperId { id: self.id, storage: self.holder()?.storage })
+    }
+
+    /// Returns the part of the peer's badge that is about keepers, if it has reported one.
+    fn suffix(&self) -> Option<Suffix> {
+        self.badge()?.suffix
+    }
+
+    /// Returns whether the peer is joining, by its badge, or else by its gossiped metadata.
     pub(crate) fn is_joining(&self) -> bool {
-        self.heard.map_or(self.says_joining, |heard| heard.badge.is_joining())
+        self.badge().map_or(self.says_joining, Badge::is_joining)
     }
 
     pub(crate) fn statement(&self) -> Option<&Statement> {
@@ -90,17 +125,18 @@ impl Peer<'_> {
     /// Returns whether the peer has reported that it belongs to an existing store: it has finished
     /// joining, or has accepted writes alone under release 0.1.2.
     pub(super) fn has_store(&self) -> bool {
-        self.heard.is_some_and(|heard| heard.badge.phase != Phase::Joining)
+        self.badge().is_some_and(|badge| badge.phase != Phase::Joining)
     }
 
+    /// Returns whether the peer's settings let it found a store. That is assumed until it denies
+    /// it.
     pub(super) fn may_found(&self) -> bool {
-        self.heard.and_then(|heard| heard.badge.suffix).is_none_or(|it| it.may_found)
+        self.suffix().is_none_or(|suffix| suffix.may_found)
     }
 
     /// Builds the roster entry for this peer. The storage id is 0 if the peer has reported none.
     pub(super) fn voter(&self) -> Voter {
-        let holder = self.heard.and_then(|heard| heard.badge.holder);
-        let storage = holder.map(|holder| holder.storage).unwrap_or_default();
+        let storage = self.holder().map(|holder| holder.storage).unwrap_or_default();
         Voter { storage, data_center: Some(self.data_center.into()) }
     }
 }
@@ -110,8 +146,10 @@ impl<'a> Census<'a> {
         self.state.roster()
     }
 
+    /// Returns the other replica `id`, if it is live.
     pub(crate) fn peer(&self, id: NodeId) -> Option<&Peer<'a>> {
-        self.peers.binary_search_by_key(&id, |peer| peer.id).ok().map(|at| &self.peers[at])
+        let position = self.peers.binary_search_by_key(&id, |peer| peer.id).ok()?;
+        Some(&self.peers[position])
     }
 
     pub(crate) fn is_live(&self, id: NodeId) -> bool {
@@ -126,15 +164,15 @@ impl<'a> Census<'a> {
     /// Returns whether `peer` is in the roster and not joining, by its last reported status or else
     /// by its metadata.
     pub(crate) fn votes(&self, peer: &Peer<'_>) -> bool {
-        match peer.heard {
-            Some(heard) => heard.badge.votes_in(self.roster(), peer.id),
-            None => !peer.says_joining && self.roster().voters().contains_key(&peer.id),
+        match peer.badge() {
+            Some(badge) => badge.votes_in(self.roster(), peer.id),
+            None => !peer.says_joining && self.roster().lists(peer.id),
         }
     }
 
     /// Returns whether `peer` has last reported the local roster and list of keepers.
     pub(super) fn agrees(&self, peer: &Peer<'_>) -> bool {
-        peer.heard.is_some_and(|heard| self.state.agrees(&heard.badge))
+        peer.badge().is_some_and(|badge| self.state.agrees(badge))
     }
 
     /// Returns the other live voters that are not joining.
@@ -148,39 +186,48 @@ impl<'a> Census<'a> {
         self.voting_peers().map(|peer| peer.id).chain(own).collect()
     }
 
+    /// Returns the other voters of the local data centre, live or not.
+    pub(super) fn other_local_voters(&self) -> impl Iterator<Item = NodeId> {
+        self.roster().voters_in(self.data_center).filter(|id| *id != self.state.me)
+    }
+
+    /// Returns whether `id` is a voter whose data centre is the local one, or is unknown.
+    pub(super) fn may_be_local(&self, id: NodeId) -> bool {
+        let Some(voter) = self.roster().voters().get(&id) else { return false };
+        voter.data_center.as_deref().is_none_or(|name| name == self.data_center)
+    }
+
     /// Returns whether the voter `id` is permanently lost: absent and forgotten by an operator, or
     /// running with a different storage than the roster records.
     pub(crate) fn is_gone(&self, id: NodeId) -> bool {
         if id == self.state.me {
             return !self.state.is_seated();
         }
-        let Some(peer) = self.peer(id) else { return self.state.ledger.standing(id).is_removed() };
+        let Some(peer) = self.peer(id) else { return self.state.ledger.get(id).is_removed() };
+        let Some(holder) = peer.holder() else { return false };
+
         // If the rosters differ, the recorded storage may be outdated, so a mismatch proves
         // nothing.
         let roster = self.roster();
-        let holder = peer.heard.and_then(|heard| heard.badge.holder);
-        holder.is_some_and(|it| it.roster == roster.id() && !roster.seats(id, it.storage))
+        holder.roster == roster.id() && !roster.seats(id, holder.storage)
     }
 
+    /// Returns whether `id` has stopped on purpose, and has not come back.
     pub(super) fn has_left(&self, id: NodeId) -> bool {
-        !self.is_live(id) && self.state.ledger.standing(id).has_left
+        !self.is_live(id) && self.state.ledger.get(id).has_left
     }
 
     /// Returns the voters that are not live. Without a roster, returns the absent replicas that an
     /// earlier release would count towards a quorum.
     pub(crate) fn missing(&self) -> Vec<NodeId> {
         if self.roster().exists() {
-            return self
-                .roster()
-                .voters()
-                .keys()
-                .copied()
-                .filter(|id| !self.is_live(*id))
-                .collect();
+            return self.roster().ids().filter(|id| !self.is_live(*id)).collect();
         }
+
+        // An earlier release does without one replica that has left, but not without more.
         let mut absent = self.absent_members();
-        if let Some(at) = absent.iter().position(|id| self.has_left(*id)) {
-            absent.remove(at);
+        if let Some(position) = absent.iter().position(|id| self.has_left(*id)) {
+            absent.remove(position);
         }
         absent
     }
@@ -188,17 +235,21 @@ impl<'a> Census<'a> {
     /// Returns the replicas recorded in the ledger that are neither live nor removed.
     pub(super) fn absent_members(&self) -> Vec<NodeId> {
         let members = self.state.ledger.members.iter();
-        let absent = members.filter(|(id, it)| !it.is_removed() && !self.is_live(**id));
+        let absent = members.filter(|(id, entry)| !entry.is_removed() && !self.is_live(**id));
         absent.map(|(id, _)| *id).collect()
     }
 
     /// Returns whether the local replica has no roster, knows no other live or absent replica, and
     /// is not configured to need one.
     pub(crate) fn is_alone(&self) -> bool {
-        let knows_others = || !self.peers.is_empty() || !self.absent_members().is_empty();
-        let needs_others =
-            self.config.counted_min() > 1 || !self.config.may_found && self.state.join.is_joining;
-        !self.roster().exists() && !knows_others() && !needs_others
+        if self.roster().exists() || !self.peers.is_empty() {
+            return false;
+        }
+
+        // A joining replica that may not found a store has to find one.
+        let must_find_store = self.state.join.is_joining && !self.config.may_found;
+        let needs_others = self.config.counted_min() > 1 || must_find_store;
+        !needs_others && self.absent_members().is_empty()
     }
 
     /// Returns whether this joining replica knows of a store with voters, even if their roster has
@@ -207,41 +258,62 @@ impl<'a> Census<'a> {
         if self.roster().exists() {
             return true;
         }
+
         let sees_voter = self.peers.iter().any(|peer| !peer.is_joining());
         !self.has_old_peers() && (sees_voter || !self.absent_members().is_empty())
     }
 
     /// Returns the state of every other replica that is known.
     pub(crate) fn states(&self) -> BTreeMap<NodeId, ReplicaState> {
+        let recorded = self.state.ledger.members.keys().copied();
+        let keepers = self.state.keepers().open().map(|(keeper, _)| keeper.id);
+        let live = self.peers.iter().map(|peer| peer.id);
+
+        let known = recorded.chain(self.roster().ids()).chain(keepers).chain(live);
+        known.filter(|id| *id != self.state.me).map(|id| (id, self.state_of(id))).collect()
+    }
+
+    /// Returns the state of the other replica `id`. Without a roster, the peer's own word and the
+    /// ledger stand in for it.
+    fn state_of(&self, id: NodeId) -> ReplicaState {
         let roster = self.roster();
-        let ledger = &self.state.ledger;
-        let state = |id: NodeId| match self.peer(id) {
-            Some(peer) if self.votes(peer) => ReplicaState::Ready,
-            Some(peer) if !roster.exists() && !peer.is_joining() => ReplicaState::Ready,
-            Some(_) => ReplicaState::Joining,
-            None if roster.exists() && !roster.voters().contains_key(&id) => ReplicaState::Removed,
-            None if !roster.exists() && ledger.standing(id).is_removed() => ReplicaState::Removed,
-            None if self.has_left(id) && !self.is_gone(id) => ReplicaState::Left,
-            None => ReplicaState::Away,
+        if let Some(peer) = self.peer(id) {
+            let is_ready = self.votes(peer) || (!roster.exists() && !peer.is_joining());
+            return if is_ready { ReplicaState::Ready } else { ReplicaState::Joining };
+        }
+
+        let is_removed = if roster.exists() {
+            !roster.lists(id)
+        } else {
+            self.state.ledger.get(id).is_removed()
         };
-        let known = ledger.members.keys().chain(roster.voters().keys()).copied();
-        let known = known.chain(self.state.keepers().open().map(|(keeper, _)| keeper.id));
-        let known = known.chain(self.peers.iter().map(|peer| peer.id));
-        known.filter(|id| *id != self.state.me).map(|id| (id, state(id))).collect()
+        if is_removed {
+            ReplicaState::Removed
+        } else if self.has_left(id) && !self.is_gone(id) {
+            ReplicaState::Left
+        } else {
+            // This includes a forgotten voter, which counts until the roster drops it.
+            ReplicaState::Away
+        }
     }
 
     /// Returns the live replicas that the local one should contact, because either side may not
     /// know the other's current roster and keepers, or whether the other is joining.
     pub(crate) fn out_of_touch(&self) -> Vec<NodeId> {
-        let is_in_touch = |peer: &Peer<'_>| {
-            peer.heard.is_some_and(|heard| {
-                heard.statement.is_some()
-                    && self.state.agrees(&heard.badge)
-                    && heard.badge.is_joining() == peer.says_joining
-                    && heard.was_joining == self.state.join.is_joining
-            })
-        };
-        self.peers.iter().filter(|peer| !is_in_touch(peer)).map(|peer| peer.id).collect()
+        self.peers.iter().filter(|peer| !self.is_in_touch(peer)).map(|peer| peer.id).collect()
+    }
+
+    /// Returns whether a greeting would tell neither `peer` nor the local replica anything new.
+    fn is_in_touch(&self, peer: &Peer<'_>) -> bool {
+        let Some(heard) = peer.heard else { return false };
+
+        // If gossip contradicts the peer's badge, the peer has changed its phase in between.
+        let is_report_current = heard.badge.is_joining() == peer.says_joining;
+        let knows_local_phase = heard.was_joining == self.state.join.is_joining;
+        heard.statement.is_some()
+            && self.state.agrees(&heard.badge)
+            && is_report_current
+            && knows_local_phase
     }
 
     /// Returns a copy of the state, updated from the ledger (`statement`) that `peer` has sent:
@@ -249,29 +321,41 @@ impl<'a> Census<'a> {
     pub(crate) fn informed(&self, peer: NodeId, statement: &Statement) -> State {
         let mut state = self.state.clone();
         let Some(peer) = self.peer(peer) else { return state };
+
         if self.votes(peer) {
             // The peer's next missed purge must get a generation above the one that it has cleaned
             // up after. The cap leaves half of all generations free, whatever the peer reports.
             let generation = &mut state.ledger.entry(peer.id).absence.generation;
             *generation = statement.cleansed.min(GENERATION_MAX / 2).max(*generation);
         }
-        if peer.heard.and_then(|heard| heard.badge.suffix).is_some_and(|it| it.is_intact) {
+
+        if peer.suffix().is_some_and(|suffix| suffix.is_intact) {
             // After a merge, replicas can return that have missed the purges of the peer's store.
             // The lists need not be equal, because a higher floor costs a keeper nothing.
             state.raise_floor(statement.floor);
         }
+
+        self.learn_of_absent_replicas(&mut state, peer, statement);
+        state
+    }
+
+    /// Copies into `state` the reports of `peer` about the replicas that are not live here.
+    fn learn_of_absent_replicas(&self, state: &mut State, peer: &Peer<'_>, statement: &Statement) {
+        // Only the ledgers tell which replicas an upgrading store has. Later the roster does.
         let is_upgrading = !self.roster().exists() && (peer.is_old || peer.has_store());
+        // A peer that does not vote may have been away, so its news of leaves may be outdated.
+        let trusts_leaves = is_upgrading || self.votes(peer);
+
         for &id in statement.members.keys().filter(|id| !self.is_live(**id)) {
             if is_upgrading && statement.removed.contains(&id) {
                 state.ledger.remove(id);
             } else if is_upgrading {
                 state.ledger.entry(id);
             }
-            if statement.left.contains(&id) && (is_upgrading || self.votes(peer)) {
+            if trusts_leaves && statement.left.contains(&id) {
                 state.ledger.note_left(id);
             }
         }
-        state
     }
 
     /// Returns a copy of the state with up-to-date records of the live, absent and removed
@@ -279,37 +363,49 @@ impl<'a> Census<'a> {
     /// members that have left, each with whether it ran an earlier release.
     pub(crate) fn reviewed(&self, wall: WallTime, leavers: &[(NodeId, bool)]) -> State {
         let mut state = self.state.clone();
-        let roster = self.roster();
-        // New replicas without a roster do not record each other, so none waits for another later.
-        let owes = |peer: &Peer<'_>| {
-            roster.exists() || !self.state.join.is_joining || peer.is_old || peer.has_store()
-        };
-        for peer in self.peers.iter().filter(|peer| peer.heard.is_some() && owes(peer)) {
-            state.ledger.meet(peer.id);
+
+        for peer in self.peers.iter().filter(|peer| self.should_record(peer)) {
+            state.ledger.note_running(peer.id);
             state.agreement.away.remove(&peer.id);
         }
-        leavers.iter().for_each(|(id, _)| state.ledger.note_left(*id));
-        if !roster.exists() {
+        for (id, _) in leavers {
+            state.ledger.note_left(*id);
+        }
+
+        // Without a roster, a replica can only have left under an earlier release.
+        if !self.roster().exists() {
             for id in self.absent_members().into_iter().filter(|id| self.has_left(*id)) {
                 state.note_away(id, wall).is_old_leaver = true;
             }
             return state;
         }
+
         for id in self.missing() {
             state.note_away(id, wall).is_old_leaver |= leavers.contains(&(id, true));
         }
         self.review_keepers(&mut state, wall);
+
         // Releases 0.1.1 and 0.1.2 count by the ledger, so it must follow the roster.
         for id in self.absent_members() {
-            if !roster.voters().contains_key(&id) {
+            if !self.roster().lists(id) {
                 state.ledger.remove(id);
             }
         }
+
+        // The data centre has another voter now, so the absent one need not keep its seat.
         if let Some(id) = self.predecessor() {
             state.ledger.note_lost(id);
         }
         self.review_own_absence(&mut state);
         state
+    }
+
+    /// Returns whether the ledger should record `peer` as a running replica. It must have spoken,
+    /// and either side must belong to a store. Two new replicas without a roster do not record each
+    /// other, so that neither waits for the other later.
+    fn should_record(&self, peer: &Peer<'_>) -> bool {
+        let has_store = self.roster().exists() || !self.state.join.is_joining;
+        peer.heard.is_some() && (has_store || peer.is_old || peer.has_store())
     }
 
     /// Returns the absent voter that was the last of the local data centre until this joining
@@ -318,8 +414,8 @@ impl<'a> Census<'a> {
         if !self.state.join.is_joining || !self.state.is_seated() {
             return None;
         }
-        let mut others =
-            self.roster().voters_in(self.data_center).filter(|id| *id != self.state.me);
+
+        let mut others = self.other_local_voters();
         let other = others.next()?;
         let is_only_other = others.next().is_none();
         (is_only_other && !self.is_live(other)).then_some(other)

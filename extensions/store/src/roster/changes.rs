@@ -1,8 +1,18 @@
 //! Decides which roster change a replica proposes next, and which votes are enough to agree on it
 //! (PROTOCOL.md §6.8.3 to §6.8.7).
 //!
-//! A voter is *gone* if it is considered permanently lost. A roster's *origin* is the id of the
-//! chain of rosters that it belongs to.
+//! - The *roster* is the numbered list of voters. A replica that it lists is *seated*, and *votes*
+//!   once it has finished *joining*. A *change* adds or removes one voter, by one Paxos *ballot*.
+//! - A voter is *gone* if it is permanently lost: forgotten by an operator, or running with another
+//!   storage. One that is merely *absent* may return with its documents.
+//! - Two replicas have *compared* when each has copied all that it lacked from the other. A peer is
+//!   *sick* if all such exchanges with it have failed for a while.
+//! - To *found* is to create a roster without a ballot. Its random *origin* names the new chain of
+//!   rosters. When two chains meet, the stores *merge*.
+//! - A *keeper* is a replica for which purges wait. Its *record* says so, and its *admission* is
+//!   the time at which it began to vote. A *new* replica has begun no *term*, and is no keeper yet.
+//! - An *old* replica runs release 0.1.1 or 0.1.2, which takes no part in ballots.
+//! - The *configured minimum* is the number of replicas that the user has said to expect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +21,7 @@ use chinwag::protocol::time::WallTime;
 
 use super::census::{Census, Peer};
 use super::keepers::TERM_BEFORE;
-use super::{Change, Origin, Roster, Voter};
+use super::{Change, Origin, Roster, Voter, is_majority};
 use crate::model::limits::ROSTER_MAX;
 
 /// Whether the local replica plans to stay a voter, or which step of departure it has reached.
@@ -28,29 +38,41 @@ pub(crate) enum Intent {
 }
 
 impl Census<'_> {
-    /// Returns whether `ids` are enough voters for a roster change: a majority, or else all voters
-    /// that are neither gone nor excused by `is_excused`. One voter that left under an earlier
-    /// release may be missing too.
-    fn suffice(&self, ids: &BTreeSet<NodeId>, is_excused: impl Fn(NodeId) -> bool) -> bool {
-        let voters = self.roster().voters();
-        if 2 * voters.keys().filter(|id| ids.contains(id)).count() > voters.len() {
+    /// Returns whether the voters `ids` are enough for a roster change. The voters that
+    /// `is_excused` selects need not be among them (PROTOCOL.md §6.8.4, §6.9.3).
+    fn are_enough(&self, ids: &BTreeSet<NodeId>, is_excused: impl Fn(NodeId) -> bool) -> bool {
+        let roster = self.roster();
+        if is_majority(roster.ids().filter(|id| ids.contains(id)).count(), roster.size()) {
             return true;
         }
-        let old_leaver = voters.keys().copied().find(|id| self.is_old_leaver(*id));
-        let is_there = |id: &NodeId| ids.contains(id) || is_excused(*id);
-        let may_be_missing = |id: &NodeId| self.is_gone(*id) || old_leaver == Some(*id);
-        voters.keys().any(is_there) && voters.keys().all(|id| is_there(id) || may_be_missing(id))
+
+        // All voters that can ever answer may stand for a majority, if there is at least one.
+        let old_leaver = roster.ids().find(|id| self.is_old_leaver(*id));
+        let mut has_any = false;
+        for id in roster.ids() {
+            if ids.contains(&id) || is_excused(id) {
+                has_any = true;
+            } else if !self.is_gone(id) && old_leaver != Some(id) {
+                return false;
+            }
+        }
+        has_any
     }
 
     /// Returns whether `id` has left under an earlier release, and so could not remove itself.
     fn is_old_leaver(&self, id: NodeId) -> bool {
-        self.has_left(id) && self.state.agreement.away.get(&id).is_some_and(|it| it.is_old_leaver)
+        self.has_left(id)
+            && self.state.agreement.away.get(&id).is_some_and(|away| away.is_old_leaver)
     }
 
     /// Returns whether promises or acceptances from the voters `ids` are enough to win a Paxos
     /// ballot. Live voters of an earlier release cannot take part, and are excused.
-    pub(crate) fn decide(&self, ids: &BTreeSet<NodeId>) -> bool {
-        self.suffice(ids, |id| self.peer(id).is_some_and(|peer| peer.is_old && self.votes(peer)))
+    pub(crate) fn can_decide(&self, ids: &BTreeSet<NodeId>) -> bool {
+        self.are_enough(ids, |id| self.is_live_old_voter(id))
+    }
+
+    fn is_live_old_voter(&self, id: NodeId) -> bool {
+        self.peer(id).is_some_and(|peer| peer.is_old && self.votes(peer))
     }
 
     /// Returns the voters that take part in Paxos ballots: live, not joining, and not of an earlier
@@ -63,27 +85,27 @@ impl Census<'_> {
 
     /// Returns whether enough voters are live to agree on a roster change.
     pub(crate) fn may_change(&self) -> bool {
-        self.decide(&self.acceptors())
+        self.can_decide(&self.acceptors())
     }
 
     /// Returns whether the local voter, having synchronized with the peers `compared`, has caught
     /// up enough to accept a proposed roster. Absent voters in `gone` are excused, because only the
     /// proposer may know that they are forgotten.
     pub(crate) fn may_accept(&self, compared: &BTreeSet<NodeId>, gone: &BTreeSet<NodeId>) -> bool {
-        self.suffice(&self.with_me(compared), |id| gone.contains(&id) && !self.is_live(id))
+        self.are_enough(&self.with_me(compared), |id| gone.contains(&id) && !self.is_live(id))
     }
 
     /// Returns the voters that are permanently lost: forgotten by an operator, or running with a
     /// different storage than the roster records.
     pub(crate) fn gone(&self) -> BTreeSet<NodeId> {
-        self.roster().voters().keys().copied().filter(|id| self.is_gone(*id)).collect()
+        self.roster().ids().filter(|id| self.is_gone(*id)).collect()
     }
 
     /// Returns whether the local replica votes and forms a majority with the peers `compared`, with
     /// which it has synchronized. It then has every earlier `Quorum` write.
     pub(crate) fn has_caught_up(&self, compared: &BTreeSet<NodeId>) -> bool {
-        let total = self.roster().voters().len().max(self.config.counted_min());
-        self.state.is_voting() && 2 * self.with_me(compared).len() > total
+        let total = self.roster().size().max(self.config.counted_min());
+        self.state.is_voting() && is_majority(self.with_me(compared).len(), total)
     }
 
     /// Returns whether a joining replica, after dropping its outdated documents, has synchronized
@@ -93,9 +115,13 @@ impl Census<'_> {
     /// more than half of the other voters there. Half is too few, because a holder of a write may
     /// have been emptied and removed.
     pub(crate) fn may_vote(&self, compared: &BTreeSet<NodeId>) -> bool {
-        let local = || self.roster().voters_in(self.data_center).filter(|id| *id != self.state.me);
-        let has_most = 2 * local().filter(|id| compared.contains(id)).count() > local().count();
-        has_most && !self.needs_all() || self.sources().all(|id| compared.contains(&id))
+        if self.sources().all(|id| compared.contains(&id)) {
+            return true;
+        }
+
+        let local_count = self.other_local_voters().count();
+        let compared_count = self.other_local_voters().filter(|id| compared.contains(id)).count();
+        is_majority(compared_count, local_count) && !self.needs_all()
     }
 
     /// Returns whether only `sick` voters keep a seated replica waiting. Its seat raises the quorum
@@ -105,15 +131,18 @@ impl Census<'_> {
         compared: &BTreeSet<NodeId>,
         sick: &BTreeSet<NodeId>,
     ) -> bool {
-        2 * self.with_me(compared).len() > self.roster().voters().len()
+        // A majority has every `Quorum` write, whatever the sick voters hold.
+        is_majority(self.with_me(compared).len(), self.roster().size())
             && self.sources().all(|id| compared.contains(&id) || sick.contains(&id))
     }
 
-    /// Returns the live voters with which a joining replica should compare before it votes.
+    /// Returns the live voters with which a joining replica should compare before it votes: those
+    /// of its data centre, or all of them if it [needs all](Self::needs_all).
     fn sources(&self) -> impl Iterator<Item = NodeId> {
         let needs_all = self.needs_all();
-        let is_source = move |peer: &&Peer<'_>| needs_all || peer.data_center == self.data_center;
-        self.voting_peers().filter(is_source).map(|peer| peer.id)
+        let voters = self.voting_peers();
+        let sources = voters.filter(move |peer| needs_all || peer.data_center == self.data_center);
+        sources.map(|peer| peer.id)
     }
 
     /// Returns whether a joining replica needs the live voters of all data centres. It does if a
@@ -126,17 +155,24 @@ impl Census<'_> {
     /// Returns whether so many voters hold the local replica's record that it reaches every later
     /// roster (PROTOCOL.md §6.10.2). Absent voters that are no keepers are not needed.
     pub(crate) fn is_known_as_keeper(&self) -> bool {
-        if self.state.own_record().admission.term > 0 {
+        // The replica has voted before, and its record had spread by then.
+        if self.state.own_record().has_voted() {
             return true;
         }
-        let holders = self.peers.iter().filter(|peer| self.agrees(peer)).map(|peer| peer.id);
-        let holders = holders.filter(|id| !self.is_gone(*id)).collect();
-        !self.state.is_new()
-            && self.suffice(&self.with_me(&holders), |id| {
-                !self.is_live(id) && !self.state.keepers().contains(id)
-            })
+        // A new replica has no term that the others could know of.
+        if self.state.is_new() {
+            return false;
+        }
+
+        // A peer with the same list of keepers has the record.
+        let holders = self.peers.iter().filter(|peer| self.agrees(peer) && !self.is_gone(peer.id));
+        let holders = holders.map(|peer| peer.id).collect();
+        self.are_enough(&self.with_me(&holders), |id| {
+            !self.is_live(id) && !self.state.keepers().contains(id)
+        })
     }
 
+    /// Returns `ids` together with the local replica's id.
     fn with_me(&self, ids: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         ids.iter().copied().chain([self.state.me]).collect()
     }
@@ -144,7 +180,7 @@ impl Census<'_> {
     /// Returns whether to refuse a `proposer` that wants to remove another voter `id`, because that
     /// voter is live here and not gone. Two replicas that cannot reach each other would otherwise
     /// keep removing each other.
-    pub(crate) fn objects(&self, proposer: NodeId, id: NodeId) -> bool {
+    pub(crate) fn objects_to_removal(&self, proposer: NodeId, id: NodeId) -> bool {
         id != proposer && self.is_live(id) && !self.is_gone(id)
     }
 
@@ -153,8 +189,8 @@ impl Census<'_> {
     /// of their own.
     pub(crate) fn proposal(&self, change: Change, drawn: Origin) -> Roster {
         let roster = self.roster();
-        let gone = self.gone().len();
-        let origin = if 2 * gone > roster.voters().len() { drawn } else { roster.id().origin };
+        let are_most_gone = is_majority(self.gone().len(), roster.size());
+        let origin = if are_most_gone { drawn } else { roster.id().origin };
         roster.next(change, origin)
     }
 
@@ -169,18 +205,29 @@ impl Census<'_> {
         if !self.may_change() {
             return None;
         }
+
+        // A departing replica removes others first if need be, and then itself.
         if let Some(id) = self.to_remove_first(intent, wall) {
             return Some(Change::Remove(id));
         }
+        if self.may_remove_itself(intent) {
+            return Some(Change::Remove(self.state.me));
+        }
+
         let is_voting = self.state.is_voting();
-        let due_removal = || self.overdue(wall).map(Change::Remove);
         match intent {
-            _ if self.may_go(intent) => Some(Change::Remove(self.state.me)),
-            Intent::Retire if is_voting => due_removal(),
-            Intent::Stay if is_voting => due_removal().or_else(|| self.due_addition()),
-            Intent::Stay if has_copied && !self.state.is_seated() => self.join(),
+            // Removals come first, because an addition beside an absent voter raises the quorum.
+            Intent::Stay if is_voting => self.due_removal(wall).or_else(|| self.due_addition()),
+            Intent::Stay if has_copied && !self.state.is_seated() => self.step_towards_seat(),
+            // A retiring voter that cannot go yet may be held back by an absent one.
+            Intent::Retire if is_voting => self.due_removal(wall),
             _ => None,
         }
+    }
+
+    /// Returns the removal of an absent voter that is no longer waited for, if there is one.
+    fn due_removal(&self, wall: WallTime) -> Option<Change> {
+        self.overdue(wall).map(Change::Remove)
     }
 
     /// Returns the change that corrects the local replica's data centre, if needed. Otherwise
@@ -196,38 +243,49 @@ impl Census<'_> {
     /// Returns the next roster change for a joining replica that has copied the data. First it
     /// removes voters that are gone, have left, or are absent from its data centre. Then it adds
     /// itself, unless the roster is full.
-    fn join(&self) -> Option<Change> {
-        let voters = self.roster().voters();
-        if let Some(id) = voters.keys().find(|id| self.is_gone(**id)) {
-            return Some(Change::Remove(*id));
+    fn step_towards_seat(&self) -> Option<Change> {
+        let roster = self.roster();
+        if let Some(id) = roster.ids().find(|id| self.is_gone(*id)) {
+            return Some(Change::Remove(id));
         }
+
         // Adding a voter beside an absent one would raise the quorum.
-        if let Some((id, _)) = voters.iter().find(|(id, voter)| self.replaces(**id, voter)) {
-            return Some(Change::Remove(*id));
+        if let Some(id) = roster.ids().find(|id| self.replaces(*id)) {
+            return Some(Change::Remove(id));
         }
-        (voters.len() < ROSTER_MAX).then(|| Change::Add(self.state.me, self.own_voter()))
+
+        (roster.size() < ROSTER_MAX).then(|| Change::Add(self.state.me, self.own_voter()))
     }
 
     /// Returns whether the local joining replica takes the place of the voter `id`.
-    fn replaces(&self, id: NodeId, voter: &Voter) -> bool {
+    fn replaces(&self, id: NodeId) -> bool {
         // A data centre's last voter stays, so that the data centre counts all the time.
         if self.is_live(id) || self.is_last_of_site(id) {
             return false;
         }
-        let may_be_local = voter.data_center.as_deref().is_none_or(|name| name == self.data_center);
-        self.has_left(id) || may_be_local
+
+        // A silent voter of another data centre may only be cut off, so it keeps its seat.
+        self.has_left(id) || self.may_be_local(id)
     }
 
+    /// Returns the entry that the local replica should have in a roster.
     pub(super) fn own_voter(&self) -> Voter {
         Voter { storage: self.state.agreement.storage, data_center: Some(self.data_center.into()) }
     }
 
-    /// Returns the other live replicas in `roster` that have begun no term.
+    /// Returns the other live replicas in `roster` that have begun no term. Founders vote at once,
+    /// so these must become keepers before `roster` is founded (PROTOCOL.md §6.10.1).
     pub(crate) fn new_peers_in(&self, roster: &Roster) -> Vec<NodeId> {
-        let terms = self.peers.iter().filter_map(|peer| peer.heard?.badge.keeper(peer.id));
-        let new =
-            terms.filter(|(it, term)| *term == TERM_BEFORE && roster.seats(it.id, it.storage));
-        new.map(|(keeper, _)| keeper.id).collect()
+        let mut new_peers = Vec::new();
+        for peer in &self.peers {
+            if let Some(badge) = peer.badge()
+                && let Some((keeper, TERM_BEFORE)) = badge.keeper(peer.id)
+                && roster.seats(keeper.id, keeper.storage)
+            {
+                new_peers.push(peer.id);
+            }
+        }
+        new_peers
     }
 
     /// Returns a new roster if the local replica should create one now without a ballot. That
@@ -235,26 +293,39 @@ impl Census<'_> {
     /// majority of the configured minimum. The origin is `drawn`. A store that an earlier release
     /// created gets the result of `upgrade` instead.
     pub(crate) fn founding(&self, drawn: Origin) -> Option<Roster> {
-        let roster = self.roster();
         // A replica that has not reported yet may hold a newer roster.
-        let is_heard = |peer: &Peer<'_>| peer.statement().is_some() && self.agrees(peer);
-        if !self.is_founder() || !self.peers.iter().all(is_heard) {
+        if !self.is_founder() || !self.have_all_reported() {
             return None;
         }
-        if !roster.exists() && self.knows_of_store() {
+        if !self.roster().exists() && self.knows_of_store() {
             return self.upgrade();
         }
         // While any voter votes or may return, only a ballot changes the roster.
-        let may_return = |id: &NodeId| !self.is_live(*id) && !self.is_gone(*id);
-        if !self.voting().is_empty() || roster.voters().keys().any(may_return) {
+        if !self.voting().is_empty() || self.roster().ids().any(|id| self.may_return(id)) {
             return None;
         }
-        let peers =
-            self.peers.iter().filter(|peer| !peer.is_old).map(|peer| (peer.id, peer.voter()));
+
+        let founders = self.peers.iter().filter(|peer| !peer.is_old);
+        let founders = founders.map(|peer| (peer.id, peer.voter()));
         let voters: BTreeMap<_, _> =
-            peers.chain([(self.state.me, self.own_voter())]).take(ROSTER_MAX).collect();
-        let number = roster.id().number + voters.len() as u64;
-        (2 * voters.len() > self.config.counted_min()).then(|| Roster::new(number, drawn, voters))
+            founders.chain([(self.state.me, self.own_voter())]).take(ROSTER_MAX).collect();
+        if !is_majority(voters.len(), self.config.counted_min()) {
+            return None;
+        }
+
+        // The size adds to the number, so that the larger of two such stores wins a merge.
+        let number = self.roster().id().number + voters.len() as u64;
+        Some(Roster::new(number, drawn, voters))
+    }
+
+    /// Returns whether each live replica has sent its ledger, and has the local roster and keepers.
+    fn have_all_reported(&self) -> bool {
+        self.peers.iter().all(|peer| peer.statement().is_some() && self.agrees(peer))
+    }
+
+    /// Returns whether the voter `id` is absent, but not given up.
+    fn may_return(&self, id: NodeId) -> bool {
+        !self.is_live(id) && !self.is_gone(id)
     }
 
     /// Returns whether the local replica is the one to create a roster, should one be needed.
@@ -265,12 +336,15 @@ impl Census<'_> {
         if gone.iter().any(|id| !self.is_live(*id)) {
             return true;
         }
+
+        // Otherwise the lowest id founds, among the replicas that are able and allowed to.
         let continues_store = if self.roster().exists() {
-            gone.len() < self.roster().voters().len()
+            gone.len() < self.roster().size()
         } else {
             self.knows_of_store()
         };
-        let mut lower_peers = self.peers.iter().filter(|it| !it.is_old && it.id < self.state.me);
+        let mut lower_peers =
+            self.peers.iter().filter(|peer| !peer.is_old && peer.id < self.state.me);
         if continues_store {
             // `may_found` does not keep the holders of a store's documents from going on with it.
             lower_peers.next().is_none()

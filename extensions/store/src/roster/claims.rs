@@ -5,7 +5,9 @@
 //! compare the number with the receiver's own clock and limits, never with another peer's values.
 //!
 //! A *purge record*, which is a horizon or a floor, holds the timestamp of the latest purged
-//! tombstone.
+//! tombstone. A *generation* is a counter, such as the number of a roster or of a ballot. A *turn*
+//! is the sequence number that orders a message against purges, and its *epoch* names one run of
+//! the sender. A *ticket* lets a sender repeat a message that was refused for its turn.
 
 use std::time::Duration;
 

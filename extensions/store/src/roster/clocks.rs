@@ -1,21 +1,41 @@
 //! [`Clocks`]: the other replicas' wall clock readings, for detecting a wrong local clock
 //! (PROTOCOL.md §6.2.5).
+//!
+//! A *reading* is the wall time that a peer has sent. It is advanced by the local monotonic clock
+//! since its arrival. One peer's clock may be wrong itself, so only a majority can *contradict* the
+//! local one.
 
 use std::collections::BTreeMap;
 
 use chinwag::NodeId;
 use chinwag::protocol::time::{Instant, WallTime, nanos};
 
+use super::is_majority;
 use crate::model::limits::CLOCK_APART_MAX;
 
-/// The latest wall clock reading of each peer, with the local monotonic time at which it arrived.
+/// The latest wall clock reading of each peer.
 #[derive(Debug, Default)]
-pub(crate) struct Clocks(BTreeMap<NodeId, (Instant, WallTime)>);
+pub(crate) struct Clocks(BTreeMap<NodeId, Reading>);
+
+/// A peer's wall time, and the local monotonic time at which it arrived.
+#[derive(Debug)]
+struct Reading {
+    wall: WallTime,
+    arrived: Instant,
+}
+
+impl Reading {
+    /// Returns whether the peer's clock is `now` more than [`CLOCK_APART_MAX`] from `wall`.
+    fn is_far_from(&self, now: Instant, wall: WallTime) -> bool {
+        let peer_nanos = self.wall.as_nanos().saturating_add(nanos(now.since(self.arrived)));
+        peer_nanos.abs_diff(wall.as_nanos()) > nanos(CLOCK_APART_MAX)
+    }
+}
 
 impl Clocks {
     /// Records that the wall clock of `peer` read `wall` at the local time `at`.
     pub(crate) fn hear(&mut self, peer: NodeId, at: Instant, wall: WallTime) {
-        self.0.insert(peer, (at, wall));
+        self.0.insert(peer, Reading { wall, arrived: at });
     }
 
     /// Removes the readings of all nodes that are not in `peers`.
@@ -26,12 +46,10 @@ impl Clocks {
     /// Returns the peers whose clocks differ from `wall` by more than [`CLOCK_APART_MAX`], if they
     /// are a majority of the peers with a reading. Otherwise returns an empty list.
     pub(crate) fn contradicting(&self, now: Instant, wall: WallTime) -> Vec<NodeId> {
-        let far = self.0.iter().filter(|(_, (at, read))| {
-            let theirs = read.as_nanos().saturating_add(nanos(now.since(*at)));
-            theirs.abs_diff(wall.as_nanos()) > nanos(CLOCK_APART_MAX)
-        });
+        let far = self.0.iter().filter(|(_, reading)| reading.is_far_from(now, wall));
         let far: Vec<NodeId> = far.map(|(peer, _)| *peer).collect();
-        if far.len() * 2 > self.0.len() { far } else { Vec::new() }
+
+        if is_majority(far.len(), self.0.len()) { far } else { Vec::new() }
     }
 }
 

@@ -1,12 +1,24 @@
 //! [`Group`]: how many answers a consistency level needs, and from which replicas (PROTOCOL.md
 //! §6.3.8).
+//!
+//! - The *roster* is the numbered list of voters. A replica that it lists is *seated*, and *votes*
+//!   once it has finished *joining*. A *peer* is another live replica.
+//! - A quorum is a majority of all voters, live or not. Otherwise both sides of a partition could
+//!   have one. The *configured minimum* of replicas counts instead, if the roster is smaller.
+//! - A voter that is not live is *missing*. It has *left* if it stopped on purpose, and it is
+//!   *gone* if it is permanently lost.
+//! - A *site* is a data centre. It is *stranded* if it has lost its last voter, but was not given
+//!   up.
+//! - When two stores *merge*, the replicas of the losing one join the other. They are *merging*
+//!   until they vote, and may hold writes that no voter has.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use chinwag::protocol::time::WallTime;
 use chinwag::{Consistency, NodeId};
 
-use super::census::{Census, Peer};
+use super::census::Census;
+use super::is_majority;
 
 /// A set of replicas (all, or one data centre's) with the number of answers that a consistency
 /// level needs from it.
@@ -24,6 +36,11 @@ impl Group {
     pub(crate) const fn new(needed: usize, live: Vec<NodeId>) -> Self {
         Self { needed, live, joining: Vec::new() }
     }
+
+    /// Returns a group that cannot be satisfied, because no replica's answer would count.
+    const fn unreachable(needed: usize) -> Self {
+        Self::new(needed, Vec::new())
+    }
 }
 
 /// The rule for which replicas' answers count towards a consistency level.
@@ -39,6 +56,8 @@ pub(crate) enum Counted {
 }
 
 impl Counted {
+    /// Returns the rule for `level`. Levels with a fixed number only ask for copies, so any replica
+    /// will do.
     pub(crate) const fn of(level: Consistency) -> Self {
         use Consistency::{All, EachQuorum, LocalQuorum, None, One, Quorum, Three, Two};
         match level {
@@ -53,107 +72,142 @@ impl Census<'_> {
     /// Returns the groups of replicas that must answer for `level`. Without a roster, `All` and the
     /// quorum levels get a group that cannot be satisfied.
     pub(crate) fn groups(&self, level: Consistency) -> Vec<Group> {
-        let any = |needed| vec![Group::new(needed, self.peers.iter().map(|it| it.id).collect())];
-        let voters = self.roster().voters();
-        let least = self.config.counted_min();
         match level {
             Consistency::None => Vec::new(),
-            Consistency::One => any(1),
-            Consistency::Two => any(2),
-            Consistency::Three => any(3),
-            _ if !self.roster().exists() => {
-                let total = least.max(1 + self.peers.len() + self.missing().len());
-                let needed = if level == Consistency::All { total - 1 } else { total / 2 };
-                vec![Group::new(needed.max(1), Vec::new())]
-            }
-            Consistency::All => {
-                let away = self.missing().into_iter().filter(|id| !self.has_left(*id)).count();
-                let lacks_voter = usize::from(self.voting().is_empty());
-                any((self.peers.len() + away.max(lacks_voter)).max(least.saturating_sub(1)))
-            }
-            Consistency::Quorum => vec![self.majority(voters.len().max(least), |_| true)],
-            Consistency::LocalQuorum => self.by_data_center(false),
-            Consistency::EachQuorum if self.has_stranded_site() => {
-                vec![Group::new(1, Vec::new())]
-            }
-            Consistency::EachQuorum => self.by_data_center(true),
+            Consistency::One => vec![self.any_peers(1)],
+            Consistency::Two => vec![self.any_peers(2)],
+            Consistency::Three => vec![self.any_peers(3)],
+            _ if !self.roster().exists() => vec![self.group_without_roster(level)],
+            Consistency::All => vec![self.all_replicas()],
+            Consistency::Quorum => vec![self.overall_majority()],
+            Consistency::LocalQuorum => vec![self.local_majority()],
+            // A stranded data centre still counts, and has no voter that could answer.
+            Consistency::EachQuorum if self.has_stranded_site() => vec![Group::unreachable(1)],
+            Consistency::EachQuorum => self.majority_of_each_site(),
         }
+    }
+
+    /// Returns the group that needs the answers of `needed` peers, voters or not.
+    fn any_peers(&self, needed: usize) -> Group {
+        Group::new(needed, self.peers.iter().map(|peer| peer.id).collect())
+    }
+
+    /// Returns the group for `All` or a quorum `level` while no roster exists. It cannot be
+    /// satisfied. Its size is an estimate, which the caller's error shows.
+    fn group_without_roster(&self, level: Consistency) -> Group {
+        let known = 1 + self.peers.len() + self.missing().len();
+        let total = known.max(self.config.counted_min());
+
+        let needed = if level == Consistency::All { total - 1 } else { total / 2 };
+        Group::unreachable(needed.max(1))
+    }
+
+    /// Returns the group for `All`: every peer, every voter that has not left, and at least one
+    /// voter. If one of these is not live, the group needs more answers than it can get.
+    fn all_replicas(&self) -> Group {
+        let silent_voters = self.missing().into_iter().filter(|id| !self.has_left(*id)).count();
+        let lacks_any_voter = self.voting().is_empty();
+        let absent = silent_voters.max(usize::from(lacks_any_voter));
+
+        let configured_peers = self.config.counted_min().saturating_sub(1);
+        self.any_peers((self.peers.len() + absent).max(configured_peers))
     }
 
     /// Returns the group of the replicas `merging` that a read at a quorum `level` asks besides the
-    /// voters (PROTOCOL.md §6.10.5).
+    /// voters (PROTOCOL.md §6.10.5). Any of them may have the latest write, so all must answer.
     pub(crate) fn merge_group(&self, level: Consistency, merging: &BTreeSet<NodeId>) -> Group {
-        let is_asked = |it: &&Peer<'_>| {
-            level != Consistency::LocalQuorum || it.data_center == self.data_center
-        };
-        let peers = merging.iter().filter_map(|id| self.peer(*id)).filter(is_asked);
-        let live: Vec<NodeId> = peers.map(|peer| peer.id).collect();
+        let stays_local = level == Consistency::LocalQuorum;
+        let peers = merging.iter().filter_map(|id| self.peer(*id));
+        let asked = peers.filter(|peer| !stays_local || peer.data_center == self.data_center);
+
+        let live: Vec<NodeId> = asked.map(|peer| peer.id).collect();
         Group::new(live.len(), live)
     }
 
-    /// Returns a group that needs a majority of the local data centre, followed by one for each
-    /// other data centre if `with_others`. Replicas that the configuration expects but the roster
-    /// lacks count as local. Voters with an unknown data centre count as local too, but form a
-    /// group of their own if `with_others`.
-    fn by_data_center(&self, with_others: bool) -> Vec<Group> {
+    /// Returns the group for `Quorum`: a majority of all voters, live or not.
+    fn overall_majority(&self) -> Group {
+        let size = self.roster().size() + self.unlisted_replicas();
+        self.majority(size, |_| true)
+    }
+
+    /// Returns the group for `LocalQuorum`: a majority of the local data centre. A voter with an
+    /// unknown data centre counts as local, and so do the unlisted replicas.
+    fn local_majority(&self) -> Group {
+        let local_voters = self.roster().ids().filter(|id| self.may_be_local(*id)).count();
+        self.majority(local_voters + self.unlisted_replicas(), |id| self.may_be_local(id))
+    }
+
+    /// Returns the groups for `EachQuorum`: a majority of each data centre, the local one first.
+    /// The voters with an unknown data centre form a group of their own.
+    fn majority_of_each_site(&self) -> Vec<Group> {
         let voters = self.roster().voters();
-        let local = Some(self.data_center);
-        let site = |id: NodeId| {
-            let site = voters.get(&id)?.data_center.as_deref();
-            if with_others { site } else { site.or(local) }
-        };
         let mut sizes = BTreeMap::new();
-        for id in voters.keys() {
-            *sizes.entry(site(*id)).or_insert(0) += 1;
+        for voter in voters.values() {
+            *sizes.entry(voter.data_center.as_deref()).or_insert(0) += 1;
         }
-        let configured = self.config.counted_min().saturating_sub(voters.len());
-        let here = (local, sizes.remove(&local).unwrap_or(0) + configured);
-        if !with_others {
-            sizes.clear();
-        }
-        let sites = [here].into_iter().chain(sizes);
-        sites.map(|(name, size)| self.majority(size, |id| site(id) == name)).collect()
+
+        // The local data centre has a group even without voters, and gets the unlisted replicas.
+        let local = Some(self.data_center);
+        let local_size = sizes.remove(&local).unwrap_or(0) + self.unlisted_replicas();
+
+        let site_of = |id: NodeId| voters.get(&id)?.data_center.as_deref();
+        let sites = [(local, local_size)].into_iter().chain(sizes);
+        sites.map(|(name, size)| self.majority(size, |id| site_of(id) == name)).collect()
+    }
+
+    /// Returns the number of replicas that the configured minimum expects, but the roster lacks.
+    fn unlisted_replicas(&self) -> usize {
+        self.config.counted_min().saturating_sub(self.roster().size())
     }
 
     /// Returns the group that needs a majority of `size` voters. `is_among` selects the voters that
     /// belong to it. The local replica's own vote is subtracted if it is one of them.
     fn majority(&self, size: usize, is_among: impl Fn(NodeId) -> bool) -> Group {
-        let own = usize::from(self.state.is_voting() && is_among(self.state.me));
-        let live = self.voting_peers().map(|peer| peer.id).filter(|id| is_among(*id));
-        let ids = self.peers.iter().map(|peer| peer.id);
-        let joining = ids.filter(|id| self.is_about_to_vote(*id) && is_among(*id)).collect();
-        Group { needed: size / 2 + 1 - own, live: live.collect(), joining }
+        let own_vote = usize::from(self.state.is_voting() && is_among(self.state.me));
+        let needed = size / 2 + 1 - own_vote;
+
+        let voters = self.voting_peers().map(|peer| peer.id);
+        let live = voters.filter(|id| is_among(*id)).collect();
+
+        let peers = self.peers.iter().map(|peer| peer.id);
+        let joining = peers.filter(|id| self.is_about_to_vote(*id) && is_among(*id)).collect();
+
+        Group { needed, live, joining }
     }
 
     /// Returns whether the peer `id` is live and seated, but still joining.
     pub(crate) fn is_about_to_vote(&self, id: NodeId) -> bool {
         self.peer(id).is_some_and(|peer| !self.votes(peer))
-            && self.roster().voters().contains_key(&id)
+            && self.roster().lists(id)
             && !self.is_gone(id)
     }
 
     /// Returns whether the roster is about to be created or changed, so that an operation with too
     /// few replicas should wait instead of failing.
     pub(crate) fn is_in_flux(&self) -> bool {
-        let voters = self.roster().voters().len();
-        let least = self.config.counted_min();
+        let size = self.roster().size();
+        let configured_min = self.config.counted_min();
         let live = self.peers.len() + 1;
+
+        // The live replicas will create a roster if they are a majority of all that are expected.
         if !self.roster().exists() {
-            return 2 * live > least.max(live + self.missing().len());
+            return is_majority(live, configured_min.max(live + self.missing().len()));
         }
         // No roster would give so few replicas a quorum.
-        if 2 * live <= least {
+        if !is_majority(live, configured_min) {
             return false;
         }
+
         // The live replicas will be a majority once all of them vote.
-        let is_joining = !self.state.is_voting() || !self.peers.iter().all(|it| self.votes(it));
-        if is_joining && 2 * live > voters {
+        let do_all_vote = self.state.is_voting() && self.peers.iter().all(|peer| self.votes(peer));
+        if !do_all_vote && is_majority(live, size) {
             return true;
         }
         // The live voters are no majority, but are allowed to remove the others.
-        if 2 * self.voting().len() <= voters && self.may_change() {
+        if !is_majority(self.voting().len(), size) && self.may_change() {
             return true;
         }
+
         // A voter's data centre is about to be corrected.
         self.has_moved(self.state.me, self.data_center)
             || self.peers.iter().any(|peer| self.has_moved(peer.id, peer.data_center))
@@ -162,9 +216,13 @@ impl Census<'_> {
     /// Returns whether the replica has just taken the roster of another store, and gossip may yet
     /// show its voters as live.
     pub(crate) fn expects_voters(&self, wall: WallTime) -> bool {
-        let is_expected = |id: &NodeId| !self.is_away_for(*id, self.config.timeout, wall);
         let has_lost_merge = self.state.agreement.keeps_all && !self.state.is_seated();
-        has_lost_merge && self.missing().iter().any(is_expected)
+        if !has_lost_merge {
+            return false;
+        }
+
+        // A voter that gossip has not shown for a whole `timeout` is taken to be down.
+        self.missing().into_iter().any(|id| !self.is_away_for(id, self.config.timeout, wall))
     }
 
     /// Returns whether `id` is a voter whose data centre in the roster differs from `data_center`.

@@ -1,8 +1,18 @@
 //! The rules for storages and peers of releases up to 0.1.4 (PROTOCOL.md §6.9).
+//!
+//! - An *old* replica runs 0.1.1 or 0.1.2. These have no *roster* of voters, and count by the
+//!   *ledger*, their record of the other replicas. Such a store is *upgraded* by its first roster.
+//! - An old replica *purges* tombstones without absent replicas, and notes an *absence* for each: a
+//!   *generation* that counts the missed purges. A replica is *cleansed* once it has dropped the
+//!   documents that these may have deleted. A *lost* replica is no longer waited for.
+//! - An *earlier* voter runs any release up to 0.1.4. These know no *keepers*, the replicas for
+//!   which purges wait. The *term* [`TERM_BEFORE`] stands for a storage's whole time under them.
+//! - A keeper's *admission* is the time at which it began to vote. It is *released* when purges
+//!   stop waiting for it, and *intact* if that has not happened since its admission.
+//! - A replica is *seated* if the roster lists it, and *joining* until it votes. When two stores
+//!   *merge*, the replicas of the losing one join the other with all their documents.
 
 use std::collections::BTreeMap;
-
-use chinwag::NodeId;
 
 use super::census::{Census, Peer};
 use super::keepers::{KeeperId, Record, TERM_BEFORE};
@@ -20,24 +30,33 @@ impl State {
         if !self.join.is_joining {
             return Some(record);
         }
+
+        // The replica has voted in the store that lost the merge, so it counts as intact.
+        let is_merging = self.agreement.keeps_all && self.keeping == Keeping::default();
         record.admission.term = TERM_BEFORE;
-        (self.agreement.keeps_all && self.keeping == Keeping::default()).then_some(record)
+        is_merging.then_some(record)
     }
 
     /// Enters the voters that an earlier version has admitted, and which may never run this one
     /// (PROTOCOL.md §6.9.6). The local replica is among them even if it has no roster yet.
     pub(super) fn enter_earlier_voters(&mut self) {
-        let voters = self.roster().voters().iter();
-        let ids = voters.map(|(id, voter)| KeeperId { id: *id, storage: voter.storage });
-        let records = ids.chain([self.own_id()]).filter_map(|keeper| {
-            let known = self.keepers().record(keeper);
-            let admission = self.admission(keeper.id, TERM_BEFORE);
-            let record = Record { admission, ..Record::of_term(TERM_BEFORE) };
-            let is_forgotten = self.ledger.standing(keeper.id).is_removed();
-            (known.admission.term == 0 && known.released == 0 && !is_forgotten)
-                .then_some((keeper, record))
-        });
-        self.keeping.keepers.merge(records.collect());
+        let mut records = Vec::new();
+        for keeper in self.roster().keeper_ids().chain([self.own_id()]) {
+            if self.is_unrecorded_voter(keeper) {
+                let admission = self.admission(keeper.id, TERM_BEFORE);
+                records.push((keeper, Record { admission, ..Record::of_term(TERM_BEFORE) }));
+            }
+        }
+
+        self.keeping.keepers.merge(records);
+    }
+
+    /// Returns whether the voter `keeper` must have got its seat under an earlier release, and is
+    /// not forgotten. This release would have recorded an admission, or a released first term.
+    fn is_unrecorded_voter(&self, keeper: KeeperId) -> bool {
+        let record = self.keepers().record(keeper);
+        let is_forgotten = self.ledger.get(keeper.id).is_removed();
+        !record.has_voted() && record.released == 0 && !is_forgotten
     }
 
     /// Releases a joining replica's time under an earlier version, unless the voters had entered it
@@ -47,59 +66,66 @@ impl State {
     /// for one of those that [`Self::enter_earlier_voters`] is for, and it would pass for intact.
     /// So call this before it gets a seat, and after it has merged its keepers with the voters'.
     pub(crate) fn release_unprotected_term(&mut self) {
-        if self.join.is_joining && self.own_record().admission.term == 0 {
+        if self.join.is_joining && !self.own_record().has_voted() {
             self.keeping.keepers.merge(vec![(self.own_id(), Record::of_new_replica())]);
         }
     }
 }
 
+impl Peer<'_> {
+    /// Returns whether the peer is known to run 0.1.4 or earlier, whose badges have no suffix.
+    fn is_earlier(&self) -> bool {
+        self.badge().is_some_and(|badge| badge.suffix.is_none())
+    }
+}
+
 impl Census<'_> {
-    /// Releases the local replica if all other live voters run 0.1.4 or earlier, and returns
-    /// whether so. They can remove it and purge, and no list would tell of that.
-    pub(super) fn release_among_earlier_voters(&self, state: &mut State) -> bool {
-        let is_unprotected = self.is_current() && self.has_only_earlier_voters();
-        if is_unprotected {
-            state.keeping.keepers.release(|keeper, _| keeper.id == self.state.me);
-        }
-        is_unprotected
+    /// Returns whether all other live voters run 0.1.4 or earlier, by a roster that a majority
+    /// holds. No purge of theirs would wait for the local replica once it is removed.
+    pub(super) fn is_among_earlier_voters(&self) -> bool {
+        self.is_current() && self.has_only_earlier_voters()
     }
 
     /// Returns whether other voters are live, and all of them run 0.1.4 or earlier.
     fn has_only_earlier_voters(&self) -> bool {
-        let is_earlier = |peer: &Peer<'_>| peer.heard.is_some_and(|it| it.badge.suffix.is_none());
-        self.voting_peers().next().is_some() && self.voting_peers().all(is_earlier)
+        self.voting_peers().next().is_some() && self.voting_peers().all(Peer::is_earlier)
     }
 
     /// Returns whether the local joining replica drops none of its documents (PROTOCOL.md §6.10.4).
     /// Voters of 0.1.4 alone hold back no purge for a keeper, so their rule applies then.
     pub(crate) fn keeps_all(&self) -> bool {
-        match self.has_only_earlier_voters() {
-            true => self.state.agreement.keeps_all,
-            false => self.state.is_intact(),
+        if self.has_only_earlier_voters() {
+            // Their rule spares only a replica that comes from a store which has lost a merge.
+            return self.state.agreement.keeps_all;
         }
+        self.state.is_intact()
     }
 
     /// Returns the purges that the local replica has missed, as the median of the other live
     /// voters' reports (PROTOCOL.md §6.9.5).
     pub(crate) fn own_absence(&self) -> Absence {
-        let roster = self.roster();
-        let me = self.state.me;
-        let stated = |peer: &Peer<'_>| {
-            let is_current = peer.heard.is_some_and(|heard| heard.badge.holds(roster.id()));
-            match peer.statement() {
-                Some(statement) if is_current => statement.absence(me),
-                _ => Absence::default(),
-            }
-        };
-        let mut absences: Vec<Absence> = self.voting_peers().map(stated).collect();
+        let mut absences: Vec<Absence> =
+            self.voting_peers().map(|peer| self.absence_reported_by(peer)).collect();
+
+        // Most voters report at least this generation, so one wrong report has no effect.
         absences.sort_by_key(|absence| std::cmp::Reverse(absence.generation));
         absences.get(absences.len() / 2).copied().unwrap_or_default()
+    }
+
+    /// Returns the purges that the local replica has missed according to `peer`. A report under
+    /// another roster counts as none, because it may be from before the replica was seated.
+    fn absence_reported_by(&self, peer: &Peer<'_>) -> Absence {
+        let holds_roster = peer.badge().is_some_and(|badge| badge.holds(self.roster().id()));
+        match peer.statement() {
+            Some(statement) if holds_roster => statement.absence(self.state.me),
+            _ => Absence::default(),
+        }
     }
 
     /// Returns whether `peer`, a replica of an earlier release, reports that it has finished
     /// joining and has cleaned up after every purge that it missed.
     fn is_cleansed(&self, peer: &Peer<'_>) -> bool {
-        let generation = self.state.ledger.standing(peer.id).absence.generation;
+        let generation = self.state.ledger.get(peer.id).absence.generation;
         let Some(statement) = peer.statement() else { return false };
         !peer.is_joining() && statement.is_cleansed && statement.cleansed >= generation
     }
@@ -109,43 +135,57 @@ impl Census<'_> {
     pub(super) fn upgrade(&self) -> Option<Roster> {
         let own = (!self.state.join.is_joining).then(|| (self.state.me, self.own_voter()));
         let peers = self.peers.iter().filter(|peer| peer.has_store());
-        let mut voters: BTreeMap<_, _> = peers.map(|it| (it.id, it.voter())).chain(own).collect();
+        let mut voters: BTreeMap<_, _> =
+            peers.map(|peer| (peer.id, peer.voter())).chain(own).collect();
         if voters.len() <= self.missing().len() {
             return None;
         }
-        // The earlier release stops counting a lost replica as soon as a majority is live.
-        let counts = |id: &NodeId| !self.state.ledger.standing(*id).is_lost;
-        let absent = self.absent_members().into_iter().filter(counts);
-        voters.extend(absent.map(|id| (id, Voter::default())));
+
+        // The absent replicas vote too, with an unknown data centre. But the earlier release stops
+        // counting a lost replica as soon as a majority is live.
+        for id in self.absent_members() {
+            if !self.state.ledger.get(id).is_lost {
+                voters.insert(id, Voter::default());
+            }
+        }
+
         let number = voters.len() as u64;
         (voters.len() <= ROSTER_MAX).then(|| Roster::new(number, Origin::UPGRADED, voters))
     }
 
     /// Returns the change that adds or corrects a replica of 0.1.1 or 0.1.2 (PROTOCOL.md §6.9.3).
     pub(super) fn old_peer_addition(&self) -> Option<Change> {
-        let voters = self.roster().voters();
-        let seat = |peer: &Peer<'_>| {
-            let voter = match voters.get(&peer.id) {
-                Some(voter) if self.has_moved(peer.id, peer.data_center) => {
-                    Voter { storage: voter.storage, ..peer.voter() }
-                }
-                None if voters.len() < ROSTER_MAX && self.is_cleansed(peer) => peer.voter(),
-                _ => return None,
-            };
-            Some(Change::Add(peer.id, voter))
-        };
-        self.peers.iter().filter(|peer| peer.is_old).find_map(seat)
+        let mut old_peers = self.peers.iter().filter(|peer| peer.is_old);
+        old_peers.find_map(|peer| Some(Change::Add(peer.id, self.due_entry_of(peer)?)))
+    }
+
+    /// Returns the roster entry that the old replica `peer` should get now, if any. It cannot
+    /// propose one itself.
+    fn due_entry_of(&self, peer: &Peer<'_>) -> Option<Voter> {
+        let roster = self.roster();
+        match roster.voters().get(&peer.id) {
+            // Only the data centre is corrected. The peer does not report its storage.
+            Some(voter) if self.has_moved(peer.id, peer.data_center) => {
+                Some(Voter { storage: voter.storage, ..peer.voter() })
+            }
+            // The peer has caught up by its own rules.
+            None if roster.size() < ROSTER_MAX && self.is_cleansed(peer) => Some(peer.voter()),
+            _ => None,
+        }
     }
 
     /// Makes the local voter join again if 0.1.1 or 0.1.2 has purged without it.
     pub(super) fn review_own_absence(&self, state: &mut State) {
-        if state.is_seated() {
-            state.ledger.own.merge(self.own_absence());
-            if !state.ledger.is_cleansed() && state.is_voting() {
-                // An earlier version has purged without this replica, so it is not intact.
-                state.keeping.keepers.release(|keeper, _| keeper.id == self.state.me);
-                state.start_joining();
-            }
+        // A replica without a seat cleanses itself in any case before it votes.
+        if !state.is_seated() {
+            return;
+        }
+
+        state.ledger.own.merge(self.own_absence());
+        if !state.ledger.is_cleansed() && state.is_voting() {
+            // An earlier version has purged without this replica, so it is not intact.
+            state.keeping.keepers.release(|keeper, _| keeper.id == self.state.me);
+            state.start_joining();
         }
     }
 }

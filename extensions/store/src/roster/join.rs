@@ -1,4 +1,8 @@
 //! [`JoinMark`]: whether a replica is joining, and how far it has copied (PROTOCOL.md §6.4.6).
+//!
+//! A *joining* replica does not vote yet. It first copies each keyspace from a voter, in key order.
+//! It saves the last copied key in a *mark*, a named record of the storage, so that the copy goes
+//! on from there after a restart.
 
 use std::collections::BTreeMap;
 
@@ -35,12 +39,6 @@ impl JoinMark {
     /// the phase `f` for a replica that has accepted writes alone. That replica is joining if
     /// `has_met_others`, and otherwise a voter.
     pub(crate) fn from_mark(mark: &[u8], has_met_others: bool) -> Option<Self> {
-        fn field<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-            let (len, after) = rest.split_first_chunk()?;
-            let (field, after) = after.split_at_checked(u16::from_le_bytes(*len).into())?;
-            *rest = after;
-            Some(field)
-        }
         let (phase, mut rest) = mark.split_first()?;
         let is_joining = match phase {
             b'j' => true,
@@ -48,13 +46,23 @@ impl JoinMark {
             b'1' => false,
             _ => return None,
         };
+
         let mut copied = BTreeMap::new();
         while !rest.is_empty() {
-            let name = str::from_utf8(field(&mut rest)?).ok()?;
-            copied.insert(name.to_owned(), Key::try_from(field(&mut rest)?).ok()?);
+            let name = str::from_utf8(split_field(&mut rest)?).ok()?;
+            copied.insert(name.to_owned(), Key::try_from(split_field(&mut rest)?).ok()?);
         }
         Some(Self { is_joining, copied })
     }
+}
+
+/// Removes a field with its two-byte length from the front of `rest`, and returns the field.
+/// Returns `None` if the bytes end too early.
+fn split_field<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (len, after) = rest.split_first_chunk()?;
+    let (field, after) = after.split_at_checked(u16::from_le_bytes(*len).into())?;
+    *rest = after;
+    Some(field)
 }
 
 #[cfg(test)]

@@ -3,6 +3,17 @@
 //! The list travels with the roster, but no ballot decides it: a replica enters it before it can
 //! reach a voter, and a leaver finishes its hand-over when it may no longer propose. Instead, every
 //! field of a record only rises, so replicas merge their lists in any order.
+//!
+//! - A *purge* of tombstones waits for every *keeper*. A keeper is *released* when that ends. Its
+//!   record is *open* until then.
+//! - A *term* is a numbered period in which a replica takes writes, usually one run. It is
+//!   *settled* once the replica has *handed over* its documents to the voters, or was released.
+//!   Until then, it and its writes are *unsettled*: they may exist only on this replica.
+//! - A keeper's *admission* is the time at which it began to vote. It is *intact* if it was not
+//!   released since, so that no purge has ignored it.
+//! - The *floor* is the stamp up to which tombstones may have been purged. A replica that purges
+//!   have ignored must drop its documents up to there, unless a voter has them.
+//! - The *digest* is a hash of the list, by which two replicas see whether their lists are equal.
 
 use std::collections::BTreeMap;
 
@@ -73,7 +84,7 @@ impl KeeperId {
     /// Returns whether both ids have the same documents. A disk may move to another id, but all
     /// storages of early releases share one storage id.
     pub(crate) fn shares_disk(self, other: Self) -> bool {
-        self == other || self.storage == other.storage && self.storage != StorageId::UPGRADED
+        self == other || (self.storage == other.storage && self.storage != StorageId::UPGRADED)
     }
 }
 
@@ -93,6 +104,7 @@ impl Record {
         self.term > self.released
     }
 
+    /// Returns whether the latest term has ended with a hand-over.
     pub(crate) const fn has_handed_over(&self) -> bool {
         self.handed_over > 0 && self.handed_over >= self.term
     }
@@ -107,6 +119,27 @@ impl Record {
         self.released.max(self.handed_over)
     }
 
+    /// Returns whether the replica has ever begun to vote.
+    pub(super) const fn has_voted(&self) -> bool {
+        self.admission.term > 0
+    }
+
+    /// Returns whether the term in `unsettled` is still neither handed over nor released.
+    pub(super) fn has_unsettled_term(&self) -> bool {
+        self.unsettled.number > self.settled()
+    }
+
+    /// Returns this record with its latest term handed over.
+    pub(super) const fn after_hand_over(self) -> Self {
+        Self { handed_over: self.term, ..self }
+    }
+
+    /// Returns this record with its latest term released. A later term opens it again.
+    const fn after_release(self) -> Self {
+        Self { released: self.term, ..self }
+    }
+
+    /// Takes the greater value of each field, so that the order of merges does not matter.
     fn merge(&mut self, other: Self) {
         self.term = self.term.max(other.term);
         self.unsettled = self.unsettled.max(other.unsettled);
@@ -126,6 +159,7 @@ impl Keepers {
         self.open.iter().any(|keeper| keeper.id == id)
     }
 
+    /// Returns the record of `keeper`. An unknown one has only zeros, and so is not open.
     pub(crate) fn record(&self, keeper: KeeperId) -> Record {
         self.records.get(&keeper).copied().unwrap_or_default()
     }
@@ -142,52 +176,75 @@ impl Keepers {
     /// Returns whether `holder` wrote `version` itself, in a term that was neither handed over nor
     /// given up. No floor applies to such a document (PROTOCOL.md §6.10.4).
     pub(crate) fn is_unsettled(&self, holder: KeeperId, version: Version) -> bool {
+        // The storage may have run under another node id when it wrote the version.
         let writer = KeeperId { id: version.node, ..holder };
+        if !writer.shares_disk(holder) {
+            return false;
+        }
+
         let record = self.record(writer);
-        writer.shares_disk(holder)
-            && record.unsettled.number > record.settled()
-            && version.stamp >= record.unsettled.since
+        record.has_unsettled_term() && version.stamp >= record.unsettled.since
     }
 
     /// Lets purges go on without the keepers that `is_released` selects.
     pub(crate) fn release(&mut self, is_released: impl Fn(KeeperId, Record) -> bool) {
         let selected = self.open().filter(|(keeper, record)| is_released(*keeper, *record));
-        let ended = selected.map(|(keeper, it)| (keeper, Record { released: it.term, ..it }));
+        let ended = selected.map(|(keeper, record)| (keeper, record.after_release()));
         self.merge(ended.collect());
     }
 
-    /// Merges `records` into the list. Beyond `ROSTER_MAX`, drops the oldest records, beginning
-    /// with those of former keepers.
+    /// Merges `records` into the list, which keeps at most `ROSTER_MAX` of them.
     pub(crate) fn merge(&mut self, records: Vec<(KeeperId, Record)>) {
         if records.is_empty() {
             return;
         }
+
         for (keeper, record) in records {
             self.records.entry(keeper).or_default().merge(record);
         }
         if self.records.len() > ROSTER_MAX {
-            let mut all: Vec<_> = self.records().collect();
-            all.sort_by_key(|(_, it)| (it.is_open(), it.unsettled.since));
-            self.records = all.into_iter().rev().take(ROSTER_MAX).collect();
+            self.drop_oldest();
         }
-        self.open =
-            self.records().filter(|(_, it)| it.is_open()).map(|(keeper, _)| keeper).collect();
-        let numbers = self.records().flat_map(|(keeper, it)| {
-            let Admission { term, roster, origin, site } = it.admission;
-            let terms = [it.term, it.unsettled.number, it.handed_over, it.released, term];
-            let rest = [
-                keeper.id.get(),
-                keeper.storage.0,
-                it.unsettled.since.get(),
-                roster,
-                origin.0,
-                site.0,
-            ];
-            terms.into_iter().chain(rest)
-        });
-        self.digest = numbers.fold(0, |digest, number| mix(digest ^ number));
+
+        let open = self.records().filter(|(_, record)| record.is_open());
+        self.open = open.map(|(keeper, _)| keeper).collect();
+        self.digest = self.compute_digest();
     }
 
+    /// Cuts the list down to `ROSTER_MAX` records. Those of former keepers go first, because no
+    /// purge waits for them. Among each kind, the oldest go first (PROTOCOL.md §6.10.6).
+    fn drop_oldest(&mut self) {
+        let mut all: Vec<_> = self.records().collect();
+        all.sort_by_key(|(_, record)| (record.is_open(), record.unsettled.since));
+        self.records = all.into_iter().rev().take(ROSTER_MAX).collect();
+    }
+
+    /// Hashes all records. Replicas of different releases compare the result, so the order of the
+    /// fields is fixed.
+    fn compute_digest(&self) -> u64 {
+        let mut digest = 0;
+        for (keeper, record) in self.records() {
+            let fields = [
+                record.term,
+                record.unsettled.number,
+                record.handed_over,
+                record.released,
+                record.admission.term,
+                keeper.id.get(),
+                keeper.storage.0,
+                record.unsettled.since.get(),
+                record.admission.roster,
+                record.admission.origin.0,
+                record.admission.site.0,
+            ];
+            for field in fields {
+                digest = mix(digest ^ field);
+            }
+        }
+        digest
+    }
+
+    /// Returns the list in serialized form.
     pub(crate) fn to_claim(&self) -> KeepersClaim {
         let claim = |(keeper, record): (KeeperId, Record)| {
             let Admission { term, roster, origin, site } = record.admission;
@@ -205,6 +262,7 @@ impl Keepers {
                 site: site.0,
             }
         };
+
         KeepersClaim(self.records().map(claim).collect())
     }
 }
@@ -231,10 +289,12 @@ pub(crate) struct RecordClaim {
 }
 
 impl ArchivedKeepersClaim {
+    /// Validates the number of records and each of them, and builds the list.
     pub(crate) fn check(&self) -> Result<Keepers, Invalid> {
         if self.0.len() > ROSTER_MAX {
             return Err(Invalid("the number of keepers"));
         }
+
         let mut keepers = Keepers::default();
         keepers.merge(self.0.iter().map(ArchivedRecordClaim::check).collect::<Result<_, _>>()?);
         Ok(keepers)
@@ -242,6 +302,7 @@ impl ArchivedKeepersClaim {
 }
 
 impl ArchivedRecordClaim {
+    /// Validates the numbers of the terms. Any value is allowed in the other fields.
     fn check(&self) -> Result<(KeeperId, Record), Invalid> {
         const FIELD: &str = "the term of a keeper";
         let since = Timestamp::from_raw(self.since.to_native());
@@ -257,6 +318,7 @@ impl ArchivedRecordClaim {
                 site: Site(self.site.to_native()),
             },
         };
+
         let id = NodeId::new(self.id.to_native());
         let storage = StorageId(self.storage.to_native());
         Ok((KeeperId { id, storage }, record))

@@ -1,5 +1,18 @@
 //! [`Keeping`]: a replica's saved list of keepers, and the entries that the replica makes in it
 //! (PROTOCOL.md §6.10).
+//!
+//! - A *keeper* is a replica that may hold documents which no other has. A *purge* of tombstones
+//!   waits for every keeper, because an older document of one could otherwise revive a deleted key.
+//! - A *term* is a numbered period in which a replica takes writes, usually one run. A *new*
+//!   replica has begun none. A keeper's *record* has the numbers of its terms.
+//! - A term is *settled* once the replica has *handed over* its documents to the voters, or has
+//!   been *released*, so that purges no longer wait for it. Until then, it and its writes are
+//!   *unsettled*. A record is *open* while its latest term is not released.
+//! - A keeper's *admission* is the time at which it began to vote. It is *intact* if it was not
+//!   released since, so that no purge has ignored it.
+//! - The *floor* is the stamp up to which tombstones may have been purged. It applies neither to an
+//!   intact keeper's documents nor to unsettled writes.
+//! - A replica is *seated* if the roster of voters lists it. A *site* is a data centre.
 
 use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp, View};
@@ -41,6 +54,7 @@ impl State {
         self.keepers().record(self.own_id())
     }
 
+    /// Merges `record` into the local replica's own record. Its numbers can only rise.
     fn note_own(&mut self, record: Record) {
         self.keeping.keepers.merge(vec![(self.own_id(), record)]);
     }
@@ -50,19 +64,26 @@ impl State {
         self.keepers().open().filter(|(keeper, _)| !self.roster().seats(keeper.id, keeper.storage))
     }
 
-    /// Gives the replica a record, if it has none.
-    pub(super) fn enter_keepers(&mut self) {
+    /// Gives the replica a record if it has none: that of an upgraded storage, or else of a new
+    /// replica.
+    pub(super) fn ensure_own_record(&mut self) {
         if self.own_record() == Record::default() {
             self.note_own(self.upgraded_record().unwrap_or_else(Record::of_new_replica));
         }
     }
 
-    /// Begins the term of a start at `now`, unless the replica is new. `written` is the greatest
-    /// stamp of its own documents, which belong to earlier terms even if the clock is behind now.
-    pub(crate) fn handle_start(&mut self, now: Timestamp, written: Timestamp) {
-        let after = Timestamp::from_raw(written.get().saturating_add(1));
-        if !self.is_new() || after > now {
-            self.begin_term(after.max(now));
+    /// Begins the term of a start at `now`, unless the replica is new. `latest_write` is the
+    /// greatest stamp of its own documents.
+    pub(crate) fn handle_start(&mut self, now: Timestamp, latest_write: Timestamp) {
+        // Stamps tell the terms apart. The stored writes belong to earlier terms, so this one must
+        // begin above them even if the clock is behind now.
+        let after_writes = Timestamp::from_raw(latest_write.get().saturating_add(1));
+        let is_clock_behind = after_writes > now;
+
+        // A new replica puts off its first term, which then begins at the wall clock. That is not
+        // possible while the clock is behind.
+        if !self.is_new() || is_clock_behind {
+            self.begin_term(after_writes.max(now));
         }
     }
 
@@ -76,14 +97,18 @@ impl State {
     pub(crate) fn begin_term(&mut self, since: Timestamp) {
         let own = self.own_record();
         let number = own.term.max(own.settled()) + 1;
-        let terms = &mut self.keeping.terms;
+        // Peers would refuse a greater number.
         if number > GENERATION_MAX {
             return;
         }
-        // Under a new id, the numbers begin again.
-        terms.retain(|it| own.settled() < it.number && it.number < number);
+
+        // Only the starts of unsettled terms still matter. Terms from `number` on were begun under
+        // another node id, whose numbers do not apply here.
+        let terms = &mut self.keeping.terms;
+        terms.retain(|term| own.settled() < term.number && term.number < number);
         terms.push(Term { number, since });
         terms.drain(..terms.len().saturating_sub(TERMS_MAX));
+
         self.note_own(Record::of_term(number));
         self.advance_unsettled();
     }
@@ -101,13 +126,16 @@ impl State {
         }
     }
 
-    /// Once the own record's unsettled term is handed over or released, names the next one.
+    /// Makes the own record name the replica's first unsettled term, once the one that it names is
+    /// settled. Peers need the start of that term to tell which writes the floor spares.
     fn advance_unsettled(&mut self) {
         let own = self.own_record();
-        if own.unsettled.number > own.settled() {
+        if own.has_unsettled_term() {
             return;
         }
-        if let Some(&unsettled) = self.keeping.terms.iter().find(|it| it.number > own.settled()) {
+
+        let next = self.keeping.terms.iter().find(|term| term.number > own.settled());
+        if let Some(&unsettled) = next {
             self.note_own(Record { unsettled, ..own });
         }
     }
@@ -121,6 +149,7 @@ impl State {
         self.keeping.keepers.release(|keeper, _| keeper != me && keeper.shares_disk(me));
     }
 
+    /// Returns the admission of the replica `id` if it began to vote now, in its term `term`.
     pub(super) fn admission(&self, id: NodeId, term: u64) -> Admission {
         let roster = self.roster().id();
         let voter = self.roster().voters().get(&id);
@@ -131,25 +160,31 @@ impl State {
     /// Returns whether the local replica has lost its vote, but no purge has passed it by. None of
     /// its documents can then bring a deleted key back (PROTOCOL.md §6.10.4).
     pub(crate) fn is_intact(&self) -> bool {
-        let is_own = |keeper: KeeperId| keeper.shares_disk(self.own_id());
-        !self.is_voting()
-            && self.keepers().open().any(|(keeper, it)| is_own(keeper) && it.is_intact())
+        !self.is_voting() && self.records_of_own_disk().any(|(_, record)| record.is_intact())
+    }
+
+    /// Returns the open records of the local storage, which may have run under several node ids.
+    fn records_of_own_disk(&self) -> impl Iterator<Item = (KeeperId, Record)> {
+        self.keepers().open().filter(|(keeper, _)| keeper.shares_disk(self.own_id()))
     }
 
     /// Returns whether the sender `id` wrote `version` itself, and still has to hand it over.
     pub(crate) fn is_unsettled_at(&self, id: NodeId, badge: &Badge, version: Version) -> bool {
         let Some((sender, _)) = badge.keeper(id) else { return false };
+        // With different lists, the local one may lack a release of the sender.
         self.shares_keepers(badge) && self.keepers().is_unsettled(sender, version)
     }
 
     /// Merges records from another replica.
     pub(crate) fn handle_keepers(&mut self, records: Vec<(KeeperId, Record)>) {
         for (keeper, record) in &records {
-            // The keeper may have run again since this replica saw it go.
+            // With a later term, the keeper may have run again since this replica saw it go. So the
+            // time of its absence starts anew.
             if record.term > self.keepers().record(*keeper).term.max(TERM_BEFORE) {
                 self.agreement.away.remove(&keeper.id);
             }
         }
+
         self.keeping.keepers.merge(records);
         self.advance_unsettled();
     }
@@ -160,16 +195,26 @@ impl State {
         if self.is_voting() || self.is_intact() {
             self.keeping.handed_over_at = now;
         }
-        let me = self.own_id();
-        let own = self.keepers().open().filter(|(keeper, _)| keeper.shares_disk(me));
-        let ended = own.map(|(keeper, it)| (keeper, Record { handed_over: it.term, ..it }));
+
+        let own_records = self.records_of_own_disk();
+        let ended = own_records.map(|(keeper, record)| (keeper, record.after_hand_over()));
         self.keeping.keepers.merge(ended.collect());
-        // Purges keep waiting for a replica that the roster lists, because it may vote again.
-        // Only a replica that retires gives up its data centre.
-        let keeps_site = intent != Intent::Retire && self.stands_for_site(self.own_record());
-        if !self.is_seated() && !keeps_site {
+
+        if self.is_released_by_hand_over(intent) {
+            let me = self.own_id();
             self.keeping.keepers.release(|keeper, _| keeper.shares_disk(me));
         }
+    }
+
+    /// Returns whether purges may stop waiting for the local replica once it has handed over.
+    fn is_released_by_hand_over(&self, intent: Intent) -> bool {
+        // Purges keep waiting for a replica that the roster lists, because it may vote again.
+        if self.is_seated() {
+            return false;
+        }
+
+        // Only a replica that retires gives up a data centre that has no voter left.
+        intent == Intent::Retire || !self.stands_for_site(self.own_record())
     }
 }
 
@@ -189,10 +234,11 @@ impl Keeping {
     pub(crate) fn to_mark(&self, floor: Timestamp) -> Bytes {
         let written = Written {
             keepers: self.keepers.to_claim(),
-            terms: self.terms.iter().map(|it| (it.number, it.since.get())).collect(),
+            terms: self.terms.iter().map(|term| (term.number, term.since.get())).collect(),
             handed_over_at: self.handed_over_at.get(),
             floor: floor.get(),
         };
+
         let bytes = rkyv::to_bytes::<rkyv::rancor::Error>(&written);
         Bytes::copy_from_slice(&bytes.expect("numbers in memory: nothing can fail"))
     }
@@ -200,13 +246,14 @@ impl Keeping {
     /// Decodes the mark and the floor in it, or returns `None` if the bytes are invalid.
     pub(crate) fn from_mark(mark: Bytes) -> Option<(Self, Timestamp)> {
         let written = View::<Written>::new(mark).ok()?;
-        let term = |it: &rkyv::Archived<(u64, u64)>| Term {
-            number: it.0.to_native(),
-            since: Timestamp::from_raw(it.1.to_native()),
+        let decode_term = |term: &rkyv::Archived<(u64, u64)>| Term {
+            number: term.0.to_native(),
+            since: Timestamp::from_raw(term.1.to_native()),
         };
+
         let keeping = Self {
             keepers: written.keepers.check().ok()?,
-            terms: written.terms.iter().map(term).collect(),
+            terms: written.terms.iter().map(decode_term).collect(),
             handed_over_at: Timestamp::from_raw(written.handed_over_at.to_native()),
         };
         Some((keeping, Timestamp::from_raw(written.floor.to_native())))

@@ -3,6 +3,15 @@
 //!
 //! Releases 0.1.1 and 0.1.2 compute quorums from the ledger, so it keeps their layout and their
 //! records of missed purges (§6.9).
+//!
+//! - A *purge* removes tombstones, the records of deletes. The *floor* is the stamp up to which
+//!   tombstones may have been purged.
+//! - A node's *absence* sums up the purges that went on without it: a *generation* that counts
+//!   them, and their greatest stamp, the *horizon*. The node is *cleansed* of a generation once it
+//!   has dropped the documents that those purges may have deleted.
+//! - A node has *left* if it has stopped on purpose, and is *lost* if it is no longer waited for.
+//!   With both flags it is *removed*: taken out of the roster, or forgotten by an operator.
+//! - A *claim* is a ledger in a message, and a *statement* is such a claim after validation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +25,7 @@ use crate::roster::claims::{Bounds, ClockClaim, GenerationClaim, Invalid, StampC
 /// the storage under the name `roster`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ledger {
-    pub(crate) members: BTreeMap<NodeId, Standing>,
+    pub(crate) members: BTreeMap<NodeId, LedgerEntry>,
     /// The missed purges assumed for every node that is not in `members`.
     pub(crate) rest: Absence,
     /// The purges that this replica has missed, as other replicas report them.
@@ -30,7 +39,7 @@ pub(crate) struct Ledger {
 /// The ledger's entry for another replica: its missed purges, and whether it has left or is
 /// removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct LedgerEntry {
     pub(crate) absence: Absence,
     /// Whether the node has left, and has not been heard from as a replica since.
     pub(crate) has_left: bool,
@@ -39,11 +48,31 @@ pub(crate) struct Standing {
     pub(crate) is_lost: bool,
 }
 
-impl Standing {
+impl LedgerEntry {
     /// Returns whether the node was removed from the roster, or forgotten by an operator. This is
     /// stored by setting both flags, which release 0.1.1 reads as a leave.
     pub(crate) const fn is_removed(&self) -> bool {
         self.has_left && self.is_lost
+    }
+
+    /// Returns whether the node has left, but is not removed yet.
+    const fn awaits_removal(&self) -> bool {
+        self.has_left && !self.is_lost
+    }
+
+    /// Returns the flags in their stored form.
+    const fn flags(&self) -> u8 {
+        let left = if self.has_left { LEFT } else { 0 };
+        let lost = if self.is_lost { LOST } else { 0 };
+        let waiting = if self.awaits_removal() { WAITING } else { 0 };
+        left | lost | waiting
+    }
+
+    /// Builds an entry from its stored `flags`. A leaver without [`WAITING`] is read as removed.
+    const fn from_flags(absence: Absence, flags: u8) -> Self {
+        let has_left = flags & LEFT != 0;
+        let is_lost = flags & LOST != 0 || (has_left && flags & WAITING == 0);
+        Self { absence, has_left, is_lost }
     }
 }
 
@@ -57,6 +86,7 @@ pub(crate) struct Absence {
 }
 
 impl Absence {
+    /// Makes this absence cover the purges of `other` too.
     pub(crate) fn merge(&mut self, other: Self) {
         self.generation = self.generation.max(other.generation);
         self.horizon = self.horizon.max(other.horizon);
@@ -117,6 +147,7 @@ impl From<Absence> for AbsenceClaim {
 }
 
 impl ArchivedAbsenceClaim {
+    /// Validates the generation and the horizon. The error names `field`.
     pub(crate) fn check(&self, bounds: &Bounds, field: &'static str) -> Result<Absence, Invalid> {
         let generation = self.generation.check(field)?;
         Ok(Absence { generation, horizon: self.horizon.check_horizon(bounds, field)? })
@@ -155,18 +186,26 @@ impl ArchivedLedgerClaim {
         if self.members.len().max(self.left.len()) > ROSTER_MAX {
             return Err(Invalid("the number of nodes in the roster"));
         }
+
         let mut members = BTreeMap::new();
         for member in self.members.iter() {
             let absence = member.1.check(bounds, "an absence in the roster")?;
             members.insert(NodeId::new(member.0.to_native()), absence);
         }
+
         let mut left: BTreeSet<_> =
             self.left.iter().map(|node| NodeId::new(node.to_native())).collect();
         left.retain(|node| members.contains_key(node));
+
+        let removed = match header {
+            Some(header) => removed_among(&left, header),
+            // Release 0.1.1 sends no header, and treats every node that has left as removed.
+            None => left.clone(),
+        };
+
         Ok(Statement {
             members,
-            // Release 0.1.1 sends no header, and treats every node that has left as removed.
-            removed: header.map_or_else(|| left.clone(), |header| removed(header, &left)),
+            removed,
             left,
             rest: self.rest.check(bounds, "the absence of all others")?,
             is_cleansed: self.is_cleansed,
@@ -186,11 +225,12 @@ const WAITING_MAX: usize = 16;
 
 /// Returns the nodes in `left` that the sender has removed: those that `header` does not list.
 /// Returns an empty set if the header's list is malformed or too long.
-fn removed(header: &[u8], left: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+fn removed_among(left: &BTreeSet<NodeId>, header: &[u8]) -> BTreeSet<NodeId> {
     let (ids, rest) = header.get(1..).unwrap_or_default().as_chunks();
     if header.is_empty() || !rest.is_empty() || ids.len() > WAITING_MAX {
         return BTreeSet::new();
     }
+
     let is_waiting = |node: &NodeId| ids.contains(&node.get().to_le_bytes());
     left.iter().copied().filter(|node| !is_waiting(node)).collect()
 }
@@ -207,8 +247,10 @@ impl Ledger {
     /// one zero byte replaces the list.
     pub(crate) fn header(&self, is_joining: bool) -> Vec<u8> {
         let mut header = vec![if is_joining { b'j' } else { b'1' }];
-        let waiting = self.members.iter().filter(|(_, it)| it.has_left && !it.is_removed());
+
+        let waiting = self.members.iter().filter(|(_, entry)| entry.awaits_removal());
         if waiting.clone().count() > WAITING_MAX {
+            // The receiver finds this list malformed, and so takes no node for removed.
             header.push(0);
         } else {
             header.extend(waiting.flat_map(|(node, _)| node.get().to_le_bytes()));
@@ -218,41 +260,44 @@ impl Ledger {
 
     /// Returns the ledger's entry for `node`. An unknown node gets no flags, and the missed purges
     /// in `rest`.
-    pub(crate) fn standing(&self, node: NodeId) -> Standing {
-        let stranger = Standing { absence: self.rest, ..Standing::default() };
+    pub(crate) fn get(&self, node: NodeId) -> LedgerEntry {
+        let stranger = LedgerEntry { absence: self.rest, ..LedgerEntry::default() };
         self.members.get(&node).copied().unwrap_or(stranger)
     }
 
     /// Records that `node` is running as a replica: adds it if necessary, and clears its left and
     /// removed flags.
-    pub(crate) fn meet(&mut self, node: NodeId) {
-        let standing = self.entry(node);
-        standing.has_left = false;
-        standing.is_lost = false;
+    pub(crate) fn note_running(&mut self, node: NodeId) {
+        let entry = self.entry(node);
+        entry.has_left = false;
+        entry.is_lost = false;
     }
 
     /// Marks `node` as having left, if the ledger has an entry for it. A node that was only lost
     /// must have returned in order to leave, so it does not become removed.
     pub(crate) fn note_left(&mut self, node: NodeId) {
-        if let Some(standing) = self.members.get_mut(&node)
-            && !standing.has_left
+        if let Some(entry) = self.members.get_mut(&node)
+            && !entry.has_left
         {
-            standing.is_lost = false;
-            standing.has_left = true;
+            entry.is_lost = false;
+            entry.has_left = true;
         }
     }
 
-    /// Marks the absent `node` as no longer waited for, unless it has left.
+    /// Marks the absent `node` as no longer waited for. A node that has left stays as it is,
+    /// because both flags together would mean that it is removed.
     pub(crate) fn note_lost(&mut self, node: NodeId) {
-        let standing = self.entry(node);
-        standing.is_lost |= !standing.has_left;
+        let entry = self.entry(node);
+        if !entry.has_left {
+            entry.is_lost = true;
+        }
     }
 
     /// Marks `node` as removed from the roster or forgotten. Its entry stays in the ledger.
     pub(crate) fn remove(&mut self, node: NodeId) {
-        let standing = self.entry(node);
-        standing.has_left = true;
-        standing.is_lost = true;
+        let entry = self.entry(node);
+        entry.has_left = true;
+        entry.is_lost = true;
     }
 
     /// Returns whether this replica has cleaned up after every purge that it is known to have
@@ -262,17 +307,28 @@ impl Ledger {
     }
 
     /// Returns the entry for `node`, adding it if necessary. A full ledger evicts another node
-    /// first, preferably a removed one (PROTOCOL.md §6.6).
-    pub(crate) fn entry(&mut self, node: NodeId) -> &mut Standing {
+    /// first (PROTOCOL.md §6.6).
+    pub(crate) fn entry(&mut self, node: NodeId) -> &mut LedgerEntry {
         if self.members.len() >= ROSTER_MAX && !self.members.contains_key(&node) {
-            let order = |it: &Standing| (!it.is_removed(), !it.has_left, it.absence.horizon);
-            let first = self.members.iter().min_by_key(|(_, it)| order(it)).map(|(node, _)| *node);
-            if let Some(standing) = first.and_then(|first| self.members.remove(&first)) {
-                self.rest.merge(standing.absence);
-            }
+            self.evict_one();
         }
-        let stranger = self.standing(node);
+
+        let stranger = self.get(node);
         self.members.entry(node).or_insert(stranger)
+    }
+
+    /// Drops the entry that matters least: a removed node before one that has only left, and that
+    /// before any other. Among equals, the lowest horizon goes, because it raises `rest` least.
+    fn evict_one(&mut self) {
+        let least_needed = self
+            .members
+            .iter()
+            .min_by_key(|(_, entry)| (!entry.is_removed(), !entry.has_left, entry.absence.horizon));
+        let Some((&node, &entry)) = least_needed else { return };
+
+        // The node is unknown from now on, so `rest` must cover the purges that it has missed.
+        self.members.remove(&node);
+        self.rest.merge(entry.absence);
     }
 
     /// Raises the floor (the greatest purged timestamp), and records a missed purge for each node
@@ -282,9 +338,10 @@ impl Ledger {
         if floor <= self.floor {
             return;
         }
+
         self.floor = floor;
         let others = self.members.iter_mut().filter(|(node, _)| !is_voter(**node));
-        for absence in others.map(|(_, standing)| &mut standing.absence).chain([&mut self.rest]) {
+        for absence in others.map(|(_, entry)| &mut entry.absence).chain([&mut self.rest]) {
             let generation = (absence.generation + 1).min(GENERATION_MAX);
             absence.merge(Absence { generation, horizon: floor });
         }
@@ -292,28 +349,31 @@ impl Ledger {
 
     /// Resets timestamps more than `CLOCK_APART_MAX` after `wall`, and counters that have reached
     /// `GENERATION_MAX`. Returns whether anything changed (PROTOCOL.md §6.7).
-    pub(crate) fn put_right(&mut self, wall: WallTime) -> bool {
+    pub(crate) fn reset_impossible_values(&mut self, wall: WallTime) -> bool {
         let latest = later(wall, CLOCK_APART_MAX);
         let before = self.clone();
-        let standings = self.members.values_mut().map(|standing| &mut standing.absence);
-        for absence in standings.chain([&mut self.rest, &mut self.own]) {
+
+        let absences = self.members.values_mut().map(|entry| &mut entry.absence);
+        for absence in absences.chain([&mut self.rest, &mut self.own]) {
             if absence.generation >= GENERATION_MAX || absence.horizon > latest {
                 *absence = Absence::default();
             }
         }
+
         if self.cleansed >= GENERATION_MAX {
             self.cleansed = 0;
         }
         if self.floor > latest {
             self.floor = Timestamp::at(wall);
         }
+
         *self != before
     }
 
     /// Returns the ledger in wire form, with `wall` as the local clock reading.
     pub(crate) fn to_claim(&self, wall: WallTime) -> LedgerClaim {
-        let member = |(node, standing): (&NodeId, &Standing)| (node.get(), standing.absence.into());
-        let has_left = self.members.iter().filter(|(_, standing)| standing.has_left);
+        let member = |(node, entry): (&NodeId, &LedgerEntry)| (node.get(), entry.absence.into());
+        let has_left = self.members.iter().filter(|(_, entry)| entry.has_left);
         LedgerClaim {
             members: self.members.iter().map(member).collect(),
             left: has_left.map(|(node, _)| node.get()).collect(),
@@ -325,15 +385,14 @@ impl Ledger {
         }
     }
 
+    /// Converts the ledger to its stored layout.
     fn written(&self) -> Written {
         let pair = |absence: Absence| (absence.generation, absence.horizon.get());
-        let member = |(node, standing): (&NodeId, &Standing)| {
-            let (generation, horizon) = pair(standing.absence);
-            let left = if standing.has_left { LEFT } else { 0 };
-            let lost = if standing.is_lost { LOST } else { 0 };
-            let waiting = if standing.has_left && !standing.is_lost { WAITING } else { 0 };
-            (node.get(), generation, horizon, left | lost | waiting)
+        let member = |(node, entry): (&NodeId, &LedgerEntry)| {
+            let (generation, horizon) = pair(entry.absence);
+            (node.get(), generation, horizon, entry.flags())
         };
+
         Written {
             members: self.members.iter().map(member).collect(),
             rest: pair(self.rest),
@@ -346,20 +405,26 @@ impl Ledger {
     /// Converts the stored layout to a ledger. Returns `None` if it has more than `ROSTER_MAX`
     /// nodes.
     fn read(written: &rkyv::Archived<Written>) -> Option<Self> {
+        if written.members.len() > ROSTER_MAX {
+            return None;
+        }
+
         let stamp = |raw: u64| Timestamp::from_raw(raw).min(Timestamp::MAX);
         // Generations count purges. Capping them at half of the range leaves room to increment.
         let absence = |generation: u64, horizon| Absence {
             generation: generation.min(u64::MAX / 2),
             horizon: stamp(horizon),
         };
-        let member = |member: &rkyv::Archived<(u64, u64, u64, u8)>| {
+
+        let mut members = BTreeMap::new();
+        for member in written.members.iter() {
+            let node = NodeId::new(member.0.to_native());
             let absence = absence(member.1.to_native(), member.2.to_native());
-            let has_left = member.3 & LEFT != 0;
-            let is_lost = member.3 & LOST != 0 || has_left && member.3 & WAITING == 0;
-            (NodeId::new(member.0.to_native()), Standing { absence, has_left, is_lost })
-        };
-        (written.members.len() <= ROSTER_MAX).then(|| Self {
-            members: written.members.iter().map(member).collect(),
+            members.insert(node, LedgerEntry::from_flags(absence, member.3));
+        }
+
+        Some(Self {
+            members,
             rest: absence(written.rest.0.to_native(), written.rest.1.to_native()),
             own: absence(written.own.0.to_native(), written.own.1.to_native()),
             cleansed: written.cleansed.to_native(),

@@ -2,6 +2,10 @@
 //! This layer has no clock and does no I/O. The overview in PROTOCOL.md defines its terms, such as
 //! *seated*, *keeper*, *intact*, *released* and *unsettled*.
 //!
+//! A roster *seats* a replica if it lists both its node id and its storage id. So a node that
+//! restarts with an empty storage is another replica. A *site* is a data centre. A *claim* is a
+//! value from a message or the storage that is not validated yet.
+//!
 //! | type | job |
 //! |---|---|
 //! | [`Roster`] | the numbered list of voters on which replicas agree |
@@ -38,6 +42,7 @@ use chinwag::{NodeId, message};
 
 use crate::model::limits::ROSTER_MAX;
 use claims::{GenerationClaim, Invalid};
+use keepers::KeeperId;
 
 /// A numbered list of the voters: the replicas that count for a quorum. The default has the number
 /// 0 and means that there is no roster.
@@ -96,6 +101,7 @@ pub(crate) struct Voter {
 }
 
 impl Voter {
+    /// Returns the hash of the voter's data centre, or [`Site::UNKNOWN`].
     pub(crate) fn site(&self) -> Site {
         self.data_center.as_ref().map_or(Site::UNKNOWN, |name| Site(fnv1a(name.as_bytes())))
     }
@@ -118,11 +124,16 @@ pub(crate) enum Change {
 }
 
 impl Roster {
+    /// Creates a roster. Its id includes a hash of the voters, so that two different rosters with
+    /// the same number and origin still have an order.
     pub(crate) fn new(number: u64, origin: Origin, voters: BTreeMap<NodeId, Voter>) -> Self {
-        let digest = voters.iter().fold(0, |digest, (id, voter)| {
-            let Site(site) = voter.site();
-            [id.get(), voter.storage.0, site].into_iter().fold(digest, |sum, it| mix(sum ^ it))
-        });
+        let mut digest = 0;
+        for (id, voter) in &voters {
+            for field in [id.get(), voter.storage.0, voter.site().0] {
+                digest = mix(digest ^ field);
+            }
+        }
+
         Self { id: RosterId { number, origin, digest }, voters }
     }
 
@@ -138,10 +149,37 @@ impl Roster {
         &self.voters
     }
 
+    /// Returns the number of voters.
+    pub(crate) fn size(&self) -> usize {
+        self.voters.len()
+    }
+
+    /// Returns the ids of the voters, in ascending order.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = NodeId> {
+        self.voters.keys().copied()
+    }
+
+    /// Returns whether a voter has the node id `id`, with whichever storage.
+    pub(crate) fn lists(&self, id: NodeId) -> bool {
+        self.voters.contains_key(&id)
+    }
+
+    /// Returns the node id and the storage id of each voter.
+    pub(crate) fn keeper_ids(&self) -> impl Iterator<Item = KeeperId> {
+        self.voters.iter().map(|(id, voter)| KeeperId { id: *id, storage: voter.storage })
+    }
+
+    /// Returns the node id and the storage id of the voter `id`, if there is one.
+    pub(crate) fn keeper_id(&self, id: NodeId) -> Option<KeeperId> {
+        Some(KeeperId { id, storage: self.voters.get(&id)?.storage })
+    }
+
     /// Returns the voters that are known to be in `data_center`.
     pub(crate) fn voters_in(&self, data_center: &str) -> impl Iterator<Item = NodeId> {
-        let is_there = move |voter: &Voter| voter.data_center.as_deref() == Some(data_center);
-        self.voters.iter().filter(move |(_, voter)| is_there(voter)).map(|(id, _)| *id)
+        let voters = self.voters.iter();
+        let local =
+            voters.filter(move |(_, voter)| voter.data_center.as_deref() == Some(data_center));
+        local.map(|(id, _)| *id)
     }
 
     /// Returns whether the replica with this id and storage is a voter.
@@ -156,17 +194,25 @@ impl Roster {
             Change::Add(id, voter) => voters.insert(id, voter),
             Change::Remove(id) => voters.remove(&id),
         };
+
         Self::new(self.id.number + 1, origin, voters)
     }
 
+    /// Returns the roster in serialized form.
     pub(crate) fn to_claim(&self) -> RosterClaim {
         let voter = |(id, voter): (&NodeId, &Voter)| {
             (id.get(), voter.storage.0, voter.data_center.as_deref().map(str::to_owned))
         };
+
         let number = self.id.number.into();
         let origin = self.id.origin.0;
         RosterClaim { number, origin, voters: self.voters.iter().map(voter).collect() }
     }
+}
+
+/// Returns whether `count` is more than half of `total`.
+const fn is_majority(count: usize, total: usize) -> bool {
+    2 * count > total
 }
 
 /// Lists the ids of the voters.
@@ -191,6 +237,7 @@ pub(crate) struct RosterClaim {
 const DATA_CENTER_LEN_MAX: usize = 512;
 
 impl ArchivedRosterClaim {
+    /// Validates a roster. The number 0 stands for no roster, and only that one has no voters.
     pub(crate) fn check(&self) -> Result<Roster, Invalid> {
         let number = self.number.check("the number of the roster")?;
         if self.voters.len() > ROSTER_MAX || self.voters.is_empty() != (number == 0) {
@@ -199,12 +246,14 @@ impl ArchivedRosterClaim {
         if number == 0 {
             return Ok(Roster::default());
         }
+
         let mut voters = BTreeMap::new();
         for voter in self.voters.iter() {
             let data_center: Option<Arc<str>> = voter.2.as_ref().map(|name| name.as_str().into());
             if data_center.as_ref().is_some_and(|name| name.len() > DATA_CENTER_LEN_MAX) {
                 return Err(Invalid("the name of a data centre"));
             }
+
             let storage = StorageId(voter.1.to_native());
             voters.insert(NodeId::new(voter.0.to_native()), Voter { storage, data_center });
         }

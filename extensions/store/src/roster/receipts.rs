@@ -1,6 +1,10 @@
 //! [`Receipts`]: the tombstones that each keeper is known to hold, and which may therefore be
 //! purged in its absence (PROTOCOL.md §6.5.8).
 //!
+//! A *tombstone* is the record of a delete, and a *purge* removes it. A *keeper* is a replica for
+//! which purges wait. Its *receipt* is its word that it durably holds a tombstone, and comes with
+//! its *turn*: the sequence number from which its messages reflect the delete.
+//!
 //! Each receipt names one tombstone. A stamp could not stand for all older ones, because a replica
 //! that returns can bring an old tombstone which the keeper has never seen.
 
@@ -30,12 +34,15 @@ pub(crate) struct Held {
 pub(crate) struct TombstoneId(u64);
 
 impl TombstoneId {
+    /// Hashes a tombstone. The version is part of it, so a later delete of the key needs its own
+    /// receipt.
     pub(crate) fn of(keyspace: &str, (key, version): &(Key, Version)) -> Self {
         Self(sum_of(hash_of(key) ^ fnv1a(keyspace.as_bytes()), *version))
     }
 }
 
 impl Held {
+    /// Returns whether the keeper has given a receipt for exactly this tombstone.
     pub(crate) fn contains(&self, keyspace: &str, tombstone: &(Key, Version)) -> bool {
         self.tombstones.contains(&TombstoneId::of(keyspace, tombstone))
     }

@@ -1,44 +1,89 @@
 //! Decides when a keeper stops holding back purges, and what depends on it until then (PROTOCOL.md
 //! §6.10).
+//!
+//! - A *keeper* is a replica that may hold documents which no other has. A *purge* of tombstones
+//!   waits for every keeper: a live voter *confirms* it, and any other needs to have given
+//!   *receipts*.
+//! - A keeper is *released* when purges stop waiting for it. Its *record* is *open* until then. A
+//!   departing replica first *hands over* its documents to the voters.
+//! - A *term* is a numbered period in which a replica takes writes. A *new* replica has begun none.
+//!   Its *admission* is the time at which it began to vote, with the site and origin of that time.
+//!   It is *intact* if it was not released since.
+//! - The *roster* is the numbered list of voters, and *seats* those that it lists. A *joining*
+//!   replica does not vote yet. A voter is *gone* if it is permanently lost.
+//! - A roster's *origin* names its chain of rosters. When two chains meet, the stores *merge*, and
+//!   the replicas of the losing one join the other.
+//! - A *site* is a data centre. It is *stranded* if it has no voter, but an intact keeper *stands
+//!   for* it. `EachQuorum` then fails, rather than going on without that data centre.
 
 use std::collections::BTreeSet;
 
 use chinwag::protocol::time::WallTime;
 use chinwag::{NodeId, Timestamp};
 
-use super::Site;
 use super::census::{Census, Peer};
 use super::keepers::{KeeperId, Record};
 use super::state::State;
+use super::{Site, is_majority};
 
 impl Census<'_> {
     /// Updates the keepers in `state`, a copy of the saved state, from the live replicas
     /// (PROTOCOL.md §6.10.3).
     pub(super) fn review_keepers(&self, state: &mut State, wall: WallTime) {
+        // The documents of an emptied storage will never return.
         state.keeping.keepers.release(|keeper, _| self.is_emptied(keeper));
-        if !self.release_among_earlier_voters(state) {
+
+        if self.is_among_earlier_voters() {
+            // They can remove this replica and purge without it, and no list would tell of that.
+            state.keeping.keepers.release(|keeper, _| keeper.id == self.state.me);
+        } else {
             self.review_own_record(state, wall);
         }
+
+        // With an outdated roster, a voter could release a keeper that has been seated again.
         if self.is_current() && state.is_voting() {
             state.enter_earlier_voters();
-            state.keeping.keepers.release(|keeper, record| {
-                let is_overdue = self.is_away_for(keeper.id, self.config.forget_after, wall);
-                let is_done = record.has_handed_over() && !self.state.stands_for_site(record);
-                !self.roster().seats(keeper.id, keeper.storage) && (is_done || is_overdue)
-            });
+            state.keeping.keepers.release(|keeper, record| self.may_release(keeper, record, wall));
         }
-        for (keeper, _) in self.state.unseated_keepers().filter(|(it, _)| !self.is_live(it.id)) {
-            state.note_away(keeper.id, wall);
+
+        self.review_absences_of_keepers(state, wall);
+    }
+
+    /// Returns whether a voter may release `keeper` now.
+    fn may_release(&self, keeper: KeeperId, record: Record, wall: WallTime) -> bool {
+        // A seated replica may vote again, so it must not miss a purge.
+        if self.roster().seats(keeper.id, keeper.storage) {
+            return false;
         }
-        let voters = self.roster().voters();
+        // The voters have its documents, and its data centre does not depend on it.
+        if record.has_handed_over() && !self.state.stands_for_site(record) {
+            return true;
+        }
+
+        // Purges cannot wait for ever, even though this may lose writes.
+        self.is_away_for(keeper.id, self.config.forget_after, wall)
+    }
+
+    /// Starts the time of absence for the keepers outside the roster that are not live. Drops that
+    /// time for the replicas that are neither voters nor keepers any more.
+    fn review_absences_of_keepers(&self, state: &mut State, wall: WallTime) {
+        for (keeper, _) in self.state.unseated_keepers() {
+            if !self.is_live(keeper.id) {
+                state.note_away(keeper.id, wall);
+            }
+        }
+
         let keepers = &state.keeping.keepers;
-        state.agreement.away.retain(|id, _| voters.contains_key(id) || keepers.contains(*id));
+        state.agreement.away.retain(|id, _| self.roster().lists(*id) || keepers.contains(*id));
     }
 
     /// Begins a new term if the local replica was given up, and otherwise records its admission.
     fn review_own_record(&self, state: &mut State, wall: WallTime) {
+        // The replica was released without a hand-over, but it runs and may take further writes.
         let own = state.own_record();
-        if !state.is_new() && !own.is_open() && !own.has_handed_over() {
+        let was_given_up = !state.is_new() && !own.is_open() && !own.has_handed_over();
+
+        if was_given_up {
             state.begin_term(Timestamp::at(wall));
         } else if self.is_current() && state.is_voting() && self.lacks_admission() {
             state.note_admission();
@@ -48,15 +93,16 @@ impl Census<'_> {
     /// Returns whether a majority of the voters holds the local roster and list of keepers.
     pub(super) fn is_current(&self) -> bool {
         let peers = self.voting_peers().filter(|peer| self.agrees(peer)).count();
-        let count = peers + usize::from(self.state.is_voting());
-        2 * count > self.roster().voters().len()
+        let own = usize::from(self.state.is_voting());
+        is_majority(peers + own, self.roster().size())
     }
 
     /// Returns whether the local voter was upgraded, released or moved since it began to vote.
     fn lacks_admission(&self) -> bool {
         let own = self.state.own_record();
         let due = self.state.admission(self.state.me, own.term);
-        !own.is_intact() || (own.admission.origin, own.admission.site) != (due.origin, due.site)
+        let has_moved = own.admission.origin != due.origin || own.admission.site != due.site;
+        !own.is_intact() || has_moved
     }
 
     /// Returns whether the keeper's id runs with another storage.
@@ -64,15 +110,16 @@ impl Census<'_> {
         if keeper.id == self.state.me {
             return keeper.storage != self.state.agreement.storage;
         }
-        let Some(heard) = self.peer(keeper.id).and_then(|peer| peer.heard) else { return false };
+        let Some(badge) = self.peer(keeper.id).and_then(Peer::badge) else { return false };
+
         // A badge with another list of keepers may be older than this keeper.
-        self.state.shares_keepers(&heard.badge)
-            && heard.badge.holder.is_some_and(|holder| holder.storage != keeper.storage)
+        self.state.shares_keepers(badge)
+            && badge.holder.is_some_and(|holder| holder.storage != keeper.storage)
     }
 
     /// Returns whether a data centre without voters still counts for `EachQuorum`.
     pub(super) fn has_stranded_site(&self) -> bool {
-        self.state.unseated_keepers().any(|(_, it)| self.state.stands_for_site(it))
+        self.state.unseated_keepers().any(|(_, record)| self.state.stands_for_site(record))
     }
 
     /// Returns the absent replicas that an operator should start or forget.
@@ -83,32 +130,35 @@ impl Census<'_> {
     /// Returns the absent replicas that `Quorum` or `EachQuorum` counts, except the removed ones
     /// among [`Self::pending_hand_overs`].
     pub(crate) fn counted_absentees(&self) -> BTreeSet<NodeId> {
-        let stranded = self
-            .state
-            .unseated_keepers()
-            .filter(|(_, it)| it.has_handed_over() && self.state.stands_for_site(*it));
-        let stranded = stranded.map(|(keeper, _)| keeper.id).filter(|id| !self.is_live(*id));
-        stranded.chain(self.missing()).collect()
+        let mut absentees = BTreeSet::from_iter(self.missing());
+
+        // A keeper outside the roster counts only for `EachQuorum`, if it stands for a data centre.
+        for (keeper, record) in self.state.unseated_keepers() {
+            let is_counted = record.has_handed_over() && self.state.stands_for_site(record);
+            if is_counted && !self.is_live(keeper.id) {
+                absentees.insert(keeper.id);
+            }
+        }
+        absentees
     }
 
-    /// Returns whether `id` is a keeper, or a voter that is not gone, and has not handed over.
+    /// Returns whether `id` may hold documents that the live replicas lack: it is a keeper, or a
+    /// voter that is not gone, and has not handed over.
     pub(crate) fn owes_hand_over(&self, id: NodeId) -> bool {
+        // One node id can have had several storages, and any of them may hold such documents.
         let keepers = self.state.keepers();
-        let as_voter = match self.roster().voters().get(&id) {
-            Some(voter) if !self.is_gone(id) => Some(KeeperId { id, storage: voter.storage }),
-            _ => None,
-        };
         let as_keeper = keepers.open().map(|(keeper, _)| keeper).filter(|keeper| keeper.id == id);
-        let mut ids = as_keeper.chain(as_voter);
-        ids.any(|keeper| !keepers.record(keeper).has_handed_over() && !self.is_mounted(keeper))
+        let as_voter = if self.is_gone(id) { None } else { self.roster().keeper_id(id) };
+
+        let mut storages = as_keeper.chain(as_voter);
+        storages.any(|keeper| !keepers.record(keeper).has_handed_over() && !self.is_mounted(keeper))
     }
 
-    /// Returns whether a live replica runs on the storage of `keeper`, under whichever id.
+    /// Returns whether a live replica runs on the storage of `keeper`, under whichever id. Its
+    /// documents are then within reach.
     fn is_mounted(&self, keeper: KeeperId) -> bool {
-        let peers =
-            self.peers.iter().filter_map(|it| Some((it.id, it.heard?.badge.holder?.storage)));
-        let own = (self.state.me, self.state.agreement.storage);
-        peers.chain([own]).any(|(id, storage)| keeper.shares_disk(KeeperId { id, storage }))
+        let mut peers = self.peers.iter().filter_map(Peer::keeper_id);
+        keeper.shares_disk(self.state.own_id()) || peers.any(|peer| keeper.shares_disk(peer))
     }
 
     /// Returns the absent voters and keepers that have not handed over. A voter that has left while
@@ -122,47 +172,69 @@ impl Census<'_> {
     /// Returns whether purges are known to wait for the local replica: it has voted, or a voter
     /// holds its record.
     pub(crate) fn is_announced(&self) -> bool {
-        let knows =
-            |peer: &Peer<'_>| peer.heard.is_some_and(|it| self.state.shares_keepers(&it.badge));
-        !self.state.join.is_joining
-            || self.state.own_record().admission.term > 0
-            || !self.state.is_new() && self.voting_peers().any(knows)
+        // The record had spread before the replica began to vote.
+        if !self.state.join.is_joining || self.state.own_record().has_voted() {
+            return true;
+        }
+        // A new replica has no term that a voter could know of.
+        if self.state.is_new() {
+            return false;
+        }
+
+        // A voter with the same list has the record, and one such voter stops any purge.
+        let mut badges = self.voting_peers().filter_map(Peer::badge);
+        badges.any(|badge| self.state.shares_keepers(badge))
     }
 
     /// Returns whether the live replicas may confirm a purge: all of them vote, and they are a
     /// majority (PROTOCOL.md §6.5.3).
     pub(crate) fn may_purge(&self) -> bool {
-        2 * self.voting().len() > self.roster().voters().len()
+        // A minority may hold an outdated roster. A joining or old replica cannot confirm.
+        is_majority(self.voting().len(), self.roster().size())
             && self.peers.iter().all(|peer| self.votes(peer) && !peer.is_old)
     }
 
     /// Returns the replicas whose receipts a purge needs: the keepers outside the roster, and the
     /// absent voters.
     pub(crate) fn unable_to_confirm(&self) -> Vec<KeeperId> {
-        let absent = self.roster().voters().iter().filter(|(id, _)| !self.is_live(**id));
-        let absent = absent.map(|(id, voter)| KeeperId { id: *id, storage: voter.storage });
-        absent.chain(self.state.unseated_keepers().map(|(keeper, _)| keeper)).collect()
+        let absent_voters = self.roster().keeper_ids().filter(|voter| !self.is_live(voter.id));
+        let unseated = self.state.unseated_keepers().map(|(keeper, _)| keeper);
+        absent_voters.chain(unseated).collect()
     }
 
     /// Returns the live replicas of a store that has lost a merge, if they do not vote yet and the
     /// local replica may be of that store too (PROTOCOL.md §6.10.5).
     pub(crate) fn merging(&self) -> BTreeSet<NodeId> {
+        // A voter that has not changed its origin is not of the losing store.
         if !self.state.join.is_joining && !self.state.agreement.keeps_all {
             return BTreeSet::new();
         }
-        let is_joining = |id: &NodeId| match self.peer(*id) {
+
+        let keepers = self.state.keepers().open();
+        let foreign = keepers.filter(|(_, record)| self.is_of_other_store(*record));
+        foreign.map(|(keeper, _)| keeper.id).filter(|id| self.is_yet_to_vote(*id)).collect()
+    }
+
+    /// Returns whether an intact keeper has last voted in a roster with another origin.
+    fn is_of_other_store(&self, record: Record) -> bool {
+        record.is_intact() && record.admission.origin != self.roster().id().origin
+    }
+
+    /// Returns whether the keeper `id` of another store is live, and does not vote in this one. The
+    /// local replica always passes: once it votes, its admission has the present origin.
+    fn is_yet_to_vote(&self, id: NodeId) -> bool {
+        match self.peer(id) {
             Some(peer) => !self.votes(peer),
-            None => *id == self.state.me,
-        };
-        let intact = self.state.keepers().open().filter(|(_, it)| it.is_intact());
-        let foreign = intact.filter(|(_, it)| it.admission.origin != self.roster().id().origin);
-        foreign.map(|(keeper, _)| keeper.id).filter(is_joining).collect()
+            None => id == self.state.me,
+        }
     }
 }
 
 impl State {
+    /// Returns whether the roster has a voter in `site`. An unknown site passes, so that it never
+    /// counts as stranded.
     fn has_voter_in(&self, site: Site) -> bool {
-        site == Site::UNKNOWN || self.roster().voters().values().any(|it| it.site() == site)
+        site == Site::UNKNOWN || self.roster().voters().values().any(|voter| voter.site() == site)
     }
 
     /// Returns whether the keeper has voted in a data centre that has no voter now. That one is

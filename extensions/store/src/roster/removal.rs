@@ -1,5 +1,17 @@
 //! Decides which voters are removed from the roster, and which leavers it keeps (PROTOCOL.md
 //! §6.8.6).
+//!
+//! - The *roster* is the numbered list of voters. A replica that it lists is *seated*, and *votes*
+//!   once it has finished *joining*. An absent voter raises the quorum without helping to reach it.
+//! - A replica *departs* in one of two ways, its *intent*. It *leaves* with its node, and may
+//!   restart soon. Or it *retires* for good. Either way it first *hands over* its documents to
+//!   other voters.
+//! - A leaver is *kept* if it stays in the roster.
+//! - A voter is *gone* if it is forgotten by an operator, or runs with another storage. It is
+//!   *lost* if it has been replaced, or an earlier release has stopped waiting for it. It is *new*
+//!   if it has neither voted nor taken a write.
+//! - A *site* is a data centre. `EachQuorum` counts a site only while it has a voter or a keeper.
+//! - An *old* replica runs release 0.1.1 or 0.1.2, which takes no part in the ballots on a change.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +21,8 @@ use chinwag::protocol::time::{WallTime, nanos};
 
 use super::census::Census;
 use super::changes::Intent;
-use super::keepers::{KeeperId, Record};
+use super::is_majority;
+use super::keepers::Record;
 
 /// The roster size at which a voter that leaves stays in the roster, because two voters could not
 /// tolerate another failure.
@@ -20,73 +33,111 @@ const KEEPS_LEAVERS: usize = 3;
 const RESTART_MAX: Duration = Duration::from_secs(3_600);
 
 impl Census<'_> {
-    /// Returns an absent voter that should be removed now: it is gone, is marked as lost, is new,
-    /// has left and is not kept, or has been absent for `forget_after`.
+    /// Returns a voter that should be removed now: one that is gone, or else one that has been
+    /// absent for longer than the roster waits for it.
     pub(super) fn overdue(&self, wall: WallTime) -> Option<NodeId> {
-        let is_overdue = |id: &NodeId| {
-            let is_dropped = self.state.ledger.standing(*id).is_lost
-                || self.has_left(*id) && !self.keeps(*id)
-                || self.is_new(*id) && !self.is_last_of_site(*id);
-            let patience = if is_dropped { Duration::ZERO } else { self.config.forget_after };
-            self.is_away_for(*id, patience, wall)
-        };
-        let ids = || self.roster().voters().keys().copied();
-        ids().find(|id| self.is_gone(*id)).or_else(|| ids().find(is_overdue))
+        let roster = self.roster();
+        if let Some(id) = roster.ids().find(|id| self.is_gone(*id)) {
+            return Some(id);
+        }
+
+        roster.ids().find(|id| self.is_away_for(*id, self.patience_with(*id), wall))
+    }
+
+    /// Returns the time for which the voter `id` keeps its seat while it is absent.
+    fn patience_with(&self, id: NodeId) -> Duration {
+        let is_lost = self.state.ledger.get(id).is_lost;
+        // Such a leaver would have removed itself, had it been able to.
+        let is_unkept_leaver = self.has_left(id) && !self.keeps_leaver(id);
+        // A new voter has only copies. Its seat matters only as the last one of a data centre.
+        let is_dispensable = self.is_new(id) && !self.is_last_of_site(id);
+
+        if is_lost || is_unkept_leaver || is_dispensable {
+            Duration::ZERO
+        } else {
+            self.config.forget_after
+        }
     }
 
     /// Returns whether the voter `id` has begun no term, and so has never voted.
     fn is_new(&self, id: NodeId) -> bool {
-        let Some(voter) = self.roster().voters().get(&id) else { return false };
-        let keeper = KeeperId { id, storage: voter.storage };
+        let Some(keeper) = self.roster().keeper_id(id) else { return false };
         self.state.keepers().record(keeper) == Record::of_new_replica()
     }
 
     /// Returns the absent voter that the local one should remove before it departs, because its
     /// departure would otherwise end the majority. That voter may be a kept leaver.
     pub(super) fn to_remove_first(&self, intent: Intent, wall: WallTime) -> Option<NodeId> {
-        let voters = self.roster().voters();
-        let others = self.present_peers().len();
-        let size_after = match intent {
-            Intent::Stay | Intent::HandOver => return None,
-            // No roster would let the others reach `Quorum`, so the leavers keep their votes.
-            Intent::Leave if 2 * others <= self.config.counted_min() => return None,
-            Intent::Leave if voters.len() == KEEPS_LEAVERS => voters.len(),
-            Intent::Leave if self.is_last_of_site(self.state.me) => voters.len(),
-            Intent::Leave | Intent::Retire => voters.len().saturating_sub(1),
-        };
-        if !self.state.is_voting() || 2 * others > size_after {
+        if !self.state.is_voting() || !self.must_shrink_before(intent) {
             return None;
         }
-        let patience = if voters.len() > KEEPS_LEAVERS { Duration::ZERO } else { RESTART_MAX };
-        let is_due = |id: &NodeId| self.has_left(*id) && self.is_away_for(*id, patience, wall);
-        self.overdue(wall).or_else(|| voters.keys().copied().find(is_due))
+        if let Some(id) = self.overdue(wall) {
+            return Some(id);
+        }
+
+        // One of three may only be restarting, and removing it would leave no room for a failure.
+        let roster = self.roster();
+        let patience = if roster.size() > KEEPS_LEAVERS { Duration::ZERO } else { RESTART_MAX };
+        roster.ids().find(|id| self.has_left(*id) && self.is_away_for(*id, patience, wall))
+    }
+
+    /// Returns whether the other live voters would be no majority after the local replica has
+    /// departed with `intent`, and a smaller roster is the remedy.
+    fn must_shrink_before(&self, intent: Intent) -> bool {
+        let size = self.roster().size();
+        let others = self.present_peers().len();
+
+        let size_after = match intent {
+            Intent::Stay | Intent::HandOver => return false,
+            // No roster would let the others reach `Quorum`, so the leavers keep their votes.
+            Intent::Leave if !is_majority(others, self.config.counted_min()) => return false,
+            // The local replica keeps its seat.
+            Intent::Leave if size == KEEPS_LEAVERS || self.is_last_of_site(self.state.me) => size,
+            Intent::Leave | Intent::Retire => size.saturating_sub(1),
+        };
+        !is_majority(others, size_after)
     }
 
     /// Returns whether the local replica should propose its own removal now: it is retiring, or
     /// leaving and not kept, and a majority of the other voters is live.
-    pub(super) fn may_go(&self, intent: Intent) -> bool {
-        let others = self.roster().voters().len().saturating_sub(1);
-        self.wants_to_go(intent) && 2 * self.voting_peers().count() > others
+    pub(super) fn may_remove_itself(&self, intent: Intent) -> bool {
+        self.gives_up_seat(intent) && self.is_majority_without_me(self.voting_peers().count())
     }
 
     /// Returns whether the voters that have `promised`, and so have working disks, are a majority
     /// once the local replica has departed. Live voters of an earlier release cannot promise.
     pub(crate) fn can_do_without_me(&self, promised: &BTreeSet<NodeId>) -> bool {
-        let working = self.voting_peers().filter(|it| it.is_old || promised.contains(&it.id));
-        2 * working.count() > self.roster().voters().len().saturating_sub(1)
+        let working = self.voting_peers().filter(|peer| peer.is_old || promised.contains(&peer.id));
+        self.is_majority_without_me(working.count())
     }
 
-    fn wants_to_go(&self, intent: Intent) -> bool {
-        self.state.is_seated()
-            && (intent == Intent::Retire || intent == Intent::Leave && !self.keeps(self.state.me))
+    /// Returns whether `count` voters are a majority of the roster once it has one voter fewer.
+    fn is_majority_without_me(&self, count: usize) -> bool {
+        is_majority(count, self.roster().size().saturating_sub(1))
+    }
+
+    /// Returns whether the local replica has a seat, and should lose it because of `intent`.
+    fn gives_up_seat(&self, intent: Intent) -> bool {
+        if !self.state.is_seated() {
+            return false;
+        }
+
+        match intent {
+            Intent::Stay | Intent::HandOver => false,
+            Intent::Leave => !self.keeps_leaver(self.state.me),
+            Intent::Retire => true,
+        }
     }
 
     /// Returns whether a leaving replica can still expect a roster change: its own removal, or that
     /// of the voter from [`Self::to_remove_first`].
     pub(crate) fn may_yet_leave(&self, wall: WallTime) -> bool {
-        let majority_remains = 2 * self.present_peers().len() >= self.roster().voters().len();
-        let may_go = self.wants_to_go(Intent::Leave) && majority_remains;
-        (may_go || self.to_remove_first(Intent::Leave, wall).is_some()) && self.may_change_soon()
+        // Half of the present roster is a majority of the next one, which has one voter fewer.
+        let majority_remains = 2 * self.present_peers().len() >= self.roster().size();
+        let removes_itself = self.gives_up_seat(Intent::Leave) && majority_remains;
+        let removes_another = self.to_remove_first(Intent::Leave, wall).is_some();
+
+        (removes_itself || removes_another) && self.may_change_soon()
     }
 
     /// Returns whether enough voters are live to agree on a roster change, once those that are
@@ -97,40 +148,57 @@ impl Census<'_> {
         if self.state.is_seated() {
             acceptors.insert(self.state.me);
         }
+
         // A joining voter needs another voter to catch up with.
-        !self.voting().is_empty() && self.decide(&acceptors)
+        !self.voting().is_empty() && self.can_decide(&acceptors)
     }
 
-    /// Returns whether the voter `id` stays in the roster when it leaves: it is one of three, or it
-    /// is the last of its data centre and the other live voters are a majority.
-    fn keeps(&self, id: NodeId) -> bool {
-        let size = self.roster().voters().len();
-        let others = || self.present_peers().len() + usize::from(id != self.state.me);
-        size == KEEPS_LEAVERS || self.is_last_of_site(id) && 2 * others() > size
+    /// Returns whether the voter `id` stays in the roster when it leaves.
+    fn keeps_leaver(&self, id: NodeId) -> bool {
+        // Two voters could not tolerate another failure.
+        let size = self.roster().size();
+        if size == KEEPS_LEAVERS {
+            return true;
+        }
+        if !self.is_last_of_site(id) {
+            return false;
+        }
+
+        // The seat keeps the data centre counting, but must not cost the others their majority.
+        // The local replica is one of those others, unless it is the leaver.
+        let others = self.present_peers().len() + usize::from(id != self.state.me);
+        is_majority(others, size)
     }
 
     /// Returns whether `id` is the only voter of a known data centre.
     pub(super) fn is_last_of_site(&self, id: NodeId) -> bool {
-        let site = self.roster().voters().get(&id).and_then(|it| it.data_center.as_deref());
-        site.is_some_and(|site| self.roster().voters_in(site).count() == 1)
+        let Some(voter) = self.roster().voters().get(&id) else { return false };
+        let Some(data_center) = &voter.data_center else { return false };
+        self.roster().voters_in(data_center).count() == 1
     }
 
     /// Returns the other live voters. Those that are still joining are included, because they will
     /// vote shortly.
     fn present_peers(&self) -> BTreeSet<NodeId> {
-        let is_present = |id: &NodeId| self.peer(*id).is_some() && !self.is_gone(*id);
-        self.roster().voters().keys().copied().filter(is_present).collect()
+        let voters = self.roster().ids();
+        voters.filter(|id| self.peer(*id).is_some() && !self.is_gone(*id)).collect()
     }
 
+    /// Returns whether `id` is not live, and its saved absence has lasted at least `time` at
+    /// `wall`.
     pub(super) fn is_away_for(&self, id: NodeId, time: Duration, wall: WallTime) -> bool {
         let Some(away) = self.state.agreement.away.get(&id) else { return false };
-        !self.is_live(id) && wall.as_nanos().saturating_sub(away.since.as_nanos()) >= nanos(time)
+        let away_nanos = wall.as_nanos().saturating_sub(away.since.as_nanos());
+        !self.is_live(id) && away_nanos >= nanos(time)
     }
 
     /// Returns how many other voters must receive a departing replica's documents, so that a
     /// majority holds them.
     pub(crate) fn recipients_min(&self) -> usize {
-        (self.roster().voters().len() / 2 + usize::from(!self.state.is_voting())).max(1)
+        let majority = self.roster().size() / 2 + 1;
+        let own_copy = usize::from(self.state.is_voting());
+        // Even the only voter must find a recipient, because its own copy is about to go.
+        (majority - own_copy).max(1)
     }
 
     /// Returns the other live voters of the local data centre, and how many of them must receive a
@@ -138,13 +206,16 @@ impl Census<'_> {
     /// copies only `Quorum` writes. With one data centre those are the same, so none is required.
     pub(crate) fn local_recipients(&self) -> (Vec<NodeId>, usize) {
         let site: Vec<NodeId> = self.roster().voters_in(self.data_center).collect();
-        if site.len() == self.roster().voters().len() {
+        if site.len() == self.roster().size() {
             return (Vec::new(), 0);
         }
-        let others = site.iter().filter(|id| **id != self.state.me).count();
-        let live = self.voting_peers().map(|peer| peer.id).filter(|id| site.contains(id));
-        let live: Vec<NodeId> = live.collect();
-        let needed = live.len().min(others / 2 + 1);
+
+        let live_voters = self.voting_peers().map(|peer| peer.id);
+        let live: Vec<NodeId> = live_voters.filter(|id| site.contains(id)).collect();
+
+        // A majority of the others is enough. If fewer are live, all of those must do.
+        let majority = self.other_local_voters().count() / 2 + 1;
+        let needed = live.len().min(majority);
         (live, needed)
     }
 }

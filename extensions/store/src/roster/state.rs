@@ -1,5 +1,19 @@
 //! [`State`]: the cluster state that a replica saves besides its documents, and the rules for
 //! changing it (PROTOCOL.md §6.8.1, §6.8.3).
+//!
+//! - The *roster* is the numbered list of voters. It *seats* a replica if it lists both its node id
+//!   and its storage id. A seated replica *votes* once it has finished *joining*.
+//! - The voters agree on the next roster by Paxos, in numbered *ballots*. A roster's *origin* names
+//!   the chain of rosters that it belongs to. The replicas that begin a chain are its *founders*.
+//!   When two chains meet, the stores *merge*, and the lesser roster loses.
+//! - A *purge* removes tombstones, the records of deletes. The *janitor* is the voter that directs
+//!   it. The *floor* is the stamp up to which tombstones may have been purged.
+//! - A *keeper* is a replica for which purges wait. It is *intact* if no purge has ignored it since
+//!   it began to vote, which is its *admission*. A *new* replica has neither written nor voted.
+//! - The *ledger* records the other replicas. For releases 0.1.1 and 0.1.2, it also has the
+//!   *absence* of each: the purges that it has missed, counted by a *generation*.
+//! - A *badge* is the summary of a replica's state that its messages carry. A *mark* is a named
+//!   record of the storage.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +23,7 @@ use chinwag::{Bytes, NodeId, Timestamp, View};
 use super::badge::{Badge, Holder, Phase, Suffix};
 use super::join::JoinMark;
 use super::keeping::Keeping;
-use super::ledger::Ledger;
+use super::ledger::{Ledger, LedgerEntry};
 use super::{Origin, Roster, RosterClaim, RosterId, StorageId};
 use crate::model::config::Config;
 
@@ -46,6 +60,7 @@ pub(crate) struct Agreement {
     pub(crate) away: BTreeMap<NodeId, Away>,
 }
 
+/// The record of a voter or keeper that is not live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Away {
     pub(crate) since: WallTime,
@@ -67,8 +82,13 @@ impl State {
         let storage = if join.is_joining { drawn } else { StorageId::UPGRADED };
         let agreement = agreement.unwrap_or(Agreement { storage, ..Agreement::default() });
         let mut state = Self { me, keeping: keeping.unwrap_or_default(), ledger, agreement, join };
-        state.join.is_joining |= state.roster().exists() && !state.is_seated();
-        state.enter_keepers();
+
+        // A crash may have come between saving the roster and saving the join mark.
+        if state.roster().exists() && !state.is_seated() {
+            state.join.is_joining = true;
+        }
+
+        state.ensure_own_record();
         if state.is_seated() {
             // Releases up to 0.1.9 take a seat without this step.
             state.release_unprotected_term();
@@ -80,6 +100,7 @@ impl State {
         &self.agreement.roster
     }
 
+    /// Returns whether the roster lists the local replica with its present storage.
     pub(crate) fn is_seated(&self) -> bool {
         self.roster().seats(self.me, self.agreement.storage)
     }
@@ -89,6 +110,8 @@ impl State {
         !self.join.is_joining && self.is_seated()
     }
 
+    /// Returns the badge for outgoing messages. `is_ready` says whether the replica has caught up
+    /// since its start.
     pub(crate) fn badge(&self, is_ready: bool, config: &Config) -> Badge {
         let phase = match (self.join.is_joining, is_ready) {
             (true, _) => Phase::Joining,
@@ -96,10 +119,12 @@ impl State {
             (false, true) => Phase::Ready,
         };
         let holder = Holder { storage: self.agreement.storage, roster: self.roster().id() };
+
         let keepers = self.keepers().digest();
         let is_intact = self.is_intact();
         let term = self.own_record().term;
         let suffix = Suffix { keepers, term, is_intact, may_found: config.may_found };
+
         Badge { phase, holder: Some(holder), suffix: Some(suffix) }
     }
 
@@ -109,28 +134,35 @@ impl State {
         badge.holds(self.roster().id()) && self.shares_keepers(badge)
     }
 
+    /// Returns whether the sender of `badge` holds the local list of keepers. A sender whose
+    /// release has no such list cannot differ.
     pub(crate) fn shares_keepers(&self, badge: &Badge) -> bool {
-        badge.suffix.is_none_or(|it| it.keepers == self.keepers().digest())
+        badge.suffix.is_none_or(|suffix| suffix.keepers == self.keepers().digest())
     }
 
     /// Returns whether the sender of `badge` is a keeper that no purge has passed by. Its own word
     /// counts only if both hold the same list of keepers.
     pub(crate) fn is_intact_peer(&self, badge: &Badge) -> bool {
-        badge.suffix.is_some_and(|it| it.is_intact) && self.shares_keepers(badge)
+        badge.suffix.is_some_and(|suffix| suffix.is_intact) && self.shares_keepers(badge)
     }
 
     /// Returns the timestamp up to which documents from the sender `id` are refused because they
     /// could revive purged keys, or `None` if all are accepted (PROTOCOL.md §6.5.5).
     /// `cleansed` numbers the latest missed purge that the sender has cleaned up after.
     pub(crate) fn floor_for(&self, id: NodeId, badge: &Badge, cleansed: u64) -> Option<Timestamp> {
+        // Every purge has waited for this sender, so it holds no document of a purged key.
         if self.is_intact_peer(badge) {
             return None;
         }
+
+        // A sender that does not vote in the local roster may have missed any purge.
         let roster = self.roster();
-        let absence = self.ledger.standing(id).absence;
         if roster.exists() && !badge.counts_in(roster, id) {
             return Some(self.ledger.floor);
         }
+
+        // Only an earlier release purges without a voter, and it notes that as an absence.
+        let absence = self.ledger.get(id).absence;
         (cleansed < absence.generation).then_some(absence.horizon)
     }
 
@@ -140,47 +172,80 @@ impl State {
         if roster.id() <= self.roster().id() {
             return;
         }
+
+        let origin = roster.id().origin;
+        let former_origin = self.origin_of_store();
         if !self.join.is_joining && !roster.seats(self.me, self.agreement.storage) {
-            // The absent replicas may have come and gone since this one was removed.
-            self.agreement.away.retain(|_, away| away.is_old_leaver);
-            if roster.id().origin != self.roster().id().origin {
-                self.enter_earlier_voters();
-            }
+            self.prepare_to_lose_seat(origin);
         }
-        let before = std::mem::replace(&mut self.agreement.roster, roster.clone());
+
+        // Promises and acceptances were about the successor of the former roster.
+        let former = std::mem::replace(&mut self.agreement.roster, roster.clone());
         self.agreement.promised = 0;
         self.agreement.accepted = None;
-        self.welcome(&before);
-        let upgraded = (!self.join.is_joining).then_some(Origin::UPGRADED);
-        let former = if before.exists() { Some(before.id().origin) } else { upgraded };
-        let origin = roster.id().origin;
+        self.reset_added_voters(&former);
+
         if !self.is_seated() {
             self.start_joining();
-            self.agreement.keeps_all |= former.is_some_and(|former| former != origin);
-        } else if origin != Origin::UPGRADED && former != Some(origin) && !self.is_new() {
-            // This replica is a founder of the new roster, so it has missed no purge.
+            let has_lost_merge = former_origin.is_some_and(|former| former != origin);
+            self.agreement.keeps_all |= has_lost_merge;
+        } else if self.is_founder_of(origin, former_origin) {
+            // A founder has missed no purge of the new store, so it votes at once.
             self.finish_joining();
         }
     }
 
-    /// Clears the ledger's flags and missed purges for the voters that are new since the roster
-    /// `before`. The first roster only clears the removal of known nodes.
-    fn welcome(&mut self, before: &Roster) {
+    /// Returns the origin of the store that the replica belongs to, if any. One that has finished
+    /// joining without a roster belongs to a store of an earlier release.
+    fn origin_of_store(&self) -> Option<Origin> {
+        if self.roster().exists() {
+            return Some(self.roster().id().origin);
+        }
+        (!self.join.is_joining).then_some(Origin::UPGRADED)
+    }
+
+    /// Updates the records of a voter that is about to adopt a roster of `origin` without itself.
+    fn prepare_to_lose_seat(&mut self, origin: Origin) {
+        // The absent replicas may have come and gone since this one was removed.
+        self.agreement.away.retain(|_, away| away.is_old_leaver);
+
+        // The store loses a merge. Its voters may hold the only copies of writes, so they must be
+        // keepers before their roster is replaced (PROTOCOL.md §6.9.6).
+        if origin != self.roster().id().origin {
+            self.enter_earlier_voters();
+        }
+    }
+
+    /// Returns whether the replica, which a roster of `origin` seats, is one of its founders.
+    fn is_founder_of(&self, origin: Origin, former_origin: Option<Origin>) -> bool {
+        // An upgrade goes on with an existing store, whose purges the replica may have missed.
+        let is_other_store = origin != Origin::UPGRADED && former_origin != Some(origin);
+        // A new replica is no keeper yet, so it must join first (PROTOCOL.md §6.9.7).
+        is_other_store && !self.is_new()
+    }
+
+    /// Clears the ledger's flags and missed purges for the voters that the roster `former` did not
+    /// seat. These records are about their earlier lives. The first roster only clears the removal
+    /// of known nodes.
+    fn reset_added_voters(&mut self, former: &Roster) {
         let Agreement { roster, away, .. } = &mut self.agreement;
         for (&id, voter) in roster.voters() {
-            if id == self.me || before.seats(id, voter.storage) {
+            if id == self.me || former.seats(id, voter.storage) {
                 continue;
             }
+
             // In an upgraded store's first roster, keep the records of leaves and missed purges.
-            if before.exists() || !self.ledger.members.contains_key(&id) {
-                *self.ledger.entry(id) = Default::default();
+            if former.exists() || !self.ledger.members.contains_key(&id) {
+                *self.ledger.entry(id) = LedgerEntry::default();
                 away.remove(&id);
-            } else if self.ledger.standing(id).is_removed() {
-                self.ledger.meet(id);
+            } else if self.ledger.get(id).is_removed() {
+                self.ledger.note_running(id);
             }
         }
     }
 
+    /// Ends the replica's voting. `keeps_all` was about an earlier join, so it is cleared. A
+    /// replica that is joining already stays as it is.
     pub(crate) const fn start_joining(&mut self) {
         if !self.join.is_joining {
             self.join.is_joining = true;
@@ -188,6 +253,7 @@ impl State {
         }
     }
 
+    /// Lets the replica vote. It now counts as having missed no purge.
     pub(crate) fn finish_joining(&mut self) {
         self.join = JoinMark::default();
         self.note_admission();
@@ -226,18 +292,21 @@ impl State {
     /// `horizon`. Returns `false` and changes nothing unless the replica is a voter, and holds the
     /// roster and the keepers of the `janitor`, which has checked their receipts.
     pub(crate) fn handle_confirm(&mut self, janitor: &Badge, horizon: Timestamp) -> bool {
-        // A janitor of 0.1.4 or earlier knows no keepers.
-        let has_checked = janitor.suffix.is_some() || self.unseated_keepers().next().is_none();
-        let is_confirmed = self.is_voting() && self.agrees(janitor) && has_checked;
+        // A janitor of 0.1.4 or earlier knows no keepers, so it ignores those outside the roster.
+        let covers_all_keepers =
+            janitor.suffix.is_some() || self.unseated_keepers().next().is_none();
+
+        let is_confirmed = self.is_voting() && self.agrees(janitor) && covers_all_keepers;
         if is_confirmed {
             self.raise_floor(horizon);
         }
         is_confirmed
     }
 
+    /// Raises the floor, and notes an absence for every node outside the roster.
     pub(crate) fn raise_floor(&mut self, floor: Timestamp) {
-        let voters = self.agreement.roster.voters();
-        self.ledger.raise_floor(floor, |id| voters.contains_key(&id));
+        let roster = &self.agreement.roster;
+        self.ledger.raise_floor(floor, |id| roster.lists(id));
     }
 
     /// Records that the voter `id` has been absent since `since`, keeping an earlier recorded time.
@@ -263,16 +332,19 @@ struct Written {
 }
 
 impl Agreement {
+    /// Encodes the agreement for the storage.
     pub(crate) fn to_mark(&self) -> Bytes {
-        let away = |(id, it): (&NodeId, &Away)| (id.get(), it.since.as_nanos(), it.is_old_leaver);
+        let encode_away =
+            |(id, away): (&NodeId, &Away)| (id.get(), away.since.as_nanos(), away.is_old_leaver);
         let written = Written {
             storage: self.storage.0,
             roster: self.roster.to_claim(),
             keeps_all: self.keeps_all,
             promised: self.promised,
             accepted: self.accepted.as_ref().map(|(ballot, next)| (*ballot, next.to_claim())),
-            away: self.away.iter().map(away).collect(),
+            away: self.away.iter().map(encode_away).collect(),
         };
+
         let bytes = rkyv::to_bytes::<rkyv::rancor::Error>(&written);
         Bytes::copy_from_slice(&bytes.expect("numbers and names in memory: nothing can fail"))
     }
@@ -284,17 +356,19 @@ impl Agreement {
             Some(accepted) => Some((accepted.0.to_native(), accepted.1.check().ok()?)),
             None => None,
         };
-        let away = |it: &rkyv::Archived<(u64, u64, bool)>| {
-            let since = WallTime::from_nanos(it.1.to_native());
-            (NodeId::new(it.0.to_native()), Away { since, is_old_leaver: it.2 })
+        let decode_away = |entry: &rkyv::Archived<(u64, u64, bool)>| {
+            let id = NodeId::new(entry.0.to_native());
+            let since = WallTime::from_nanos(entry.1.to_native());
+            (id, Away { since, is_old_leaver: entry.2 })
         };
+
         Some(Self {
             storage: StorageId(written.storage.to_native()),
             roster: written.roster.check().ok()?,
             keeps_all: written.keeps_all,
             promised: written.promised.to_native(),
             accepted,
-            away: written.away.iter().map(away).collect(),
+            away: written.away.iter().map(decode_away).collect(),
         })
     }
 }

@@ -34,7 +34,7 @@ fn voter(number: u64) -> Voter {
 }
 
 fn roster(number: u64, origin: Origin, voters: &[u64]) -> Roster {
-    Roster::new(number, origin, voters.iter().map(|it| (id(*it), voter(*it))).collect())
+    Roster::new(number, origin, voters.iter().map(|number| (id(*number), voter(*number))).collect())
 }
 
 fn ids(numbers: &[u64]) -> BTreeSet<NodeId> {
@@ -73,7 +73,9 @@ use Other::{Emptied, Forgotten, Joins, Left, LeftOld, Lost, Old, Votes};
 
 /// Calls `ask` with the census of `state`, whose peers are `others`. Absences begin at time 0.
 fn with<T>(state: &State, others: &[Other], least: usize, ask: impl FnOnce(&Census<'_>) -> T) -> T {
-    let (mut state, mut live, mut leavers) = (state.clone(), Vec::new(), Vec::new());
+    let mut state = state.clone();
+    let mut live = Vec::new();
+    let mut leavers = Vec::new();
     for &other in others {
         let roster = state.roster().id();
         let holder = |number| Some(Holder { storage: voter(number).storage, roster });
@@ -145,7 +147,8 @@ fn a_replica_outside_a_newer_roster_is_joining() {
 #[test]
 fn a_ballot_is_promised_once_and_binds_until_the_next_roster() {
     let mut state = holding(&[1, 2, 3]);
-    let (under, next) = (state.roster().id(), roster(8, ORIGIN, &[1, 2]));
+    let under = state.roster().id();
+    let next = roster(8, ORIGIN, &[1, 2]);
     assert!(state.handle_prepare(under, 5));
     assert!(!state.handle_prepare(under, 5) && !state.handle_prepare(next.id(), 6));
     assert!(!state.handle_accept(under, 4, next.clone()));
@@ -185,7 +188,7 @@ fn levels_count_voters() {
     ];
     for (voters, others, least, level, expected) in rows {
         let groups = with(&holding(voters), others, least, |census| census.groups(level));
-        let counts: Vec<_> = groups.iter().map(|it| (it.needed, it.live.len())).collect();
+        let counts: Vec<_> = groups.iter().map(|group| (group.needed, group.live.len())).collect();
         assert_eq!(counts, expected, "{voters:?} {others:?} {level:?}");
     }
 }
@@ -264,20 +267,24 @@ fn a_replica_proposes_one_change() {
 #[test]
 fn a_change_by_a_minority_draws_an_origin() {
     let origin = |voters: &[u64], others: &[Other]| {
-        with(&holding(voters), others, 1, |it| {
-            it.proposal(Change::Remove(id(2)), DRAWN).id().origin
+        with(&holding(voters), others, 1, |census| {
+            census.proposal(Change::Remove(id(2)), DRAWN).id().origin
         })
     };
     assert_eq!(origin(&[1, 2], &[Forgotten(2)]), ORIGIN);
     assert_eq!(origin(&[1, 2, 3], &[Forgotten(2), Forgotten(3)]), DRAWN);
     with(&holding(&[1, 2, 3, 4]), &[Votes(2), Emptied(3)], 1, |census| {
-        assert!(!census.decide(&ids(&[1, 2])) && !census.may_accept(&ids(&[2]), &ids(&[])));
+        assert!(!census.can_decide(&ids(&[1, 2])) && !census.may_accept(&ids(&[2]), &ids(&[])));
         assert!(
             census.may_accept(&ids(&[2]), &ids(&[4]))
                 && !census.may_accept(&ids(&[]), &ids(&[2, 4]))
         );
-        assert!(census.objects(id(4), id(2)) && !census.objects(id(2), id(2)));
-        assert!(!census.objects(id(2), id(3)) && !census.objects(id(2), id(4)));
+        assert!(
+            census.objects_to_removal(id(4), id(2)) && !census.objects_to_removal(id(2), id(2))
+        );
+        assert!(
+            !census.objects_to_removal(id(2), id(3)) && !census.objects_to_removal(id(2), id(4))
+        );
     });
 }
 
@@ -297,7 +304,7 @@ fn a_store_is_founded_only_where_none_can_be() {
     assert_eq!(founded(&holding(&[2]), &[Joins(0), Emptied(2)], 1), None, "nobody forgot it");
     assert_eq!(founded(&empty(), &[Old(2)], 1), Some((1, Origin::UPGRADED, 1)));
     let mut upgraded = State::open(id(1), Default::default(), None, StorageId(5));
-    [2, 3].into_iter().for_each(|number| upgraded.ledger.meet(id(number)));
+    [2, 3].into_iter().for_each(|number| upgraded.ledger.note_running(id(number)));
     assert_eq!(founded(&upgraded, &[Joins(4)], 1), None);
     assert_eq!(founded(&upgraded, &[Old(2)], 1), Some((3, Origin::UPGRADED, 3)));
     assert_eq!(founded(&upgraded, &[Old(2), Lost(3)], 1), Some((2, Origin::UPGRADED, 2)));
@@ -307,7 +314,8 @@ fn a_store_is_founded_only_where_none_can_be() {
 /// PROTOCOL.md §6.5.5.
 #[test]
 fn old_documents_are_taken_only_from_voters_of_the_same_roster() {
-    let (mut state, floor) = (holding(&[1, 2]), Timestamp::from_raw(9));
+    let mut state = holding(&[1, 2]);
+    let floor = Timestamp::from_raw(9);
     state.raise_floor(floor);
     let holder = Holder { storage: voter(2).storage, roster: state.roster().id() };
     let badge = |phase, holder| Badge { phase, holder: Some(holder), suffix: None };
@@ -321,7 +329,7 @@ fn old_documents_are_taken_only_from_voters_of_the_same_roster() {
     ] {
         assert_eq!(state.floor_for(id(sender), &badge, 0), refused, "{sender} {badge:?}");
     }
-    let absence = |number| state.ledger.standing(id(number)).absence;
+    let absence = |number| state.ledger.get(id(number)).absence;
     assert_eq!(
         [absence(2), absence(3)],
         [Absence::default(), Absence { generation: 1, horizon: floor }]

@@ -152,7 +152,8 @@ impl<S: Storage> AnyStorage for Arc<S> {
     }
 
     fn get(&self, keyspace: String, keys: Vec<Key>) -> Future<Vec<Option<Document>>> {
-        let (storage, count) = (self.clone(), keys.len());
+        let storage = self.clone();
+        let count = keys.len();
         let documents = guarded(async move { Storage::get(&*storage, &keyspace, &keys).await });
         Box::pin(async move {
             let documents = documents.await?;

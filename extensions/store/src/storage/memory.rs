@@ -180,7 +180,8 @@ mod tests {
     /// Dropping an `Owner` under the storage's lock would deadlock.
     #[test]
     fn values_are_dropped_while_nothing_is_locked() {
-        let (storage, dropped) = (MemoryStorage::new(), Arc::<AtomicUsize>::default());
+        let storage = MemoryStorage::new();
+        let dropped = Arc::<AtomicUsize>::default();
         let value = || Bytes::from_owner(Owner(storage.clone(), dropped.clone()));
         let key = Key::new(b"key".to_vec()).expect("short");
         let put = |at| {

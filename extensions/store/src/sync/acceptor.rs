@@ -27,16 +27,19 @@ pub(crate) async fn vote(
     // This starts the exchanges that the replica needs before it may accept.
     let note_request = || {
         let arrived = shared.readiness.evidence().note_request(under, proposer, request);
-        replica.stir();
+        replica.standing.stir();
         arrived
     };
     match motion {
         // The proposer is about to found a roster with this replica (PROTOCOL.md §6.10.1).
-        Motion::Prepare { removes: None, .. } if replica.state().is_new() => {
+        Motion::Prepare { removes: None, .. } if replica.standing.state().is_new() => {
             replica.become_keeper().await.map(|()| Vote::default())
         }
         Motion::Prepare { ballot, removes } => {
-            if replica.census(|census| removes.is_some_and(|id| census.objects(proposer, id)))? {
+            let objects = replica.standing.census(|census| {
+                removes.is_some_and(|id| census.objects_to_removal(proposer, id))
+            })?;
+            if objects {
                 return Ok(Vote::default());
             }
             note_request();

@@ -13,7 +13,6 @@ use super::service::StoreService;
 use super::shared::{Shared, UPKEEP_EVERY};
 use crate::model::document::Version;
 use crate::model::key::Key;
-use crate::model::lock;
 use crate::replica::wire::{AskReceipts, Named, ReceiptsReply};
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::Badge;
@@ -30,18 +29,21 @@ type Source = (KeeperId, NodeId);
 
 /// Asks each source as soon as it appears, and then periodically, until the store is closed.
 pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
-    let (replica, period) =
-        (&*shared.replica, (shared.config.forget_after / ROUNDS).max(UPKEEP_EVERY));
+    let replica = &*shared.replica;
+    let period = (shared.config.forget_after / ROUNDS).max(UPKEEP_EVERY);
     let mut not_before = BTreeMap::<Source, Instant>::new();
     loop {
-        let (stirred, now, state) =
-            (replica.stirred(), replica.node()?.now().mono, replica.state());
+        let stirred = replica.standing.stirred();
+        let now = replica.node()?.now().mono;
+        let state = replica.standing.state();
         let overdue = replica.purge_overdue();
-        lock(&replica.receipts)
+        replica
+            .standing
+            .receipts()
             .retain(|it, _| !overdue.is_zero() && state.keepers().record(*it).is_open());
         not_before.retain(|_, time| now < *time);
         let mut due = if overdue >= period && state.is_voting() {
-            replica.census(sources)?
+            replica.standing.census(sources)?
         } else {
             Vec::new()
         };
@@ -82,17 +84,18 @@ async fn collect(replica: &Replica, (keeper, voter): Source) -> Result<(), Statu
     let last =
         replica.node()?.now().wall.as_nanos().saturating_sub(nanos(replica.config.purge_after));
     let last = Timestamp::at(WallTime::from_nanos(last));
-    for keyspace in replica.keyspaces() {
-        for mut batch in replica.tombstones(&keyspace, last) {
-            if let Some(held) = lock(&replica.receipts).get(&keeper) {
+    for keyspace in replica.documents.keyspaces() {
+        for mut batch in replica.documents.tombstones(&keyspace, last) {
+            if let Some(held) = replica.standing.receipts().get(&keeper) {
                 batch.retain(|tombstone| !held.contains(&keyspace, tombstone));
             }
             if batch.is_empty() {
                 yield_now().await;
                 continue;
             }
-            let (id, storage, tombstones) =
-                (keeper.id.get(), keeper.storage.0, Named::all_of(&batch));
+            let id = keeper.id.get();
+            let storage = keeper.storage.0;
+            let tombstones = Named::all_of(&batch);
             let question = AskReceipts { id, storage, keyspace: keyspace.clone(), tombstones };
             let reply = client.request::<AskReceipts>(&question).send().await?;
             let Some(receipts) = reply.body.as_ref() else { return Ok(()) };
@@ -100,7 +103,7 @@ async fn collect(replica: &Replica, (keeper, voter): Source) -> Result<(), Statu
                 return Err(replica.refuse("the number of receipts"));
             }
             // The voter may be the only one that knows of a further keeper.
-            if !replica.state().agrees(&replica.checked(Badge::of(&reply.headers))?) {
+            if !replica.standing.state().agrees(&replica.checked(Badge::of(&reply.headers))?) {
                 return Err(Status::new(
                     Code::AppError,
                     "it holds another roster or other keepers",
@@ -108,7 +111,7 @@ async fn collect(replica: &Replica, (keeper, voter): Source) -> Result<(), Statu
             }
             let confirmed =
                 batch.iter().zip(receipts.are_held.iter()).filter(|(_, is_held)| **is_held);
-            let mut all = lock(&replica.receipts);
+            let mut all = replica.standing.receipts();
             let held = all.entry(keeper).or_default();
             held.tombstones.extend(confirmed.map(|(it, _)| TombstoneId::of(&keyspace, it)));
             held.turn = held.turn.max(receipts.turn.of_third());
@@ -120,13 +123,13 @@ async fn collect(replica: &Replica, (keeper, voter): Source) -> Result<(), Statu
 /// Drops the receipts of the tombstones that were purged or overwritten.
 async fn drop_outdated(replica: &Replica) {
     let mut present = BTreeSet::new();
-    for keyspace in replica.keyspaces() {
-        for batch in replica.tombstones(&keyspace, Timestamp::MAX) {
+    for keyspace in replica.documents.keyspaces() {
+        for batch in replica.documents.tombstones(&keyspace, Timestamp::MAX) {
             present.extend(batch.iter().map(|it| TombstoneId::of(&keyspace, it)));
             yield_now().await;
         }
     }
-    for held in lock(&replica.receipts).values_mut() {
+    for held in replica.standing.receipts().values_mut() {
         held.tombstones = &held.tombstones & &present;
     }
 }
@@ -139,14 +142,14 @@ pub(super) fn answer(
     keyspace: &str,
     tombstones: &[(Key, Version)],
 ) -> Result<Option<ReceiptsReply>, Failure> {
-    let state = replica.state();
+    let state = replica.standing.state();
     if keeper == state.own_id() && state.is_voting() {
-        let are_held = replica.index(keyspace, |index| {
+        let are_held = replica.documents.index(keyspace, |index| {
             tombstones.iter().map(|(key, version)| index.version(key) >= Some(*version)).collect()
         });
-        return Ok(Some(ReceiptsReply { are_held, turn: replica.turn()?.into() }));
+        return Ok(Some(ReceiptsReply { are_held, turn: replica.standing.turn()?.into() }));
     }
-    Ok(lock(&replica.receipts).get(&keeper).map(|held| ReceiptsReply {
+    Ok(replica.standing.receipts().get(&keeper).map(|held| ReceiptsReply {
         are_held: tombstones.iter().map(|it| held.contains(keyspace, it)).collect(),
         turn: held.turn.into(),
     }))

@@ -36,20 +36,21 @@ const ANNOUNCE_TIME: Duration = Duration::from_millis(400);
 /// hands over once more when the node's handlers have ended.
 pub(crate) async fn on_leave(shared: &Shared, guard: WorkGuard) -> Result<(), Failure> {
     let replica = &shared.replica;
-    or(guard.leaving(), replica.closed()).await;
-    let (begun, mut roots) = (replica.node()?.now().mono, replica.roots());
+    or(guard.leaving(), replica.disk.closed()).await;
+    let begun = replica.node()?.now().mono;
+    let mut roots = replica.documents.roots();
     shared.set_intent(Intent::HandOver);
     let asked = shared.readiness.evidence().tick();
     let first = replica.runtime().timeout(STEP_MAX, hand_over(shared, asked, 1)).await;
     give_up_seat(shared, begun).await?;
     let rest = async {
         matches!(first, Ok(Ok(true))) || {
-            roots = replica.roots();
+            roots = replica.documents.roots();
             with_retries(shared, || hand_over(shared, asked, 1)).await.unwrap_or(false)
         }
     };
-    let (is_reachable, ()) = zip(rest, or(guard.drained_last(), replica.closed())).await;
-    if is_reachable || replica.roots() != roots {
+    let (is_reachable, ()) = zip(rest, or(guard.drained_last(), replica.disk.closed())).await;
+    if is_reachable || replica.documents.roots() != roots {
         let sealed = seal(shared);
         let has_handed_over = with_retries(shared, || hand_over_finally(shared, sealed)).await?;
         // After a failure this replica stays a keeper, so a write needs no quorum.
@@ -67,7 +68,8 @@ where
     let runtime = shared.replica.runtime();
     let until = runtime.now().mono + RETRY_TIME;
     while !attempt().await? {
-        let is_alone = shared.replica.census(|census| census.voting_peers().next().is_none())?;
+        let is_alone =
+            shared.replica.standing.census(|census| census.voting_peers().next().is_none())?;
         if is_alone || runtime.now().mono >= until {
             return Ok(false);
         }
@@ -96,7 +98,7 @@ async fn give_up_seat(shared: &Shared, begun: Instant) -> Result<(), Failure> {
 /// voters have all from before `asked`, and the local data centre has the copies that
 /// [`Census::local_recipients`] names.
 async fn hand_over(shared: &Shared, asked: Tick, mut needed: usize) -> Result<bool, Failure> {
-    let (voters, (local, mut lacking)) = shared.replica.census(|census| {
+    let (voters, (local, mut lacking)) = shared.replica.standing.census(|census| {
         (census.voting_peers().map(|peer| peer.id).collect::<Vec<_>>(), census.local_recipients())
     })?;
     let push = |peer| async move {
@@ -131,9 +133,10 @@ fn seal(shared: &Shared) -> Tick {
 async fn hand_over_finally(shared: &Shared, asked: Tick) -> Result<bool, Failure> {
     let replica = &shared.replica;
     loop {
-        let before = replica.state();
-        let has_sent = hand_over(shared, asked, replica.census(|it| it.recipients_min())?).await?;
-        if replica.state().roster().id() != before.roster().id() {
+        let before = replica.standing.state();
+        let has_sent =
+            hand_over(shared, asked, replica.standing.census(|it| it.recipients_min())?).await?;
+        if replica.standing.state().roster().id() != before.roster().id() {
             continue;
         }
         if !has_sent {
@@ -157,7 +160,8 @@ async fn hand_over_finally(shared: &Shared, asked: Tick) -> Result<bool, Failure
 /// Sends the local list of keepers to the live voters.
 async fn announce(replica: &Replica) -> Result<(), Failure> {
     let until = replica.node()?.now().mono + replica.config.timeout;
-    let voters: Vec<_> = replica.census(|it| it.voting_peers().map(|peer| peer.id).collect())?;
+    let voters: Vec<_> =
+        replica.standing.census(|it| it.voting_peers().map(|peer| peer.id).collect())?;
     let mut greetings: FuturesUnordered<_> =
         voters.into_iter().map(|peer| peers::greet(replica, peer, until)).collect();
     while let Some(Err(_)) = greetings.next().await {}
@@ -169,8 +173,8 @@ async fn announce(replica: &Replica) -> Result<(), Failure> {
 fn is_roster_known(census: &Census<'_>) -> bool {
     let knows =
         |peer: &&Peer<'_>| peer.heard.is_some_and(|it| it.badge.holds(census.roster().id()));
-    let (live, knowing) =
-        (census.voting_peers().count(), census.voting_peers().filter(knows).count());
+    let live = census.voting_peers().count();
+    let knowing = census.voting_peers().filter(knows).count();
     live == 0 || 2 * knowing > live
 }
 
@@ -212,7 +216,7 @@ where
     F: Future<Output = Result<bool, Failure>>,
 {
     while !attempt().await? {
-        if shared.survey.is_settled()? && shared.replica.census(is_last)? {
+        if shared.survey.is_settled()? && shared.replica.standing.census(is_last)? {
             return Err(RetireError::Last);
         }
         let sleep = shared.replica.node()?.sleep(UPKEEP_EVERY / 4);
@@ -233,12 +237,12 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
     // A replica that has just started may not know yet which voters are live.
     shared.survey.ask().await?;
     // A repeated call must not void the comparisons that the first one has begun.
-    if replica.census(|census| !census.is_live(id) && !census.is_gone(id))? {
+    if replica.standing.census(|census| !census.is_live(id) && !census.is_gone(id))? {
         shared.note_command();
     }
     let own = replica.clone();
     replica.to_the_end(async move { mark_forgotten(&own, id).await }).await??;
-    if replica.census(|census| census.may_change_soon())? {
+    if replica.standing.census(|census| census.may_change_soon())? {
         let outcome = |census: &Census<'_>| {
             let is_voter = census.roster().voters().contains_key(&id);
             if is_voter && !census.is_gone(id) {
@@ -262,7 +266,7 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
 /// `id` is live or unknown.
 async fn mark_forgotten(replica: &Replica, id: NodeId) -> Result<(), ForgetError> {
     let marked = replica.amend(|state| {
-        let owes_hand_over = replica.census_of(&replica.node()?, state, |census| {
+        let owes_hand_over = replica.standing.census_of(&replica.node()?, state, |census| {
             let names =
                 |it: &Peer<'_>| it.statement().is_some_and(|it| it.members.contains_key(&id));
             // Only the roster names the id under which this storage has run before.

@@ -98,7 +98,8 @@ mod tests {
 
     #[test]
     fn a_comparison_counts_for_the_requests_that_arrived_before_it_began() {
-        let (mut evidence, peer) = (Evidence::default(), NodeId::new(2));
+        let mut evidence = Evidence::default();
+        let peer = NodeId::new(2);
         let roster = RosterId { number: 1, ..RosterId::default() };
         let counts = |evidence: &mut Evidence, roster, request| {
             let arrived = evidence.note_request(roster, peer, RequestId(request));

@@ -17,7 +17,7 @@ use crate::model::key::Key;
 use crate::model::limits::{BATCH_MAX, COMPARE_MAX, KEYSPACES_MAX, LISTED_MAX, RANGES_MAX};
 use crate::model::lock;
 use crate::model::range::{CHILDREN, DEPTH_MAX, Range, hash_of};
-use crate::replica::index::Listed;
+use crate::replica::documents::index::Listed;
 use crate::replica::wire::{self, ArchivedCompared, ArchivedRootsReply, Compare, Invalid};
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::{Badge, Phase};
@@ -122,10 +122,11 @@ impl<'a> Exchange<'a> {
         purpose: Purpose,
     ) -> Result<Tick, Status> {
         let begun = shared.readiness.evidence().tick();
-        let (replica, timeout) = (&shared.replica, shared.config.timeout);
+        let replica = &shared.replica;
+        let timeout = shared.config.timeout;
         let client = replica.node()?.client::<StoreService>(peer).timeout(timeout);
         let (mut reply, mut theirs, mut badge) = peers::ask_roots(replica, &client).await?;
-        if !replica.state().agrees(&badge) {
+        if !replica.standing.state().agrees(&badge) {
             let until = replica.node()?.now().mono + timeout;
             peers::greet(replica, peer, until).await?;
             (reply, theirs, badge) = peers::ask_roots(replica, &client).await?;
@@ -133,14 +134,14 @@ impl<'a> Exchange<'a> {
         let roots = replica.checked(roots_of(&reply.body))?;
         let is_handing_over = purpose == Purpose::HandOver;
         // A replica that is catching up uses one peer at a time, or each would send it everything.
-        let is_behind = replica.badge().phase != Phase::Ready && !is_handing_over;
+        let is_behind = replica.standing.badge().phase != Phase::Ready && !is_handing_over;
         let _only_one = if is_behind { Some(shared.catching_up.lock().await) } else { None };
-        let state = replica.state();
+        let state = replica.standing.state();
         let is_voter = badge.counts_in(state.roster(), peer) && theirs.is_cleansed;
         if is_handing_over && !badge.votes_in(state.roster(), peer) {
             return Err(Status::new(Code::AppError, EMPTIED));
         }
-        if badge.is_joining() && replica.census(|census| !census.voting().is_empty())? {
+        if badge.is_joining() && replica.standing.census(|census| !census.voting().is_empty())? {
             // A joining peer fetches and sends documents in the exchanges that it starts itself.
             return Ok(begun);
         }
@@ -160,7 +161,7 @@ impl<'a> Exchange<'a> {
         let begun = exchange.keyspaces(&roots).await?;
         if is_voter && !is_handing_over {
             shared.readiness.evidence().note_compared(state.roster().id(), peer, begun);
-            replica.stir();
+            replica.standing.stir();
         }
         Ok(begun)
     }
@@ -176,15 +177,18 @@ impl<'a> Exchange<'a> {
     ) -> Result<(), Status> {
         let replica = self.replica;
         // Under an earlier release, the peer may have missed the same purges as this replica.
-        let agreed = replica.census(|census| census.own_absence())?;
+        let agreed = replica.standing.census(|census| census.own_absence())?;
         if theirs.absence(replica.me).generation < agreed.generation {
             // The other voters' ledgers may instead be from before this replica was seated.
             let until = replica.node()?.now().mono + replica.config.timeout;
-            join_all(replica.peers().into_iter().map(|id| peers::hail(replica, id, until))).await;
+            let others = replica.standing.peers();
+            join_all(others.into_iter().map(|id| peers::hail(replica, id, until))).await;
             return Ok(());
         }
         replica.raise_floor(theirs.floor).await?;
-        if theirs.floor > Timestamp::default() && !replica.census(|census| census.keeps_all())? {
+        if theirs.floor > Timestamp::default()
+            && !replica.standing.census(|census| census.keeps_all())?
+        {
             let surplus = replace(&mut self.terms.surplus, Surplus::Dropped(theirs.floor));
             let walked = self.keyspaces(roots).await;
             self.report_loss();
@@ -213,7 +217,8 @@ impl<'a> Exchange<'a> {
     /// `roots` has the peer's root hashes. A refused keyspace is skipped, and its error returned
     /// last. Otherwise returns the start of the walk.
     async fn keyspaces(&self, roots: &BTreeMap<String, u64>) -> Result<Tick, Status> {
-        let (own, mut terms) = (self.replica.keyspaces(), self.terms);
+        let own = self.replica.documents.keyspaces();
+        let mut terms = self.terms;
         // The list of keepers changes whenever any replica starts, which voids no comparison.
         terms.badge.suffix = None;
         let stopped = lock(&self.shared.walks).remove(&self.peer).filter(|it| it.terms == terms);
@@ -228,7 +233,8 @@ impl<'a> Exchange<'a> {
         names.retain(|name| **name >= walk.keyspace);
         for name in names {
             if *name != walk.keyspace {
-                (walk.keyspace, walk.last) = (name.clone(), u64::MAX);
+                walk.keyspace = name.clone();
+                walk.last = u64::MAX;
             }
             match self.keyspace(name, roots.get(name).copied().unwrap_or(0), &mut walk.last).await {
                 Ok(()) => {}
@@ -237,7 +243,7 @@ impl<'a> Exchange<'a> {
                 }
                 Err(status) => {
                     let mut walks = lock(&self.shared.walks);
-                    walks.retain(|peer, _| self.replica.is_live(*peer));
+                    walks.retain(|peer, _| self.replica.standing.is_live(*peer));
                     walks.insert(self.peer, walk);
                     return Err(status);
                 }
@@ -250,12 +256,12 @@ impl<'a> Exchange<'a> {
     /// into the hash ranges that differ. Covers the hashes up to `last`, and lowers `last` as a
     /// checkpoint. Differences are transferred once they fill a message, which bounds memory use.
     async fn keyspace(&self, name: &str, theirs: u64, last: &mut u64) -> Result<(), Status> {
-        self.replica.make_sure(name).await.map_err(Failure::Storage)?;
+        self.replica.documents.rebuild_if_doubtful(name).await.map_err(Failure::Storage)?;
         // Do not copy from a joining peer: its own copy may have only the first keys so far.
         let may_copy = self.terms.fetches
-            && self.replica.is_joining()
+            && self.replica.standing.is_joining()
             && self.terms.badge.phase != Phase::Joining;
-        let ours = self.replica.index(name, |index| index.sum(Range::ALL).sum);
+        let ours = self.replica.documents.index(name, |index| index.sum(Range::ALL).sum);
         if may_copy && theirs != 0 && theirs != ours {
             self.copy(name).await?;
         }
@@ -318,7 +324,7 @@ impl<'a> Exchange<'a> {
         theirs: u64,
         differences: &mut Differences,
     ) -> Result<(), Status> {
-        let ours = self.replica.index(name, |index| index.sum(range));
+        let ours = self.replica.documents.index(name, |index| index.sum(range));
         if ours.sum == theirs && (theirs != 0 || ours.count == 0) {
             return Ok(());
         }
@@ -351,7 +357,7 @@ impl<'a> Exchange<'a> {
             by_hash.entry(hash).or_default().push(version);
         }
         for (hash, versions) in &by_hash {
-            let ours = self.replica.index(name, |index| index.list(Range::one(*hash)));
+            let ours = self.replica.documents.index(name, |index| index.list(Range::one(*hash)));
             let is_ours = |version: &Version| ours.iter().any(|it| it.version == *version);
             // If each side has one key with this hash, the greater version is newer. If keys
             // collide, all of them are fetched.
@@ -383,7 +389,7 @@ impl<'a> Exchange<'a> {
         }
         let mut after: Option<Key> = None;
         loop {
-            let entries = self.replica.keys(name, range, after.as_ref(), BATCH_MAX);
+            let entries = self.replica.documents.keys(name, range, after.as_ref(), BATCH_MAX);
             let is_last = entries.len() < BATCH_MAX;
             after = entries.last().map(|entry| entry.key.clone());
             for entry in entries {
@@ -417,7 +423,7 @@ impl<'a> Exchange<'a> {
         }
         // The floor does not apply to own writes that were never handed over. Versions up to 0.1.4
         // would refuse them.
-        let state = self.replica.state();
+        let state = self.replica.standing.state();
         let is_unsettled =
             |entry: &Entry| state.keepers().is_unsettled(state.own_id(), entry.version);
         let is_upgraded = self.terms.badge.suffix.is_some();

@@ -60,7 +60,7 @@ impl Exchanger {
     /// Requests an exchange with every live replica. Called at the start and after membership
     /// events were lost, when the local replica may have missed any write.
     fn request_all_exchanges(&self) {
-        for peer in self.shared.replica.peers() {
+        for peer in self.shared.replica.standing.peers() {
             self.shared.spread.request_exchange(peer);
         }
     }
@@ -137,7 +137,7 @@ impl Exchanger {
         let now = replica.runtime().now().mono;
         let mut held = lock(&self.running).clone();
         held.extend(lock(&self.shared.setbacks).paused(now));
-        if replica.badge().phase == Phase::Ready {
+        if replica.standing.badge().phase == Phase::Ready {
             return held;
         }
         let sick = self.shared.sick_peers();
@@ -149,7 +149,7 @@ impl Exchanger {
             let far = census.peers.iter().filter(|peer| waits && !is_near(peer));
             far.map(|peer| peer.id).collect::<Vec<_>>()
         };
-        let far = replica.census(far).unwrap_or_default();
+        let far = replica.standing.census(far).unwrap_or_default();
         held.extend(far);
         held
     }
@@ -165,7 +165,8 @@ impl Exchanger {
         if !self.has_room() {
             return None;
         }
-        let (held, mut drawn) = (self.held_back(), None);
+        let held = self.held_back();
+        let mut drawn = None;
         if now >= self.regular_at {
             self.regular_at = now + self.about(self.shared.config.exchange_interval);
             drawn = self.draw(&held);
@@ -183,8 +184,8 @@ impl Exchanger {
             {
                 // Among the ready replicas, about two start an exchange, whatever the cluster's
                 // size, so that a returning peer is not sent the same documents by all of them.
-                let others = replica.peers().len().max(1);
-                if !replica.is_ready() || self.rng.index(others) < 2 {
+                let others = replica.standing.peers().len().max(1);
+                if !replica.standing.is_ready() || self.rng.index(others) < 2 {
                     self.shared.spread.request_exchange(member.id);
                 }
             }
@@ -192,12 +193,12 @@ impl Exchanger {
             Event::Message { .. } | Event::Broadcast { .. } => return replica.node().map(drop),
             _ => {}
         }
-        replica.stir();
+        replica.standing.stir();
         replica.node().map(drop)
     }
 
     fn draw(&mut self, running: &BTreeSet<NodeId>) -> Option<NodeId> {
-        let mut peers = self.shared.replica.peers();
+        let mut peers = self.shared.replica.standing.peers();
         peers.retain(|peer| !running.contains(peer));
         if peers.is_empty() { None } else { Some(peers[self.rng.index(peers.len())]) }
     }
@@ -240,7 +241,7 @@ impl UnderWay {
             return shared.spread.request_exchange(self.peer);
         }
         let now = runtime.now().mono;
-        let live = shared.replica.peers();
+        let live = shared.replica.standing.peers();
         lock(&shared.setbacks).retain(&live);
         let until = lock(&shared.setbacks).note_failure(self.peer, now);
         drop(self);

@@ -203,7 +203,8 @@ impl Patience {
         if latest.since >= ANSWERS_SINCE_MAX {
             let mut times: Vec<Duration> = latest.times.iter().copied().collect();
             times.sort_unstable();
-            (latest.wait, latest.since) = (Some(times[(times.len() - 1) * 99 / 100]), 0);
+            latest.wait = Some(times[(times.len() - 1) * 99 / 100]);
+            latest.since = 0;
         }
     }
 

@@ -28,7 +28,7 @@ impl Greetings {
         let replica = &shared.replica;
         let now = replica.runtime().now().mono;
         let silence_max = replica.node()?.pause_forgiven().saturating_mul(2);
-        let mut lacking: BTreeSet<NodeId> = replica.census(|census| {
+        let mut lacking: BTreeSet<NodeId> = replica.standing.census(|census| {
             let peers = census.voting_peers().filter(|it| !it.is_old);
             peers.filter(|it| it.data_center == census.data_center).map(|it| it.id).collect()
         })?;
@@ -43,8 +43,8 @@ impl Greetings {
             let now = replica.runtime().now().mono;
             let may_be_dead = self.silent_since.values().any(|it| now.since(*it) < silence_max);
             if !may_be_dead && shared.readiness.could_vote_without(&lacking)? {
-                if let Some(mark) = replica.census(|census| census.vetting_mark())? {
-                    replica.save_vetting(mark).await?;
+                if let Some(mark) = replica.standing.census(|census| census.vetting_mark())? {
+                    replica.standing.save_vetting(mark).await?;
                 }
                 return Ok(true);
             }

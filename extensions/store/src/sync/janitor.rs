@@ -10,7 +10,6 @@ use futures_util::future::join_all;
 
 use crate::model::document::Version;
 use crate::model::key::Key;
-use crate::model::lock;
 use crate::replica::wire::{ArchivedTicket, Confirm, Named, Purge, ReadTurn};
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::Badge;
@@ -53,7 +52,8 @@ impl Janitor {
 
     /// Logs the absent keepers, unless they are the ones that were `reported` last.
     fn report_keepers(&self, reported: &mut Vec<String>) {
-        let (state, live) = (self.replica.state(), self.replica.peers());
+        let state = self.replica.standing.state();
+        let live = self.replica.standing.peers();
         let absent = state.unseated_keepers().filter(|(keeper, _)| !live.contains(&keeper.id));
         let ids: Vec<String> = absent.map(|(keeper, _)| keeper.id.to_string()).collect();
         if ids != *reported && !ids.is_empty() && self.is_first() {
@@ -76,14 +76,15 @@ impl Janitor {
         let until = now.mono + self.replica.config.purge_interval;
         let age = nanos(self.replica.config.purge_after);
         let before = Timestamp::at(WallTime::from_nanos(now.wall.as_nanos().saturating_sub(age)));
-        for keyspace in self.replica.keyspaces() {
+        for keyspace in self.replica.documents.keyspaces() {
             let mut is_complete = true;
             for mut tombstones in
-                self.replica.tombstones(&keyspace, before).take_while(|_| self.is_first())
+                self.replica.documents.tombstones(&keyspace, before).take_while(|_| self.is_first())
             {
-                let (state, count) = (self.replica.state(), tombstones.len());
+                let state = self.replica.standing.state();
+                let count = tombstones.len();
                 let (voters, absent) =
-                    self.replica.census_of(&self.replica.node()?, &state, |it| {
+                    self.replica.standing.census_of(&self.replica.node()?, &state, |it| {
                         (it.may_purge().then(|| it.voting()), it.unable_to_confirm())
                     });
                 let turns = self.keep_receipted(&absent, &keyspace, &mut tombstones);
@@ -111,7 +112,7 @@ impl Janitor {
     /// Returns whether this replica votes, and no other live voter has a lower id.
     fn is_first(&self) -> bool {
         let is_first = |census: &Census<'_>| census.voting().first() == Some(&self.replica.me);
-        self.replica.census(is_first).unwrap_or(false)
+        self.replica.standing.census(is_first).unwrap_or(false)
     }
 
     /// Keeps those `tombstones` of which each of the keepers `absent` has given a receipt, and
@@ -122,7 +123,8 @@ impl Janitor {
         keyspace: &str,
         tombstones: &mut Tombstones,
     ) -> Option<Turns> {
-        let (receipts, mut turns) = (lock(&self.replica.receipts), Turns::new());
+        let receipts = self.replica.standing.receipts();
+        let mut turns = Turns::new();
         for keeper in absent {
             let held = receipts.get(keeper)?;
             tombstones.retain(|tombstone| held.contains(keyspace, tombstone));
@@ -143,18 +145,19 @@ impl Janitor {
         mut turns: Turns,
     ) -> Option<()> {
         let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
-        let (replica, badge) = (&self.replica, state.badge(true, &self.replica.config));
+        let replica = &self.replica;
+        let badge = state.badge(true, &replica.config);
         let me = replica.me;
         // This replica confirms like every other voter: it holds the tombstones durably, and its
         // later messages get later turns.
         if !replica.amend(|state| state.handle_confirm(&badge, horizon)).await.ok()? {
             return None;
         }
-        turns.insert(me, replica.turn().ok()?);
-        let (origin, name) = (replica.freshness(None).ok()?, keyspace.to_owned());
+        turns.insert(me, replica.standing.turn().ok()?);
+        let origin = replica.standing.freshness(None).ok()?;
         let message = Confirm {
             origin,
-            keyspace: name,
+            keyspace: keyspace.to_owned(),
             tombstones: Named::all_of(tombstones),
             without: Vec::new(),
         };
@@ -172,12 +175,13 @@ impl Janitor {
     async fn confirm(&self, node: NodeId, message: &Confirm, state: &State) -> Option<ReadTurn> {
         let client = self.replica.node().ok()?.client::<StoreService>(node);
         let config = &self.replica.config;
-        let (client, badge) = (client.timeout(config.timeout), state.badge(true, config));
+        let client = client.timeout(config.timeout);
+        let badge = state.badge(true, config);
         let mut reply = peers::send(&client, message, badge).await.ok()?;
         let ticket = reply.body.stale.as_ref().map(ArchivedTicket::check);
         if let Some(ticket) = ticket {
             // Resend the same tombstones: even one that was purged meanwhile cannot revive a key.
-            let origin = self.replica.freshness(Some(ticket)).ok()?;
+            let origin = self.replica.standing.freshness(Some(ticket)).ok()?;
             reply =
                 peers::send(&client, &Confirm { origin, ..message.clone() }, badge).await.ok()?;
         }

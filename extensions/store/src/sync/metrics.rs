@@ -50,7 +50,7 @@ pub(crate) fn export(replica: Arc<Replica>, node: &Node) -> impl Future<Output =
             before = now;
             let Ok(values) = measure(&replica) else { break };
             gauges.iter().zip(values).for_each(|(gauge, value)| gauge.set(value));
-            or(runtime.sleep(UPKEEP_EVERY), replica.closed()).await;
+            or(runtime.sleep(UPKEEP_EVERY), replica.disk.closed()).await;
         }
         gauges.iter().for_each(|gauge| gauge.set(0));
     }
@@ -58,24 +58,26 @@ pub(crate) fn export(replica: Arc<Replica>, node: &Node) -> impl Future<Output =
 
 /// Returns the values of [`GAUGES`], in their order.
 fn measure(replica: &Replica) -> Result<[u64; GAUGES.len()], Failure> {
-    let (documents, tombstones) = replica.held();
+    let (documents, tombstones) = replica.documents.held();
     let failed = members::failed(&replica.node()?);
-    let [voters, missing, pending] = replica.census(|it| {
+    let [voters, missing, pending] = replica.standing.census(|it| {
         let voters = it.roster().voters();
         let failed = failed.iter().filter(|id| voters.contains_key(id)).count();
         [voters.len(), it.missing().len() + failed, it.pending_hand_overs().len()]
             .map(|count| count as u64)
     })?;
-    let (age, overdue) = (replica.tombstone_age().as_secs(), replica.purge_overdue().as_secs());
+    let age = replica.tombstone_age().as_secs();
+    let overdue = replica.purge_overdue().as_secs();
     Ok([documents as u64, tombstones as u64, voters, missing, pending, age, overdue])
 }
 
 impl Replica {
     /// Returns the age of the oldest tombstone, or zero if there is none.
     pub(crate) fn tombstone_age(&self) -> Duration {
-        let oldest =
-            |name: &String| self.index(name, |it| Some(it.tombstones_after(None).next()?.0.stamp));
-        let Some(stamp) = self.keyspaces().iter().filter_map(oldest).min() else {
+        let oldest = |name: &String| {
+            self.documents.index(name, |it| Some(it.tombstones_after(None).next()?.0.stamp))
+        };
+        let Some(stamp) = self.documents.keyspaces().iter().filter_map(oldest).min() else {
             return Duration::ZERO;
         };
         Duration::from_nanos(

@@ -15,7 +15,8 @@ pub(super) fn by_distance(topology: &Topology, turn: usize) -> Vec<NodeId> {
     });
     let mut order = Vec::with_capacity(topology.len());
     for (_, members) in sites {
-        let (start, count) = (order.len(), members.len());
+        let start = order.len();
+        let count = members.len();
         order.extend(members);
         order[start..].rotate_left(turn % count.max(1));
     }

@@ -65,7 +65,7 @@ where
         {
             return result;
         }
-        replica.keep_advertised();
+        replica.standing.keep_advertised();
         let sleep = replica.node()?.sleep(AGAIN_AFTER);
         sleep.await;
     }
@@ -77,7 +77,7 @@ pub(crate) async fn hail(replica: &Replica, peer: NodeId, until: Instant) -> Res
     // Keep only the client, so that waiting for the reply does not keep the node alive.
     let client = client(&replica.node()?, peer, until);
     let (_, _, badge) = until_admitted(replica, || ask_roots(replica, &client)).await?;
-    if replica.state().agrees(&badge) { Ok(()) } else { greet(replica, peer, until).await }
+    if replica.standing.state().agrees(&badge) { Ok(()) } else { greet(replica, peer, until).await }
 }
 
 /// Sends the local ledger (record of replicas and purges) to a peer in a `Roots` request, and
@@ -87,20 +87,21 @@ pub(crate) async fn ask_roots(
     replica: &Replica,
     client: &Client<StoreService>,
 ) -> Result<(Reply<Roots>, Arc<Statement>, Badge), Status> {
-    let (badge, (roster, header)) = (replica.badge().to_header(), replica.statement()?);
+    let badge = replica.standing.badge().to_header();
+    let (roster, header) = replica.standing.statement()?;
     let roots = Roots { roster };
     let request =
         client.request::<Roots>(&roots).header(ledger::HEADER, &header).map_err(unsent)?;
     let reply = request.header(badge::HEADER, &badge).map_err(unsent)?.send().await?;
     let (statement, badge) =
-        replica.listen(client.peer(), &reply.body.roster, &reply.headers).await?;
+        replica.handle_ledger(client.peer(), &reply.body.roster, &reply.headers).await?;
     Ok((reply, statement, badge))
 }
 
 /// Exchanges rosters with `peer`, so that both adopt the newer one. `until` is the deadline.
 pub(crate) async fn greet(replica: &Replica, peer: NodeId, until: Instant) -> Result<(), Status> {
     let greeting = (&Motion::Greet, RequestId::default());
-    agree(replica, peer, replica.state().roster(), greeting, until).await.map(drop)
+    agree(replica, peer, replica.standing.state().roster(), greeting, until).await.map(drop)
 }
 
 /// Sends `roster` and the Paxos request `motion` to `peer`, and adopts the peer's roster if it is
@@ -117,18 +118,19 @@ pub(crate) async fn agree(
     let ask = || async {
         let call = client.request::<Agree>(&message);
         let call = call.header(evidence::HEADER, &request.0.to_le_bytes()).map_err(unsent)?;
-        call.header(badge::HEADER, &replica.badge().to_header()).map_err(unsent)?.send().await
+        let badge = replica.standing.badge().to_header();
+        call.header(badge::HEADER, &badge).map_err(unsent)?.send().await
     };
     let reply = until_admitted(replica, ask).await?;
     let (theirs, vote) = replica.checked(reply.body.check())?;
     let badge = replica.checked(Badge::of(&reply.headers))?;
     replica.adopt(&theirs).await?;
-    let latest = match replica.state().shares_keepers(&badge) {
+    let latest = match replica.standing.state().shares_keepers(&badge) {
         true => badge,
         false => merge_keepers(replica, &client).await?,
     };
-    replica.hear(peer, latest, None)?;
-    if replica.is_joining() && !reply.body.away.is_empty() {
+    replica.standing.hear(peer, latest, None)?;
+    if replica.standing.is_joining() && !reply.body.away.is_empty() {
         // Adopt the peer's earlier absence times. If each deployment uses new ids, no replica might
         // otherwise live long enough to remove a dead voter.
         let away = reply.body.away.iter().take(ROSTER_MAX);
@@ -146,7 +148,7 @@ pub(crate) async fn agree(
 
 /// Merges the local list of keepers with a peer's, on both sides. Returns the peer's new badge.
 async fn merge_keepers(replica: &Replica, client: &Client<StoreService>) -> Result<Badge, Status> {
-    let message = MergeKeepers { keepers: replica.state().keepers().to_claim() };
+    let message = MergeKeepers { keepers: replica.standing.state().keepers().to_claim() };
     let reply = client.request::<MergeKeepers>(&message).send().await?;
     let theirs = replica.checked(reply.body.check())?;
     replica.review_after(|state| state.handle_keepers(theirs.records().collect())).await?;

@@ -74,7 +74,7 @@ impl Proposer {
         let shared = self.shared.clone();
         shared.survey.ask().await?;
         loop {
-            let stirred = shared.replica.stirred();
+            let stirred = shared.replica.standing.stirred();
             let next = match self.step().await {
                 Ok(next) => next,
                 Err(Failure::Storage(_)) => Some(shared.replica.node()?.now().mono + UPKEEP_EVERY),
@@ -99,14 +99,14 @@ impl Proposer {
             return Ok(idle);
         }
         // The replica could not save a chosen roster, and would repeat its ballot without end.
-        if replica.storage_failure().is_some() {
+        if replica.disk.failure().is_some() {
             return Ok(idle);
         }
-        if replica.state().is_seated() {
+        if replica.standing.state().is_seated() {
             self.greetings = Greetings::default();
         }
         let drawn = Origin::drawn(self.rng.next_u64());
-        let (under, proposal, may_found) = replica.census(|census| {
+        let (under, proposal, may_found) = replica.standing.census(|census| {
             let has_copied = !shared.readiness.compared(census.state).is_empty();
             let change = census.change(intent, now.wall, has_copied);
             let proposal = change.map(|change| (change.clone(), census.proposal(change, drawn)));
@@ -128,7 +128,7 @@ impl Proposer {
             self.ballot = 0;
             self.failures = 0;
         }
-        let is_joining = removes.is_none() && replica.is_joining();
+        let is_joining = removes.is_none() && replica.standing.is_joining();
         if is_joining && !shared.readiness.could_vote_without(&BTreeSet::new())? {
             return Ok(idle);
         }
@@ -152,12 +152,13 @@ impl Proposer {
         survey.ask().await?;
         let (now, has_seeds) =
             replica.node().map(|node| (node.now().mono, !node.seeds().is_empty()))?;
-        let (roster, is_alone) = replica.census(|it| (it.founding(drawn), it.is_alone()))?;
+        let (roster, is_alone) =
+            replica.standing.census(|it| (it.founding(drawn), it.is_alone()))?;
         let Some(roster) = roster else { return Ok(Some(now + UPKEEP_EVERY)) };
         // A lone, unused replica creates no roster: it may be an emptied one that finds the others
         // late.
-        let is_unused = is_alone && replica.is_empty() && !self.shared.is_roster_wanted();
-        if is_unused && replica.is_joining() {
+        let is_unused = is_alone && replica.documents.is_empty() && !self.shared.is_roster_wanted();
+        if is_unused && replica.standing.is_joining() {
             return Ok(Some(now + UPKEEP_EVERY));
         }
         if has_seeds && !is_alone && roster.id().origin != Origin::UPGRADED {
@@ -168,8 +169,8 @@ impl Proposer {
             }
         }
         // Founders vote at once, so they must first be keepers and hold each other's records.
-        let state = replica.state();
-        let new = replica.census(|it| it.new_peers_in(&roster))?;
+        let state = replica.standing.state();
+        let new = replica.standing.census(|it| it.new_peers_in(&roster))?;
         if state.is_new() || !new.is_empty() {
             replica.become_keeper().await?;
             let motion = (&Motion::Prepare { ballot: 1, removes: None }, self.request);
@@ -189,7 +190,7 @@ impl Proposer {
         removes: Option<NodeId>,
         next: Roster,
     ) -> Result<Option<Roster>, Failure> {
-        let known = self.ballot.max(self.shared.replica.state().agreement.promised);
+        let known = self.ballot.max(self.shared.replica.standing.state().agreement.promised);
         let ballot = known + 1 + self.rng.below_u64(BALLOT_STEP_MAX);
         self.ballot = ballot;
         let Some(promises) = self.poll(Motion::Prepare { ballot, removes }).await? else {
@@ -198,7 +199,7 @@ impl Proposer {
         // A proposal that a voter has accepted may already be chosen, so it takes precedence.
         let accepted = promises.into_iter().filter_map(|vote| vote.accepted);
         let next = accepted.max_by_key(|(ballot, _)| *ballot).map_or(next, |(_, next)| next);
-        let gone = self.shared.replica.census(|census| census.gone())?;
+        let gone = self.shared.replica.standing.census(|census| census.gone())?;
         let votes = self.poll(Motion::Accept { ballot, next: next.clone(), gone }).await?;
         Ok(votes.map(|_| next))
     }
@@ -207,7 +208,7 @@ impl Proposer {
     /// Returns `None` if too few grant it, a competing ballot is seen, or the roster changes.
     async fn poll(&mut self, motion: Motion) -> Result<Option<Vec<Vote>>, Failure> {
         let shared = &*self.shared;
-        let state = self.shared.replica.state();
+        let state = self.shared.replica.standing.state();
         let motion = &motion;
         let replica = &shared.replica;
         let roster = state.roster();
@@ -226,19 +227,21 @@ impl Proposer {
             vote.is_granted &= badge.votes_in(roster, id);
             Ok::<_, Status>((id, vote))
         };
-        let acceptors = replica.census(|census| census.acceptors())?;
+        let acceptors = replica.standing.census(|census| census.acceptors())?;
         let mut asking: FuturesUnordered<_> = acceptors.into_iter().map(ask).collect();
         let mut granted = BTreeSet::new();
         let mut votes = Vec::new();
         let is_departure = state.is_seated()
             && matches!(motion, Motion::Prepare { removes, .. } if *removes == Some(replica.me));
         loop {
-            let (current, is_decided) =
-                replica.census(|census| (census.roster().id(), census.decide(&granted)))?;
+            let (current, is_decided) = replica
+                .standing
+                .census(|census| (census.roster().id(), census.can_decide(&granted)))?;
             if current != self.under {
                 return Ok(None);
             }
-            let is_needed = is_departure && !replica.census(|it| it.can_do_without_me(&granted))?;
+            let is_needed =
+                is_departure && !replica.standing.census(|it| it.can_do_without_me(&granted))?;
             if is_decided && !is_needed {
                 return Ok(Some(votes));
             }

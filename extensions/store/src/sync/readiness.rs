@@ -55,15 +55,16 @@ impl Readiness {
     /// Returns the live voters with which the replica still needs an exchange in order to join, to
     /// become ready, or to accept a proposed roster.
     pub(crate) fn wanted(&self) -> Vec<NodeId> {
-        let wanted = self.replica.census(|census| {
-            let (state, roster) = (census.state, census.roster().id());
+        let wanted = self.replica.standing.census(|census| {
+            let state = census.state;
+            let roster = census.roster().id();
             let asked = self.evidence().latest_request(roster).filter(|_| state.is_voting());
             let mut compared = self.evidence().compared(roster, asked.unwrap_or_default());
             if self.must_cleanse(state) {
                 compared.clear();
             }
             let lacks = !state.is_voting()
-                || !self.replica.is_ready()
+                || !self.replica.standing.is_ready()
                 || asked.is_some() && !census.may_accept(&compared, &BTreeSet::new());
             let ids = census.voting_peers().map(|peer| peer.id);
             ids.filter(|id| lacks && !compared.contains(id)).collect()
@@ -74,13 +75,14 @@ impl Readiness {
     /// Returns whether the comparisons so far would let the replica vote, if those with the voters
     /// `lacking` cannot be repeated.
     pub(crate) fn could_vote_without(&self, lacking: &BTreeSet<NodeId>) -> Result<bool, Failure> {
-        self.replica.census(|census| census.may_vote(&(&self.compared(census.state) - lacking)))
+        let standing = &self.replica.standing;
+        standing.census(|census| census.may_vote(&(&self.compared(census.state) - lacking)))
     }
 
     /// Returns the voters for which a replica that is not ready waits. If it has compared with all,
     /// it waits for their ballot.
     pub(crate) fn awaited(&self, sick: &BTreeSet<NodeId>) -> Result<BTreeSet<NodeId>, Failure> {
-        self.replica.census(|census| {
+        self.replica.standing.census(|census| {
             let voters = census.roster().voters().keys().copied();
             let others = BTreeSet::from_iter(voters.filter(|id| *id != census.state.me));
             let healthy = &census.voting() - sick;
@@ -92,14 +94,14 @@ impl Readiness {
     /// Marks the replica as ready if it has synchronized with a majority of the voters, or is known
     /// to be the only replica. Writes nothing to the storage.
     pub(crate) fn check(&self) {
-        if self.replica.is_ready() {
+        if self.replica.standing.is_ready() {
             return;
         }
         let is_settled = self.survey.is_settled().unwrap_or_default();
         let is_ready = |census: &Census<'_>| {
             census.has_caught_up(&self.compared(census.state)) || is_settled && census.is_alone()
         };
-        if self.replica.census(is_ready).unwrap_or_default() {
+        if self.replica.standing.census(is_ready).unwrap_or_default() {
             self.replica.set_ready();
         }
     }
@@ -109,9 +111,9 @@ impl Readiness {
     pub(crate) async fn advance(&self, sick: &BTreeSet<NodeId>) -> Result<(), Failure> {
         let mut vetting = Bytes::new();
         // Cleansing can still void the mark.
-        let is_cleansed = !self.must_cleanse(&self.replica.state());
-        if self.replica.is_joining() && is_cleansed && !sick.is_empty() {
-            vetting = self.replica.load_vetting().await?;
+        let is_cleansed = !self.must_cleanse(&self.replica.standing.state());
+        if self.replica.standing.is_joining() && is_cleansed && !sick.is_empty() {
+            vetting = self.replica.standing.load_vetting().await?;
         }
         let may_vote = |state: &State| {
             let has_compared = |census: &Census<'_>| {
@@ -126,14 +128,15 @@ impl Readiness {
                 && self
                     .replica
                     .node()
-                    .is_ok_and(|it| self.replica.census_of(&it, state, has_compared))
+                    .is_ok_and(|it| self.replica.standing.census_of(&it, state, has_compared))
         };
-        if may_vote(&self.replica.state()) {
+        if may_vote(&self.replica.standing.state()) {
             // The first term begins last, so that a replica which dies earlier holds back no purge.
             self.replica.become_keeper().await?;
             let finished = self.replica.amend(|state| {
-                let is_known =
-                    |node| self.replica.census_of(&node, state, |it| it.is_known_as_keeper());
+                let is_known = |node| {
+                    self.replica.standing.census_of(&node, state, |it| it.is_known_as_keeper())
+                };
                 if may_vote(state) && self.replica.node().is_ok_and(is_known) {
                     state.finish_joining();
                 }

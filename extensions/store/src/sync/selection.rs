@@ -102,7 +102,8 @@ impl Plan {
     /// since it was made. A plan for which every answer counts is never outdated.
     pub(crate) fn is_void(&self, replica: &Replica) -> bool {
         self.counted != Counted::Copies && {
-            let (then, now) = (&self.state, replica.state());
+            let then = &self.state;
+            let now = replica.standing.state();
             now.roster().id() != then.roster().id()
                 || now.is_voting() != then.is_voting()
                 || !self.merging.is_empty() && now.keepers() != then.keepers()
@@ -123,7 +124,8 @@ impl Plan {
     /// if its answer counts.
     pub(crate) fn too_few<T>(&self, gathered: Gathered<T>) -> TooFew {
         let own = usize::from(self.counted != Counted::Voters || self.state.is_voting());
-        let (answered, needed) = (gathered.met + own, self.quota.needed() + own);
+        let answered = gathered.met + own;
+        let needed = self.quota.needed() + own;
         TooFew { answered, needed, failures: gathered.failures }
     }
 
@@ -150,12 +152,12 @@ impl Plan {
         if counts {
             return Ok(());
         }
-        replica.hear(peer, badge, None)?;
+        replica.standing.hear(peer, badge, None)?;
         if !agrees {
             // Run in a node task: this locks the state, and the user may stop polling this future.
             let own = replica.clone();
             let greeted = replica.to_the_end(async move { peers::greet(&own, peer, until).await });
-            replica.unless_stalled(greeted).await.map_err(Failure::Storage)???;
+            replica.disk.unless_stalled(greeted).await.map_err(Failure::Storage)???;
         }
         Err(Status::new(Code::AppError, DOES_NOT_COUNT))
     }
@@ -193,7 +195,7 @@ impl Selection {
         level: Consistency,
         access: Access,
     ) -> Result<Plan, SelectError> {
-        let state = replica.state();
+        let state = replica.standing.state();
         let view = node.members().version();
         let local = |state| {
             let (quota, merging) = Default::default();
@@ -212,7 +214,7 @@ impl Selection {
         }
         let counted = Counted::of(level);
         let is_counted_read = access == Access::Read && counted != Counted::Copies;
-        let (groups, merging, is_alone) = replica.census_of(node, &state, |census| {
+        let (groups, merging, is_alone) = replica.standing.census_of(node, &state, |census| {
             let mut groups = census.groups(level);
             let merging = if is_counted_read { census.merging() } else { BTreeSet::new() };
             if counted == Counted::Voters && !merging.is_empty() {
@@ -224,7 +226,8 @@ impl Selection {
             return local(state);
         }
         if let Some(group) = groups.iter().find(|group| group.live.len() < group.needed) {
-            let (live, required) = (group.live.len(), group.needed);
+            let live = group.live.len();
+            let required = group.needed;
             return Err(SelectError::NotEnoughNodes { live, required });
         }
         let mut order = self.order(node, (level, access), &groups);
@@ -276,7 +279,7 @@ impl Selection {
     /// Logs the absent replicas after an operation found too few replicas, unless the same list was
     /// logged last time.
     pub(crate) fn report(&self, replica: &Replica) {
-        let Ok(missing) = replica.census(|it| it.awaited_absentees()) else { return };
+        let Ok(missing) = replica.standing.census(|it| it.awaited_absentees()) else { return };
         if std::mem::replace(&mut *lock(&self.reported), missing.clone()) == missing {
             return;
         }
@@ -304,7 +307,9 @@ impl Selection {
         let replicas = members.members().iter().filter(|member| is_replica(member));
         let others =
             replicas.map(|it| Candidate { id: it.id, data_center: it.data_center(), rtt: it.rtt });
-        let (version, id, data_center) = (members.version(), local.id, local.data_center());
+        let version = members.version();
+        let id = local.id;
+        let data_center = local.data_center();
         let next = Arc::new(match &*last {
             Some(before) => before.next(version, id, data_center, others),
             None => Topology::new(version, id, data_center, others).seeded(id.get()),

@@ -13,12 +13,12 @@ use crate::model::limits::{
 };
 use crate::model::range::Range;
 use crate::replica::members;
-use crate::replica::taking::Sender;
 use crate::replica::wire::{
     self, Agree, Agreed, ArchivedFreshnessClaim, AskReceipts, Compare, Compared, Confirm,
     Confirmed, Doc, Fetch, Fetched, FreshnessClaim, Invalid, MergeKeepers, Motion, Purge, Read,
     ReadReply, ReceiptsReply, Replicate, ReplicateReply, Roots, RootsReply, Scan, Scanned,
 };
+use crate::replica::writing::Sender;
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::{self, Badge};
 use crate::roster::claims::Bounds;
@@ -70,7 +70,8 @@ impl StoreService {
         cx: &Context,
         is_replica: fn(&Snapshot, &Caller) -> bool,
     ) -> Result<Bounds, Status> {
-        let (node, caller) = (self.replica.node()?, cx.caller());
+        let node = self.replica.node()?;
+        let caller = cx.caller();
         // A guest (a caller that is not a member) can claim a member's id.
         if caller.is_guest || !is_replica(&node.members(), &caller) {
             self.replica.counters().strangers += 1;
@@ -91,7 +92,7 @@ impl StoreService {
     }
 
     fn show_badge(&self, cx: &Context) -> Result<Badge, Status> {
-        let badge = self.replica.badge();
+        let badge = self.replica.standing.badge();
         cx.set_header(badge::HEADER, &badge.to_header()).map_err(unsent)?;
         Ok(badge)
     }
@@ -100,7 +101,7 @@ impl StoreService {
     /// `store`.
     fn state(&self, cx: &Context) -> Result<LedgerClaim, Status> {
         self.show_badge(cx)?;
-        let (statement, header) = self.replica.statement()?;
+        let (statement, header) = self.replica.standing.statement()?;
         cx.set_header(ledger::HEADER, &header).map_err(unsent)?;
         Ok(statement)
     }
@@ -121,7 +122,8 @@ impl Handler<Replicate> for StoreService {
         let bounds = self.admit(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&given.keyspace))?;
         let documents = self.replica.checked(wire::documents(&given.documents, &bounds))?;
-        let taken = self.replica.take(self.sender(cx, &given.origin)?, keyspace, documents).await?;
+        let sender = self.sender(cx, &given.origin)?;
+        let taken = self.replica.store_from_peer(sender, keyspace, documents).await?;
         // Take the badge after storing, so that a replica that catches up under a later roster
         // finds the documents.
         self.show_badge(cx)?;
@@ -134,12 +136,14 @@ impl Handler<Read> for StoreService {
         let bounds = self.admit_question(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let questions = self.replica.checked(wire::questions(&asked.keys, &bounds))?;
-        let origin = self.replica.freshness(None)?;
-        self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
+        let origin = self.replica.standing.freshness(None)?;
+        self.replica.documents.rebuild_if_doubtful(keyspace).await.map_err(storage_failed)?;
         let held: Vec<_> = self
             .replica
+            .documents
             .index(keyspace, |index| questions.iter().map(|(key, _)| index.version(key)).collect());
-        let (mut newer, mut older) = (Vec::new(), Vec::new());
+        let mut newer = Vec::new();
+        let mut older = Vec::new();
         for (((key, version), held), at) in questions.iter().zip(held).zip(0_u32..) {
             if held > *version {
                 newer.push((at, key.clone()));
@@ -160,9 +164,9 @@ impl Handler<Roots> for StoreService {
     async fn handle(&self, cx: &Context, roots: View<Roots>) -> Result<RootsReply, Status> {
         self.admit(cx)?;
         let replica = &self.replica;
-        replica.listen(cx.caller().id, &roots.roster, cx.headers()).await?;
+        replica.handle_ledger(cx.caller().id, &roots.roster, cx.headers()).await?;
         let roster = self.state(cx)?;
-        Ok(RootsReply { roster, roots: replica.roots().into_iter().collect() })
+        Ok(RootsReply { roster, roots: replica.documents.roots().into_iter().collect() })
     }
 }
 
@@ -171,8 +175,9 @@ impl Handler<Compare> for StoreService {
         self.admit_question(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let ranges = self.replica.checked(wire::ranges(&asked.ranges, COMPARE_MAX))?;
-        self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
-        Ok(ranges.into_iter().map(|range| self.replica.contents(keyspace, range).into()).collect())
+        self.replica.documents.rebuild_if_doubtful(keyspace).await.map_err(storage_failed)?;
+        let documents = &self.replica.documents;
+        Ok(ranges.into_iter().map(|range| documents.contents(keyspace, range).into()).collect())
     }
 }
 
@@ -183,8 +188,8 @@ impl Handler<Fetch> for StoreService {
         let ranges = self.replica.checked(wire::ranges(&asked.ranges, RANGES_MAX))?;
         let after = asked.after.as_ref().map(|key| wire::key(key));
         let after = self.replica.checked(after.transpose())?;
-        let origin = self.replica.freshness(None)?;
-        self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
+        let origin = self.replica.standing.freshness(None)?;
+        self.replica.documents.rebuild_if_doubtful(keyspace).await.map_err(storage_failed)?;
         self.fetch(origin, keyspace, &ranges, after).await
     }
 }
@@ -201,7 +206,7 @@ impl StoreService {
         let mut len = 0;
         for (range, at) in ranges.iter().zip(0_u32..) {
             let room = if len < BATCH_LEN_MAX { BATCH_MAX - fetched.documents.len() } else { 0 };
-            let entries = self.replica.keys(keyspace, *range, after.as_ref(), room);
+            let entries = self.replica.documents.keys(keyspace, *range, after.as_ref(), room);
             let keys: Vec<Key> = entries.into_iter().map(|entry| entry.key).collect();
             let got = self.replica.get_some(keyspace, &keys).await.map_err(storage_failed)?;
             if got.len() == room || got.len() < keys.len() {
@@ -226,10 +231,12 @@ impl Handler<Scan> for StoreService {
         let replica = &self.replica;
         let keyspace = replica.checked(wire::keyspace(&asked.keyspace))?;
         let last = replica.checked(asked.after.as_ref().map(|key| wire::key(key)).transpose())?;
-        let (origin, (documents, tombstones)) = (replica.freshness(None)?, replica.held());
+        let origin = replica.standing.freshness(None)?;
+        let (documents, tombstones) = replica.documents.held();
         let total = (documents + tombstones) as u64;
         let mut scanned = Scanned { origin, documents: Vec::new(), last: None, total };
-        let here = replica.index(keyspace, |index| index.documents() + index.tombstones());
+        let here =
+            replica.documents.index(keyspace, |index| index.documents() + index.tombstones());
         if last.is_some() || asked.held.to_native() < (here as u64).div_ceil(2) {
             let last = self.scan(keyspace, last, &mut scanned.documents).await?;
             scanned.last = last.map(|key| key.as_bytes().to_vec());
@@ -249,7 +256,7 @@ impl StoreService {
     ) -> Result<Option<Key>, Failure> {
         let mut room = SCANNED_LEN_MAX;
         for _ in 0..SCANNED_MAX / BATCH_MAX {
-            let page = self.replica.scan(keyspace, last, BATCH_MAX);
+            let page = self.replica.disk.scan(keyspace, last, BATCH_MAX);
             let entries = self.replica.read_part(page).await?;
             let keys: Vec<Key> = entries.into_iter().map(|entry| entry.key).collect();
             let got = self.replica.get_within(keyspace, &keys, room).await?;
@@ -277,14 +284,14 @@ impl Handler<Confirm> for StoreService {
         let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
         let documents =
             tombstones.into_iter().map(|(key, version)| (key, Document { version, value: None }));
-        let taken = self.replica.take(sender, keyspace, documents.collect()).await?;
+        let taken = self.replica.store_from_peer(sender, keyspace, documents.collect()).await?;
         // Refuse recent tombstones: a floor in the future would push local write timestamps there.
         let is_held = matches!(taken, ReplicateReply::Kept { .. })
             && horizon <= self.replica.purged_before()?
             && self.confirm(sender, horizon).await?;
         let stale = if let ReplicateReply::Stale { ticket } = taken { Some(ticket) } else { None };
         // Take the turn last, so that messages with later turns reflect these tombstones.
-        let origin = self.replica.freshness(None)?;
+        let origin = self.replica.standing.freshness(None)?;
         Ok(Confirmed { is_held, stale, origin, roster: self.state(cx)? })
     }
 }
@@ -294,7 +301,7 @@ impl StoreService {
     /// returns whether it did. The sender `janitor` and this replica must vote in the same roster,
     /// and no replica of an earlier release may be live (PROTOCOL.md §6.5.3).
     async fn confirm(&self, janitor: Sender, horizon: Timestamp) -> Result<bool, Failure> {
-        let may_ask = self.replica.census(|census| {
+        let may_ask = self.replica.standing.census(|census| {
             janitor.badge.counts_in(census.roster(), janitor.id)
                 && janitor.badge.holder.is_some()
                 && !census.has_old_peers()
@@ -307,7 +314,8 @@ impl StoreService {
 impl Handler<Agree> for StoreService {
     async fn handle(&self, cx: &Context, asked: View<Agree>) -> Result<Agreed, Status> {
         self.admit(cx)?;
-        let (replica, caller) = (&self.replica, cx.caller().id);
+        let replica = &self.replica;
+        let caller = cx.caller().id;
         let roster = replica.checked(asked.roster.check())?;
         let motion = replica.checked(asked.motion.check())?;
         if !matches!(motion, Motion::Greet) {
@@ -316,10 +324,10 @@ impl Handler<Agree> for StoreService {
         let badge = replica.checked(Badge::of(cx.headers()))?;
         let request = replica.checked(RequestId::of(cx.headers()))?;
         replica.adopt(&roster).await?;
-        replica.hear(caller, badge, None)?;
+        replica.standing.hear(caller, badge, None)?;
         let vote = acceptor::vote(&self.shared, (caller, request), roster.id(), motion).await?;
         self.show_badge(cx)?;
-        let state = replica.state();
+        let state = replica.standing.state();
         let away = state.agreement.away.iter().map(|(id, away)| (id.get(), away.since.into()));
         Ok(Agreed {
             roster: state.roster().to_claim(),
@@ -338,15 +346,15 @@ impl Handler<MergeKeepers> for StoreService {
         given: View<MergeKeepers>,
     ) -> Result<KeepersClaim, Status> {
         self.admit(cx)?;
-        let (replica, theirs) =
-            (self.replica.clone(), self.replica.checked(given.keepers.check())?);
+        let replica = self.replica.clone();
+        let theirs = self.replica.checked(given.keepers.check())?;
         // The caller may be a leaver, which does not wait long and cannot try again.
         let merged = async move {
             replica.review_after(|it| it.handle_keepers(theirs.records().collect())).await
         };
         self.replica.to_the_end(merged).await??;
         self.show_badge(cx)?;
-        Ok(self.replica.state().keepers().to_claim())
+        Ok(self.replica.standing.state().keepers().to_claim())
     }
 }
 
@@ -359,7 +367,7 @@ impl Handler<AskReceipts> for StoreService {
         let bounds = self.admit(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
-        self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
+        self.replica.documents.rebuild_if_doubtful(keyspace).await.map_err(storage_failed)?;
         // A purge may now pass this voter by. Its tombstones must then reach each replica that
         // cleanses itself here, and that step is skipped at a floor of 0 (PROTOCOL.md §6.5.8).
         self.replica.amend(|state| state.raise_floor(FLOOR_MIN)).await?;
@@ -376,9 +384,9 @@ impl Handler<Purge> for StoreService {
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
         let turns = self.replica.checked(wire::turns(&asked.turns))?;
-        let state = self.replica.state();
+        let state = self.replica.standing.state();
         let is_known = |node| {
-            self.replica.is_live(node)
+            self.replica.standing.is_live(node)
                 || state.ledger.members.contains_key(&node)
                 || state.keepers().records().any(|(it, _)| it.id == node)
         };

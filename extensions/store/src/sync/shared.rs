@@ -97,7 +97,7 @@ impl Shared {
     pub(crate) fn set_intent(&self, intent: Intent) {
         self.note_command();
         *lock(&self.intent) = intent;
-        self.replica.stir();
+        self.replica.standing.stir();
     }
 
     /// Counts a command of the user. Ballots from now on rely on no earlier comparison.
@@ -145,10 +145,10 @@ impl Shared {
         // The waits are boxed: they are rare, and would enlarge the future of every read and write.
         let is_unsure = counts && self.is_starting(node.now().mono) && self.is_unsure(level);
         if is_unsure {
-            let _closed_or_stalled = Box::pin(replica.unless_stalled(self.survey.ask())).await;
+            let _closed_or_stalled = Box::pin(replica.disk.unless_stalled(self.survey.ask())).await;
         }
         loop {
-            let stirred = replica.stirred();
+            let stirred = replica.standing.stirred();
             let planned = self.selection.plan(replica, node, level, access);
             if planned.is_ok() && !is_unsure {
                 return planned;
@@ -156,11 +156,11 @@ impl Shared {
             let now = node.now().mono;
             let is_starting = self.is_starting(now);
             let waits = match planned {
-                Ok(_) => is_starting && !replica.has_heard_all(node),
+                Ok(_) => is_starting && !replica.standing.has_heard_all(node),
                 Err(_) => {
                     let wall = node.now().wall;
                     let may_improve = |it: &Census<'_>| it.is_in_flux() || it.expects_voters(wall);
-                    is_starting || counts && replica.census(may_improve).unwrap_or(false)
+                    is_starting || counts && replica.standing.census(may_improve).unwrap_or(false)
                 }
             };
             if !waits || now >= until || replica.node().is_err() {
@@ -168,7 +168,7 @@ impl Shared {
             }
             let wants_roster = access == Access::Write && planned.is_err();
             if wants_roster && !self.is_roster_wanted.swap(true, Ordering::Relaxed) {
-                replica.stir();
+                replica.standing.stir();
             }
             let _closed = Box::pin(self.pause(stirred, until)).await;
         }
@@ -179,7 +179,7 @@ impl Shared {
     fn is_unsure(&self, level: Consistency) -> bool {
         let lacks_roster =
             |census: &Census<'_>| !census.roster().exists() || census.has_old_peers();
-        level == Consistency::All || self.replica.census(lacks_roster).unwrap_or(false)
+        level == Consistency::All || self.replica.standing.census(lacks_roster).unwrap_or(false)
     }
 
     /// Returns whether the replica started less than one `timeout` ago. In that period, operations
@@ -209,8 +209,8 @@ impl Shared {
         outcome: impl Fn(&Census<'_>) -> Option<T>,
     ) -> Result<Option<T>, Failure> {
         loop {
-            let stirred = self.replica.stirred();
-            let found = self.replica.census(&outcome)?;
+            let stirred = self.replica.standing.stirred();
+            let found = self.replica.standing.census(&outcome)?;
             if found.is_some() || self.replica.node()?.now().mono >= until {
                 return Ok(found);
             }

@@ -11,7 +11,7 @@ use chinwag::{Code, NodeId, Status};
 use crate::model::key::Key;
 use crate::model::limits::{BATCH_MAX, QUEUE_MAX};
 use crate::model::lock;
-use crate::replica::queue::Background;
+use crate::replica::disk::queue::Background;
 use crate::replica::wire::{ArchivedReplicateReply, Replicate};
 use crate::replica::{Failure, Replica};
 use crate::sync::peers;
@@ -82,7 +82,8 @@ impl Spread {
         };
         self.shed(replica, peer, shed);
         if is_new && let Ok(node) = replica.node() {
-            let (spread, replica) = (self.clone(), replica.clone());
+            let spread = self.clone();
+            let replica = replica.clone();
             node.spawn(async move { spread.work(&replica, peer).await });
         }
     }
@@ -131,11 +132,12 @@ impl Spread {
     /// Sends the queue of `peer` in batches until it is empty. If a batch fails, drops the queue
     /// and requests an exchange instead.
     async fn work(&self, replica: &Replica, peer: NodeId) {
-        let background = replica.queue.background();
+        let background = replica.disk.queue.background();
         while let Some((keyspace, keys)) = self.next_batch(peer) {
             // The keyspaces that wait now share one pause.
             let is_last = lock(&self.queues).get(&peer).is_none_or(Queue::is_empty);
-            let (count, begun) = (keys.len(), replica.runtime().now().mono);
+            let count = keys.len();
+            let begun = replica.runtime().now().mono;
             match self.send(replica, peer, &keyspace, keys, &background).await {
                 Ok(()) => replica.counters().spread += count as u64,
                 Err(_) => {
@@ -174,10 +176,12 @@ impl Spread {
         mut keys: Vec<Key>,
         background: &Background<'_>,
     ) -> Result<(), Status> {
-        let (mut is_again, mut ticket) = (false, None);
+        let mut is_again = false;
+        let mut ticket = None;
         while !keys.is_empty() {
             let node = replica.node()?;
-            let (origin, badge) = (replica.freshness(ticket)?, replica.badge());
+            let origin = replica.standing.freshness(ticket)?;
+            let badge = replica.standing.badge();
             let part = &keys[..keys.len().min(background.batch_max())];
             let got = replica.get_some(keyspace, part).await.map_err(Failure::Storage)?;
             let documents = replica.docs(&got)?;
@@ -193,7 +197,8 @@ impl Spread {
                 }
                 // A purge happened meanwhile. Read the documents again, and retry once.
                 ArchivedReplicateReply::Stale { ticket: ref given } if !is_again => {
-                    (is_again, ticket) = (true, Some(given.check()));
+                    is_again = true;
+                    ticket = Some(given.check());
                 }
                 _ => return Err(Status::new(Code::AppError, "it was not taken")),
             }

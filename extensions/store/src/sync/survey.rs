@@ -54,12 +54,13 @@ impl Survey {
             sleep.await;
         }
         if !self.unheard()?.is_empty() {
-            let (survey, before) = (self.clone(), self.rounds.load(Ordering::Acquire));
+            let survey = self.clone();
+            let before = self.rounds.load(Ordering::Acquire);
             // Run in a node task: the round holds locks, and the user may stop polling this future.
             self.replica.to_the_end(async move { survey.round(before).await }).await??;
         }
         if !self.has_asked.swap(true, Ordering::AcqRel) {
-            self.replica.stir();
+            self.replica.standing.stir();
         }
         Ok(())
     }
@@ -75,7 +76,7 @@ impl Survey {
     pub(crate) fn is_settled(&self) -> Result<bool, Failure> {
         let node = self.replica.node()?;
         let has_asked = self.has_asked.load(Ordering::Acquire) || node.members().live() == 1;
-        Ok(node.now().mono >= self.until || has_asked && self.replica.has_heard_all(&node))
+        Ok(node.now().mono >= self.until || has_asked && self.replica.standing.has_heard_all(&node))
     }
 
     /// Queries all members that have not reported as replicas, concurrently. Does nothing if
@@ -97,8 +98,8 @@ impl Survey {
         let mut ask_again = self.replica.node()?.now().mono + ASK_AGAIN;
         loop {
             let node = self.replica.node()?;
-            let (is_known, now) =
-                (node.members().get(member).is_none_or(members::is_replica), node.now().mono);
+            let is_known = node.members().get(member).is_none_or(members::is_replica);
+            let now = node.now().mono;
             if is_known || now >= self.until {
                 return Ok(());
             }
@@ -117,7 +118,7 @@ impl Survey {
 
     fn unheard(&self) -> Result<Vec<NodeId>, Failure> {
         let view = self.replica.node()?.members();
-        self.replica.census(|census| {
+        self.replica.standing.census(|census| {
             let is_heard =
                 |id: &NodeId| census.peer(*id).is_some_and(|it| it.statement().is_some());
             view.members().iter().map(|member| member.id).filter(|id| !is_heard(id)).collect()

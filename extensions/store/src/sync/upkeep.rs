@@ -21,17 +21,19 @@ const PAUSE_FIRST: Duration = Duration::from_millis(50);
 /// Runs the maintenance loop on every state change and at least every `UPKEEP_EVERY`, until the
 /// store is closed.
 pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
-    let (replica, greeting) = (&shared.replica, Arc::new(Mutex::new(BTreeSet::new())));
+    let replica = &shared.replica;
+    let greeting = Arc::new(Mutex::new(BTreeSet::new()));
     loop {
-        let stirred = replica.stirred();
-        replica.keep_advertised();
-        for peer in replica.census(|census| census.out_of_touch())? {
+        let stirred = replica.standing.stirred();
+        replica.standing.keep_advertised();
+        for peer in replica.standing.census(|census| census.out_of_touch())? {
             if lock(&greeting).insert(peer) {
-                let (shared, greeting) = (shared.clone(), greeting.clone());
+                let shared = shared.clone();
+                let greeting = greeting.clone();
                 replica.node()?.spawn(async move {
                     let _closed = stay_in_touch(&shared, peer).await;
                     lock(&greeting).remove(&peer);
-                    shared.replica.stir();
+                    shared.replica.standing.stir();
                 });
             }
         }
@@ -46,8 +48,8 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         let _reviewed = replica.review_after(resume).await;
         let sick = shared.sick_peers();
         let _advanced = shared.readiness.advance(&sick).await;
-        if !replica.is_ready() {
-            replica.set_awaited(shared.readiness.awaited(&sick)?);
+        if !replica.standing.is_ready() {
+            replica.standing.set_awaited(shared.readiness.awaited(&sick)?);
         }
         shared.readiness.wanted().into_iter().for_each(|peer| shared.spread.request_exchange(peer));
         let now = replica.node()?.now().mono;
@@ -61,7 +63,7 @@ pub(crate) async fn watch_connections(shared: Arc<Shared>) -> Result<(), Failure
     loop {
         shared.replica.runtime().sleep(UPKEEP_EVERY).await;
         let node = shared.replica.node()?;
-        let peers = shared.replica.peers().into_iter();
+        let peers = shared.replica.standing.peers().into_iter();
         let sample = Vec::from_iter(peers.map(|peer| (peer, node.probe_reach(peer))));
         lock(&shared.cuts).handle_sample(node.now().mono, &sample);
     }
@@ -70,10 +72,12 @@ pub(crate) async fn watch_connections(shared: Arc<Shared>) -> Result<(), Failure
 /// Contacts `peer`, with back-off, until each side knows the other's roster and phase. Also stops
 /// if the peer is no longer a live replica, or the local roster or phase changes.
 async fn stay_in_touch(shared: &Shared, peer: NodeId) -> Result<(), Failure> {
-    let (replica, mut pause) = (&shared.replica, PAUSE_FIRST);
+    let replica = &shared.replica;
+    let mut pause = PAUSE_FIRST;
     loop {
-        let (state, until) = (replica.state(), replica.node()?.now().mono + shared.config.timeout);
-        let is_known = replica.census(|census| {
+        let state = replica.standing.state();
+        let until = replica.node()?.now().mono + shared.config.timeout;
+        let is_known = replica.standing.census(|census| {
             census.peer(peer).is_some_and(|it| !it.is_old && it.statement().is_some())
         })?;
         let _failed = match is_known {

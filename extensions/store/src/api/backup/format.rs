@@ -86,7 +86,8 @@ pub(super) struct Block {
 
 impl<R: AsyncRead + Unpin> Reader<R> {
     pub(super) async fn begin(input: R) -> Result<Self, ImportError> {
-        let (mut reader, mut magic) = (Self { input, checksum: Hasher::new(), offset: 0 }, MAGIC);
+        let mut reader = Self { input, checksum: Hasher::new(), offset: 0 };
+        let mut magic = MAGIC;
         // An input that is shorter than the magic bytes is judged by those that it has.
         let filled = reader.fill(&mut magic).await;
         if magic != MAGIC {
@@ -101,7 +102,8 @@ impl<R: AsyncRead + Unpin> Reader<R> {
 
     /// Returns the next block once its checksum is verified, or `None` at the end of the backup.
     pub(super) async fn next(&mut self) -> Result<Option<Block>, ImportError> {
-        let (damaged, len) = (ImportError::Damaged(self.offset), self.number().await?);
+        let damaged = ImportError::Damaged(self.offset);
+        let len = self.number().await?;
         if len as usize > BATCH_LEN_MAX {
             return Err(damaged);
         }

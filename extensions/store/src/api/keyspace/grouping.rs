@@ -20,7 +20,7 @@ use crate::model::key::Key;
 use crate::model::limits::{BATCH_LEN_MAX, BATCH_MAX, KEY_LEN_MAX};
 use crate::model::lock;
 use crate::replica::Failure;
-use crate::replica::batch::{Batch, Callers};
+use crate::replica::documents::batch::{Batch, Callers};
 use crate::replica::error::{ReadError, WriteError};
 
 /// The most operations in a group.
@@ -84,7 +84,7 @@ impl Keyspace {
         key: Key,
         level: Consistency,
     ) -> Result<Option<Document>, ReadError> {
-        let waits = level != Consistency::None || self.shared.replica.has_storage_waited();
+        let waits = level != Consistency::None || self.shared.replica.disk.has_waited();
         let caller = waits.then(|| Caller::enter(&self.groups.gets));
         if caller.as_ref().is_some_and(|it| !it.is_alone) {
             return self.read_in_group(key, level).await;
@@ -128,8 +128,10 @@ impl Keyspace {
     }
 
     async fn read_group(self, keys: Vec<Key>, level: Consistency) -> Vec<Got> {
-        let (runtime, timeout) = (self.shared.replica.runtime(), self.shared.config.timeout);
-        let (begun, count) = (runtime.now().mono, keys.len());
+        let runtime = self.shared.replica.runtime();
+        let timeout = self.shared.config.timeout;
+        let begun = runtime.now().mono;
+        let count = keys.len();
         let mut read = async move { self.read(keys, level, timeout).await.ok() }.boxed();
         let read = match runtime.timeout(timeout / 4, &mut read).await {
             Ok(Some(documents)) => return documents.into_iter().map(Got::Found).collect(),

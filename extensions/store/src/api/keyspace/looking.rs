@@ -23,7 +23,7 @@ pub struct Page<T> {
 impl Keyspace {
     /// Returns the number of keys that have a document in the local replica.
     pub fn len(&self) -> usize {
-        self.shared.replica.index(&self.name, |index| index.documents())
+        self.shared.replica.documents.index(&self.name, |index| index.documents())
     }
 
     /// Returns whether no key has a document in the local replica.
@@ -104,6 +104,7 @@ impl Keyspace {
             let keys: Vec<Key> = items.into_iter().map(|entry| entry.key).collect();
             let replica = &self.shared.replica;
             let got = replica
+                .disk
                 .read_within(replica.config.timeout, replica.get_some(&self.name, &keys))
                 .await?;
             if got.len() < keys.len() {
@@ -137,7 +138,8 @@ impl Keyspace {
                 (first.collect(), Some(key))
             }
         };
-        let scanned = replica.read_within(timeout, replica.scan(&self.name, after, max)).await?;
+        let scanned =
+            replica.disk.read_within(timeout, replica.disk.scan(&self.name, after, max)).await?;
         let is_last = scanned.len() < max;
         items.extend(scanned);
         let mut next = (!is_last || items.len() > max).then(|| items[max - 1].key.clone());

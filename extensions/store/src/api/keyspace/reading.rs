@@ -11,10 +11,10 @@ use super::{Keyspace, refused};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::replica::Failure;
+use crate::replica::disk::stall::Hung;
 use crate::replica::error::{ReadError, TooFew};
-use crate::replica::stall::Hung;
-use crate::replica::taking::Sender;
 use crate::replica::wire::{self, Named, Read, ReplicateReply};
+use crate::replica::writing::Sender;
 use crate::roster::badge::Badge;
 use crate::roster::count::Counted;
 use crate::storage::any::StorageError;
@@ -57,7 +57,8 @@ impl Keyspace {
         level: Consistency,
         timeout: Duration,
     ) -> Result<Vec<Option<Document>>, ReadError> {
-        let (shared, node) = (&self.shared, self.shared.replica.node_for_user().await?);
+        let shared = &self.shared;
+        let node = shared.replica.node_for_user().await?;
         let plan_by = |until| shared.plan(&node, (level, Access::Read), until);
         let mut plan = plan_by(node.now().mono + timeout).await.map_err(ReadError::Select)?;
         let until = node.now().mono + timeout;
@@ -80,7 +81,7 @@ impl Keyspace {
         keys: Vec<Key>,
         timeout: Duration,
     ) -> Result<Vec<Option<Document>>, StorageError> {
-        self.shared.replica.get_cached(&self.name, keys, timeout).await
+        self.shared.replica.documents.get_cached(&self.name, keys, timeout).await
     }
 
     /// Makes one attempt to read `keys` from the replicas that `plan` selects, by the deadline
@@ -97,7 +98,8 @@ impl Keyspace {
         until: Instant,
         timeout: Duration,
     ) -> Result<Result<Vec<Option<Document>>, TooFew>, ReadError> {
-        let (replica, config) = (&self.shared.replica, &self.shared.config);
+        let replica = &self.shared.replica;
+        let config = &self.shared.config;
         let is_merging = plan.merging.contains(&replica.me) && plan.state.is_intact();
         let is_remote = plan.counted != Counted::Copies && !plan.state.is_voting() && !is_merging;
         let mut held = match is_remote {
@@ -152,7 +154,8 @@ impl Keyspace {
         };
         let changed: Vec<Key> =
             asked.iter().zip(held).filter(is_changed).map(|((key, _), _)| key.clone()).collect();
-        let (replica, spread) = (&self.shared.replica, &self.shared.spread);
+        let replica = &self.shared.replica;
+        let spread = &self.shared.spread;
         for peer in answered {
             spread.push(replica, peer, &self.name, changed.iter().cloned());
         }
@@ -167,14 +170,17 @@ impl Reading<'_> {
         let Self { keyspace: Keyspace { shared, name, .. }, node, plan, until, asked, .. } = *self;
         let client = peers::client(node, peer, until);
         let replica = &shared.replica;
-        let (begun, mut answer, mut at) = (node.now().mono, Answer::default(), 0);
+        let begun = node.now().mono;
+        let mut answer = Answer::default();
+        let mut at = 0;
         while at < asked.len() {
             let keys = asked[at..].iter().map(|(key, version)| Named::new(key, *version)).collect();
-            let ticket = replica.ticket()?;
+            let ticket = replica.documents.ticket()?;
             let question = Read { keyspace: name.to_string(), keys };
             let ask = || client.request::<Read>(&question).send();
             let reply = peers::until_admitted(replica, ask).await?;
-            let (badge, found) = (replica.checked(Badge::of(&reply.headers))?, reply.body);
+            let badge = replica.checked(Badge::of(&reply.headers))?;
+            let found = reply.body;
             plan.check(replica, (peer, badge), until).await?;
             let answered = found.answered.to_native() as usize;
             if answered == 0 {
@@ -206,7 +212,7 @@ impl Reading<'_> {
         }
         let Keyspace { shared, name, .. } = self.keyspace;
         shared.replica.counters().repaired += documents.len() as u64;
-        let taking = shared.replica.take(from, name, documents);
+        let taking = shared.replica.store_from_peer(from, name, documents);
         let taken = self.node.runtime().timeout_at(self.until, taking).await;
         let taken = taken.unwrap_or_else(|_| Err(StorageError::new(Hung::TooLate).into()));
         if let Err(Failure::Storage(error)) = &taken {

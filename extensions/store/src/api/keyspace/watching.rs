@@ -12,8 +12,8 @@ use futures_lite::Stream;
 
 use super::Keyspace;
 use crate::model::key::Key;
+use crate::replica::documents::watchers::{Interest, Turn};
 use crate::replica::error::ReadError;
-use crate::replica::watchers::{Interest, Turn};
 
 /// The current value or the deletion of one key, returned by [`Watcher::next`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +57,8 @@ impl Keyspace {
     /// # use std::collections::BTreeMap;
     /// # use chinwag_store::{Keyspace, ReadError};
     /// # async fn mirror(flags: &Keyspace) -> Result<(), ReadError> {
-    /// let (mut watcher, mut mirror) = (flags.watch("shop/"), BTreeMap::new());
+    /// let mut watcher = flags.watch("shop/");
+    /// let mut mirror = BTreeMap::new();
     /// while !watcher.is_loaded() {
     ///     let update = watcher.next().await?;
     ///     match update.value {
@@ -69,7 +70,7 @@ impl Keyspace {
     /// # }
     /// ```
     pub fn watch(&self, prefix: impl AsRef<[u8]>) -> Watcher {
-        let interest = self.shared.replica.watch(self.name.clone(), prefix.as_ref());
+        let interest = self.shared.replica.documents.watch(self.name.clone(), prefix.as_ref());
         Watcher { keyspace: self.clone(), interest, turn: None, step: Mutex::default() }
     }
 }
@@ -87,15 +88,15 @@ impl Watcher {
 
     fn poll_update(&mut self, cx: &mut Context<'_>) -> Poll<Result<Update, ReadError>> {
         let Self { keyspace, interest, turn, step } = self;
-        let (replica, step) =
-            (&keyspace.shared.replica, step.get_mut().unwrap_or_else(PoisonError::into_inner));
+        let replica = &keyspace.shared.replica;
+        let step = step.get_mut().unwrap_or_else(PoisonError::into_inner);
         loop {
             if replica.node().is_err() {
                 *step = None;
                 return replica.runtime().poll_cooperate(cx).map(|()| Err(ReadError::Closed));
             }
             let running = step.get_or_insert_with(|| {
-                *turn = turn.take().or_else(|| replica.next_turn(interest));
+                *turn = turn.take().or_else(|| replica.documents.next_turn(interest));
                 let key = turn.as_ref().map(|turn| turn.key.clone());
                 Box::pin(take_step(keyspace.clone(), interest.clone(), key))
             });
@@ -125,7 +126,7 @@ async fn take_step(
         interest.waker.notified().await;
         return None;
     };
-    let found = shared.replica.get(&name, vec![key.clone()]).await.map_err(ReadError::from);
+    let found = shared.replica.disk.get(&name, vec![key.clone()]).await.map_err(ReadError::from);
     Some(found.map(|found| {
         let value = found.into_iter().flatten().find_map(|document| document.value);
         if value.is_none() {

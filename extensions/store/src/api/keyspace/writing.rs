@@ -12,11 +12,11 @@ use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::model::limits::{BATCH_LEN_MAX, VALUE_LEN_MAX};
 use crate::replica::Failure;
-use crate::replica::batch::{Batch, Callers};
+use crate::replica::disk::queue::Caller;
+use crate::replica::documents::batch::{Batch, Callers};
 use crate::replica::error::{LimitError, TooFew, WriteError};
-use crate::replica::queue::Caller;
-use crate::replica::taking::Kept;
 use crate::replica::wire::{ArchivedReplicateReply, Doc, FreshnessClaim, Replicate, Ticket};
+use crate::replica::writing::Kept;
 use crate::roster::badge::Badge;
 use crate::roster::census::Census;
 use crate::roster::count::Counted;
@@ -58,7 +58,7 @@ struct Rest {
 
 impl Rest {
     fn new(keyspace: Keyspace, documents: &[(Key, Document)]) -> Self {
-        let others = keyspace.shared.replica.peers();
+        let others = keyspace.shared.replica.standing.peers();
         Self { keyspace, others, keys: documents.iter().map(|(key, _)| key.clone()).collect() }
     }
 }
@@ -88,7 +88,7 @@ impl Keyspace {
         if self.must_announce(&plan) {
             Box::pin(self.announce(until)).await?;
         }
-        let mut caller = shared.replica.queue.caller();
+        let mut caller = shared.replica.disk.queue.caller();
         let waiting = Arc::new(());
         let batch = Batch { values, callers: Callers::One(Arc::downgrade(&waiting)) };
         let written = match self.store(node, batch, &mut caller).await {
@@ -116,7 +116,7 @@ impl Keyspace {
         let until = node.now().mono + shared.config.timeout;
         let plan = shared.plan(&node, (level, Access::Write), until).now_or_never()?;
         let plan = plan.ok().filter(|it| !self.must_announce(it))?;
-        let mut caller = shared.replica.queue.caller();
+        let mut caller = shared.replica.disk.queue.caller();
         let results = match self.store(node, batch, &mut caller).await {
             Ok((stored, rest)) => {
                 let mut results = self.send_each(&stored, level, plan, rest).await;
@@ -183,7 +183,7 @@ impl Keyspace {
             let has_voters = plan.counted != Counted::Copies || census.has_met_store();
             has_voters && !self.shared.is_announced(census)
         };
-        self.shared.replica.census(must_wait).unwrap_or(false)
+        self.shared.replica.standing.census(must_wait).unwrap_or(false)
     }
 
     /// Makes the replica a keeper, and waits until a voter knows that. Its write could otherwise
@@ -192,7 +192,7 @@ impl Keyspace {
         let shared = &self.shared;
         let replica = self.shared.replica.clone();
         let saved = shared.replica.to_the_end(async move { replica.become_keeper().await });
-        shared.replica.unless_stalled(saved).await???;
+        shared.replica.disk.unless_stalled(saved).await???;
         let announced = shared.wait_for(until, |it| shared.is_announced(it).then_some(())).await?;
         announced.ok_or(WriteError::Select(SelectError::NotEnoughNodes { live: 0, required: 1 }))
     }
@@ -262,7 +262,7 @@ impl Sending<'_> {
             return Ok(Written { version, replicas: vec![replica.me], superseded: 0 });
         };
         let has_handed_over =
-            || shared.is_sealed() || replica.state().own_record().has_handed_over();
+            || shared.is_sealed() || replica.standing.state().own_record().has_handed_over();
         let written = self.reach(level, plan, rest, version).await?;
         if level == Consistency::Quorum || !has_handed_over() {
             return Ok(written);
@@ -383,7 +383,7 @@ impl Sending<'_> {
                 }
                 ArchivedReplicateReply::Stale { ref ticket } if !is_again => {
                     is_again = true;
-                    badge = replica.badge();
+                    badge = replica.standing.badge();
                     message = self.read_again(ticket.check()).await?;
                 }
                 ArchivedReplicateReply::Stale { .. } => {
@@ -408,7 +408,7 @@ impl Sending<'_> {
     /// documents were read after it (PROTOCOL.md §6.5.2).
     async fn read_again(&self, ticket: Ticket) -> Result<Replicate, Status> {
         let replica = &self.keyspace.shared.replica;
-        let origin = replica.freshness(Some(ticket))?;
+        let origin = replica.standing.freshness(Some(ticket))?;
         let keys: Vec<Key> = self.documents.iter().map(|(key, _)| key.clone()).collect();
         let got = self.keyspace.read_local(keys.clone(), replica.config.timeout).await;
         let got = got.map_err(Failure::Storage)?;

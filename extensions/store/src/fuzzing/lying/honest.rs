@@ -143,9 +143,9 @@ impl Honest {
 /// Returns the documents and tombstones of the test keyspace in the local storage of `store`.
 async fn contents(store: &Store) -> BTreeMap<Key, Document> {
     let replica = &store.shared.replica;
-    let entries = replica.scan("k", None, usize::MAX).await.expect("it is in memory");
+    let entries = replica.disk.scan("k", None, usize::MAX).await.expect("it is in memory");
     let keys: Vec<Key> = entries.into_iter().map(|entry| entry.key).collect();
-    let got = replica.get("k", keys.clone()).await.expect("it is in memory");
+    let got = replica.disk.get("k", keys.clone()).await.expect("it is in memory");
     keys.into_iter().zip(got).filter_map(|(key, document)| Some((key, document?))).collect()
 }
 

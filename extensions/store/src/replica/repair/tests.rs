@@ -40,15 +40,15 @@ async fn is_repaired(storage: &impl Storage) {
     let got = storage.get("k", &keys).await.expect("it works");
     let got: Vec<Document> = got.into_iter().map(|document| document.expect("kept")).collect();
     assert_eq!(got[0], document(sound, Some("sound")));
-    assert!(got.iter().all(|it| it.version.stamp < later(wall(), STAMP_AHEAD_MAX)));
+    assert!(got.iter().all(|document| document.version.stamp < later(wall(), STAMP_AHEAD_MAX)));
     assert!(got[1].version > got[2].version, "the order of writes stays");
-    let values: Vec<_> = got.iter().map(|it| it.value.as_deref()).collect();
+    let values: Vec<_> = got.iter().map(|document| document.value.as_deref()).collect();
     assert_eq!(values, [Some(&b"sound"[..]), Some(b"second"), Some(b"first"), None]);
     let mark = storage.load_mark(ledger::MARK).await.expect("it works").expect("saved");
     let after = Ledger::from_mark(mark).expect("whole");
     assert!(after.is_cleansed() && after.floor == sound);
-    assert_eq!(after.standing(NodeId::new(1)).absence, Absence::default());
-    assert_eq!(after.standing(NodeId::new(2)).absence, absence(4, sound), "what can be stays");
+    assert_eq!(after.get(NodeId::new(1)).absence, Absence::default());
+    assert_eq!(after.get(NodeId::new(2)).absence, absence(4, sound), "what can be stays");
 
     let again = repair(storage, wall()).await.expect("it works");
     assert_eq!(again, Repaired::default());

@@ -10,7 +10,7 @@ fn node(id: u64) -> NodeId {
 
 fn ledger_of(nodes: impl IntoIterator<Item = u64>) -> Ledger {
     let mut ledger = Ledger::default();
-    nodes.into_iter().for_each(|id| ledger.meet(node(id)));
+    nodes.into_iter().for_each(|id| ledger.note_running(node(id)));
     ledger
 }
 
@@ -39,7 +39,7 @@ fn no_generation_is_past_the_last_one() {
     let last = Absence { generation: GENERATION_MAX, horizon: stamp(10) };
     ledger.entry(node(8)).absence = last;
     ledger.raise_floor(stamp(20), |_| false);
-    assert_eq!(ledger.standing(node(8)).absence, Absence { horizon: stamp(20), ..last });
+    assert_eq!(ledger.get(node(8)).absence, Absence { horizon: stamp(20), ..last });
 }
 
 /// The absence of an evicted entry is kept in the record that all unlisted nodes share.
@@ -50,9 +50,9 @@ fn a_full_ledger_makes_room() {
     ledger.note_left(node(4));
     ledger.remove(node(8));
     ledger.entry(node(8)).absence = absence;
-    ledger.meet(node(5_000));
+    ledger.note_running(node(5_000));
     assert!(!ledger.members.contains_key(&node(8)), "a removed one goes first");
-    assert_eq!((ledger.members.len(), ledger.standing(node(8)).absence), (ROSTER_MAX, absence));
+    assert_eq!((ledger.members.len(), ledger.get(node(8)).absence), (ROSTER_MAX, absence));
 }
 
 /// PROTOCOL.md §6.9.4.
@@ -63,8 +63,8 @@ fn a_header_tells_waiting_leavers_from_removed_ones() {
         let mut ledger = ledger_of(1..=20);
         left.iter().for_each(|id| ledger.note_left(*id));
         left.iter().skip(waiting).for_each(|id| ledger.remove(*id));
-        let removed = removed(&ledger.header(true), &left);
+        let removed = removed_among(&left, &ledger.header(true));
         assert!(removed.iter().eq(left.iter().skip(20 - count)), "{waiting}");
     }
-    assert!(removed(b"", &left).is_empty() && removed(b"1abc", &left).is_empty());
+    assert!(removed_among(&left, b"").is_empty() && removed_among(&left, b"1abc").is_empty());
 }

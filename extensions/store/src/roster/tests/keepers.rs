@@ -31,9 +31,18 @@ fn founder() -> State {
 
 #[test]
 fn voters_of_an_earlier_version_become_keepers() {
-    let open = |state: &State| Vec::from_iter(state.keepers().open().map(|it| it.0.id.get()));
-    assert_eq!(with(&founder(), &[], 1, |it| open(it.state)), [1], "its roster may be outdated");
-    assert_eq!(with(&founder(), &[Votes(2)], 1, |it| open(it.state)), [2, 3], "none waits for it");
+    let open =
+        |state: &State| Vec::from_iter(state.keepers().open().map(|(keeper, _)| keeper.id.get()));
+    assert_eq!(
+        with(&founder(), &[], 1, |census| open(census.state)),
+        [1],
+        "its roster may be outdated"
+    );
+    assert_eq!(
+        with(&founder(), &[Votes(2)], 1, |census| open(census.state)),
+        [2, 3],
+        "none waits for it"
+    );
     let mut merged = founder();
     merged.handle_roster(&roster(9, DRAWN, &[4, 5]));
     assert_eq!(open(&merged), [1, 2, 3]);
@@ -69,7 +78,8 @@ fn own_writes_are_unsettled_until_their_term_is_handed_over_or_released() {
 
 #[test]
 fn the_floor_refuses_no_document_of_an_intact_keeper() {
-    let (mut state, floor) = (founder(), Timestamp::from_raw(9));
+    let mut state = founder();
+    let floor = Timestamp::from_raw(9);
     let earlier = |state: &State| Badge { suffix: None, ..state.badge(true, &Config::default()) };
     state.handle_keepers(vec![record((3, 2, 1))]);
     assert!(state.handle_confirm(&earlier(&state), floor));

@@ -42,7 +42,8 @@ fn new_replica(number: u64, storage: StorageId) -> State {
 
 /// Calls `ask` with the census of `state`. Its only peer is voter 3, which has the same roster.
 fn census<T>(state: &State, ask: impl FnOnce(&Census<'_>) -> T) -> T {
-    let (config, data_center) = (&Config::default(), site(3));
+    let config = &Config::default();
+    let data_center = site(3);
     let holder = Some(Holder { storage: voter(3).storage, roster: state.roster().id() });
     let badge = Badge { phase: Phase::Ready, holder, ..state.badge(true, config) };
     let heard = Heard { epoch: 1, badge, statement: None, was_joining: false };
@@ -52,12 +53,12 @@ fn census<T>(state: &State, ask: impl FnOnce(&Census<'_>) -> T) -> T {
 }
 
 fn review(state: &mut State, wall: WallTime) {
-    *state = census(state, |it| it.reviewed(wall, &[]));
+    *state = census(state, |census| census.reviewed(wall, &[]));
 }
 
 impl Pair {
     fn at(stage: Stage) -> Self {
-        let [keeper, voter] = [1, 2].map(|it| new_replica(it, voter(it).storage));
+        let [keeper, voter] = [1, 2].map(|number| new_replica(number, voter(number).storage));
         let mut pair = Self { keeper, voter };
         pair.voter.begin_first_term(START);
         // The first event gives both replicas a roster. Each further event leads to the next stage.
@@ -86,7 +87,9 @@ impl Pair {
             Event::Removal => self.set_voters(&[2, 3]),
             Event::HandOver => self.keeper.note_hand_over(Timestamp::at(START), Intent::Leave),
             Event::Forget => self.voter.forget(id(1)),
-            Event::EmptyDisk => self.meet(new_replica(1, StorageId(5)), |it| review(it, START)),
+            Event::EmptyDisk => {
+                self.meet(new_replica(1, StorageId(5)), |state| review(state, START))
+            }
             Event::NewId => self.meet(new_replica(4, voter(1).storage), State::finish_joining),
             Event::HoursAway(hours) => {
                 review(&mut self.voter, WallTime::from_nanos(nanos(HOUR * hours)));
@@ -109,10 +112,10 @@ impl Pair {
 
     fn stage(&self) -> Stage {
         match self.keeper.own_record() {
-            it if it.term == TERM_BEFORE => Stage::New,
-            it if it.released == it.term => Stage::Released,
-            it if it.handed_over == it.term => Stage::HandedOver,
-            it if it.admission.term > it.released => Stage::Intact,
+            record if record.term == TERM_BEFORE => Stage::New,
+            record if record.released == record.term => Stage::Released,
+            record if record.handed_over == record.term => Stage::HandedOver,
+            record if record.admission.term > record.released => Stage::Intact,
             _ => Stage::Entered,
         }
     }
@@ -132,11 +135,12 @@ fn each_state_has_its_effects() {
         let mut pair = Pair::at(stage);
         assert_eq!(pair.stage(), stage);
         pair.keeper.start_joining();
-        let (voter, badge) = (&pair.voter, pair.keeper.badge(false, &Config::default()));
+        let voter = &pair.voter;
+        let badge = pair.keeper.badge(false, &Config::default());
         let spares_all = voter.floor_for(id(1), &badge, 0).is_none();
         let write = Version { stamp: Timestamp::from_raw(9), node: id(1) };
         let spares_own = spares_all || voter.is_unsettled_at(id(1), &badge, write);
-        let is_pending = census(voter, |it| it.pending_hand_overs() == [id(1)]);
+        let is_pending = census(voter, |census| census.pending_hand_overs() == [id(1)]);
         assert_eq!(
             [voter.keepers().contains(id(1)), is_pending, spares_own, spares_all],
             expected,
@@ -188,13 +192,17 @@ fn a_replica_first_votes_when_a_majority_holds_its_record() {
     {
         let mut pair = Pair::at(Stage::New);
         pair.set_voters(voters);
-        assert!(!census(&pair.keeper, |it| it.is_known_as_keeper()), "it is new");
+        assert!(!census(&pair.keeper, |census| census.is_known_as_keeper()), "it is new");
         pair.handle(Event::FirstTerm);
         pair.keeper
             .keeping
             .keepers
-            .release(|it, _| is_forgotten && [id(2), id(4)].contains(&it.id));
-        assert_eq!(census(&pair.keeper, |it| it.is_known_as_keeper()), may_vote, "{voters:?}");
+            .release(|keeper, _| is_forgotten && [id(2), id(4)].contains(&keeper.id));
+        assert_eq!(
+            census(&pair.keeper, |census| census.is_known_as_keeper()),
+            may_vote,
+            "{voters:?}"
+        );
     }
 }
 
@@ -209,6 +217,6 @@ fn a_new_replica_is_no_founder() {
 /// PROTOCOL.md §6.5.3. Only the voters 1 and 3 are live.
 #[test]
 fn only_a_majority_purges() {
-    assert!(census(&holding(&[1, 2, 3]), |it| it.may_purge()));
-    assert!(!census(&holding(&[1, 2, 3, 4]), |it| it.may_purge()));
+    assert!(census(&holding(&[1, 2, 3]), |census| census.may_purge()));
+    assert!(!census(&holding(&[1, 2, 3, 4]), |census| census.may_purge()));
 }

@@ -115,7 +115,8 @@ fn another_format_of_redb_is_refused_as_that() {
     let mut bytes = fs::read(&path).expect("read");
     for format in [2, 4] {
         // The first byte of each of the two commit slots.
-        (bytes[64], bytes[192]) = (format, format);
+        bytes[64] = format;
+        bytes[192] = format;
         fs::write(&path, &bytes).expect("written");
         let error = block_on(RedbStorage::open(&path)).expect_err("another format");
         assert!(matches!(error, RedbError::RedbFormat { found } if found == format), "{error:?}");
@@ -129,7 +130,8 @@ fn a_damaged_last_commit_is_an_error_after_a_crash() {
 
 fn damage_last_commit(head: Option<Head>) {
     let directory = directory();
-    let (path, crashed) = (directory.path().join("file"), directory.path().join("crashed"));
+    let path = directory.path().join("file");
+    let crashed = directory.path().join("crashed");
     let storage = block_on(RedbStorage::open_file(path.clone(), CACHE, head)).expect("a new file");
     let last = b"the last acknowledged value";
     for (key, value) in [(1, &b"an earlier value"[..]), (2, last)] {
@@ -166,7 +168,8 @@ fn damage_anywhere(head: Option<Head>) {
     drop(storage);
     let whole = fs::read(&path).expect("read");
     let mut chance = chance();
-    let (mut refused, mut unhurt) = (0, 0);
+    let mut refused = 0;
+    let mut unhurt = 0;
     for case in 0..200 {
         let mut bytes = whole.clone();
         let at = usize::try_from(chance() % whole.len() as u64).expect("a length");
@@ -217,7 +220,8 @@ struct DiskState {
 
 impl Disk {
     fn new() -> Self {
-        let (room, good) = (AtomicU64::new(u64::MAX), AtomicU64::new(u64::MAX));
+        let room = AtomicU64::new(u64::MAX);
+        let good = AtomicU64::new(u64::MAX);
         let (syncs, written, busy) = Default::default();
         Self(Arc::new(DiskState {
             bytes: InMemoryBackend::new(),

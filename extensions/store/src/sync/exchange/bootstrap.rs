@@ -22,10 +22,11 @@ impl Exchange<'_> {
         let replica = self.replica;
         let mut report_at = replica.node()?.now().mono;
         loop {
-            let after = replica.state().join.copied.get(name).cloned();
-            let held = replica.index(name, |index| index.documents() + index.tombstones());
+            let after = replica.standing.state().join.copied.get(name).cloned();
+            let held =
+                replica.documents.index(name, |index| index.documents() + index.tombstones());
             let from = after.as_ref().map(|key| key.as_bytes().to_vec());
-            let ticket = replica.ticket()?;
+            let ticket = replica.documents.ticket()?;
             let scan = Scan { keyspace: name.to_owned(), after: from, held: held as u64 };
             let reply = match self.transfer.ask(&scan).await {
                 // The peer runs an earlier release without `Scan`. The comparison fetches
@@ -63,7 +64,7 @@ impl Exchange<'_> {
             let now = replica.node()?.now().mono;
             if now >= report_at {
                 report_at = now + REPORT_EVERY;
-                let (documents, tombstones) = replica.held();
+                let (documents, tombstones) = replica.documents.held();
                 tracing::info!(
                     target: "chinwag::store",
                     local = %replica.me,

@@ -160,7 +160,8 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
             let extension = StoreExtension::new(MemoryStorage::new()).exchange_interval(secs(1));
             node.add_extension(extension).await.expect("it starts")
         };
-        let (one, two) = (open(&nodes[0]).await, open(&nodes[1]).await);
+        let one = open(&nodes[0]).await;
+        let two = open(&nodes[1]).await;
         world.run_for(secs(20)).await;
         let turn = ReadTurn { epoch: nodes[2].epoch().get(), count: 1 };
         let origin =
@@ -277,7 +278,7 @@ async fn forgotten_and_other(world: &World, storages: [MemoryStorage; 2]) -> [St
     let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
     let open = async |at: usize| {
         let mut ledger = Ledger::default();
-        ledger.meet(nodes[1 - at].id());
+        ledger.note_running(nodes[1 - at].id());
         if at == 1 {
             ledger.raise_floor(Timestamp::from_raw(5), |_| false);
         }
@@ -300,7 +301,7 @@ fn an_upgraded_replica_drops_what_was_purged_without_it() {
         storages[1].merge("k", older.collect()).await.expect("infallible");
         let [back, other] = forgotten_and_other(&world, storages).await;
         world.run_for(secs(5)).await;
-        assert!(back.is_ready() && back.shared.replica.state().is_voting());
+        assert!(back.is_ready() && back.shared.replica.standing.state().is_voting());
         assert_eq!((back.stats().dropped, back.stats().documents), (7, 4));
         assert_eq!((back.digests(), other.stats().dropped), (other.digests(), 0));
     });
@@ -316,7 +317,7 @@ fn an_exchange_goes_on_where_the_last_one_has_stopped() {
         let [back, _other] = forgotten_and_other(&world, storages).await;
         world.now_goes_wrong().delay(millis(25), millis(0));
         let until = world.now() + secs(20);
-        while back.shared.replica.state().ledger.cleansed == 0 {
+        while back.shared.replica.standing.state().ledger.cleansed == 0 {
             assert!(world.now() < until, "{:?}", back.stats());
             world.run_for(millis(20)).await;
         }

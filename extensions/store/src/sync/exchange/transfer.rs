@@ -11,12 +11,12 @@ use crate::model::document::Document;
 use crate::model::key::Key;
 use crate::model::limits::{EXCHANGE_IDLE_MAX, EXCHANGE_TIMEOUTS_MAX};
 use crate::model::range::{Range, hash_of};
-use crate::replica::queue::Background;
-use crate::replica::taking::Sender;
+use crate::replica::disk::queue::Background;
 use crate::replica::wire::{
     self, ArchivedFetched, ArchivedReplicateReply, Fetch, Freshness, Invalid, Replicate,
     ReplicateReply,
 };
+use crate::replica::writing::Sender;
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::Badge;
 use crate::sync::peers::{self, NOT_A_REPLICA};
@@ -62,9 +62,10 @@ impl<'a> Transfer<'a> {
         // On a slow link, a batch takes far longer than the timeout of a user's write.
         let time_max = replica.config.timeout.saturating_mul(EXCHANGE_TIMEOUTS_MAX);
         let node = replica.node()?;
-        let (client, deadline) = (node.client(peer).timeout(time_max), node.now().mono + time_max);
-        let fetches = replica.queue.background();
-        let pushes = replica.queue.background();
+        let client = node.client(peer).timeout(time_max);
+        let deadline = node.now().mono + time_max;
+        let fetches = replica.disk.queue.background();
+        let pushes = replica.disk.queue.background();
         Ok(Self { replica, client, badge, deadline, idle: 0.into(), fetches, pushes })
     }
 
@@ -74,7 +75,7 @@ impl<'a> Transfer<'a> {
         while !ranges.is_empty() {
             let asked = ranges.iter().map(|range| (range.depth, range.start)).collect();
             let from = after.as_ref().map(|key| key.as_bytes().to_vec());
-            let ticket = self.replica.ticket()?;
+            let ticket = self.replica.documents.ticket()?;
             let fetch = Fetch { keyspace: name.to_owned(), ranges: asked, after: from };
             let reply = self.ask(&fetch).await?;
             let bounds = self.replica.bounds()?;
@@ -93,7 +94,8 @@ impl<'a> Transfer<'a> {
                 }
             }
             let Some((at, next)) = more else { return Ok(()) };
-            (ranges, after) = (&ranges[at..], next);
+            ranges = &ranges[at..];
+            after = next;
         }
         Ok(())
     }
@@ -107,21 +109,23 @@ impl<'a> Transfer<'a> {
         documents: Vec<(Key, Document)>,
     ) -> Result<ReplicateReply, Failure> {
         let is_newer = |(key, document): &(Key, Document)| {
-            self.replica.index(name, |index| index.version(key)) < Some(document.version)
+            self.replica.documents.index(name, |index| index.version(key)) < Some(document.version)
         };
         if documents.iter().any(is_newer) {
             self.idle.store(0, Relaxed);
         }
         let sender = Sender { id: self.client.peer(), origin, badge: self.badge };
-        self.replica.take(sender, name, documents).await
+        self.replica.store_from_peer(sender, name, documents).await
     }
 
     /// Sends the current documents of `keys` to the peer.
     pub(super) async fn push(&self, name: &str, mut keys: Vec<Key>) -> Result<(), Status> {
-        let (mut is_again, mut ticket) = (false, None);
+        let mut is_again = false;
+        let mut ticket = None;
         while !keys.is_empty() {
             self.may_ask()?;
-            let (origin, badge) = (self.replica.freshness(ticket)?, self.replica.badge());
+            let origin = self.replica.standing.freshness(ticket)?;
+            let badge = self.replica.standing.badge();
             let part = &keys[..keys.len().min(self.pushes.batch_max())];
             let got = self.replica.get_some(name, part).await.map_err(Failure::Storage)?;
             let documents = self.replica.docs(&got)?;
@@ -138,7 +142,8 @@ impl<'a> Transfer<'a> {
                     is_again = false;
                 }
                 ArchivedReplicateReply::Stale { ticket: ref given } if !is_again => {
-                    (is_again, ticket) = (true, Some(given.check()));
+                    is_again = true;
+                    ticket = Some(given.check());
                 }
                 _ => return Err(not_allowed("it did not take what it was given")),
             }
@@ -159,7 +164,8 @@ impl<'a> Transfer<'a> {
     /// Returns the body of `reply`. Fails if the peer has replaced its storage or become joining
     /// since the exchange began: an emptied peer would make the local replica seem up to date.
     fn body_of<M: Message>(&self, reply: Reply<M>) -> Result<Received<M::Reply>, Status> {
-        let (then, now) = (self.badge, self.replica.checked(Badge::of(&reply.headers))?);
+        let then = self.badge;
+        let now = self.replica.checked(Badge::of(&reply.headers))?;
         let storage = |badge: Badge| badge.holder.map(|holder| holder.storage);
         if storage(now) != storage(then) || now.is_joining() && !then.is_joining() {
             return Err(Status::new(Code::AppError, EMPTIED));

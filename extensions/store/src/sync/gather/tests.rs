@@ -36,7 +36,8 @@ impl Asked {
 async fn ask(world: &World, node: &Node, needs: &[usize], does: &[(usize, Does)]) -> Asked {
     let order = does.iter().zip(1..).map(|((group, _), id)| (NodeId::new(id), *group)).collect();
     let plan = Quota { needs: needs.to_vec(), order };
-    let (asked, begun) = (Mutex::new(Vec::new()), world.now());
+    let asked = Mutex::new(Vec::new());
+    let begun = world.now();
     let since = || u64::try_from((world.now() - begun).as_millis()).expect("short");
     let gathered = gather(
         node,
@@ -120,7 +121,8 @@ fn stand_ins_are_of_the_same_group() {
 
 #[test]
 fn patience_is_what_99_of_100_answers_take() {
-    let (patience, timeout) = (Patience::default(), Duration::from_secs(5));
+    let patience = Patience::default();
+    let timeout = Duration::from_secs(5);
     assert_eq!(patience.wait(timeout), timeout / 50, "nothing is known");
     for _ in 0..ANSWERS_SINCE_MAX {
         patience.note(Duration::from_micros(300));

@@ -104,7 +104,8 @@ fn what_is_not_allowed_is_refused_whole() {
         let (store, stranger) = store_and_stranger(&world).await;
         let keyspace = store.keyspace("k").expect("a name");
         keyspace.put("here", "to stay", Consistency::None).await.expect("local");
-        let (long_key, long_value) = (vec![1; KEY_LEN_MAX + 1], vec![1; VALUE_LEN_MAX + 1]);
+        let long_key = vec![1; KEY_LEN_MAX + 1];
+        let long_value = vec![1; VALUE_LEN_MAX + 1];
         let long_name = "n".repeat(KEYSPACE_LEN_MAX + 1);
         let large = vec![1; VALUE_LEN_MAX];
         let wrong = [
@@ -162,7 +163,8 @@ fn documents_and_the_future_are_not_purged() {
         let (store, stranger) = store_and_stranger(&world).await;
         let keyspace = store.keyspace("k").expect("a name");
         let written = keyspace.put("here", "to stay", Consistency::None).await.expect("local");
-        let (stamp, node) = (written.version.stamp.into(), written.version.node.get());
+        let stamp = written.version.stamp.into();
+        let node = written.version.node.get();
         let tombstones = vec![Named { key: b"here".to_vec(), stamp, node }];
         let turns = vec![(1, ReadTurn { epoch: 1, count: 1 }.into())];
         world.run_for(millis(150)).await;
@@ -248,7 +250,8 @@ fn a_ticket_ends_with_the_store_that_gave_it() {
         let turns = vec![(2, last.into())];
         let purge = Purge { keyspace: "k".into(), tombstones: Vec::new(), turns };
         let send = async |ticket| {
-            let (origin, documents) = (stranger.origin(1, ticket), vec![doc(b"a", 5, b"old")]);
+            let origin = stranger.origin(1, ticket);
+            let documents = vec![doc(b"a", 5, b"old")];
             let message = Replicate { origin, keyspace: "k".into(), documents };
             match &*stranger.call(&message).await.expect("an answer") {
                 ArchivedReplicateReply::Stale { ticket } => Some(ticket.check()),
@@ -323,7 +326,8 @@ fn a_poisoned_roster_changes_nothing() {
             // Right after a start, calls from replicas that are not known yet count as `strangers`.
             // Wait until that is over before reading the stats.
             world.run_for(secs(5)).await;
-            let (roster, before) = (stores[0].shared.replica.state(), stores[0].stats());
+            let roster = stores[0].shared.replica.standing.state();
+            let before = stores[0].stats();
             for (at, (field, roster)) in (1..).zip(poisoned()) {
                 let refused = stranger.call(&Roots { roster }).await.expect_err("a lie");
                 let stats = stores[0].stats();
@@ -335,7 +339,7 @@ fn a_poisoned_roster_changes_nothing() {
                     assert_eq!((strangers, stats.refused), (at, 0), "{field}: {refused}");
                 }
             }
-            assert_eq!(stores[0].shared.replica.state(), roster);
+            assert_eq!(stores[0].shared.replica.standing.state(), roster);
             // A false claim within the limits has no effect, because no other replica supports it.
             let absence = |generation: u64| AbsenceClaim {
                 generation: generation.into(),
@@ -347,9 +351,9 @@ fn a_poisoned_roster_changes_nothing() {
             assert_eq!(stranger.call(&Roots { roster: lie }).await.is_ok(), is_replica);
             world.run_for(secs(10)).await;
             for store in &stores {
-                let state = store.shared.replica.state();
+                let state = store.shared.replica.standing.state();
                 assert!(state.is_voting() && state.ledger.floor == Timestamp::default());
-                let absence = |id: u64| state.ledger.standing(id.into()).absence;
+                let absence = |id: u64| state.ledger.get(id.into()).absence;
                 assert!((1..=3).all(|id| absence(id) == Absence::default()));
                 let keyspace = store.keyspace("k").expect("a name");
                 let level = if is_replica { Consistency::None } else { Consistency::All };
@@ -417,7 +421,8 @@ fn long_answers_come_in_parts() {
             keyspace.put(key, value.clone(), Consistency::None).await.expect("local");
         }
         let keys: Vec<Named> = (0..10_u64).map(|key| named(Key::from(key).as_bytes(), 0)).collect();
-        let (mut at, mut parts) = (0, 0);
+        let mut at = 0;
+        let mut parts = 0;
         while at < keys.len() {
             let found = stranger
                 .call(&Read { keyspace: "k".into(), keys: keys[at..].to_vec() })
@@ -425,10 +430,12 @@ fn long_answers_come_in_parts() {
                 .expect("found");
             let answered = found.answered.to_native() as usize;
             assert!((1..=5).contains(&answered) && found.newer.len() == answered);
-            (at, parts) = (at + answered, parts + 1);
+            at += answered;
+            parts += 1;
         }
         assert_eq!((at, parts), (10, 3));
-        let (mut after, mut count) = (None, 0);
+        let mut after = None;
+        let mut count = 0;
         loop {
             let fetch = Fetch { keyspace: "k".into(), ranges: vec![(0, 0)], after };
             let fetched = stranger.call(&fetch).await.expect("fetched");
@@ -477,9 +484,10 @@ fn a_key_is_superseded_once() {
             let document = Document { version, value: Some("newer".into()) };
             let turn = ReadTurn { epoch: 1, count: 1 };
             let origin = Freshness { turn, cleansed: 0, ticket: Ticket::default() };
-            let sender = Sender { id: 1.into(), origin, badge: stores[0].shared.replica.badge() };
+            let sender =
+                Sender { id: 1.into(), origin, badge: stores[0].shared.replica.standing.badge() };
             let documents = vec![(crate::Key::from(1), document)];
-            let taken = store.shared.replica.take(sender, "k", documents).await;
+            let taken = store.shared.replica.store_from_peer(sender, "k", documents).await;
             assert!(matches!(taken, Ok(ReplicateReply::Kept { newer: 0 })));
         }
         let keyspace = stores[0].keyspace("k").expect("a name");
@@ -501,8 +509,8 @@ fn a_replica_of_an_earlier_release_has_no_purge_confirmed() {
             without: vec![(3, absence.into())],
         };
         assert!(!stranger.call(&confirm).await.expect("an answer").is_held);
-        let ledger = &stores[0].shared.replica.state().ledger;
-        assert_eq!((ledger.floor, ledger.standing(3.into()).absence), Default::default());
+        let ledger = &stores[0].shared.replica.standing.state().ledger;
+        assert_eq!((ledger.floor, ledger.get(3.into()).absence), Default::default());
     });
 }
 
@@ -511,8 +519,9 @@ fn a_replica_of_an_earlier_release_has_no_purge_confirmed() {
 fn a_motion_beyond_the_limits_changes_nothing() {
     check(0..1, |world| async move {
         let (store, stranger) = store_and_stranger(&world).await;
-        let before = store.shared.replica.state();
-        let (fair, ballot) = (|| before.roster().to_claim(), u64::MAX.into());
+        let before = store.shared.replica.standing.state();
+        let fair = || before.roster().to_claim();
+        let ballot = u64::MAX.into();
         let last = || RosterClaim { number: u64::MAX.into(), ..fair() };
         for (field, roster, motion) in [
             ("the number of the roster", last(), MotionClaim::Greet),
@@ -531,7 +540,7 @@ fn a_motion_beyond_the_limits_changes_nothing() {
         let request = stranger.client.request::<Agree>(&greeting).header(badge::HEADER, b"r1");
         let refused = request.expect("it is short").send().await.expect_err("it is cut short");
         assert!(refused.message.contains("the header `roster`"), "{refused}");
-        assert_eq!((store.stats().refused, store.shared.replica.state()), (5, before));
+        assert_eq!((store.stats().refused, store.shared.replica.standing.state()), (5, before));
     });
 }
 

@@ -1,37 +1,60 @@
 //! [`Gate`]: refuses messages that were composed before a purge, because they could revive deleted
 //! keys (PROTOCOL.md §6.5.2).
+//!
+//! - A *purge* removes tombstones, the records of deletes. It *names* each node that has confirmed
+//!   it, with the turn from which that node's messages reflect the deletes.
+//! - A *turn* is the sequence number that a sender takes before it reads a message's documents.
+//! - A *ticket* is the receiver's count of purges, which comes with a refusal. The sender reads the
+//!   documents again and shows the ticket, which proves that they are not older than those purges.
+//! - An *epoch* names one run of a node. A ticket is valid only in the run that has issued it.
 
 use std::collections::BTreeMap;
 
 use chinwag::NodeId;
 
 use crate::model::limits::ROSTER_MAX;
-use crate::replica::wire::{Freshness, ReadTurn, Ticket};
+use crate::replica::wire::{Freshness, ReadTurn};
 
 /// The lowest turn (message sequence number) that is accepted from each node after a purge. It is
 /// not saved, because a restart closes all connections on which an old message could arrive.
 #[derive(Debug)]
 pub(crate) struct Gate {
-    /// For each node, the lowest accepted turn, and the number of the latest purge that named it.
-    first: BTreeMap<NodeId, (ReadTurn, u64)>,
+    /// The requirement for each node that a purge has named.
+    required: BTreeMap<NodeId, Required>,
     /// The number of the latest purge. Each purge adds one.
     purges: u64,
 }
 
+/// The two proofs of which a node's messages need one.
+#[derive(Debug, Default)]
+struct Required {
+    /// The lowest accepted turn.
+    turn: ReadTurn,
+    /// The number of the latest purge that named the node, which a ticket must reach.
+    purge: u64,
+}
+
+/// The most nodes that the gate tracks.
+const NODES_MAX: usize = 2 * ROSTER_MAX;
+
 impl Gate {
     /// Creates a gate that admits every message, with its purge counter at `purges`.
     pub(crate) const fn new(purges: u64) -> Self {
-        Self { first: BTreeMap::new(), purges }
+        Self { required: BTreeMap::new(), purges }
     }
 
-    /// Returns whether a message of `from` was composed after every purge that named `from`. Either
-    /// its turn (sequence number) is high enough, or its ticket (an echo of the purge counter) was
-    /// issued under the local `epoch` after those purges. So a turn that a third node invents costs
-    /// only one retry.
-    pub(crate) fn admits(&self, from: NodeId, origin: &Freshness, epoch: u64) -> bool {
-        let Some((first, purge)) = self.first.get(&from) else { return true };
-        let Ticket { epoch: of, purges } = origin.ticket;
-        origin.turn >= *first || of == epoch && (*purge..=self.purges).contains(&purges)
+    /// Returns whether a message of `sender` was composed after every purge that named `sender`.
+    /// `epoch` is that of the local node.
+    pub(crate) fn admits(&self, sender: NodeId, origin: &Freshness, epoch: u64) -> bool {
+        let Some(required) = self.required.get(&sender) else { return true };
+        if origin.turn >= required.turn {
+            return true;
+        }
+
+        // A ticket overrides the turn, so a turn that a third node invents costs only one retry. A
+        // ticket above the count of purges was never issued.
+        let ticket = origin.ticket;
+        ticket.epoch == epoch && (required.purge..=self.purges).contains(&ticket.purges)
     }
 
     /// Returns the number of the last purge.
@@ -47,16 +70,18 @@ impl Gate {
         turns: Vec<(NodeId, ReadTurn)>,
         is_live: impl Fn(NodeId) -> bool,
     ) -> bool {
-        if self.first.len() + turns.len() > 2 * ROSTER_MAX {
-            self.first.retain(|node, _| is_live(*node));
+        if self.required.len() + turns.len() > NODES_MAX {
+            self.required.retain(|node, _| is_live(*node));
         }
-        if self.first.len() + turns.len() > 2 * ROSTER_MAX {
+        if self.required.len() + turns.len() > NODES_MAX {
             return false;
         }
+
         self.purges += 1;
         for (node, turn) in turns {
-            let (first, purge) = self.first.entry(node).or_default();
-            (*first, *purge) = (turn.max(*first), self.purges);
+            let required = self.required.entry(node).or_default();
+            required.turn = turn.max(required.turn);
+            required.purge = self.purges;
         }
         true
     }
@@ -65,6 +90,7 @@ impl Gate {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replica::wire::Ticket;
 
     fn origin(count: u64, ticket: Ticket) -> Freshness {
         Freshness { turn: ReadTurn { epoch: 1, count }, cleansed: 0, ticket }
@@ -73,7 +99,8 @@ mod tests {
     /// PROTOCOL.md §6.5.2.
     #[test]
     fn a_ticket_is_as_good_as_a_turn() {
-        let (node, other) = (NodeId::new(1), NodeId::new(2));
+        let node = NodeId::new(1);
+        let other = NodeId::new(2);
         let none = Ticket::default();
         let ticket = |purges| Ticket { epoch: 9, purges };
         let mut gate = Gate::new(0);

@@ -44,7 +44,11 @@ fn sums_are_those_of_the_entries() {
     let mut fresh = Index::default();
     model.values().for_each(|entry| fresh.put(entry.clone()));
     assert_eq!(fresh.list(Range::ALL), index.list(Range::ALL));
-    assert!(index.prefixed(&[]).eq(model.values().filter(|it| !it.is_tombstone).map(|it| &it.key)));
+    assert!(
+        index
+            .prefixed(&[])
+            .eq(model.values().filter(|entry| !entry.is_tombstone).map(|entry| &entry.key))
+    );
     for depth in 0..=DEPTH_MAX {
         let mut total = Sum::default();
         let ranges: BTreeSet<Range> =
@@ -53,8 +57,9 @@ fn sums_are_those_of_the_entries() {
             let Sum { sum, count } = index.sum(range);
             let listed = index.list(range);
             assert_eq!(listed.len() as u64, count);
-            let by_hand =
-                listed.iter().fold(0, |sum: u64, it| sum.wrapping_add(sum_of(it.hash, it.version)));
+            let by_hand = listed
+                .iter()
+                .fold(0, |sum: u64, entry| sum.wrapping_add(sum_of(entry.hash, entry.version)));
             assert_eq!(by_hand, sum);
             total = Sum { sum: total.sum.wrapping_add(sum), count: total.count + count };
         }
@@ -80,7 +85,8 @@ fn an_index_that_is_purged_is_as_new() {
 fn a_walk_down_lists_every_entry_once() {
     let mut index = Index::default();
     (0..5_000).for_each(|key| index.put(entry(key, 7, false)));
-    let (mut stack, mut listed) = (vec![Range::ALL], Vec::new());
+    let mut stack = vec![Range::ALL];
+    let mut listed = Vec::new();
     while let Some(range) = stack.pop() {
         match index.contents(range) {
             Contents::Listed(list) => {
@@ -105,7 +111,8 @@ fn keys_are_given_in_parts() {
     let mut index = Index::default();
     (0..100).for_each(|key| index.put(entry(key, 7, false)));
     for range in [Range::ALL, Range::around(u64::MAX, 1)] {
-        let (mut keys, mut after) = (Vec::new(), None);
+        let mut keys = Vec::new();
+        let mut after = None;
         loop {
             let part = index.keys(range, after.as_ref(), 7);
             let Some(last) = part.last() else { break };
@@ -120,13 +127,13 @@ fn keys_are_given_in_parts() {
 #[test]
 fn keys_with_one_hash_stay_apart() {
     for hash in [0, 0x1234_5678_9abc_def0, u64::MAX] {
-        let (mut tree, entries) =
-            (Tree::default(), Vec::from_iter((0..200).map(|key| entry(key, 7, false))));
+        let mut tree = Tree::default();
+        let entries = Vec::from_iter((0..200).map(|key| entry(key, 7, false)));
         for entry in entries.iter().rev() {
             assert_eq!(tree.replace(0, (hash, &entry.key), Some(entry.clone())), None);
         }
-        assert!(entries.iter().all(|it| tree.get(hash, &it.key) == Some(it)));
-        assert!(tree.between(0, u64::MAX).map(|it| &it.1).eq(&entries));
+        assert!(entries.iter().all(|entry| tree.get(hash, &entry.key) == Some(entry)));
+        assert!(tree.between(0, u64::MAX).map(|(_, entry)| entry).eq(&entries));
         assert_eq!(tree.sum(Range::one(hash)).count, 200);
     }
 }

@@ -1,12 +1,19 @@
 //! [`Shelf`]: the in-memory state of one keyspace.
+//!
+//! - The *index* has the version of each stored key. It is *doubtful* if a write has failed, and
+//!   may have taken effect all the same.
+//! - A local write enters the index only once it is stored. Until then its stamp is *reserved*, so
+//!   that the key's next write gets a later one.
+//! - The *floor* is the stamp up to which tombstones may have been purged. A new write is later, so
+//!   it wins over a tombstone that another replica still holds.
 
 use std::collections::BTreeMap;
 
 use chinwag::{NodeId, Timestamp};
 
-use crate::model::document::Version;
+use super::index::Index;
+use crate::model::document::{Document, Version};
 use crate::model::key::Key;
-use crate::replica::index::Index;
 
 /// The in-memory state of one keyspace: its index, and the timestamps of local writes in progress.
 #[derive(Debug, Default)]
@@ -40,20 +47,35 @@ impl Shelf {
     ) -> Option<Version> {
         let held = self.index.version(key).map(|version| version.stamp);
         let reserved = self.reserved.get(key).copied();
-        let past = held.into_iter().chain(reserved).fold(floor, Timestamp::max);
-        let stamp = now.max(Timestamp::from_raw(past.get().saturating_add(1)));
+        let latest_known = held.into_iter().chain(reserved).fold(floor, Timestamp::max);
+
+        let stamp = now.max(Timestamp::from_raw(latest_known.get().saturating_add(1)));
         if stamp > Timestamp::MAX {
             return None;
         }
+
         self.reserved.insert(key.clone(), stamp);
         Some(Version { stamp, node })
     }
 
     /// Ends the reservation of `version` for `key`, after the write was stored or has failed.
     pub(crate) fn release(&mut self, key: &Key, version: Version) {
+        // A later write of the key may have replaced the reservation, and still needs it.
         if self.reserved.get(key) == Some(&version.stamp) {
             self.reserved.remove(key);
         }
+    }
+
+    /// Ends the reservations of the versions of `documents`.
+    pub(crate) fn release_all(&mut self, documents: &[(Key, Document)]) {
+        for (key, document) in documents {
+            self.release(key, document.version);
+        }
+    }
+
+    /// Returns whether the index has exactly the version of `document` for `key`.
+    pub(crate) fn is_current(&self, key: &Key, document: &Document) -> bool {
+        self.index.version(key) == Some(document.version)
     }
 
     /// Returns whether the keyspace has no entries, no local write in progress, and a reliable
@@ -74,7 +96,8 @@ mod tests {
 
     #[test]
     fn a_write_is_past_all_that_the_replica_knows_of() {
-        let (key, node) = (Key::from(1), NodeId::new(1));
+        let key = Key::from(1);
+        let node = NodeId::new(1);
         let mut shelf = Shelf::default();
         // The clock, the floor, and the expected timestamp.
         for (now, floor, want) in
@@ -86,12 +109,12 @@ mod tests {
         let held = Version { stamp: stamp(500), node: NodeId::new(9) };
         shelf.index.put(Entry { key: key.clone(), version: held, is_tombstone: true });
         assert_eq!(
-            shelf.reserve(&key, stamp(1), stamp(0), node).map(|it| it.stamp),
+            shelf.reserve(&key, stamp(1), stamp(0), node).map(|version| version.stamp),
             Some(stamp(501))
         );
         let other = Key::from(2);
         assert_eq!(
-            shelf.reserve(&other, stamp(3), stamp(2), node).map(|it| it.stamp),
+            shelf.reserve(&other, stamp(3), stamp(2), node).map(|version| version.stamp),
             Some(stamp(3)),
             "by key"
         );
@@ -99,7 +122,8 @@ mod tests {
 
     #[test]
     fn a_key_at_the_end_of_time_takes_no_more() {
-        let (key, node) = (Key::from(1), NodeId::new(1));
+        let key = Key::from(1);
+        let node = NodeId::new(1);
         let mut shelf = Shelf::default();
         let last = Version { stamp: Timestamp::MAX, node };
         assert_eq!(shelf.reserve(&key, Timestamp::MAX, stamp(0), node), Some(last));

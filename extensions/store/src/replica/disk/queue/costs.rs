@@ -1,5 +1,8 @@
 //! [`Transactions`]: separates the time of a storage's sync from the time of its keys.
 //!
+//! A *transaction* is a set of calls that the storage completes together. Its *sync* is the fixed
+//! time that it takes to become durable, however few keys it has.
+//!
 //! One transaction cannot tell: 400 ms for ten keys may be all sync, or 40 ms for each key. Two
 //! transactions of different sizes can.
 
@@ -41,13 +44,18 @@ impl Transactions {
         }
         self.current.keys += call.keys;
         self.current.time += call.time;
+
         let Self { previous, current } = *self;
         if previous.keys == 0 || current.keys < 2 * previous.keys {
             return None;
         }
+
+        // The extra keys explain the difference in time. At that rate, all keys explain a part of
+        // the transaction, and the rest is its sync.
         let keys = current.keys - previous.keys;
         let time = current.time.abs_diff(previous.time).max(current.time / NOISE_DIVISOR);
-        let sync = current.time.saturating_sub(time.mul_f64(current.keys as f64 / keys as f64));
+        let time_of_all_keys = time.mul_f64(current.keys as f64 / keys as f64);
+        let sync = current.time.saturating_sub(time_of_all_keys);
         Some(Costs { sync, extra: Work { keys, time } })
     }
 }

@@ -1,5 +1,9 @@
 //! [`Tree`]: a Merkle tree whose leaves hold the entries, so that one descent finds a key and all
 //! the sums that it is part of.
+//!
+//! Each node covers a *range* of key hashes. The root, at *depth* 0, covers all of them, and each
+//! further level uses the next four bits of the hash to choose among 16 children. A node's *sum*
+//! adds up the hashes of the keys and versions below it. A node is a *leaf* until it gets too full.
 
 use super::Sum;
 use crate::model::document::Entry;
@@ -35,7 +39,9 @@ impl Default for Below {
 impl Tree {
     pub(super) fn get(&self, hash: u64, key: &Key) -> Option<&Entry> {
         let (entries, depth) = self.leaf(hash);
-        position(entries, depth, hash, key).ok().map(|at| &entries[at].1)
+        let at = position(entries, depth, hash, key).ok()?;
+        let (_, entry) = &entries[at];
+        Some(entry)
     }
 
     /// Replaces the entry of `key` by `new`, and returns the old one. `depth` is 0 for the root.
@@ -46,7 +52,10 @@ impl Tree {
         new: Option<Entry>,
     ) -> Option<Entry> {
         self.split_if_full(depth);
-        new.iter().for_each(|new| self.sum.add(sum_of(hash, new.version)));
+        if let Some(new) = &new {
+            self.sum.add(sum_of(hash, new.version));
+        }
+
         let old = match &mut self.below {
             Below::Children(children) => {
                 children[child(hash, depth)].replace(depth + 1, (hash, key), new)
@@ -62,13 +71,19 @@ impl Tree {
                 (Err(_), None) => None,
             },
         };
-        old.iter().for_each(|old| self.sum.subtract(sum_of(hash, old.version)));
+
+        if let Some(old) = &old {
+            self.sum.subtract(sum_of(hash, old.version));
+        }
+        // An empty node becomes a leaf again, which frees its children.
         if self.sum.count == 0 {
             self.below = Below::default();
         }
         old
     }
 
+    /// Turns a full leaf into a node with children. At `DEPTH_MAX` the hash has no bits left, so
+    /// such a leaf grows instead.
     fn split_if_full(&mut self, depth: u8) {
         if let Below::Entries(entries) = &mut self.below
             && entries.len() >= LEAF_MAX
@@ -86,34 +101,49 @@ impl Tree {
         }
     }
 
+    /// Returns the sum of `range`. Call it on the root.
     pub(super) fn sum(&self, range: Range) -> Sum {
         let mut tree = self;
         for depth in 0..range.depth {
-            let Below::Children(children) = &tree.below else {
-                let mut sum = Sum::default();
-                self.between(range.start, range.end())
-                    .for_each(|(hash, it)| sum.add(sum_of(*hash, it.version)));
-                return sum;
-            };
-            tree = &children[child(range.start, depth)];
+            match &tree.below {
+                Below::Children(children) => tree = &children[child(range.start, depth)],
+                // The range is only a part of this leaf, so no node has its sum.
+                Below::Entries(_) => return self.add_up(range),
+            }
         }
         tree.sum
     }
 
+    /// Computes the sum of `range` from its entries.
+    fn add_up(&self, range: Range) -> Sum {
+        let mut sum = Sum::default();
+        for (hash, entry) in self.between(range.start, range.end()) {
+            sum.add(sum_of(*hash, entry.version));
+        }
+        sum
+    }
+
     /// Returns the entries whose hashes are in `first..=last`, sorted by hash and then by key.
     pub(super) fn between(&self, first: u64, last: u64) -> impl Iterator<Item = &(u64, Entry)> {
-        let next_leaf = move |hash: &u64| {
-            let end = Range::around(*hash, self.leaf(*hash).1).end();
-            (end < last).then(|| end + 1)
-        };
-        let entries =
-            std::iter::successors(Some(first), next_leaf).flat_map(|hash| self.leaf(hash).0);
+        let leaf_hashes =
+            std::iter::successors(Some(first), move |hash| self.next_leaf(*hash, last));
+        let entries = leaf_hashes.flat_map(|hash| self.leaf(hash).0);
+
+        // The first and the last leaf can reach beyond the interval.
         entries.filter(move |(hash, _)| (first..=last).contains(hash))
+    }
+
+    /// Returns the first hash after the leaf that covers `hash`, unless that leaf reaches `last`.
+    fn next_leaf(&self, hash: u64, last: u64) -> Option<u64> {
+        let (_, depth) = self.leaf(hash);
+        let end = Range::around(hash, depth).end();
+        (end < last).then(|| end + 1)
     }
 
     /// Returns the entries and the depth of the leaf that covers `hash`.
     fn leaf(&self, hash: u64) -> (&[(u64, Entry)], u8) {
-        let (mut tree, mut depth) = (self, 0);
+        let mut tree = self;
+        let mut depth = 0;
         loop {
             match &tree.below {
                 Below::Entries(entries) => return (entries, depth),
@@ -132,11 +162,16 @@ fn child(hash: u64, depth: u8) -> usize {
 /// Finds `key` in a leaf at `depth`, with a result like that of a binary search. Hashes are evenly
 /// spread, so a scan from the expected position touches less memory.
 fn position(entries: &[(u64, Entry)], depth: u8, hash: u64, key: &Key) -> Result<usize, usize> {
-    let (lower, upper) = entries.split_at(child(hash, depth) * entries.len() / CHILDREN);
-    let is_before = |it: &&(u64, Entry)| (it.0, &it.1.key) < (hash, key);
+    let expected = child(hash, depth) * entries.len() / CHILDREN;
+    let (lower, upper) = entries.split_at(expected);
+    let is_before = |(other_hash, other): &&(u64, Entry)| (*other_hash, &other.key) < (hash, key);
+
+    // Scan upwards. If the first entry there is not before the key, scan downwards instead.
     let at = match upper.iter().take_while(is_before).count() {
-        0 => lower.len() - lower.iter().rev().take_while(|it| !is_before(it)).count(),
-        ahead => lower.len() + ahead,
+        0 => expected - lower.iter().rev().take_while(|entry| !is_before(entry)).count(),
+        ahead => expected + ahead,
     };
-    if entries.get(at).is_some_and(|it| it.1.key == *key) { Ok(at) } else { Err(at) }
+
+    let is_found = entries.get(at).is_some_and(|(_, entry)| entry.key == *key);
+    if is_found { Ok(at) } else { Err(at) }
 }

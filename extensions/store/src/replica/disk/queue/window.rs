@@ -4,6 +4,13 @@
 //! A write that has begun cannot be dropped, and delays the writes of peers. So the window holds
 //! only what the storage saves in a short time. A fixed size cannot do that for every disk. Nor can
 //! a fixed time: if each sync is slow, fewer writes at once make none of them faster.
+//!
+//! - A *transaction* is a set of calls that the storage completes together. Its *sync* is the fixed
+//!   time that it takes to become durable.
+//! - The *latency* is the part of a write's time that a smaller window would not shorten.
+//! - A write's *load* is its bytes and those of the writes ahead of it.
+//! - A write is *late* if it takes longer than the *target* plus a few latencies. The window then
+//!   shrinks. That is *futile* if the load was already as small as it can be.
 
 use std::time::Duration;
 
@@ -97,47 +104,66 @@ impl Window {
         self.len
     }
 
+    /// Updates the estimates of the storage's latency and sync from a completed call.
     pub(super) fn handle_completion(&mut self, completion: Completion, now: Instant) {
         let Completion { took, transaction, calls, keys } = completion;
-        if transaction / calls.max(1) > SUDDEN * self.slowest {
+
+        // The disk has suddenly become slower. Small transactions would waste its syncs.
+        let time_per_call = transaction / calls.max(1);
+        if time_per_call > SUDDEN * self.slowest {
             self.latency = transaction;
             let assumed = scaled(DOCUMENT_LEN_MIN, KEY_TIME_ASSUMED, 3 * self.latency);
             self.len = self.len.max(assumed.min(LEN_ASSUMED_MAX));
         }
+
+        // No fixed cost exceeds the slowest recent call, so both estimates fall with that time.
         if took >= self.slowest || now >= self.slowest_until {
             self.slowest = took;
             self.slowest_until = now + 2 * took;
         }
         self.latency = self.latency.min(self.slowest);
         self.sync = self.sync.min(self.slowest);
+
         // If more keys have hardly lengthened a transaction, the window need not grow in steps.
-        if let Some(Costs { sync, extra }) =
-            self.transactions.handle_call(Work { keys, time: transaction })
-        {
+        let costs = self.transactions.handle_call(Work { keys, time: transaction });
+        if let Some(Costs { sync, extra }) = costs {
             self.sync = sync;
-            self.len =
-                self.len.max(scaled(extra.keys * DOCUMENT_LEN_MIN, extra.time, self.target + sync));
+            let proven = scaled(extra.keys * DOCUMENT_LEN_MIN, extra.time, self.target + sync);
+            self.len = self.len.max(proven);
         }
     }
 
-    /// Resizes the window. `patience` is the time after which callers give up, if they do.
+    /// Resizes the window to the load that would take the allowed time, at the speed of `sample`.
+    /// `patience` is the time after which callers give up, if they do.
     pub(super) fn handle_write(&mut self, sample: Sample, patience: Option<Duration>) {
-        // Longer transactions lose less time to slow syncs, if the callers are known to wait.
-        let affordable = (sample.waited / 2).max(patience.unwrap_or_default() / 8 * 3);
-        let efficient = (SYNCS_MAX * self.sync).min(affordable).min(self.peer_time_max);
-        let time_max = self.time_max().max(efficient);
+        let time_max = self.time_max().max(self.efficient_time(sample.waited, patience));
         if sample.took > time_max {
-            self.len = scaled(sample.load, sample.took, time_max);
-            self.futile = if sample.is_smallest { self.futile + 1 } else { 0 };
-            if self.futile >= FUTILE_MAX {
-                self.latency = sample.took / 2;
-            }
+            self.shrink(sample, time_max);
             return;
         }
+
         self.futile = 0;
         // A write that has just caught a transaction makes the storage seem faster than it is.
         let took = sample.took.max(self.slowest);
         self.len = self.len.max(scaled(sample.load, took, time_max));
+    }
+
+    /// Returns the time that a write may take for the sake of throughput. Longer transactions lose
+    /// less time to slow syncs, but only callers that are known to wait can afford them.
+    fn efficient_time(&self, waited: Duration, patience: Option<Duration>) -> Duration {
+        let affordable = (waited / 2).max(patience.unwrap_or_default() / 8 * 3);
+        (SYNCS_MAX * self.sync).min(affordable).min(self.peer_time_max)
+    }
+
+    /// Resizes the window after a write that took longer than `time_max`.
+    fn shrink(&mut self, late: Sample, time_max: Duration) {
+        self.len = scaled(late.load, late.took, time_max);
+
+        // If even the smallest loads are late, the cause is latency. A write takes two of them.
+        self.futile = if late.is_smallest { self.futile + 1 } else { 0 };
+        if self.futile >= FUTILE_MAX {
+            self.latency = late.took / 2;
+        }
     }
 
     /// Returns the size for a storage in which `load` bytes `took` that long.

@@ -1,6 +1,10 @@
 //! [`WriteQueue`]: the users' writes that wait for their turn at the storage (PROTOCOL.md §6.1.7).
 //! They have no version yet, so one whose caller gives up costs nothing.
 //!
+//! The *window* is the number of bytes that may be at the storage at once. A write's *turn* is its
+//! share of the window, and its *ticket* identifies it while it waits. *Background* batches are
+//! those of replication and exchanges: they do not wait here, but take their sizes from the window.
+//!
 //! The [`Policy`] makes all decisions. This file gives it the time, and wakes the writes.
 
 mod costs;
@@ -31,7 +35,7 @@ struct State {
 }
 
 /// The outcome of [`Caller::enter`].
-pub(super) enum Entered {
+pub(crate) enum Entered {
     Begun(Turn),
     Waiting(Place),
 }
@@ -52,12 +56,13 @@ impl WriteQueue {
         Background { queue: self, previous: Mutex::default() }
     }
 
+    /// Records the times of a completed call of the storage, from which the window gets its size.
     pub(super) fn note_completion(&self, completion: Completion, now: Instant) {
         lock(&self.state).policy.handle_completion(completion, now);
     }
 
     /// Records a peer's write, with which `load` bytes had begun.
-    pub(super) fn note_write_of_peer(&self, load: usize, began: Instant) {
+    pub(crate) fn note_write_of_peer(&self, load: usize, began: Instant) {
         let took = self.now().since(began);
         lock(&self.state).policy.handle_write_of_peer(load, took);
     }
@@ -88,7 +93,7 @@ pub(crate) struct Caller<'a> {
 
 impl Caller<'_> {
     /// Adds the caller's write, of `len` bytes. `keys` are the hashes of its keys.
-    pub(super) fn enter(&mut self, len: usize, keys: &mut dyn Iterator<Item = u64>) -> Entered {
+    pub(crate) fn enter(&mut self, len: usize, keys: &mut dyn Iterator<Item = u64>) -> Entered {
         let queue = self.queue.clone();
         let now = queue.now();
         let mut state = lock(&self.queue.state);
@@ -97,9 +102,12 @@ impl Caller<'_> {
         if let Some(start) = start {
             return Entered::Begun(Turn { queue, start });
         }
+
         let (sender, mut turn) = oneshot::channel();
         state.waiting.insert(ticket, sender);
         self.queue.admit(state);
+
+        // The write may be the next one, and then it has its turn already.
         match turn.try_recv() {
             Ok(turn) => Entered::Begun(turn),
             Err(_) => Entered::Waiting(Place { queue, ticket, turn }),
@@ -122,14 +130,15 @@ impl Drop for Caller<'_> {
 }
 
 /// A waiting write's place in the queue, which it loses when dropped.
-pub(super) struct Place {
+pub(crate) struct Place {
     queue: Arc<WriteQueue>,
     ticket: Ticket,
     turn: oneshot::Receiver<Turn>,
 }
 
 impl Place {
-    pub(super) async fn turn(mut self) -> Turn {
+    /// Waits until the write may begin.
+    pub(crate) async fn turn(mut self) -> Turn {
         (&mut self.turn).await.expect("the queue keeps the sender until it sends")
     }
 }
@@ -137,6 +146,7 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         let mut state = lock(&self.queue.state);
+        // A write that has got its turn is no longer listed. Any other may have held up later ones.
         if let Some(_dropped_outside_the_lock) = state.waiting.remove(&self.ticket) {
             state.policy.cancel(self.ticket);
             self.queue.admit(state);
@@ -145,21 +155,21 @@ impl Drop for Place {
 }
 
 /// A write's share of the window. Dropping it lets further writes begin.
-pub(super) struct Turn {
+pub(crate) struct Turn {
     queue: Arc<WriteQueue>,
     start: Start,
 }
 
 impl Turn {
     /// Records that the write has its versions, so that later writes of its keys may begin.
-    pub(super) fn note_versions(&mut self) {
+    pub(crate) fn note_versions(&mut self) {
         let mut state = lock(&self.queue.state);
         state.policy.handle_versions(&mut self.start);
         self.queue.admit(state);
     }
 
     /// Ends the turn of a write that was stored.
-    pub(super) fn finish(self) {
+    pub(crate) fn finish(self) {
         let now = self.queue.now();
         lock(&self.queue.state).policy.handle_stored(self.start, now);
     }

@@ -2,6 +2,12 @@
 //!
 //! A [`Queue`] decides which write is next, and the [`Window`] whether there is room for it. After
 //! each input, the owner calls [`Policy::poll_start`] until it returns `None`.
+//!
+//! - A write *waits*, then *begins*, then gets its versions and reaches the storage, and *ends*.
+//! - The *load* is the bytes of the writes that have begun. The *window* is its limit.
+//! - The *patience* is the time after which callers have recently given up.
+//! - A *background* batch is one for which no user waits. The storage is *busy* for a while after
+//!   a long call, and such batches are then kept small.
 
 use std::time::Duration;
 
@@ -75,6 +81,7 @@ impl Policy {
         if self.queue.is_empty() && self.has_room_for(ticket) {
             return (ticket, Some(self.begin(ticket, now)));
         }
+
         self.queue.push(ticket, keys.collect());
         (ticket, None)
     }
@@ -99,6 +106,8 @@ impl Policy {
     /// Records a write that was stored, and so shows the speed of the storage.
     pub(crate) fn handle_stored(&mut self, start: Start, now: Instant) {
         let Some(load) = start.load else { return };
+
+        // No write was ahead of this one, so a smaller window would not have made it faster.
         let is_smallest = load == start.ticket.size;
         let waited = start.at.since(start.ticket.since);
         let sample = Sample { waited, took: now.since(start.at), load, is_smallest };
@@ -109,11 +118,13 @@ impl Policy {
     pub(crate) fn handle_end(&mut self, start: Start) {
         match start.load {
             Some(_) => self.storing -= start.ticket.size,
+            // The write got no versions, so it still holds back later writes of its keys.
             None => self.queue.remove(start.ticket),
         }
         self.load -= start.ticket.size;
     }
 
+    /// Records a completed call of the storage. A long one makes the storage busy for `timeout`.
     pub(crate) fn handle_completion(&mut self, completion: Completion, now: Instant) {
         self.window.handle_completion(completion, now);
         if completion.took >= self.timeout / BUSY_DIVISOR {
@@ -136,6 +147,7 @@ impl Policy {
         if !self.has_room_for(ticket) {
             return None;
         }
+
         self.queue.begin(ticket);
         Some(self.begin(ticket, now))
     }
@@ -147,12 +159,15 @@ impl Policy {
         if now >= self.busy_until {
             return BATCH_MAX;
         }
+
+        // The previous batch proves a speed, but only for a batch of a similar size.
         let previous_len = previous.count * DOCUMENT_LEN_MIN;
         let proven = self.window.len_at_speed(previous_len, previous.took);
         let len = proven.min(BACKGROUND_GROWTH_MAX * previous_len).max(self.window.len());
         (len / DOCUMENT_LEN_MIN).clamp(BACKGROUND_BATCH_MIN, BATCH_MAX)
     }
 
+    /// Returns whether the write fits into the window. One write always does, however large.
     const fn has_room_for(&self, ticket: Ticket) -> bool {
         self.load == 0 || self.load + ticket.size <= self.window.len()
     }

@@ -1,7 +1,8 @@
 //! [`Arriving`]: the versions of the peers' documents that the storage is writing.
 //!
 //! Under load, hedged requests and exchanges bring many documents a second time. Writing them again
-//! would take the time of a disk that has none to spare.
+//! would take the time of a disk that has none to spare. So a task *claims* the versions that it
+//! writes, and another task with the same versions waits until that claim ends.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -26,15 +27,17 @@ pub(super) struct Claim<'a> {
 }
 
 impl Arriving {
-    /// Takes those of `documents` whose versions no other task has claimed.
+    /// Moves those of `documents` whose versions no other task has claimed into a new claim.
+    /// Returns `None` if there are none.
     pub(super) fn claim(&self, documents: &mut Vec<(Key, Document)>) -> Option<Claim<'_>> {
-        let mut versions = lock(&self.versions);
-        let free = documents.extract_if(.., |(_, it)| !versions.contains(&it.version));
+        let mut claimed = lock(&self.versions);
+        let free = documents.extract_if(.., |(_, document)| !claimed.contains(&document.version));
         let documents = Vec::from_iter(free);
         if documents.is_empty() {
             return None;
         }
-        versions.extend(documents.iter().map(|(_, it)| it.version));
+
+        claimed.extend(documents.iter().map(|(_, document)| document.version));
         Some(Claim { arriving: self, documents })
     }
 
@@ -51,6 +54,7 @@ impl Drop for Claim<'_> {
             versions.remove(&document.version);
         }
         drop(versions);
+
         self.arriving.released.notify_waiters();
     }
 }

@@ -1,5 +1,10 @@
 //! [`Index`]: the keys and versions of one keyspace in memory, with a Merkle tree of hash sums for
 //! comparing replicas (PROTOCOL.md §6.4.1).
+//!
+//! An *entry* is a key with its version. It stands for a *document*, which has a value, or for a
+//! *tombstone*, the record of a delete. A *range* is an interval of key hashes, and splits into 16
+//! children. Its *sum* adds up the hashes of its entries. Two replicas with equal sums hold the
+//! same entries there, so they descend only into the ranges whose sums differ.
 
 mod tree;
 
@@ -32,11 +37,13 @@ pub(crate) struct Sum {
 
 impl Sum {
     const fn add(&mut self, checksum: u64) {
-        (self.sum, self.count) = (self.sum.wrapping_add(checksum), self.count + 1);
+        self.sum = self.sum.wrapping_add(checksum);
+        self.count += 1;
     }
 
     const fn subtract(&mut self, checksum: u64) {
-        (self.sum, self.count) = (self.sum.wrapping_sub(checksum), self.count - 1);
+        self.sum = self.sum.wrapping_sub(checksum);
+        self.count -= 1;
     }
 }
 
@@ -84,30 +91,32 @@ impl Index {
 
     /// Removes `key` if it has exactly `version`. Returns whether it was removed.
     pub(crate) fn purge(&mut self, key: &Key, version: Version) -> bool {
-        let is_it = self.version(key) == Some(version);
-        if is_it {
+        let has_version = self.version(key) == Some(version);
+        if has_version {
             self.replace((hash_of(key), key), None);
         }
-        is_it
+        has_version
     }
 
+    /// Replaces the entry of `key` by `new`, and keeps the sets of documents and tombstones in step
+    /// with the tree.
     fn replace(&mut self, (hash, key): (u64, &Key), new: Option<Entry>) {
-        let old = self.tree.replace(0, (hash, key), new.clone());
-        match &old {
-            Some(old) if old.is_tombstone => {
-                _ = self.tombstones.remove(&(old.version, key.clone()));
-            }
-            Some(_) if new.as_ref().is_none_or(|it| it.is_tombstone) => {
-                _ = self.documents.remove(key);
-            }
-            _ => {}
+        let has_document = new.as_ref().is_some_and(|new| !new.is_tombstone);
+        let new_tombstone = new.as_ref().filter(|new| new.is_tombstone).map(|new| new.version);
+        let old = self.tree.replace(0, (hash, key), new);
+
+        let had_document = old.as_ref().is_some_and(|old| !old.is_tombstone);
+        if had_document && !has_document {
+            self.documents.remove(key);
+        } else if has_document && !had_document {
+            self.documents.insert(key.clone());
         }
-        match new {
-            Some(new) if new.is_tombstone => _ = self.tombstones.insert((new.version, key.clone())),
-            Some(_) if old.is_none_or(|it| it.is_tombstone) => {
-                _ = self.documents.insert(key.clone());
-            }
-            _ => {}
+
+        if let Some(Entry { version, is_tombstone: true, .. }) = old {
+            self.tombstones.remove(&(version, key.clone()));
+        }
+        if let Some(version) = new_tombstone {
+            self.tombstones.insert((version, key.clone()));
         }
     }
 
@@ -152,6 +161,7 @@ impl Index {
             list.truncate(BATCH_MAX);
             return Contents::Listed(list);
         }
+
         Contents::Children(range.children().map(|child| self.sum(child).sum).collect())
     }
 
@@ -165,7 +175,10 @@ impl Index {
     /// order.
     pub(crate) fn keys(&self, range: Range, after: Option<&(u64, Key)>, max: usize) -> Vec<Entry> {
         let after = after.map(|(hash, key)| (*hash, key));
-        let entries = self.tree.between(after.map_or(0, |it| it.0).max(range.start), range.end());
+        let first_hash = after.map_or(0, |(hash, _)| hash).max(range.start);
+
+        // Several keys can have the hash of `after`, so the key is compared too.
+        let entries = self.tree.between(first_hash, range.end());
         let later = entries.filter(|(hash, entry)| Some((*hash, &entry.key)) > after);
         later.take(max).map(|(_, entry)| entry.clone()).collect()
     }

@@ -2,7 +2,7 @@
 //!
 //! A write gets its versions in a task of the node, which outlives its caller. A caller that has
 //! stopped waiting may have written the same key again. So its value is left out unless it has its
-//! version by then (PROTOCOL.md §6.2.6).
+//! version by then (PROTOCOL.md §6.2.6). Such a value is *cancelled*.
 
 use std::sync::Weak;
 
@@ -29,15 +29,19 @@ impl Batch {
     /// ascending order.
     pub(super) fn remove_cancelled(&mut self) -> Vec<usize> {
         let positions = 0..self.values.len();
-        let cancelled = Vec::from_iter(positions.filter(|at| self.callers.has_cancelled(*at)));
-        for at in cancelled.iter().rev() {
-            self.values.remove(*at);
+        let cancelled =
+            Vec::from_iter(positions.filter(|position| self.callers.has_cancelled(*position)));
+
+        // Removing from the back keeps the other positions valid.
+        for position in cancelled.iter().rev() {
+            self.values.remove(*position);
         }
         cancelled
     }
 }
 
 impl Callers {
+    /// Returns whether the caller of the value at `position` has stopped waiting.
     fn has_cancelled(&self, position: usize) -> bool {
         let caller = match self {
             Self::One(caller) => caller,

@@ -1,4 +1,8 @@
 //! [`Changing`]: the keys in which the storage may be ahead of the index.
+//!
+//! A write reaches the storage before the index. In between, the index cannot tell whether a cached
+//! document is outdated, so reads of that key skip the cache. Keys share a fixed number of
+//! counters, which needs no lock. A collision only sends a read to the storage.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -18,6 +22,7 @@ impl Changing {
         Self((0..COUNTERS).map(|_| AtomicU32::new(0)).collect())
     }
 
+    /// Counts the keys of `entries` as changing, until the result is dropped.
     pub(super) fn begin<T>(&self, entries: &[(Key, T)]) -> Change<'_> {
         let counters = Vec::from_iter(entries.iter().map(|(key, _)| self.counter(key)));
         for counter in &counters {
@@ -32,7 +37,8 @@ impl Changing {
     }
 
     fn counter(&self, key: &Key) -> &AtomicU32 {
-        &self.0[usize::try_from(hash_of(key) % u64::from(COUNTERS)).expect("it is small")]
+        let position = hash_of(key) % u64::from(COUNTERS);
+        &self.0[usize::try_from(position).expect("it is small")]
     }
 }
 

@@ -1,5 +1,11 @@
 //! Notices a storage that is hung or too slow, and ends the waits for it (PROTOCOL.md §6.1.5,
 //! §6.1.6).
+//!
+//! - A storage is *stuck* since the last time that a write completed, while other writes wait. It
+//!   is *stalled* once that has lasted too long. A long queue that moves is no stall.
+//! - A storage may complete several writes together. The time since the previous completion is
+//!   taken for their *transaction*.
+//! - A storage is *slow* if a write has taken `timeout`, most of it in one transaction.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -8,7 +14,7 @@ use std::time::Duration;
 use chinwag::protocol::time::Instant;
 use futures_lite::future::or;
 
-use super::Replica;
+use super::Disk;
 use super::queue::Completion;
 use crate::model::lock;
 use crate::storage::any::StorageError;
@@ -37,11 +43,14 @@ struct Waiting<'a> {
 }
 
 impl<'a> Waiting<'a> {
+    /// Lists a write that begins `now`.
     fn begin(all: &'a Mutex<Writes>, now: Instant) -> Self {
         let mut writes = lock(all);
         writes.latest += 1;
         let number = writes.latest;
         writes.waiting.push_back(number);
+
+        // These times only start with this write if no other waits.
         writes.stuck_since.get_or_insert(now);
         writes.stuck_count = writes.stuck_count.max(1);
         writes.first_since.get_or_insert(now);
@@ -54,8 +63,14 @@ impl<'a> Waiting<'a> {
         if writes.waiting.front() == Some(&self.number) {
             writes.first_since = Some(now);
         }
-        let transaction = now.since(writes.stuck_since.replace(now).unwrap_or(now)).min(took);
+
+        // The transaction began at the previous completion, and the writes that waited then may
+        // have shared it.
+        let stuck_since = writes.stuck_since.unwrap_or(now);
+        let transaction = now.since(stuck_since).min(took);
         let calls = u32::try_from(writes.stuck_count).unwrap_or(u32::MAX);
+
+        writes.stuck_since = Some(now);
         writes.stuck_count = writes.waiting.len() - 1;
         Completion { took, transaction, calls, keys }
     }
@@ -64,9 +79,10 @@ impl<'a> Waiting<'a> {
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         let mut writes = lock(self.all);
-        if let Ok(at) = writes.waiting.binary_search(&self.number) {
-            writes.waiting.remove(at);
+        if let Ok(position) = writes.waiting.binary_search(&self.number) {
+            writes.waiting.remove(position);
         }
+
         if writes.waiting.is_empty() {
             writes.stuck_since = None;
             writes.first_since = None;
@@ -74,13 +90,15 @@ impl Drop for Waiting<'_> {
     }
 }
 
-impl Replica {
+impl Disk {
     /// Awaits `write`, which is a call of the storage for `keys` keys, and records its progress.
-    pub(super) async fn tracked<T>(&self, keys: usize, write: impl Future<Output = T>) -> T {
+    pub(crate) async fn tracked<T>(&self, keys: usize, write: impl Future<Output = T>) -> T {
         let runtime = self.runtime();
         let began = runtime.now().mono;
         let waiting = Waiting::begin(&self.writes, began);
+
         let result = write.await;
+
         let now = runtime.now().mono;
         let completion = waiting.complete(keys, now.since(began), now);
         self.queue.note_completion(completion, now);
@@ -88,10 +106,14 @@ impl Replica {
         result
     }
 
+    /// Decides from a completed write whether the storage is slow. The limit for leaving that state
+    /// is lower than the one for entering it, so a write between the two changes nothing.
     fn note_speed(&self, Completion { took, transaction, .. }: Completion) {
         // With the default timeout, this forgives a transaction with two syncs of 1.5 s.
-        let transaction_max = self.config.timeout / 4 * 3;
-        let is_slow = took >= self.config.timeout && transaction >= transaction_max;
+        let transaction_max = self.timeout / 4 * 3;
+        // A write that is late only because of a long queue has a short transaction.
+        let is_slow = took >= self.timeout && transaction >= transaction_max;
+
         let mut writes = lock(&self.writes);
         if took < transaction_max {
             writes.are_slow = false;
@@ -103,18 +125,31 @@ impl Replica {
         }
     }
 
-    pub(super) fn is_storage_slow(&self) -> bool {
+    pub(crate) fn is_slow(&self) -> bool {
         lock(&self.writes).are_slow
     }
 
-    pub(super) fn is_storage_idle(&self) -> bool {
+    /// Returns whether no write waits for the storage.
+    pub(crate) fn is_idle(&self) -> bool {
         lock(&self.writes).waiting.is_empty()
     }
 
+    /// Logs, counts and reports a failure if the storage has been stuck for `time`. Returns whether
+    /// it has.
+    pub(crate) fn fail_if_stalled(&self, time: Duration) -> bool {
+        let Some(error) = self.stall(time) else { return false };
+
+        let local = self.me;
+        tracing::warn!(target: "chinwag::store", %local, "{error}");
+        lock(&self.counters).storage_errors += 1;
+        self.note_failure(&error);
+        true
+    }
+
     /// Returns an error if writes have waited for `time`, and none has completed meanwhile.
-    pub(super) fn stall(&self, time: Duration) -> Option<StorageError> {
-        let since = lock(&self.writes).stuck_since?;
-        let is_stalled = self.runtime().now().mono.since(since) >= time;
+    fn stall(&self, time: Duration) -> Option<StorageError> {
+        let stuck_since = lock(&self.writes).stuck_since?;
+        let is_stalled = self.runtime().now().mono.since(stuck_since) >= time;
         is_stalled.then(|| StorageError::new(Hung::Writes(time)))
     }
 
@@ -125,46 +160,37 @@ impl Replica {
         &self,
         work: impl Future<Output = T>,
     ) -> Result<T, StorageError> {
-        let timeout = self.config.timeout;
-        if let Some(error) = self.stall(timeout) {
+        if let Some(error) = self.stall(self.timeout) {
             return Err(error);
         }
-        let stalled = async {
-            let runtime = self.runtime();
-            let began = runtime.now().mono;
-            loop {
-                if let Some(error) = self.stall(timeout) {
-                    return Err(error);
-                }
-                let now = runtime.now().mono;
-                let Writes { stuck_since, first_since, .. } = *lock(&self.writes);
-                // A storage can hang in one write while it completes later ones.
-                let blocked_since = first_since.unwrap_or(now).max(began);
-                if first_since.is_some() && now.since(blocked_since) >= timeout {
-                    return Err(StorageError::new(Hung::TooLate));
-                }
-                runtime.sleep_until(stuck_since.unwrap_or(now).min(blocked_since) + timeout).await;
-                if runtime.has_ended() {
-                    return std::future::pending().await;
-                }
-            }
-        };
-        or(async { Ok(work.await) }, stalled).await
+        or(async { Ok(work.await) }, self.fail_once_stalled()).await
     }
 
-    /// Awaits one of the reads for a message. A replica that catches up uses one peer at a time, so
-    /// it must not wait for a hung disk as long as it would for a slow link. A read that is late
-    /// goes on if the storage still takes a write.
-    pub(crate) async fn read_part<T>(
-        &self,
-        read: impl Future<Output = Result<T, StorageError>>,
-    ) -> Result<T, StorageError> {
-        let hung = async {
-            self.runtime().sleep(self.config.timeout).await;
-            Box::pin(self.unless_stalled(self.probe_storage())).await??;
-            std::future::pending().await
-        };
-        or(read, hung).await
+    /// Fails once the storage has been stuck for `timeout`, or once its oldest write has kept the
+    /// caller waiting that long. Never succeeds.
+    async fn fail_once_stalled<T>(&self) -> Result<T, StorageError> {
+        let runtime = self.runtime();
+        let began = runtime.now().mono;
+        loop {
+            if let Some(error) = self.stall(self.timeout) {
+                return Err(error);
+            }
+
+            // A storage can hang in one write while it completes later ones.
+            let now = runtime.now().mono;
+            let Writes { stuck_since, first_since, .. } = *lock(&self.writes);
+            let blocked_since = first_since.unwrap_or(now).max(began);
+            if first_since.is_some() && now.since(blocked_since) >= self.timeout {
+                return Err(StorageError::new(Hung::TooLate));
+            }
+
+            let next_check = stuck_since.unwrap_or(now).min(blocked_since) + self.timeout;
+            runtime.sleep_until(next_check).await;
+            // An ended runtime has no timers. Each sleep would return at once, and this loop spin.
+            if runtime.has_ended() {
+                return std::future::pending().await;
+            }
+        }
     }
 
     /// Awaits `read` of the storage for at most `timeout`. A longer read is a failure of the
@@ -176,7 +202,7 @@ impl Replica {
     ) -> Result<T, StorageError> {
         let too_late = async {
             self.runtime().sleep(timeout).await;
-            self.counted(Err(StorageError::new(Hung::TooLate)))
+            self.note_result(Err(StorageError::new(Hung::TooLate)))
         };
         or(read, too_late).await
     }

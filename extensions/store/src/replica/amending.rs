@@ -1,0 +1,129 @@
+//! Changes the replica's saved [`State`], and logs the changes that matter to an operator.
+//!
+//! - To *amend* the state is to change a copy, save it, and only then show it to other tasks.
+//! - The *roster* is the numbered list of voters. Its *origin* names the chain of rosters that it
+//!   belongs to, and changes only if a roster is made without a majority of the previous one.
+//! - A *keeper* is a replica for which purges wait. A *new* replica becomes one by beginning its
+//!   first *term*, a numbered period in which it takes writes.
+//! - The *ledger* is a replica's record of the other replicas and of past purges. A peer's ledger
+//!   arrives as a *statement*, together with its *badge*: its phase, storage id and roster id.
+//! - The *census* is the state together with the live replicas. A *review* brings the state's
+//!   records of live, absent and removed replicas up to date with it.
+
+use std::sync::Arc;
+
+use chinwag::{Headers, NodeId, Status};
+
+use super::{Failure, Replica, members};
+use crate::roster::Roster;
+use crate::roster::badge::Badge;
+use crate::roster::claims::Bounds;
+use crate::roster::ledger::{ArchivedLedgerClaim, HEADER, Statement};
+use crate::roster::state::State;
+
+impl Replica {
+    /// Applies `change` to a copy of the state, saves the copy, and returns the result of `change`.
+    /// Other tasks see the new state only once it is durable.
+    pub(crate) async fn amend<T>(
+        &self,
+        change: impl FnOnce(&mut State) -> T + Send,
+    ) -> Result<T, Failure> {
+        let mut amendment = self.standing.begin_amendment().await;
+        let result = change(&mut amendment.after);
+        if amendment.after == *amendment.before {
+            return Ok(result);
+        }
+
+        amendment.save().await?;
+        self.log_changes(&amendment.before, &amendment.after);
+        amendment.publish();
+        Ok(result)
+    }
+
+    /// Logs a new roster, a roster that may lack writes, and the end of joining.
+    fn log_changes(&self, before: &State, after: &State) {
+        let local = self.me;
+        let roster = after.roster();
+
+        if roster.id() != before.roster().id() {
+            let number = roster.id().number;
+            tracing::info!(target: "chinwag::store", %local, number, "the voters are {roster}");
+        }
+        if before.roster().exists() && roster.id().origin != before.roster().id().origin {
+            tracing::warn!(
+                target: "chinwag::store",
+                %local,
+                "this roster was made without a majority of the last one: writes that only the \
+                 missing replicas hold are lost until they return",
+            );
+        }
+        if before.join.is_joining && !after.join.is_joining {
+            let (documents, _) = self.documents.held();
+            tracing::info!(target: "chinwag::store", %local, documents, "this replica votes");
+        }
+    }
+
+    /// Applies `change` to the state, reviews the result, and saves both together.
+    pub(crate) async fn review_after(
+        &self,
+        change: impl FnOnce(&mut State) + Send,
+    ) -> Result<(), Failure> {
+        let reviewed = self.amend(|state| {
+            change(state);
+
+            let Ok(node) = self.node() else { return };
+            let wall = node.now().wall;
+            let leavers = members::leavers(&node);
+            *state =
+                self.standing.census_of(&node, state, |census| census.reviewed(wall, &leavers));
+        });
+        reviewed.await
+    }
+
+    /// Adopts a roster if it is newer than the saved one (PROTOCOL.md §6.8.1).
+    pub(crate) async fn adopt(&self, roster: &Roster) -> Result<(), Failure> {
+        if roster.id() <= self.standing.state().roster().id() {
+            return Ok(());
+        }
+        self.review_after(|state| state.handle_roster(roster)).await
+    }
+
+    /// Saves the first term of a new replica, which is about to take a write or to vote. Does
+    /// nothing for any other replica (PROTOCOL.md §6.10.1).
+    pub(crate) async fn become_keeper(&self) -> Result<(), Failure> {
+        if self.standing.is_new() {
+            let wall = self.node()?.now().wall;
+            // The future is boxed, because it is rare and would enlarge that of every write.
+            Box::pin(self.amend(|state| state.begin_first_term(wall))).await?;
+        }
+        Ok(())
+    }
+
+    /// Validates the ledger that `peer` has sent, records it with the peer's clock reading, and
+    /// updates the saved state from it. Returns the validated ledger and the peer's badge.
+    pub(crate) async fn handle_ledger(
+        &self,
+        peer: NodeId,
+        claim: &ArchivedLedgerClaim,
+        headers: &Headers,
+    ) -> Result<(Arc<Statement>, Badge), Status> {
+        // Record the clock before validating: if the local clock is wrong, validation may fail, and
+        // this reading reveals the cause.
+        let now = self.node()?.now();
+        self.standing.note_clock(peer, now.mono, claim.wall.reading());
+
+        let statement = self.checked(claim.check(&Bounds::at(now.wall), headers.get(HEADER)))?;
+        let statement = Arc::new(statement);
+        let badge = self.checked(Badge::of(headers))?;
+        self.standing.drop_clocks_of_absent_peers();
+        self.standing.hear(peer, badge, Some(statement.clone()))?;
+
+        let informed = self.review_after(|state| {
+            let Ok(node) = self.node() else { return };
+            *state =
+                self.standing.census_of(&node, state, |census| census.informed(peer, &statement));
+        });
+        informed.await?;
+        Ok((statement, badge))
+    }
+}

@@ -1,0 +1,363 @@
+//! [`Documents`]: the replica's knowledge of the documents in its storage.
+//!
+//! - A *keyspace* is a named set of keys. Its *shelf* is its state in memory, above all its
+//!   *index*: the version of each key, and hash sums by which replicas compare themselves.
+//! - A *tombstone* is the record of a delete. *Purging* removes it.
+//! - An index is *doubtful* if a write has failed, and may have taken effect all the same.
+//! - A *watcher* is a user's subscription to the changes of the keys with some prefix.
+//!
+//! # Invariants
+//!
+//! - A change reaches the storage first, and then the index. The two differ only in the keys that
+//!   are `changing`, or if the index is doubtful. A doubtful index is rebuilt before the next write
+//!   (PROTOCOL.md §6.1.3).
+//! - Only a [`Storing`](storing::Storing) adds documents, and only a
+//!   [`Removing`](removing::Removing) removes them. The two exclude each other. So a peer's message
+//!   is either stored before a purge, or checked against that purge (§6.5.2).
+//! - The watchers learn of each change of an index before that index is unlocked.
+//! - A cached document is used only if the index has exactly its version (§6.1.8).
+//!
+//! # Order of locks
+//!
+//! 1. `room`, and then `gate`. Both are held across `await`s, unlike all others.
+//! 2. `shelves`
+//! 3. `watchers`
+//! 4. the pending keys of one watcher
+//!
+//! No other lock is taken while `cache` or `arriving` is held. The disk is never called under the
+//! locks 2 to 4.
+
+mod arriving;
+pub(crate) mod batch;
+mod cache;
+mod changing;
+mod gate;
+pub(crate) mod index;
+mod removing;
+mod shelf;
+pub(super) mod storing;
+pub(crate) mod watchers;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use chinwag::{Clock, Node, NodeId, Timestamp};
+use futures_util::future::BoxFuture;
+use tokio::sync::{RwLock, Semaphore};
+
+use super::disk::Disk;
+use super::error::Failure;
+use super::wire::Ticket;
+use crate::model::document::{Document, Entry, Version};
+use crate::model::key::Key;
+use crate::model::limits::{BATCH_MAX, TAKEN_LEN_MAX};
+use crate::model::lock;
+use crate::model::range::{Range, hash_of};
+use crate::storage::any::StorageError;
+
+use arriving::Arriving;
+use cache::ReadCache;
+use changing::Changing;
+use gate::Gate;
+use index::{Contents, Index};
+use shelf::Shelf;
+use watchers::{Interest, Turn, Watchers, Watching};
+
+/// The indexes of all keyspaces, and everything that must change together with them.
+pub(crate) struct Documents {
+    me: NodeId,
+    disk: Arc<Disk>,
+    /// The node's causal clock, which stamps local writes.
+    clock: Clock,
+    shelves: Mutex<BTreeMap<String, Shelf>>,
+    cache: Mutex<ReadCache>,
+    /// Whether the settings give the cache any memory.
+    has_cache: bool,
+    changing: Changing,
+    arriving: Arriving,
+    watchers: Watchers,
+    /// The lock that orders writes and purges. Storing holds it for reading, and removing holds it
+    /// for writing.
+    gate: RwLock<Gate>,
+    /// A copy of the gate's purge counter, which can be read without locking the gate.
+    purges: AtomicU64,
+    /// The memory limit for documents that are being written to the storage: one permit per byte.
+    room: Arc<Semaphore>,
+}
+
+impl Documents {
+    /// Creates the part without any keyspace. The purge counter starts at `purges`.
+    pub(super) fn new(node: &Node, disk: Arc<Disk>, cache_len: usize, purges: u64) -> Self {
+        Self {
+            me: node.id(),
+            disk,
+            clock: node.clock(),
+            shelves: Mutex::default(),
+            cache: Mutex::new(ReadCache::new(cache_len)),
+            has_cache: cache_len > 0,
+            changing: Changing::new(),
+            arriving: Arriving::default(),
+            watchers: Watchers::default(),
+            gate: RwLock::new(Gate::new(purges)),
+            purges: AtomicU64::new(purges),
+            room: Arc::new(Semaphore::new(TAKEN_LEN_MAX)),
+        }
+    }
+
+    /// Builds the indexes of `keyspaces` from the storage. Returns the greatest stamp that this
+    /// replica has written in any of them.
+    pub(super) async fn load(&self, keyspaces: Vec<String>) -> Result<Timestamp, StorageError> {
+        let mut latest_write = Timestamp::default();
+        for keyspace in keyspaces {
+            let (index, latest_here) = self.read_index(&keyspace).await?;
+            lock(&self.shelves).insert(keyspace, Shelf::of(index));
+            latest_write = latest_write.max(latest_here);
+        }
+        Ok(latest_write)
+    }
+
+    /// Returns the index of `keyspace`, and the greatest stamp that this replica has written in it.
+    async fn read_index(&self, keyspace: &str) -> Result<(Index, Timestamp), StorageError> {
+        let mut index = Index::default();
+        let mut latest_write = Timestamp::default();
+        let mut after = None;
+        loop {
+            let entries = self.disk.scan(keyspace, after, BATCH_MAX).await?;
+            let is_last_page = entries.len() < BATCH_MAX;
+            after = entries.last().map(|entry| entry.key.clone());
+
+            for entry in entries {
+                if entry.version.node == self.me {
+                    latest_write = latest_write.max(entry.version.stamp);
+                }
+                index.put(entry);
+            }
+            if is_last_page {
+                return Ok((index, latest_write));
+            }
+        }
+    }
+
+    /// Rebuilds the index of `keyspace` from the storage if it is doubtful (PROTOCOL.md §6.1.3).
+    pub(crate) async fn rebuild_if_doubtful(&self, keyspace: &str) -> Result<(), StorageError> {
+        if !self.is_doubtful(keyspace) {
+            return Ok(());
+        }
+
+        let _gate = self.gate.write().await;
+        // Another task may have rebuilt the index while this one waited for the gate.
+        if !self.is_doubtful(keyspace) {
+            return Ok(());
+        }
+
+        // Writes wait for the rebuild, so it counts as one long write.
+        let (index, _) = self.disk.tracked(0, self.read_index(keyspace)).await?;
+        self.change_shelf(keyspace, |shelf, watching| {
+            watching.replace(&mut shelf.index, index);
+            shelf.is_doubtful = false;
+            shelf.was_rebuilt = true;
+        });
+        Ok(())
+    }
+
+    fn is_doubtful(&self, keyspace: &str) -> bool {
+        lock(&self.shelves).get(keyspace).is_some_and(|shelf| shelf.is_doubtful)
+    }
+
+    /// Makes the index doubtful, unless the write surely had no effect. Otherwise a replica with a
+    /// full disk would read all its keys again for each write of a peer.
+    fn note_failed_write(&self, keyspace: &str, error: &StorageError) {
+        if !error.is_refusal() {
+            self.shelf(keyspace, |shelf| shelf.is_doubtful = true);
+        }
+    }
+
+    /// Calls `act` with the shelf of `keyspace`, which is created if it is missing. Changes of the
+    /// index must use [`Self::change_shelf`] instead.
+    fn shelf<T>(&self, keyspace: &str, act: impl FnOnce(&mut Shelf) -> T) -> T {
+        act(lock(&self.shelves).entry(keyspace.to_owned()).or_default())
+    }
+
+    /// Runs `change` on the shelf of `keyspace`. After unlocking, wakes the keyspace's watchers
+    /// that have changed keys pending.
+    fn change_shelf<T>(
+        &self,
+        keyspace: &str,
+        change: impl FnOnce(&mut Shelf, &mut Watching<'_>) -> T,
+    ) -> T {
+        let (result, to_wake) = self.shelf(keyspace, |shelf| {
+            self.watchers.record(keyspace, |watching| change(shelf, watching))
+        });
+
+        for interest in &to_wake {
+            interest.waker.notify_one();
+        }
+        result
+    }
+
+    /// Calls `look` with the index of `keyspace`, or with an empty index if the keyspace is
+    /// unknown.
+    pub(crate) fn index<T>(&self, keyspace: &str, look: impl FnOnce(&Index) -> T) -> T {
+        match lock(&self.shelves).get(keyspace) {
+            Some(shelf) => look(&shelf.index),
+            None => look(&Index::default()),
+        }
+    }
+
+    /// Returns the root hash of each non-empty keyspace, by name. Peers compare the hashes to find
+    /// differences.
+    pub(crate) fn roots(&self) -> BTreeMap<String, u64> {
+        let shelves = lock(&self.shelves);
+        let used = shelves.iter().filter(|(_, shelf)| !shelf.index.is_empty());
+        used.map(|(name, shelf)| (name.clone(), shelf.index.sum(Range::ALL).sum)).collect()
+    }
+
+    /// Describes the hash range `range` for a peer whose sum of it differs.
+    pub(crate) fn contents(&self, keyspace: &str, range: Range) -> Contents {
+        self.index(keyspace, |index| index.contents(range))
+    }
+
+    /// Returns up to `max` index entries in the hash range `range` that follow the key `after`, in
+    /// hash order.
+    pub(crate) fn keys(
+        &self,
+        keyspace: &str,
+        range: Range,
+        after: Option<&Key>,
+        max: usize,
+    ) -> Vec<Entry> {
+        let after = after.map(|key| (hash_of(key), key.clone()));
+        self.index(keyspace, |index| index.keys(range, after.as_ref(), max))
+    }
+
+    /// Returns the tombstones of `keyspace` up to the stamp `last`, oldest first, in batches. The
+    /// index is locked only while a batch is read.
+    pub(crate) fn tombstones(
+        &self,
+        keyspace: &str,
+        last: Timestamp,
+    ) -> impl Iterator<Item = Vec<(Key, Version)>> {
+        let mut after = None;
+        std::iter::from_fn(move || {
+            let batch: Vec<_> = self.index(keyspace, |index| {
+                let remaining = index.tombstones_after(after.clone());
+                let due = remaining.take_while(|(version, _)| version.stamp <= last);
+                due.take(BATCH_MAX).map(|(version, key)| (key.clone(), *version)).collect()
+            });
+
+            let (key, version) = batch.last()?.clone();
+            after = Some((version, key));
+            Some(batch)
+        })
+    }
+
+    /// Returns the number of documents and the number of tombstones, over all keyspaces.
+    pub(crate) fn held(&self) -> (usize, usize) {
+        let mut documents = 0;
+        let mut tombstones = 0;
+        for shelf in lock(&self.shelves).values() {
+            documents += shelf.index.documents();
+            tombstones += shelf.index.tombstones();
+        }
+        (documents, tombstones)
+    }
+
+    /// Returns whether all keyspaces are known to be empty, with no local write in progress.
+    pub(crate) fn is_empty(&self) -> bool {
+        lock(&self.shelves).values().all(Shelf::is_empty)
+    }
+
+    /// Returns the names of the keyspaces, sorted.
+    pub(crate) fn keyspaces(&self) -> Vec<String> {
+        lock(&self.shelves).keys().cloned().collect()
+    }
+
+    /// Returns the current ticket (purge counter). Taken before a request is sent, it proves that
+    /// the reply's documents were read after all purges so far (PROTOCOL.md §6.5.2).
+    pub(crate) fn ticket(&self) -> Result<Ticket, Failure> {
+        let purges = self.purges.load(Ordering::Acquire);
+        Ok(Ticket { epoch: self.disk.node()?.epoch().get(), purges })
+    }
+
+    /// Reads the documents of `keys` from the cache, or else from the storage within `timeout`.
+    pub(crate) async fn get_cached(
+        &self,
+        keyspace: &Arc<str>,
+        keys: Vec<Key>,
+        timeout: Duration,
+    ) -> Result<Vec<Option<Document>>, StorageError> {
+        // A storage that never waits is as fast as the cache.
+        if !self.has_cache || !self.disk.has_waited() {
+            return self.get_boxed(keyspace, keys, timeout).await;
+        }
+        if let Some(documents) = self.cached(keyspace, &keys) {
+            return Ok(documents);
+        }
+
+        let documents = self.get_boxed(keyspace, keys.clone(), timeout).await?;
+        for (key, document) in keys.into_iter().zip(&documents) {
+            if let Some(document) = document {
+                lock(&self.cache).insert(keyspace, key, document);
+            }
+        }
+        Ok(documents)
+    }
+
+    /// Reads from the storage. The box keeps this code out of each crate that awaits a get.
+    #[inline(never)]
+    fn get_boxed<'a>(
+        &'a self,
+        keyspace: &'a str,
+        keys: Vec<Key>,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Vec<Option<Document>>, StorageError>> {
+        Box::pin(self.disk.read_within(timeout, self.disk.get(keyspace, keys)))
+    }
+
+    /// Returns the documents of `keys`, if the cache has the current version of each.
+    fn cached(&self, keyspace: &str, keys: &[Key]) -> Option<Vec<Option<Document>>> {
+        // The cache must not hide a failed storage from the user.
+        if self.disk.failure().is_some() {
+            return None;
+        }
+        // A scan may already have shown the result of a write that the index lacks.
+        if keys.iter().any(|key| self.changing.may_have(key)) {
+            return None;
+        }
+
+        let documents = lock(&self.cache).get_all(keyspace, keys)?;
+
+        // Writes never touch the cache, so only the index can tell whether a document is outdated.
+        let shelves = lock(&self.shelves);
+        let shelf = shelves.get(keyspace)?;
+        let mut pairs = keys.iter().zip(&documents);
+        if shelf.is_doubtful || !pairs.all(|(key, document)| shelf.is_current(key, document)) {
+            return None;
+        }
+        Some(documents.into_iter().map(Some).collect())
+    }
+
+    /// Frees the cache of a closed store, and keeps reads that still run from filling it again.
+    pub(super) fn disable_cache(&self) {
+        *lock(&self.cache) = ReadCache::new(0);
+    }
+
+    /// Subscribes to the keys of `keyspace` that start with `prefix`. Dropping the result ends the
+    /// subscription.
+    pub(crate) fn watch(&self, keyspace: Arc<str>, prefix: &[u8]) -> Arc<Interest> {
+        // The index stays locked, so no change is missed between listing the keys and subscribing.
+        self.index(&keyspace.clone(), |index| self.watchers.subscribe(keyspace, prefix, index))
+    }
+
+    /// Removes and returns the next key to deliver to a watcher, or `None` if no key is pending.
+    pub(crate) fn next_turn(&self, interest: &Interest) -> Option<Turn> {
+        self.index(&interest.keyspace, |index| interest.next_turn(index))
+    }
+
+    /// Wakes all watchers, so that they notice that the store is closed.
+    pub(super) fn wake_watchers(&self) {
+        self.watchers.wake_all();
+    }
+}

@@ -1,0 +1,216 @@
+//! [`Storing`]: the right to add documents to one keyspace, during which nothing is purged.
+//!
+//! - The *gate* is the lock that orders writes against purges. It also knows which messages are
+//!   *stale*: read by their sender before it agreed to a purge. Such a sender gets a *ticket*, with
+//!   which it sends the documents again.
+//! - A keyspace's *shelf* has its index. The index is *doubtful* if a write has failed, and may
+//!   have taken effect all the same.
+//! - A local write *reserves* its versions until it is stored, so that the key's next write gets a
+//!   greater one. The *floor* is the stamp up to which tombstones may have been purged.
+//! - *Room* is a share of the memory for documents that wait for the storage.
+
+use chinwag::protocol::time::WallTime;
+use chinwag::{Bytes, NodeId, Timestamp};
+use tokio::sync::{OwnedSemaphorePermit, RwLockReadGuard};
+
+use super::Documents;
+use super::batch::Batch;
+use super::gate::Gate;
+use super::shelf::Shelf;
+use crate::model::document::{Document, Version};
+use crate::model::key::Key;
+use crate::model::limits::{CLOCK_APART_MAX, DOCUMENT_LEN_MIN, KEYSPACES_MAX, TAKEN_LEN_MAX};
+use crate::model::lock;
+use crate::replica::error::Failure;
+use crate::replica::wire::{Freshness, Ticket};
+use crate::roster::claims::later;
+use crate::storage::any::StorageError;
+
+/// A guard that holds the gate for reading. Many writes may hold one at once.
+pub(crate) struct Storing<'a> {
+    documents: &'a Documents,
+    keyspace: &'a str,
+    gate: RwLockReadGuard<'a, Gate>,
+}
+
+/// Documents with their keys.
+type Keyed = Vec<(Key, Document)>;
+
+/// Returns the bytes of room that keys and their values need. The result is capped at
+/// `TAKEN_LEN_MAX`, so that even the largest batch fits when it is alone.
+pub(crate) fn room_for<'a>(values: impl Iterator<Item = (&'a Key, Option<&'a Bytes>)>) -> u32 {
+    let mut total = 0;
+    for (key, value) in values {
+        let len = size_of::<(Key, Document)>() + key.as_bytes().len() + value.map_or(0, Bytes::len);
+        total += len.max(DOCUMENT_LEN_MIN);
+    }
+    u32::try_from(total.min(TAKEN_LEN_MAX)).unwrap_or(u32::MAX)
+}
+
+impl Documents {
+    /// Reserves `len` bytes of room if they are free now.
+    pub(crate) fn try_reserve_room(&self, len: u32) -> Option<OwnedSemaphorePermit> {
+        self.room.clone().try_acquire_many_owned(len).ok()
+    }
+
+    /// Waits until `len` bytes of room are free, and reserves them.
+    pub(crate) async fn reserve_room(&self, len: u32) -> Result<OwnedSemaphorePermit, Failure> {
+        self.room.clone().acquire_many_owned(len).await.map_err(|_| Failure::Closed)
+    }
+
+    /// Locks the gate for reading, which blocks purges. First rebuilds the index of `keyspace` if
+    /// it is doubtful.
+    pub(crate) async fn begin_storing<'a>(
+        &'a self,
+        keyspace: &'a str,
+    ) -> Result<Storing<'a>, StorageError> {
+        loop {
+            self.rebuild_if_doubtful(keyspace).await?;
+
+            // Another write may fail while this one waits for the gate.
+            let gate = self.gate.read().await;
+            if !self.is_doubtful(keyspace) {
+                return Ok(Storing { documents: self, keyspace, gate });
+            }
+        }
+    }
+
+    /// Returns the lowest stamp for a new local write, when the wall clock reads `wall`.
+    fn stamp_at(&self, wall: WallTime) -> Timestamp {
+        // The causal clock never runs backwards. If the wall clock jumped far ahead and back, that
+        // clock stays ahead until a restart, so use the wall clock instead (PROTOCOL.md §6.2.5).
+        let causal = self.clock.now();
+        if causal > later(wall, CLOCK_APART_MAX) { Timestamp::at(wall) } else { causal }
+    }
+}
+
+impl Storing<'_> {
+    /// Returns the ticket to refuse a message of `sender` with, if that message is stale. `epoch`
+    /// is that of the local node (PROTOCOL.md §6.5.2).
+    pub(crate) fn ticket_if_stale(
+        &self,
+        sender: NodeId,
+        origin: &Freshness,
+        epoch: u64,
+    ) -> Option<Ticket> {
+        if self.gate.admits(sender, origin, epoch) {
+            return None;
+        }
+        Some(Ticket { epoch, purges: self.gate.purges() })
+    }
+
+    /// Creates the keyspace's shelf if it is missing. At `KEYSPACES_MAX`, evicts the empty
+    /// keyspaces first, and returns `false` if none was empty.
+    pub(crate) fn ensure_keyspace(&self) -> bool {
+        let mut shelves = lock(&self.documents.shelves);
+        if shelves.contains_key(self.keyspace) {
+            return true;
+        }
+
+        if shelves.len() >= KEYSPACES_MAX {
+            shelves.retain(|_, shelf| !shelf.is_empty());
+        }
+        if shelves.len() >= KEYSPACES_MAX {
+            return false;
+        }
+
+        shelves.insert(self.keyspace.to_owned(), Shelf::default());
+        true
+    }
+
+    /// Returns the version of the key's document or tombstone, or `None` if the key is absent.
+    pub(crate) fn version(&self, key: &Key) -> Option<Version> {
+        self.documents.index(self.keyspace, |index| index.version(key))
+    }
+
+    /// Returns the number of `documents` of whose keys the replica holds a newer version.
+    pub(crate) fn count_superseded(&self, documents: &[(Key, Document)]) -> usize {
+        self.documents.index(self.keyspace, |index| {
+            let superseded =
+                documents.iter().filter(|(key, sent)| index.version(key) > Some(sent.version));
+            superseded.count()
+        })
+    }
+
+    /// Reserves a version for each value of `batch` whose caller still waits (PROTOCOL.md §6.2.2,
+    /// §6.2.6). Returns the documents, and the positions of the values that were left out. Returns
+    /// `None` and reserves nothing if a key already has the greatest possible stamp.
+    pub(crate) fn reserve_versions(
+        &self,
+        mut batch: Batch,
+        wall: WallTime,
+        floor: Timestamp,
+    ) -> Option<(Keyed, Vec<usize>)> {
+        // One lock covers both steps. So a write that begins after a caller has stopped waiting
+        // finds that caller's version reserved, or the caller's value is left out.
+        self.documents.shelf(self.keyspace, |shelf| {
+            let cancelled = batch.remove_cancelled();
+
+            let mut documents = Vec::with_capacity(batch.values.len());
+            for (key, value) in batch.values {
+                let now = self.documents.stamp_at(wall);
+                let Some(version) = shelf.reserve(&key, now, floor, self.documents.me) else {
+                    shelf.release_all(&documents);
+                    return None;
+                };
+                documents.push((key, Document { version, value }));
+            }
+            Some((documents, cancelled))
+        })
+    }
+
+    /// Ends the reservations of `documents`, once they are stored or have failed.
+    pub(crate) fn release_versions(&self, documents: &[(Key, Document)]) {
+        self.documents.shelf(self.keyspace, |shelf| shelf.release_all(documents));
+    }
+
+    /// Stores those of a peer's `documents` that the replica lacks. If another task is storing one
+    /// of them, waits for that task instead (PROTOCOL.md §6.1.7).
+    pub(crate) async fn store_missing(&self, mut documents: Keyed) -> Result<(), StorageError> {
+        // A rebuilt index may list documents that are not durable, so none can be skipped.
+        if self.documents.shelf(self.keyspace, |shelf| shelf.was_rebuilt) {
+            return self.store(&documents).await;
+        }
+
+        while !documents.is_empty() {
+            let claim_ended = self.documents.arriving.released();
+            self.documents.index(self.keyspace, |index| {
+                documents.retain(|(key, sent)| index.version(key) < Some(sent.version));
+            });
+
+            if let Some(claim) = self.documents.arriving.claim(&mut documents) {
+                let load = TAKEN_LEN_MAX - self.documents.room.available_permits();
+                let began = self.documents.disk.runtime().now().mono;
+                self.store(&claim.documents).await?;
+                self.documents.disk.queue.note_write_of_peer(load, began);
+            } else if !documents.is_empty() {
+                // Other tasks are storing the rest. They may fail, so the index is checked again.
+                claim_ended.await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Merges `documents` into the storage, then into the index. A storage error can make the index
+    /// doubtful.
+    pub(crate) async fn store(&self, documents: &[(Key, Document)]) -> Result<(), StorageError> {
+        let disk = &self.documents.disk;
+        // Closing the store waits for this handle, and so for the update of the index.
+        let storage = disk.storage()?;
+        let _change = self.documents.changing.begin(documents);
+
+        let merge = storage.merge(self.keyspace.to_owned(), documents.to_vec());
+        if let Err(error) = disk.note_result(disk.tracked(documents.len(), merge).await) {
+            self.documents.note_failed_write(self.keyspace, &error);
+            return Err(error);
+        }
+
+        self.documents.change_shelf(self.keyspace, |shelf, watching| {
+            for (key, document) in documents {
+                let entry = document.entry(key.clone());
+                watching.change(&mut shelf.index, key, |index| index.put(entry));
+            }
+        });
+        Ok(())
+    }
+}

@@ -1,0 +1,76 @@
+//! [`Amendment`]: one change of the saved state, from the first copy until other tasks see it.
+//!
+//! The state is stored in four *marks*, which are named records of the storage: the keepers, the
+//! ledger, the roster with its ballots, and the progress of joining. Each is saved on its own, so a
+//! crash can come between two of them. [`State`] explains why their order makes that safe.
+//!
+//! The *floor* is the stamp up to which tombstones may have been purged. The ledger has it, and the
+//! keepers' mark has a copy, which shows whether an earlier release has purged since.
+
+use std::sync::Arc;
+
+use tokio::sync::MutexGuard;
+
+use super::Standing;
+use crate::model::lock;
+use crate::roster::state::{self, State};
+use crate::roster::{join, keeping, ledger};
+use crate::storage::any::StorageError;
+
+/// A copy of the state, with the lock that excludes other changes. The owner changes `after`, and
+/// then calls [`Self::save`] and [`Self::publish`]. Dropping it leaves the state in memory as it
+/// is.
+pub(crate) struct Amendment<'a> {
+    standing: &'a Standing,
+    pub(crate) before: Arc<State>,
+    pub(crate) after: State,
+    /// Whether the stored marks may differ from `before`, because a save has not finished.
+    are_marks_unsure: MutexGuard<'a, bool>,
+}
+
+impl Standing {
+    /// Waits until no other task changes the state, and copies it.
+    pub(crate) async fn begin_amendment(&self) -> Amendment<'_> {
+        let are_marks_unsure = self.saving.lock().await;
+        let before = self.state();
+        let after = State::clone(&before);
+        Amendment { standing: self, before, after, are_marks_unsure }
+    }
+}
+
+impl Amendment<'_> {
+    /// Saves the marks that have changed.
+    pub(crate) async fn save(&mut self) -> Result<(), StorageError> {
+        let Self { standing, before, after, are_marks_unsure } = self;
+        let disk = &standing.disk;
+
+        // After a failed or cancelled save, any stored mark may differ from the state in memory.
+        let saves_all = **are_marks_unsure;
+        **are_marks_unsure = true;
+
+        let floor = after.ledger.floor;
+        if saves_all || floor != before.ledger.floor || after.keeping != before.keeping {
+            disk.save_mark(keeping::MARK, after.keeping.to_mark(floor)).await?;
+        }
+        if saves_all || after.ledger != before.ledger {
+            disk.save_mark(ledger::MARK, after.ledger.to_mark()).await?;
+        }
+        if saves_all || after.agreement != before.agreement {
+            disk.save_mark(state::MARK, after.agreement.to_mark()).await?;
+        }
+        if saves_all || after.join != before.join {
+            disk.save_mark(join::MARK, after.join.to_mark()).await?;
+        }
+
+        **are_marks_unsure = false;
+        Ok(())
+    }
+
+    /// Shows the saved state to other tasks, updates the node's metadata from it, and wakes the
+    /// tasks that wait for a change.
+    pub(crate) fn publish(self) {
+        *lock(&self.standing.state) = Arc::new(self.after);
+        self.standing.keep_advertised();
+        self.standing.stir();
+    }
+}

@@ -1,0 +1,414 @@
+//! [`Standing`]: the replica's place in the group, and its knowledge of the other replicas.
+//!
+//! - The [`State`] is all that the replica saves besides documents, in named records called
+//!   *marks*. It has the *roster* of voters, the *keepers* for which purges wait, and the *ledger*
+//!   of the other replicas and of past purges.
+//! - A replica is *joining* until it votes. It is *ready* once it has caught up since its start.
+//!   It is *new* until its first *term*, a numbered period in which it takes writes.
+//! - A *badge* is the summary of a replica's state that its messages carry. A *statement* is its
+//!   ledger as a peer has received it. The *census* is the state together with the live replicas.
+//! - A *turn* is the sequence number of a message with documents. It orders them against purges.
+//! - A replica is *advertised* by the entry `store` in its node's metadata.
+//! - To *stir* is to wake the tasks that wait for a change of the census.
+//!
+//! # Invariants
+//!
+//! - `state` is durable: a change is saved before any task sees it (PROTOCOL.md §6.1.4). Once the
+//!   replica is open, only an [`Amendment`](amendment::Amendment) changes it, one at a time.
+//! - Each amendment, and each report of a peer, is followed by a stir.
+//! - A peer's report counts only for the run of that peer that has sent it.
+//! - Turns only rise, and a ready replica stays ready.
+//!
+//! # Order of locks
+//!
+//! 1. `saving`, which is held across `await`s, unlike all others.
+//! 2. `is_advertised`, or `heard`.
+//! 3. `state`, `clocks`, `receipts`, `awaited`, or a lock of the disk. No other lock is taken while
+//!    one of these is held.
+
+mod amendment;
+mod loading;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use chinwag::protocol::time::{Instant, WallTime};
+use chinwag::{Bytes, MetadataError, Node, NodeId, Timestamp, WeakNode};
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+
+use super::disk::Disk;
+use super::error::{Failure, WriteError};
+use super::members;
+use super::wire::{Freshness, FreshnessClaim, ReadTurn, Ticket};
+use crate::model::config::Config;
+use crate::model::limits::CLOCK_LAST;
+use crate::model::{Logged, lock};
+use crate::roster::badge::Badge;
+use crate::roster::census::{Census, Heard};
+use crate::roster::clocks::Clocks;
+use crate::roster::ledger::{LedgerClaim, Statement};
+use crate::roster::receipts::Receipts;
+use crate::roster::state::State;
+use crate::roster::{join, keeping, vetting};
+use crate::storage::any::StorageError;
+
+pub(super) use loading::load;
+
+/// A replica's saved state, and the reports of the other replicas.
+pub(crate) struct Standing {
+    me: NodeId,
+    node: WeakNode,
+    config: Config,
+    disk: Arc<Disk>,
+    /// The state as it was last saved.
+    state: Mutex<Arc<State>>,
+    /// The lock held while `state` is changed and saved. The flag says that the stored marks may
+    /// differ from `state`: it is true from the start of a save until a save succeeds.
+    saving: tokio::sync::Mutex<bool>,
+    /// The latest status that each other replica has reported about itself.
+    heard: Mutex<BTreeMap<NodeId, Heard>>,
+    clocks: Mutex<Clocks>,
+    receipts: Mutex<Receipts>,
+    /// The count of the latest turn.
+    turns: AtomicU64,
+    is_ready: AtomicBool,
+    /// The voters for which the replica waits until it is ready.
+    awaited: Mutex<BTreeSet<NodeId>>,
+    /// Whether the node's metadata should have the entry `store`.
+    is_advertised: Mutex<bool>,
+    /// Set once the log has warned that the entry `store` does not fit into the node's metadata.
+    is_entry_reported: Logged,
+    /// Set once the wrong wall clock has been logged, so that the warning is not repeated.
+    is_clock_reported: Logged,
+    stir: Notify,
+}
+
+impl Standing {
+    /// Creates the part from the `state` that [`load`] has returned. Turns start after `turns`.
+    pub(super) fn new(
+        node: &Node,
+        disk: Arc<Disk>,
+        config: Config,
+        state: State,
+        turns: u64,
+    ) -> Self {
+        Self {
+            me: node.id(),
+            node: node.downgrade(),
+            config,
+            disk,
+            state: Mutex::new(Arc::new(state)),
+            saving: tokio::sync::Mutex::new(false),
+            heard: Mutex::default(),
+            clocks: Mutex::default(),
+            receipts: Mutex::default(),
+            turns: AtomicU64::new(turns),
+            is_ready: AtomicBool::new(false),
+            awaited: Mutex::default(),
+            is_advertised: Mutex::default(),
+            is_entry_reported: Logged::default(),
+            is_clock_reported: Logged::default(),
+            stir: Notify::new(),
+        }
+    }
+
+    // ---- the saved state ----
+
+    /// Begins and saves the term of this start, as [`State::handle_start`] describes.
+    /// `latest_write` is the greatest stamp of the replica's own stored documents.
+    pub(super) async fn begin_term(
+        &self,
+        node: &Node,
+        latest_write: Timestamp,
+    ) -> Result<(), StorageError> {
+        let mut state = State::clone(&self.state());
+        state.handle_start(Timestamp::at(node.now().wall), latest_write);
+
+        // This also shows, before the first write, whether the storage waits.
+        let mark = state.keeping.to_mark(state.ledger.floor);
+        self.disk.call(|storage| storage.save_mark(keeping::MARK, mark)).await?;
+
+        *lock(&self.state) = Arc::new(state);
+        Ok(())
+    }
+
+    /// Returns the state as it was last saved.
+    pub(crate) fn state(&self) -> Arc<State> {
+        lock(&self.state).clone()
+    }
+
+    pub(crate) fn is_joining(&self) -> bool {
+        lock(&self.state).join.is_joining
+    }
+
+    pub(super) fn is_new(&self) -> bool {
+        lock(&self.state).is_new()
+    }
+
+    /// Tests the storage by saving a mark again, unchanged. Returns the time that the storage took.
+    pub(super) async fn probe_storage(&self) -> Result<Duration, StorageError> {
+        // Without the lock, this could overwrite a newer mark that an amendment has just saved.
+        let _saving = self.saving.lock().await;
+        let began = self.disk.runtime().now().mono;
+
+        let storage = self.disk.storage()?;
+        let save = storage.save_mark(join::MARK, self.state().join.to_mark());
+        self.disk.tracked(1, save).await?;
+        drop(storage);
+
+        Ok(self.disk.runtime().now().mono.since(began))
+    }
+
+    /// Saves the mark of [`vetting`]. An empty one voids an earlier one.
+    pub(crate) async fn save_vetting(&self, mark: Bytes) -> Result<(), StorageError> {
+        self.disk.save_mark(vetting::MARK, mark).await
+    }
+
+    /// Returns the mark of [`vetting`], which is empty if there is none.
+    pub(crate) async fn load_vetting(&self) -> Result<Bytes, StorageError> {
+        let mark = self.disk.call(|storage| storage.load_mark(vetting::MARK)).await?;
+        Ok(mark.unwrap_or_default())
+    }
+
+    /// Wakes the tasks that wait for a change of the state or of the live replicas.
+    pub(crate) fn stir(&self) {
+        self.stir.notify_waiters();
+    }
+
+    /// Returns a future that completes after the next [`Self::stir`], even if the future is first
+    /// polled after that call.
+    pub(crate) fn stirred(&self) -> Notified<'_> {
+        self.stir.notified()
+    }
+
+    // ---- readiness ----
+
+    /// Returns whether the replica has caught up with its peers at least once since it started.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.is_ready.load(Ordering::Acquire)
+    }
+
+    pub(super) fn note_ready(&self) {
+        self.is_ready.store(true, Ordering::Release);
+    }
+
+    /// Sets the voters that [`Self::reason_to_wait`] names.
+    pub(crate) fn set_awaited(&self, voters: BTreeSet<NodeId>) {
+        *lock(&self.awaited) = voters;
+    }
+
+    /// Returns the text that tells an operator why the replica is not ready.
+    pub(super) fn reason_to_wait(&self) -> String {
+        if !self.config.may_found && !self.state().roster().exists() {
+            return "it has not found the store, and `may_found` is off".to_owned();
+        }
+
+        let reason = "it has not caught up with a majority of the replicas";
+        let awaited = Vec::from_iter(lock(&self.awaited).iter().map(NodeId::to_string));
+        if awaited.is_empty() {
+            return reason.to_owned();
+        }
+
+        let state = self.state();
+        let others = state.roster().ids().filter(|id| *id != self.me);
+        let others = Vec::from_iter(others.map(|id| id.to_string())).join(", ");
+        format!("{reason}: of the voters {others}, it waits for {}", awaited.join(", "))
+    }
+
+    // ---- reports to other replicas ----
+
+    /// Returns the current badge: the phase, storage id and roster id that are sent with messages.
+    pub(crate) fn badge(&self) -> Badge {
+        lock(&self.state).badge(self.is_ready(), &self.config)
+    }
+
+    /// Returns the ledger in wire form, and the value of the header `store` to send with it.
+    pub(crate) fn statement(&self) -> Result<(LedgerClaim, Vec<u8>), Failure> {
+        let state = self.state();
+        let claim = state.ledger.to_claim(self.disk.node()?.now().wall);
+        Ok((claim, state.ledger.header(state.join.is_joining)))
+    }
+
+    /// Returns the sender information for an outgoing message with documents, with a new turn. Call
+    /// it before reading the documents or choosing their versions (PROTOCOL.md §6.5.2). `ticket`
+    /// comes from the receiver's `Stale` reply, if there was one.
+    pub(crate) fn freshness(&self, ticket: Option<Ticket>) -> Result<FreshnessClaim, Failure> {
+        let turn = self.turn()?;
+        let cleansed = lock(&self.state).ledger.cleansed;
+        Ok(Freshness { turn, cleansed, ticket: ticket.unwrap_or_default() }.into())
+    }
+
+    /// Allocates this replica's next turn. The node's epoch orders the turns of different runs.
+    pub(crate) fn turn(&self) -> Result<ReadTurn, Failure> {
+        let epoch = self.disk.node()?.epoch().get();
+        let count = self.turns.fetch_add(1, Ordering::Relaxed) + 1;
+        Ok(ReadTurn { epoch, count })
+    }
+
+    /// Returns the epoch, which names this run of the node, or 0 if the node has ended.
+    pub(super) fn epoch(&self) -> u64 {
+        self.node.upgrade().map_or(0, |node| node.epoch().get())
+    }
+
+    /// Adds the entry `store` to the metadata of `node`, which marks the node as a replica
+    /// (PROTOCOL.md §6.1.1).
+    pub(crate) fn advertise(&self, node: &Node) -> Result<(), MetadataError> {
+        let mut is_advertised = lock(&self.is_advertised);
+        node.set_metadata_entry(members::KEY, self.entry_value())?;
+        *is_advertised = true;
+        Ok(())
+    }
+
+    /// Rewrites the metadata entry `store` if its value is outdated, or if `Node::set_metadata` has
+    /// dropped the entry. Does nothing unless the replica is advertised.
+    pub(crate) fn keep_advertised(&self) {
+        let Ok(node) = self.disk.node() else { return };
+
+        // The lock stays held, so that this cannot restore an entry that was just withdrawn.
+        let is_advertised = lock(&self.is_advertised);
+        let value = self.entry_value();
+        if !*is_advertised || node.members().local().metadata.get(members::KEY) == Some(value) {
+            return;
+        }
+
+        match node.set_metadata_entry(members::KEY, value) {
+            Ok(()) | Err(MetadataError::HasLeft) => self.is_entry_reported.clear(),
+            Err(error) if self.is_entry_reported.raise() => tracing::warn!(
+                target: "chinwag::store",
+                local = %self.me,
+                "other replicas refuse this one until the metadata entry `store` fits again: {error}",
+            ),
+            Err(_) => {}
+        }
+    }
+
+    /// Removes the entry `store` from the metadata of `node`, and stops restoring it.
+    pub(crate) fn withdraw(&self, node: &Node) {
+        let mut is_advertised = lock(&self.is_advertised);
+        *is_advertised = false;
+        // This fails only if the node has left, and then no peer relies on its replica.
+        let _has_left = node.remove_metadata_entry(members::KEY);
+    }
+
+    /// Returns the value of the entry `store`. Peers read the value for a failed storage as voting,
+    /// so a joining replica never shows it.
+    fn entry_value(&self) -> &'static str {
+        if self.disk.failure().is_some() && !self.is_joining() {
+            return members::FAILED;
+        }
+        members::value(self.is_joining())
+    }
+
+    // ---- the other replicas ----
+
+    /// Returns whether `id` is the local node or a live member, with or without a store.
+    pub(crate) fn is_live(&self, id: NodeId) -> bool {
+        id == self.me || self.node.upgrade().is_some_and(|node| node.members().get(id).is_some())
+    }
+
+    /// Returns the ids of the other live replicas.
+    pub(crate) fn peers(&self) -> Vec<NodeId> {
+        self.node.upgrade().map_or_else(Vec::new, |node| members::replicas(&node))
+    }
+
+    /// Calls `ask` with the current census. `ask` runs under the lock `heard`, so it must not take
+    /// another census.
+    pub(crate) fn census<T>(&self, ask: impl FnOnce(&Census<'_>) -> T) -> Result<T, Failure> {
+        Ok(self.census_of(&self.disk.node()?, &self.state(), ask))
+    }
+
+    /// Calls `ask` like [`Self::census`], but with `state` in place of the saved state.
+    pub(crate) fn census_of<T>(
+        &self,
+        node: &Node,
+        state: &State,
+        ask: impl FnOnce(&Census<'_>) -> T,
+    ) -> T {
+        let view = node.members();
+        let heard = lock(&self.heard);
+        let peers = view.members().iter().filter_map(|member| members::peer(member, &heard));
+        let peers = peers.collect();
+
+        ask(&Census { state, config: &self.config, data_center: view.local().data_center(), peers })
+    }
+
+    /// Records the latest badge of `peer`, and its ledger if `statement` has one. Then wakes
+    /// waiting tasks. Ignores a peer that is not a live member.
+    pub(crate) fn hear(
+        &self,
+        peer: NodeId,
+        badge: Badge,
+        statement: Option<Arc<Statement>>,
+    ) -> Result<(), Failure> {
+        let view = self.disk.node()?.members();
+        let was_joining = self.is_joining();
+        let live_epoch = |id| view.get(id).map(|member| member.epoch.get());
+        let Some(epoch) = live_epoch(peer) else { return Ok(()) };
+
+        let mut heard = lock(&self.heard);
+        // The reports of peers that have died or restarted are void.
+        heard.retain(|id, report| live_epoch(*id) == Some(report.epoch));
+        // Most messages have only a badge, so the ledger of an earlier one stays.
+        let statement = statement.or_else(|| heard.get(&peer)?.statement.clone());
+        heard.insert(peer, Heard { epoch, badge, statement, was_joining });
+        drop(heard);
+
+        self.stir();
+        Ok(())
+    }
+
+    /// Returns whether the node has found the cluster, and every live replica has sent its ledger.
+    pub(crate) fn has_heard_all(&self, node: &Node) -> bool {
+        if !members::has_met_others(node) {
+            return false;
+        }
+        self.census_of(node, &self.state(), |census| {
+            census.peers.iter().all(|peer| peer.statement().is_some())
+        })
+    }
+
+    /// Locks the record of the tombstones that each keeper is known to hold.
+    pub(crate) fn receipts(&self) -> MutexGuard<'_, Receipts> {
+        lock(&self.receipts)
+    }
+
+    /// Records that the wall clock of `peer` read `wall` at the local time `now`.
+    pub(super) fn note_clock(&self, peer: NodeId, now: Instant, wall: WallTime) {
+        lock(&self.clocks).hear(peer, now, wall);
+    }
+
+    /// Drops the clock readings of the nodes that are not live replicas.
+    pub(super) fn drop_clocks_of_absent_peers(&self) {
+        let peers = self.peers();
+        lock(&self.clocks).retain(&peers);
+    }
+
+    /// Returns whether the local wall clock is wrong: past `CLOCK_LAST`, or far from the clocks of
+    /// most other replicas (PROTOCOL.md §6.2.5). Logs a warning when it becomes wrong.
+    pub(super) fn is_clock_wrong(&self) -> Result<bool, Failure> {
+        let now = self.disk.node()?.now();
+        let witnesses = lock(&self.clocks).contradicting(now.mono, now.wall);
+        let is_wrong = now.wall > CLOCK_LAST || self.is_outvoted_by(&witnesses);
+
+        if !is_wrong {
+            self.is_clock_reported.clear();
+        } else if self.is_clock_reported.raise() {
+            let local = self.me;
+            tracing::warn!(target: "chinwag::store", %local, "{}", WriteError::Clock);
+        }
+        Ok(is_wrong)
+    }
+
+    /// Returns whether `witnesses`, the peers whose clocks contradict the local one, are believed.
+    fn is_outvoted_by(&self, witnesses: &[NodeId]) -> bool {
+        match witnesses {
+            [] => false,
+            // Either clock may be the wrong one. The operator decides by stopping a replica.
+            [only] => self.is_live(*only),
+            _ => true,
+        }
+    }
+}

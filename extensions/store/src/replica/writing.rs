@@ -1,0 +1,263 @@
+//! Stores the writes of local users, and the documents that peers send.
+//!
+//! - A *tombstone* is the record of a delete. *Purging* removes it. An older document of its key
+//!   that arrives afterwards would *revive* the key, so such documents must be refused.
+//! - The *floor* is the stamp up to which tombstones may have been purged.
+//! - A message is *stale* if its sender read the documents before it agreed to a purge. The sender
+//!   then gets a *ticket*, reads them again, and shows the ticket as proof.
+//! - A *keeper* is a replica for which purges wait. A *term* is a numbered period in which it takes
+//!   writes. These are *unsettled* while no other replica is known to have them.
+//! - A user's write waits for its *turn* in the disk's queue, and every write needs *room*: a share
+//!   of the memory for pending writes.
+//! - The *gate* is the lock that orders writes against purges. [`Storing`] holds it.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use chinwag::protocol::id::{fnv1a, fnv1a_from};
+use chinwag::{Bytes, NodeId, Timestamp};
+use futures_util::FutureExt as _;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::disk::queue::{Caller, Entered, Turn};
+use super::documents::batch::Batch;
+use super::documents::storing::{Storing, room_for};
+use super::error::{LimitError, WriteError};
+use super::wire::{Freshness, FreshnessClaim, ReplicateReply};
+use super::{Failure, Replica, tasks};
+use crate::model::document::Document;
+use crate::model::key::Key;
+use crate::roster::badge::Badge;
+use crate::roster::keepers::Record;
+use crate::roster::state::State;
+use crate::storage::any::StorageError;
+
+/// A local write that is durable.
+pub(crate) struct Kept {
+    /// The sender information for replicating it.
+    pub(crate) origin: (FreshnessClaim, Badge),
+    pub(crate) documents: Vec<(Key, Document)>,
+    /// The ascending positions of the batch's values that were left out.
+    pub(crate) cancelled: Vec<usize>,
+}
+
+/// The replica that sent some documents, with its status from before it read them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sender {
+    pub(crate) id: NodeId,
+    pub(crate) origin: Freshness,
+    pub(crate) badge: Badge,
+}
+
+impl Replica {
+    /// Waits for the turn of a local user's `batch`, assigns its versions, and stores it durably
+    /// (PROTOCOL.md §6.1.7, §6.2.2). Then calls `on_stored` with the documents, even if the user
+    /// has stopped waiting since they got their versions. In that case its result is dropped.
+    pub(crate) async fn write<T: Send + 'static>(
+        self: &Arc<Self>,
+        name: &str,
+        batch: Batch,
+        caller: &mut Caller<'_>,
+        on_stored: impl FnOnce(&[(Key, Document)]) -> T + Send + 'static,
+    ) -> Result<(Kept, T), WriteError> {
+        let len = room_for(batch.values.iter().map(|(key, value)| (key, value.as_ref())));
+        let replica = self.clone();
+        let keyspace = name.to_owned();
+        let write = move |batch: Batch, mut turn: Turn| async move {
+            let kept = replica.version_and_store(&keyspace, batch, &mut turn).await?;
+            turn.finish();
+            let result = on_stored(&kept.documents);
+            Ok((kept, result))
+        };
+
+        // Passed by value, this future would take its size three times in each waiting write.
+        let in_turn = pin!(async {
+            let hash = |(key, _): &(Key, Option<Bytes>)| hash_in_keyspace(name, key);
+            let entered = caller.enter(len as usize, &mut batch.values.iter().map(hash));
+            match entered {
+                Entered::Begun(turn) => self.with_room(len, write(batch, turn)).await,
+                Entered::Waiting(place) => {
+                    // Wait in a node task: a caller that stops polling would keep its turn.
+                    let replica = self.clone();
+                    let queued = async move {
+                        let turn = place.turn().await;
+                        Box::pin(replica.with_room(len, write(batch, turn))).await
+                    };
+                    self.while_wanted(Box::pin(queued)).await?
+                }
+            }
+        });
+        self.disk.unless_stalled(in_turn).await??
+    }
+
+    /// Gives versions to the values of `batch` whose callers still wait, and stores them.
+    async fn version_and_store(
+        &self,
+        keyspace: &str,
+        batch: Batch,
+        turn: &mut Turn,
+    ) -> Result<Kept, WriteError> {
+        // This replica may be the only one with the write, so purges must wait for it from now on.
+        self.become_keeper().await?;
+
+        // The gate is held, so no purge happens between taking the origin and reading the index.
+        let storing = self.documents.begin_storing(keyspace).await?;
+        let origin = (self.standing.freshness(None)?, self.standing.badge());
+        let wall = self.node()?.now().wall;
+        if self.standing.is_clock_wrong()? {
+            return Err(WriteError::Clock);
+        }
+        if !storing.ensure_keyspace() {
+            return Err(LimitError::Keyspaces.into());
+        }
+
+        let floor = self.standing.state().ledger.floor;
+        let (documents, cancelled) =
+            storing.reserve_versions(batch, wall, floor).ok_or(WriteError::Exhausted)?;
+        if documents.is_empty() && !cancelled.is_empty() {
+            // All callers have stopped waiting, so none reads this result.
+            return Err(WriteError::Closed);
+        }
+        turn.note_versions();
+
+        let stored = storing.store(&documents).await;
+        storing.release_versions(&documents);
+        stored?;
+
+        self.counters().written += documents.len() as u64;
+        Ok(Kept { origin, documents, cancelled })
+    }
+
+    /// Stores documents from another replica, unless they are stale or could revive purged keys,
+    /// and returns the reply (PROTOCOL.md §6.5.2, §6.5.5). Once begun, the write finishes even
+    /// if the caller stops waiting.
+    pub(crate) async fn store_from_peer(
+        self: &Arc<Self>,
+        sender: Sender,
+        keyspace: &str,
+        documents: Vec<(Key, Document)>,
+    ) -> Result<ReplicateReply, Failure> {
+        let len = room_for(documents.iter().map(|(key, document)| (key, document.value.as_ref())));
+        let replica = self.clone();
+        let keyspace = keyspace.to_owned();
+        let write = async move {
+            replica.save_term_of(&sender).await?;
+            Ok(replica.screen_and_store(sender, &keyspace, documents).await?)
+        };
+        self.disk.unless_stalled(pin!(self.with_room(len, write))).await??
+    }
+
+    /// Saves the term of a sender whose documents arrive before its list of keepers. They could
+    /// otherwise be deleted and purged without it (PROTOCOL.md §6.10.2).
+    async fn save_term_of(&self, sender: &Sender) -> Result<(), Failure> {
+        if let Some((keeper, term)) = sender.badge.keeper(sender.id)
+            && term > self.standing.state().keepers().record(keeper).term
+        {
+            let saved =
+                self.amend(|state| state.handle_keepers(vec![(keeper, Record::of_term(term))]));
+            // The future is boxed, because it is rare and would enlarge that of every write.
+            Box::pin(saved).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a stale message whole. Of any other, stores the documents that cannot revive a key.
+    async fn screen_and_store(
+        &self,
+        sender: Sender,
+        keyspace: &str,
+        mut documents: Vec<(Key, Document)>,
+    ) -> Result<ReplicateReply, StorageError> {
+        let storing = self.documents.begin_storing(keyspace).await?;
+        let epoch = self.standing.epoch();
+        if let Some(ticket) = storing.ticket_if_stale(sender.id, &sender.origin, epoch) {
+            self.counters().stale += 1;
+            return Ok(ReplicateReply::Stale { ticket });
+        }
+        if !storing.ensure_keyspace() {
+            return Ok(ReplicateReply::Full);
+        }
+
+        let superseded = storing.count_superseded(&documents);
+        let received = documents.len();
+        let state = self.standing.state();
+        if let Some(floor) = state.floor_for(sender.id, &sender.badge, sender.origin.cleansed) {
+            documents.retain(|entry| !could_revive(entry, floor, &sender, &state, &storing));
+        }
+        let has_refused_some = documents.len() < received;
+
+        storing.store_missing(documents).await?;
+        if has_refused_some {
+            self.counters().forgotten += 1;
+            return Ok(ReplicateReply::Forgotten);
+        }
+        Ok(ReplicateReply::Kept { newer: u32::try_from(superseded).unwrap_or(u32::MAX) })
+    }
+
+    /// Reserves `len` bytes of the memory for pending writes (PROTOCOL.md §6.6), waiting if
+    /// necessary, and then runs `work` to completion. If the caller is dropped before the bytes are
+    /// reserved, `work` never starts.
+    async fn with_room<T: Send + 'static>(
+        self: &Arc<Self>,
+        len: u32,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let work_holding = |room: OwnedSemaphorePermit| async move {
+            let _room = room;
+            work.await
+        };
+        if let Some(room) = self.documents.try_reserve_room(len) {
+            return self.finish_inline_or_in_task(work_holding(room)).await;
+        }
+
+        // Wait in a node task: a caller that stops polling would block the semaphore's queue.
+        let replica = self.clone();
+        let queued = async move {
+            let room = replica.documents.reserve_room(len).await?;
+            replica.to_the_end(work_holding(room)).await
+        };
+        self.while_wanted(Box::pin(queued)).await?
+    }
+
+    /// Runs `work` like [`Self::to_the_end`], but without a task if it does not have to wait. That
+    /// is tried only on a storage that has never made a call wait, such as one in memory.
+    async fn finish_inline_or_in_task<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let node = self.node()?;
+        let mut work = Box::pin(work);
+        if !self.disk.has_waited()
+            && let Some(result) = node.runtime().enter(|| work.as_mut().now_or_never())
+        {
+            return Ok(result);
+        }
+        tasks::detach(node, work).await
+    }
+}
+
+/// Returns whether a document could revive a purged key, if its `sender` may have missed the purges
+/// up to `floor` (PROTOCOL.md §6.5.5).
+fn could_revive(
+    (key, document): &(Key, Document),
+    floor: Timestamp,
+    sender: &Sender,
+    state: &State,
+    storing: &Storing<'_>,
+) -> bool {
+    // No purged tombstone is newer than the floor, and a tombstone revives nothing.
+    if document.version.stamp > floor || document.is_tombstone() {
+        return false;
+    }
+    // The replica has this version or a newer one, so storing it changes nothing.
+    if storing.version(key) >= Some(document.version) {
+        return false;
+    }
+    // An unsettled write may be the only copy, and refusing it would lose it (§6.10.4).
+    !state.is_unsettled_at(sender.id, &sender.badge, document.version)
+}
+
+/// Returns the hash by which the disk's queue keeps the writes of one key in order.
+fn hash_in_keyspace(keyspace: &str, key: &Key) -> u64 {
+    fnv1a_from(fnv1a(keyspace.as_bytes()), key.as_bytes())
+}
