@@ -88,7 +88,7 @@ impl Pair {
             Event::HandOver => self.keeper.note_hand_over(Timestamp::at(START), Intent::Leave),
             Event::Forget => self.voter.forget(id(1)),
             Event::EmptyDisk => {
-                self.meet(new_replica(1, StorageId(5)), |state| review(state, START))
+                self.meet(new_replica(1, StorageId(5)), |state| review(state, START));
             }
             Event::NewId => self.meet(new_replica(4, voter(1).storage), State::finish_joining),
             Event::HoursAway(hours) => {
