@@ -46,7 +46,8 @@ impl Census<'_> {
             return true;
         }
 
-        // All voters that can ever answer may stand for a majority, if there is at least one.
+        // All voters that can ever answer may stand for a majority, if there is at least one. Gone
+        // voters cannot answer. One old leaver may be missing too, as its own release allows.
         let old_leaver = roster.ids().find(|id| self.is_old_leaver(*id));
         let mut has_any = false;
         for id in roster.ids() {
@@ -71,6 +72,7 @@ impl Census<'_> {
         self.are_enough(ids, |id| self.is_live_old_voter(id))
     }
 
+    /// Returns whether `id` runs 0.1.1 or 0.1.2, and is a live voter that has finished joining.
     fn is_live_old_voter(&self, id: NodeId) -> bool {
         self.peer(id).is_some_and(|peer| peer.is_old && self.votes(peer))
     }
@@ -131,7 +133,8 @@ impl Census<'_> {
         compared: &BTreeSet<NodeId>,
         sick: &BTreeSet<NodeId>,
     ) -> bool {
-        // A majority has every `Quorum` write, whatever the sick voters hold.
+        // A majority has every `Quorum` write, whatever the sick voters hold. The healthy sources
+        // are still all needed.
         is_majority(self.with_me(compared).len(), self.roster().size())
             && self.sources().all(|id| compared.contains(&id) || sick.contains(&id))
     }

@@ -9,8 +9,8 @@
 //! - A leaver is *kept* if it stays in the roster.
 //! - A voter is *gone* if it is forgotten by an operator, or runs with another storage. It is
 //!   *lost* if it has been replaced, or an earlier release has stopped waiting for it. It is *new*
-//!   if it has neither voted nor taken a write.
-//! - A *site* is a data centre. `EachQuorum` counts a site only while it has a voter or a keeper.
+//!   if it has begun no *term*, a period of taking writes. It has then neither written nor voted.
+//! - A *site* is a data centre. `EachQuorum` needs a majority of each, so its last seat matters.
 //! - An *old* replica runs release 0.1.1 or 0.1.2, which takes no part in the ballots on a change.
 
 use std::collections::BTreeSet;

@@ -196,6 +196,7 @@ impl Disk {
         result
     }
 
+    /// Logs the first success after an error. The failure itself stays until a probe clears it.
     fn note_success(&self) {
         // A storage that must be reopened may still answer reads, so a success proves nothing.
         if self.has_failed.load(Ordering::Relaxed) && !self.needs_reopening() {
@@ -205,6 +206,7 @@ impl Disk {
         }
     }
 
+    /// Counts and reports an error. Logs only the first in a row, because a broken disk repeats it.
     fn note_error(&self, error: &StorageError) {
         lock(&self.counters).storage_errors += 1;
         self.note_failure(error);
@@ -259,6 +261,7 @@ impl Disk {
         *lock(&self.failure) = None;
     }
 
+    /// Returns whether the latest failure makes all writes fail until the storage is reopened.
     fn needs_reopening(&self) -> bool {
         self.failure().is_some_and(|failure| failure.needs_reopening())
     }

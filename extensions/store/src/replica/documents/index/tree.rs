@@ -37,6 +37,7 @@ impl Default for Below {
 }
 
 impl Tree {
+    /// Returns the entry of `key`, whose hash is `hash`. Call it on the root.
     pub(super) fn get(&self, hash: u64, key: &Key) -> Option<&Entry> {
         let (entries, depth) = self.leaf(hash);
         let at = position(entries, depth, hash, key).ok()?;
