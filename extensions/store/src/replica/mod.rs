@@ -17,10 +17,10 @@
 //!
 //! Each part lists its own locks. Between the parts, these rules hold:
 //!
-//! 1. A write takes its turn in the disk's queue, then its memory from the documents, and then the
-//!    documents' `gate`.
-//! 2. No task holds both `gate` and the standing's `saving`. Either may be held while a mutex of
-//!    any part is taken.
+//! 1. A user's write first takes its turn in the disk's queue. Every write then takes its memory
+//!    from the documents, and only then the standing's `saving` or the documents' `gate`.
+//! 2. No task holds both `gate` and `saving`. Either may be held while a mutex of any part is
+//!    taken.
 //! 3. No other lock is taken while `counters` is held.
 
 mod amending;

@@ -2,8 +2,8 @@
 //! §6.7).
 //!
 //! The greater version of a key wins, and peers refuse stamps that are far in the future. So a
-//! document with such a stamp can neither spread nor be replaced. To *restamp* it is to give it a
-//! current stamp. The *ledger*, the saved record of past purges, can have such stamps too.
+//! document with such a stamp cannot spread, and no peer's write replaces it. To *restamp* it is to
+//! give it a current stamp. The *ledger*, the saved record of past purges, can need that too.
 
 use std::collections::BTreeSet;
 

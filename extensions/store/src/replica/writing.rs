@@ -111,6 +111,8 @@ impl Replica {
             return Err(LimitError::Keyspaces.into());
         }
 
+        // The floor may rise after this read. That is safe, because purging and cleansing up to the
+        // new floor both wait for the gate, and so for this write.
         let floor = self.standing.state().ledger.floor;
         let (documents, cancelled) =
             storing.reserve_versions(batch, wall, floor).ok_or(WriteError::Exhausted)?;

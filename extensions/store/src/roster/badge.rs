@@ -41,7 +41,7 @@ pub(crate) enum Phase {
     Ready,
 }
 
-/// The summary of a replica's state that each of its messages carries.
+/// The summary of a replica's state that its messages carry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Badge {
     pub(crate) phase: Phase,

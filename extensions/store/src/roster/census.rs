@@ -372,7 +372,7 @@ impl<'a> Census<'a> {
             state.ledger.note_left(*id);
         }
 
-        // Without a roster, a replica can only have left under an earlier release.
+        // Without a roster, no leaver can have removed itself, so each counts as an old one.
         if !self.roster().exists() {
             for id in self.absent_members().into_iter().filter(|id| self.has_left(*id)) {
                 state.note_away(id, wall).is_old_leaver = true;

@@ -267,7 +267,7 @@ impl Census<'_> {
             return false;
         }
 
-        // A silent voter of another data centre may only be cut off, so it keeps its seat.
+        // A silent voter of another data centre may merely be cut off, so it keeps its seat.
         self.has_left(id) || self.may_be_local(id)
     }
 

@@ -107,7 +107,7 @@ impl Census<'_> {
         let mut absences: Vec<Absence> =
             self.voting_peers().map(|peer| self.absence_reported_by(peer)).collect();
 
-        // Most voters report at least this generation, so one wrong report has no effect.
+        // Most voters report at least this generation, so a minority cannot raise it.
         absences.sort_by_key(|absence| std::cmp::Reverse(absence.generation));
         absences.get(absences.len() / 2).copied().unwrap_or_default()
     }
@@ -176,7 +176,7 @@ impl Census<'_> {
 
     /// Makes the local voter join again if 0.1.1 or 0.1.2 has purged without it.
     pub(super) fn review_own_absence(&self, state: &mut State) {
-        // A replica without a seat cleanses itself in any case before it votes.
+        // A replica without a seat is joining, and the voters clear its absence when they add it.
         if !state.is_seated() {
             return;
         }

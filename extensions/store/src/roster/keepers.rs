@@ -12,7 +12,8 @@
 //! - A keeper's *admission* is the time at which it began to vote. It is *intact* if it was not
 //!   released since, so that no purge has ignored it.
 //! - The *floor* is the stamp up to which tombstones may have been purged. A replica that purges
-//!   have ignored must drop its documents up to there, unless a voter has them.
+//!   have ignored must drop its documents up to there, unless a voter has them or they are
+//!   unsettled.
 //! - The *digest* is a hash of the list, by which two replicas see whether their lists are equal.
 
 use std::collections::BTreeMap;

@@ -30,7 +30,7 @@ impl Census<'_> {
     /// Updates the keepers in `state`, a copy of the saved state, from the live replicas
     /// (PROTOCOL.md §6.10.3).
     pub(super) fn review_keepers(&self, state: &mut State, wall: WallTime) {
-        // The documents of an emptied storage will never return.
+        // A storage counts as lost once its node id runs with another one.
         state.keeping.keepers.release(|keeper, _| self.is_emptied(keeper));
 
         if self.is_among_earlier_voters() {

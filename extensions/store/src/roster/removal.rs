@@ -75,7 +75,7 @@ impl Census<'_> {
             return Some(id);
         }
 
-        // One of three may only be restarting, and removing it would leave no room for a failure.
+        // A leaver among three voters may merely be restarting, and two tolerate no failure.
         let roster = self.roster();
         let patience = if roster.size() > KEEPS_LEAVERS { Duration::ZERO } else { RESTART_MAX };
         roster.ids().find(|id| self.has_left(*id) && self.is_away_for(*id, patience, wall))

@@ -150,7 +150,7 @@ impl State {
     /// could revive purged keys, or `None` if all are accepted (PROTOCOL.md §6.5.5).
     /// `cleansed` numbers the latest missed purge that the sender has cleaned up after.
     pub(crate) fn floor_for(&self, id: NodeId, badge: &Badge, cleansed: u64) -> Option<Timestamp> {
-        // Every purge has waited for this sender, so it holds no document of a purged key.
+        // Every purge has waited for this sender, so none of its documents can revive a key.
         if self.is_intact_peer(badge) {
             return None;
         }
@@ -161,7 +161,7 @@ impl State {
             return Some(self.ledger.floor);
         }
 
-        // Only an earlier release purges without a voter, and it notes that as an absence.
+        // Only an earlier release purges without waiting for a voter, and notes that as an absence.
         let absence = self.ledger.get(id).absence;
         (cleansed < absence.generation).then_some(absence.horizon)
     }

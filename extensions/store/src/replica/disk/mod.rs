@@ -227,6 +227,7 @@ impl Disk {
             *lock(&self.failure) = Some(error.clone());
         }
 
+        // If a probe has cleared the failure meanwhile, the task of that probe sets the condition.
         if let Some(condition) = self.condition.get()
             && let Some(cause) = self.failure()
         {

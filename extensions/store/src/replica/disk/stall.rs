@@ -5,7 +5,8 @@
 //!   is *stalled* once that has lasted too long. A long queue that moves is no stall.
 //! - A storage may complete several writes together. The time since the previous completion is
 //!   taken for their *transaction*.
-//! - A storage is *slow* if a write has taken `timeout`, most of it in one transaction.
+//! - A storage is *slow* if a write has taken `timeout`, and its transaction three quarters of
+//!   `timeout`.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;

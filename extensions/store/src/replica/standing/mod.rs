@@ -15,8 +15,8 @@
 //!
 //! - `state` is durable: a change is saved before any task sees it (PROTOCOL.md §6.1.4). Once the
 //!   replica is open, only an [`Amendment`](amendment::Amendment) changes it, one at a time.
-//! - Each amendment, and each report of a peer, is followed by a stir.
-//! - A peer's report counts only for the run of that peer that has sent it.
+//! - Each amendment that changes the state, and each report of a live peer, is followed by a stir.
+//! - A peer's report is void once the membership shows another run of that peer.
 //! - Turns only rise, and a ready replica stays ready.
 //!
 //! # Order of locks
@@ -314,8 +314,8 @@ impl Standing {
         self.node.upgrade().map_or_else(Vec::new, |node| members::replicas(&node))
     }
 
-    /// Calls `ask` with the current census. `ask` runs under the lock `heard`, so it must not take
-    /// another census.
+    /// Calls `ask` with the current census. `ask` runs under the lock `heard`, so it must neither
+    /// take another census nor call [`Self::hear`].
     pub(crate) fn census<T>(&self, ask: impl FnOnce(&Census<'_>) -> T) -> Result<T, Failure> {
         Ok(self.census_of(&self.disk.node()?, &self.state(), ask))
     }
