@@ -14,11 +14,12 @@ use crate::roster::census::{Heard, Peer};
 /// The key of the metadata entry that says that a member is a replica.
 pub(crate) const KEY: &str = "store";
 
-/// The value of that entry on a voter whose storage has failed. Earlier releases read it as voting.
+/// The value of that entry on a voter whose storage has failed. Releases that do not know it read
+/// it as voting.
 pub(crate) const FAILED: &str = "x";
 
 /// Returns the value of that entry on any other replica. All values have one byte, so a change
-/// always fits. Earlier releases write neither value, but read `e` as joining and `2` as voting.
+/// always fits. Old replicas write neither value, but read `e` as joining and `2` as voting.
 pub(crate) const fn value(is_joining: bool) -> &'static str {
     if is_joining { "e" } else { "2" }
 }
@@ -81,8 +82,8 @@ pub(crate) fn failed(node: &Node) -> BTreeSet<NodeId> {
     failed.map(|member| member.id).collect()
 }
 
-/// Returns the members that have left and are still in the member table, each with whether it ran a
-/// store of an earlier release.
+/// Returns the members that have left and are still in the member table, each with whether it was
+/// an old replica.
 pub(crate) fn leavers(node: &Node) -> Vec<(NodeId, bool)> {
     let members = node.members();
     let gone = members.gone().iter().map(|gone| &gone.member);

@@ -10,15 +10,20 @@
 //! `Replica` has the operations that need several parts: [`writing`], [`purging`], [`reading`],
 //! [`amending`] the saved state, and reporting the replica's [`condition`].
 //!
-//! The store is *closed* once the disk has released its storage. The node may go on, but the
-//! replica then treats it as ended. The *counters* are the numbers that users read as [`Stats`].
+//! The store is *closed* once the disk has dropped its handle to the storage. The node may go on,
+//! but the replica then treats it as ended. The *counters* are the numbers that users read as
+//! [`Stats`].
+//!
+//! A *document* is the result of a write: a *version*, which is a stamp and the writer's id, and a
+//! value. A *tombstone*, the record of a delete, is a document without a value. But the index, the
+//! watchers and the counts for users mean by "document" only one with a value.
 //!
 //! # Order of locks
 //!
 //! Each part lists its own locks. Between the parts, these rules hold:
 //!
-//! 1. A user's write first takes its turn in the disk's queue. Every write then takes its memory
-//!    from the documents, and only then the standing's `saving` or the documents' `gate`.
+//! 1. A user's write first takes its permit from the disk's queue. Every write then takes its
+//!    memory from the documents, and only then the standing's `saving` or the documents' `gate`.
 //! 2. No task holds both `gate` and `saving`. Either may be held while a mutex of any part is
 //!    taken.
 //! 3. No other lock is taken while `counters` is held.

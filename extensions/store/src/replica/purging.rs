@@ -3,7 +3,8 @@
 //! - A *tombstone* is the record of a delete. It is *purged* once every *keeper*, a replica that
 //!   may hold documents which no other has, has stored it.
 //! - A *turn* is the sequence number of a message with documents. After a purge, messages with
-//!   earlier turns are refused, because they could bring the deleted keys back.
+//!   earlier turns are refused, because they could bring the deleted keys back. The *gate* has the
+//!   lowest accepted turn of each node.
 //! - The *floor* is the stamp up to which tombstones may have been purged.
 //! - A *joining* replica does not vote yet. If purges have not waited for it, it *cleanses* itself:
 //!   it drops its documents up to the floor that a voter lacks.
@@ -34,6 +35,7 @@ impl Replica {
     /// as stale if their turn is below its entry in `turns` (PROTOCOL.md §6.5.3).
     ///
     /// Returns the number purged, or `None` without purging if there are too many nodes to track.
+    /// The gate could then not refuse their stale messages, so the tombstones must stay.
     pub(crate) async fn purge(
         self: &Arc<Self>,
         keyspace: &str,

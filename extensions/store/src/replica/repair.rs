@@ -94,7 +94,8 @@ async fn restamp<S: Storage>(
     Ok(count)
 }
 
-/// Returns the versions and keys of the entries with a stamp above `stamp_max`, oldest first.
+/// Returns the versions and keys of the entries with a stamp above `stamp_max`, tombstones
+/// included. They are sorted oldest first, so that restamping keeps the order of the writes.
 async fn find_later_than<S: Storage>(
     storage: &S,
     keyspace: &str,
@@ -103,6 +104,7 @@ async fn find_later_than<S: Storage>(
     let mut found = BTreeSet::new();
     let mut after = None;
     loop {
+        // A page begins after the key `after`, in key order. Only the last page is short.
         let entries = storage.scan(keyspace, after.as_ref(), BATCH_MAX).await?;
         let is_last_page = entries.len() < BATCH_MAX;
         after = entries.last().map(|entry| entry.key.clone());

@@ -6,7 +6,10 @@
 //!   *keepers*. A *receipt* is a keeper's word that it holds a tombstone.
 //! - The *freshness* of a message shows that its documents were not read before a purge. It has the
 //!   sender's *turn*, a sequence number, and may have a *ticket*, the receiver's count of purges.
+//!   The fields called `origin` hold the freshness, and have nothing to do with a roster's origin.
 //! - The *roster* is the list of voters. A *motion* is a Paxos request about the next one.
+//! - The *ledger* is a replica's record of the other replicas and of past purges. A field `roster`
+//!   of the type `LedgerClaim` holds a ledger, despite its name.
 //! - A *range* is an interval of key hashes, by which replicas compare their documents.
 
 use std::collections::BTreeSet;
@@ -194,7 +197,7 @@ pub(crate) struct Confirm {
     pub(crate) origin: FreshnessClaim,
     pub(crate) keyspace: String,
     pub(crate) tombstones: Vec<Named>,
-    /// The absent replicas that the purge does not wait for. Only earlier releases list any.
+    /// The absent replicas that the purge does not wait for. This release lists none.
     pub(crate) without: Vec<(u64, AbsenceClaim)>,
 }
 
@@ -276,8 +279,8 @@ pub(crate) enum Motion {
     /// Asks for a promise to accept no lower ballot. `removes` is the voter that the proposer wants
     /// to remove, if any.
     Prepare { ballot: u64, removes: Option<NodeId> },
-    /// Asks to accept `next` as the next roster. `gone` lists the voters that the proposer
-    /// considers permanently lost.
+    /// Asks to accept `next` as the next roster. `gone` lists the voters that the proposer takes
+    /// for forgotten, or for running with another storage.
     Accept { ballot: u64, next: Roster, gone: BTreeSet<NodeId> },
 }
 
@@ -338,6 +341,7 @@ impl ArchivedMotionClaim {
 impl ArchivedAgreed {
     /// Validates a voter's reply, and returns its roster and its vote.
     pub(crate) fn check(&self) -> Result<(Roster, Vote), Invalid> {
+        // The tuple is (ballot, proposed roster).
         let accepted = match self.accepted.as_ref() {
             Some(accepted) => Some((accepted.0.check("a ballot")?, accepted.1.check()?)),
             None => None,

@@ -4,11 +4,13 @@
 //!   that arrives afterwards would *revive* the key, so such documents must be refused.
 //! - The *floor* is the stamp up to which tombstones may have been purged.
 //! - A message is *stale* if its sender read the documents before it agreed to a purge. The sender
-//!   then gets a *ticket*, reads them again, and shows the ticket as proof.
+//!   then gets a *ticket*, reads them again, and shows the ticket as proof. A message's *freshness*
+//!   is its evidence of not being stale. The fields called `origin` hold the freshness, and have
+//!   nothing to do with a roster's origin.
 //! - A *keeper* is a replica for which purges wait. A *term* is a numbered period in which it takes
-//!   writes. These are *unsettled* while no other replica is known to have them.
-//! - A user's write waits for its *turn* in the disk's queue, and every write needs *room*: a share
-//!   of the memory for pending writes.
+//!   writes. These are *unsettled* until it has handed them over to the voters, or was given up.
+//! - A user's write waits for a *permit* from the disk's queue, and every write needs *room*: a
+//!   share of the memory for pending writes.
 //! - The *gate* is the lock that orders writes against purges. [`Storing`] holds it.
 
 use std::pin::pin;
@@ -19,7 +21,7 @@ use chinwag::{Bytes, NodeId, Timestamp};
 use futures_util::FutureExt as _;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::disk::queue::{Caller, Entered, Turn};
+use super::disk::queue::{Caller, Entered, Permit};
 use super::documents::batch::Batch;
 use super::documents::storing::{Storing, room_for};
 use super::error::{LimitError, WriteError};
@@ -34,7 +36,7 @@ use crate::storage::any::StorageError;
 
 /// A local write that is durable.
 pub(crate) struct Kept {
-    /// The sender information for replicating it.
+    /// The freshness and the badge with which to replicate it, from before it got its versions.
     pub(crate) origin: (FreshnessClaim, Badge),
     pub(crate) documents: Vec<(Key, Document)>,
     /// The ascending positions of the batch's values that were left out.
@@ -50,7 +52,7 @@ pub(crate) struct Sender {
 }
 
 impl Replica {
-    /// Waits for the turn of a local user's `batch`, assigns its versions, and stores it durably
+    /// Waits for the permit of a local user's `batch`, assigns its versions, and stores it durably
     /// (PROTOCOL.md §6.1.7, §6.2.2). Then calls `on_stored` with the documents, even if the user
     /// has stopped waiting since they got their versions. In that case its result is dropped.
     pub(crate) async fn write<T: Send + 'static>(
@@ -63,31 +65,31 @@ impl Replica {
         let len = room_for(batch.values.iter().map(|(key, value)| (key, value.as_ref())));
         let replica = self.clone();
         let keyspace = name.to_owned();
-        let write = move |batch: Batch, mut turn: Turn| async move {
-            let kept = replica.version_and_store(&keyspace, batch, &mut turn).await?;
-            turn.finish();
+        let write = move |batch: Batch, mut permit: Permit| async move {
+            let kept = replica.version_and_store(&keyspace, batch, &mut permit).await?;
+            permit.finish();
             let result = on_stored(&kept.documents);
             Ok((kept, result))
         };
 
         // Passed by value, this future would take its size three times in each waiting write.
-        let in_turn = pin!(async {
+        let with_permit = pin!(async {
             let hash = |(key, _): &(Key, Option<Bytes>)| hash_in_keyspace(name, key);
             let entered = caller.enter(len as usize, &mut batch.values.iter().map(hash));
             match entered {
-                Entered::Begun(turn) => self.with_room(len, write(batch, turn)).await,
+                Entered::Begun(permit) => self.with_room(len, write(batch, permit)).await,
                 Entered::Waiting(place) => {
-                    // Wait in a node task: a caller that stops polling would keep its turn.
+                    // Wait in a node task: a caller that stops polling would keep its permit.
                     let replica = self.clone();
                     let queued = async move {
-                        let turn = place.turn().await;
-                        Box::pin(replica.with_room(len, write(batch, turn))).await
+                        let permit = place.permit().await;
+                        Box::pin(replica.with_room(len, write(batch, permit))).await
                     };
                     self.while_wanted(Box::pin(queued)).await?
                 }
             }
         });
-        self.disk.unless_stalled(in_turn).await??
+        self.disk.unless_stalled(with_permit).await??
     }
 
     /// Gives versions to the values of `batch` whose callers still wait, and stores them.
@@ -95,12 +97,12 @@ impl Replica {
         &self,
         keyspace: &str,
         batch: Batch,
-        turn: &mut Turn,
+        permit: &mut Permit,
     ) -> Result<Kept, WriteError> {
         // This replica may be the only one with the write, so purges must wait for it from now on.
         self.become_keeper().await?;
 
-        // The gate is held, so no purge happens between taking the origin and reading the index.
+        // The gate is held, so no purge happens between taking the freshness and reading the index.
         let storing = self.documents.begin_storing(keyspace).await?;
         let origin = (self.standing.freshness(None)?, self.standing.badge());
         let wall = self.node()?.now().wall;
@@ -120,7 +122,7 @@ impl Replica {
             // All callers have stopped waiting, so none reads this result.
             return Err(WriteError::Closed);
         }
-        turn.note_versions();
+        permit.note_versions();
 
         let stored = storing.store(&documents).await;
         storing.release_versions(&documents);

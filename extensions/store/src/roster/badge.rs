@@ -45,7 +45,7 @@ pub(crate) enum Phase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Badge {
     pub(crate) phase: Phase,
-    /// The sender's storage id and roster id. `None` for a replica of an earlier release.
+    /// The sender's storage id and roster id. `None` for a replica of release 0.1.1 or 0.1.2.
     pub(crate) holder: Option<Holder>,
     /// `None` for a replica of release 0.1.4 or earlier.
     pub(crate) suffix: Option<Suffix>,
@@ -87,7 +87,7 @@ pub(crate) struct Holder {
 
 impl Badge {
     /// Parses the sender's badge from a message's headers. Without the header `roster`, the sender
-    /// is of an earlier release, and only its phase is read. Trailing bytes are ignored, so that
+    /// runs release 0.1.1 or 0.1.2, and only its phase is read. Trailing bytes are ignored, so that
     /// later releases can add fields.
     pub(crate) fn of(headers: &Headers) -> Result<Self, Invalid> {
         if let Some(header) = headers.get(HEADER) {
@@ -155,8 +155,8 @@ impl Badge {
         matches!(self.phase, Phase::Joining | Phase::Founding)
     }
 
-    /// Returns whether the sender's current roster is `roster`. Always true for a replica of an
-    /// earlier release, which has no roster.
+    /// Returns whether the sender's current roster is `roster`. Always true for a replica of
+    /// release 0.1.1 or 0.1.2, which has no roster.
     pub(crate) fn holds(&self, roster: RosterId) -> bool {
         self.holder.is_none_or(|holder| holder.roster == roster)
     }

@@ -6,8 +6,8 @@
 //! - The *roster* is the numbered list of voters. A replica that it lists is *seated*, and *votes*
 //!   once it has finished *joining*. To *found* a store is to create its first roster.
 //! - A voter that is not live is *absent*, or *missing*. It has *left* if it stopped on purpose. It
-//!   is *gone* if it is permanently lost, and *lost* if it is to be removed without further
-//!   waiting.
+//!   is *gone* if an operator has forgotten it, or its id runs with another storage. It is *lost*
+//!   if it is not gone, but is to be removed without further waiting.
 //! - A *purge* removes tombstones, the records of deletes. The *floor* is the stamp up to which
 //!   that may have happened. A *keeper* is a replica for which purges wait, and it is *intact* if
 //!   none has ignored it. A *generation* counts the purges that a replica has missed.
@@ -44,7 +44,7 @@ pub(crate) struct Census<'a> {
 pub(crate) struct Peer<'a> {
     pub(crate) id: NodeId,
     pub(crate) data_center: &'a str,
-    /// Whether the peer's metadata shows that it runs an earlier release (0.1.1 or 0.1.2).
+    /// Whether the peer's metadata shows that it runs release 0.1.1 or 0.1.2.
     pub(crate) is_old: bool,
     /// Whether the peer's gossiped metadata says that it is joining. This can lag behind `heard`.
     pub(crate) says_joining: bool,
@@ -156,7 +156,7 @@ impl<'a> Census<'a> {
         id == self.state.me || self.peer(id).is_some()
     }
 
-    /// Returns whether a replica of an earlier release is live.
+    /// Returns whether an old replica is live.
     pub(crate) fn has_old_peers(&self) -> bool {
         self.peers.iter().any(|peer| peer.is_old)
     }
@@ -197,8 +197,8 @@ impl<'a> Census<'a> {
         voter.data_center.as_deref().is_none_or(|name| name == self.data_center)
     }
 
-    /// Returns whether the voter `id` is permanently lost: absent and forgotten by an operator, or
-    /// running with a different storage than the roster records.
+    /// Returns whether the voter `id` is gone: absent and forgotten by an operator, or running with
+    /// a different storage than the roster records.
     pub(crate) fn is_gone(&self, id: NodeId) -> bool {
         if id == self.state.me {
             return !self.state.is_seated();
@@ -218,13 +218,13 @@ impl<'a> Census<'a> {
     }
 
     /// Returns the voters that are not live. Without a roster, returns the absent replicas that an
-    /// earlier release would count towards a quorum.
+    /// old replica would count towards a quorum.
     pub(crate) fn missing(&self) -> Vec<NodeId> {
         if self.roster().exists() {
             return self.roster().ids().filter(|id| !self.is_live(*id)).collect();
         }
 
-        // An earlier release does without one replica that has left, but not without more.
+        // An old replica does without one replica that has left, but not without more.
         let mut absent = self.absent_members();
         if let Some(position) = absent.iter().position(|id| self.has_left(*id)) {
             absent.remove(position);
@@ -240,7 +240,8 @@ impl<'a> Census<'a> {
     }
 
     /// Returns whether the local replica has no roster, knows no other live or absent replica, and
-    /// is not configured to need one.
+    /// is not configured to need one. It then puts off founding until its first write, because it
+    /// may be an emptied replica that finds the others late (PROTOCOL.md §6.8.7).
     pub(crate) fn is_alone(&self) -> bool {
         if self.roster().exists() || !self.peers.is_empty() {
             return false;
@@ -253,7 +254,8 @@ impl<'a> Census<'a> {
     }
 
     /// Returns whether this joining replica knows of a store with voters, even if their roster has
-    /// not arrived yet. Releases 0.1.1 and 0.1.2 have no voters.
+    /// not arrived yet. Releases 0.1.1 and 0.1.2 have no voters. If it knows of none, its writes at
+    /// `None` to `Three` do not wait for a voter to hold its record (PROTOCOL.md §6.10.1).
     pub(crate) fn has_met_store(&self) -> bool {
         if self.roster().exists() {
             return true;
@@ -360,7 +362,7 @@ impl<'a> Census<'a> {
 
     /// Returns a copy of the state with up-to-date records of the live, absent and removed
     /// replicas. The local replica becomes joining if it has missed a purge. `leavers` are the
-    /// members that have left, each with whether it ran an earlier release.
+    /// members that have left, each with whether it was an old replica.
     pub(crate) fn reviewed(&self, wall: WallTime, leavers: &[(NodeId, bool)]) -> State {
         let mut state = self.state.clone();
 

@@ -3,8 +3,8 @@
 //!
 //! - The *roster* is the numbered list of voters. A replica that it lists is *seated*, and *votes*
 //!   once it has finished *joining*. A *change* adds or removes one voter, by one Paxos *ballot*.
-//! - A voter is *gone* if it is permanently lost: forgotten by an operator, or running with another
-//!   storage. One that is merely *absent* may return with its documents.
+//! - A voter is *gone* if it is not live and an operator has forgotten it, or if its id is live
+//!   with another storage. One that is merely *absent* may return with its documents.
 //! - Two replicas have *compared* when each has copied all that it lacked from the other. A peer is
 //!   *sick* if all such exchanges with it have failed for a while.
 //! - To *found* is to create a roster without a ballot. Its random *origin* names the new chain of
@@ -13,6 +13,8 @@
 //!   the time at which it began to vote. A *new* replica has begun no *term*, and is no keeper yet.
 //! - An *old* replica runs release 0.1.1 or 0.1.2, which takes no part in ballots.
 //! - The *configured minimum* is the number of replicas that the user has said to expect.
+//! - `may_found` is the user's setting that lets a replica begin a new store. With it off, empty
+//!   replicas wait for the existing one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,14 +62,14 @@ impl Census<'_> {
         has_any
     }
 
-    /// Returns whether `id` has left under an earlier release, and so could not remove itself.
+    /// Returns whether `id` has left as an old replica, and so could not remove itself.
     fn is_old_leaver(&self, id: NodeId) -> bool {
         self.has_left(id)
             && self.state.agreement.away.get(&id).is_some_and(|away| away.is_old_leaver)
     }
 
     /// Returns whether promises or acceptances from the voters `ids` are enough to win a Paxos
-    /// ballot. Live voters of an earlier release cannot take part, and are excused.
+    /// ballot. Live old voters cannot take part, and are excused.
     pub(crate) fn can_decide(&self, ids: &BTreeSet<NodeId>) -> bool {
         self.are_enough(ids, |id| self.is_live_old_voter(id))
     }
@@ -77,8 +79,8 @@ impl Census<'_> {
         self.peer(id).is_some_and(|peer| peer.is_old && self.votes(peer))
     }
 
-    /// Returns the voters that take part in Paxos ballots: live, not joining, and not of an earlier
-    /// release. The local replica is included if it votes.
+    /// Returns the voters that take part in Paxos ballots: live, not joining, and not old. The
+    /// local replica is included if it votes.
     pub(crate) fn acceptors(&self) -> BTreeSet<NodeId> {
         let mut voting = self.voting();
         voting.retain(|id| self.peer(*id).is_none_or(|peer| !peer.is_old));
@@ -97,14 +99,15 @@ impl Census<'_> {
         self.are_enough(&self.with_me(compared), |id| gone.contains(&id) && !self.is_live(id))
     }
 
-    /// Returns the voters that are permanently lost: forgotten by an operator, or running with a
-    /// different storage than the roster records.
+    /// Returns the voters that are gone: forgotten by an operator, or running with a different
+    /// storage than the roster records.
     pub(crate) fn gone(&self) -> BTreeSet<NodeId> {
         self.roster().ids().filter(|id| self.is_gone(*id)).collect()
     }
 
     /// Returns whether the local replica votes and forms a majority with the peers `compared`, with
-    /// which it has synchronized. It then has every earlier `Quorum` write.
+    /// which it has synchronized. It then has every earlier `Quorum` write. That makes it ready
+    /// (PROTOCOL.md §6.3.10).
     pub(crate) fn has_caught_up(&self, compared: &BTreeSet<NodeId>) -> bool {
         let total = self.roster().size().max(self.config.counted_min());
         self.state.is_voting() && is_majority(self.with_me(compared).len(), total)
@@ -148,15 +151,17 @@ impl Census<'_> {
         sources.map(|peer| peer.id)
     }
 
-    /// Returns whether a joining replica needs the live voters of all data centres. It does if a
-    /// voter of an earlier release is live, because such a voter does not catch up when a replica
-    /// is added. So does a replica that brings the writes of another store.
+    /// Returns whether a joining replica needs the live voters of all data centres. It does if an
+    /// old voter is live, because such a voter does not catch up when a replica is added. So does a
+    /// replica that brings the writes of another store.
     fn needs_all(&self) -> bool {
         self.voting_peers().any(|peer| peer.is_old) || self.merging().contains(&self.state.me)
     }
 
     /// Returns whether so many voters hold the local replica's record that it reaches every later
-    /// roster (PROTOCOL.md §6.10.2). Absent voters that are no keepers are not needed.
+    /// roster (PROTOCOL.md §6.10.2). Absent voters that are no keepers are not needed. A joining
+    /// replica votes only once this holds, so that no purge overlooks the writes that it
+    /// acknowledges.
     pub(crate) fn is_known_as_keeper(&self) -> bool {
         // The replica has voted before, and its record had spread by then.
         if self.state.own_record().has_voted() {
@@ -234,8 +239,7 @@ impl Census<'_> {
     }
 
     /// Returns the change that corrects the local replica's data centre, if needed. Otherwise
-    /// returns one that adds or corrects a replica of an earlier release, which cannot propose
-    /// changes itself.
+    /// returns one that adds or corrects an old replica, which cannot propose changes itself.
     fn due_addition(&self) -> Option<Change> {
         if self.has_moved(self.state.me, self.data_center) {
             return Some(Change::Add(self.state.me, self.own_voter()));
@@ -293,7 +297,7 @@ impl Census<'_> {
 
     /// Returns a new roster if the local replica should create one now without a ballot. That
     /// requires a report from every live replica, no existing voter that could still vote, and a
-    /// majority of the configured minimum. The origin is `drawn`. A store that an earlier release
+    /// majority of the configured minimum. The origin is `drawn`. A store that old replicas have
     /// created gets the result of `upgrade` instead.
     pub(crate) fn founding(&self, drawn: Origin) -> Option<Roster> {
         // A replica that has not reported yet may hold a newer roster.
@@ -332,15 +336,20 @@ impl Census<'_> {
     }
 
     /// Returns whether the local replica is the one to create a roster, should one be needed.
+    /// Usually only one replica is, because each founder begins a chain of its own. If several do,
+    /// their stores merge (PROTOCOL.md §6.8.7).
     fn is_founder(&self) -> bool {
         let gone = self.gone();
-        // Only this replica knows that it was told to forget a voter. The replica with the lowest
-        // id may still wait for that voter.
+        // A gone voter that is not live was forgotten here. The replica with the lowest id may not
+        // have been told so, and still wait for that voter. So neither the ids nor `may_found`
+        // matter.
         if gone.iter().any(|id| !self.is_live(*id)) {
             return true;
         }
 
-        // Otherwise the lowest id founds, among the replicas that are able and allowed to.
+        // Otherwise the lowest id founds, among the replicas that are able and allowed to. A store
+        // goes on if some voter still has its storage, or if it is one of old replicas, which has
+        // no roster yet.
         let continues_store = if self.roster().exists() {
             gone.len() < self.roster().size()
         } else {
@@ -349,14 +358,18 @@ impl Census<'_> {
         let mut lower_peers =
             self.peers.iter().filter(|peer| !peer.is_old && peer.id < self.state.me);
         if continues_store {
-            // `may_found` does not keep the holders of a store's documents from going on with it.
+            // `may_found` does not keep the holders of a store's documents from going on with it. A
+            // lower peer needs no documents for that: it learns of the store from the reports of
+            // the others.
             lower_peers.next().is_none()
         } else {
             self.config.may_found && !lower_peers.any(Peer::may_found)
         }
     }
 
-    /// Returns whether this replica, or any that it knows, already belongs to a store.
+    /// Returns whether this replica, or any that it knows, already belongs to a store. Without a
+    /// roster, such a store is taken for one of old replicas, and is upgraded instead of founded
+    /// anew.
     fn knows_of_store(&self) -> bool {
         !self.state.join.is_joining
             || self.peers.iter().any(Peer::has_store)

@@ -4,10 +4,11 @@
 //! Each claim type keeps its number in a private field, which only its methods release. They
 //! compare the number with the receiver's own clock and limits, never with another peer's values.
 //!
-//! A *purge record*, which is a horizon or a floor, holds the timestamp of the latest purged
-//! tombstone. A *generation* is a counter, such as the number of a roster or of a ballot. A *turn*
-//! is the sequence number that orders a message against purges, and its *epoch* names one run of
-//! the sender. A *ticket* lets a sender repeat a message that was refused for its turn.
+//! A *purge record*, which is a horizon or a floor, is a stamp up to which tombstones may have been
+//! purged. A *generation* counts the purges that a replica has missed. Its claim type also serves
+//! for the numbers of rosters, ballots and terms, which have the same limit. A *turn* is the
+//! sequence number that orders a message against purges, and its *epoch* names one run of the
+//! sender. A *ticket* lets a sender repeat a message that was refused for its turn.
 
 use std::time::Duration;
 
@@ -102,8 +103,8 @@ impl ArchivedStampClaim {
     }
 }
 
-/// A counter in a message, not yet validated: a count of missed purges, a roster number, or a Paxos
-/// ballot.
+/// A counter in a message, not yet validated: a count of missed purges, a roster number, a Paxos
+/// ballot, or the number of a term.
 #[message]
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct GenerationClaim(u64);

@@ -6,7 +6,7 @@
 //! - A quorum is a majority of all voters, live or not. Otherwise both sides of a partition could
 //!   have one. The *configured minimum* of replicas counts instead, if the roster is smaller.
 //! - A voter that is not live is *missing*. It has *left* if it stopped on purpose, and it is
-//!   *gone* if it is permanently lost.
+//!   *gone* if an operator has forgotten it, or its id runs with another storage.
 //! - A *site* is a data centre. It is *stranded* if it has lost its last voter, but was not given
 //!   up.
 //! - When two stores *merge*, the replicas of the losing one join the other. They are *merging*

@@ -23,8 +23,8 @@ use super::{Change, Origin, Roster, Voter};
 use crate::model::limits::ROSTER_MAX;
 
 impl State {
-    /// Returns the first record of a storage that has voted under an earlier release. A joining one
-    /// may have missed purges, and gets none unless it is upgraded in the middle of a merge.
+    /// Returns the first record of a storage that has voted under a release up to 0.1.4. A joining
+    /// one may have missed purges, and gets none unless it is upgraded in the middle of a merge.
     pub(super) fn upgraded_record(&self) -> Option<Record> {
         let mut record = Record::of_term(TERM_BEFORE);
         if !self.join.is_joining {
@@ -37,7 +37,7 @@ impl State {
         is_merging.then_some(record)
     }
 
-    /// Enters the voters that an earlier version has admitted, and which may never run this one
+    /// Enters the voters that a release up to 0.1.4 has admitted, and which may never run this one
     /// (PROTOCOL.md §6.9.6). The local replica is among them even if it has no roster yet.
     pub(super) fn enter_earlier_voters(&mut self) {
         let mut records = Vec::new();
@@ -51,15 +51,15 @@ impl State {
         self.keeping.keepers.merge(records);
     }
 
-    /// Returns whether the voter `keeper` must have got its seat under an earlier release, and is
-    /// not forgotten. This release would have recorded an admission, or a released first term.
+    /// Returns whether the voter `keeper` must have got its seat under a release up to 0.1.4, and
+    /// is not forgotten. This release would have recorded an admission, or a released first term.
     fn is_unrecorded_voter(&self, keeper: KeeperId) -> bool {
         let record = self.keepers().record(keeper);
         let is_forgotten = self.ledger.get(keeper.id).is_removed();
         !record.has_voted() && record.released == 0 && !is_forgotten
     }
 
-    /// Releases a joining replica's time under an earlier version, unless the voters had entered it
+    /// Marks a joining replica's term [`TERM_BEFORE`] as released, unless the voters had entered it
     /// before it lost its seat (PROTOCOL.md §6.9.6).
     ///
     /// Purges have not waited for such a replica. But once it is seated again, the voters take it
@@ -122,16 +122,16 @@ impl Census<'_> {
         }
     }
 
-    /// Returns whether `peer`, a replica of an earlier release, reports that it has finished
-    /// joining and has cleaned up after every purge that it missed.
+    /// Returns whether the old replica `peer` reports that it has finished joining and has cleaned
+    /// up after every purge that it missed.
     fn is_cleansed(&self, peer: &Peer<'_>) -> bool {
         let generation = self.state.ledger.get(peer.id).absence.generation;
         let Some(statement) = peer.statement() else { return false };
         !peer.is_joining() && statement.is_cleansed && statement.cleansed >= generation
     }
 
-    /// Returns the first roster for a store that was created by an earlier release, or `None` until
-    /// that release would have a quorum (PROTOCOL.md §6.9.2).
+    /// Returns the first roster for a store that was created by old replicas, or `None` until they
+    /// would have a quorum (PROTOCOL.md §6.9.2).
     pub(super) fn upgrade(&self) -> Option<Roster> {
         let own = (!self.state.join.is_joining).then(|| (self.state.me, self.own_voter()));
         let peers = self.peers.iter().filter(|peer| peer.has_store());
@@ -141,7 +141,7 @@ impl Census<'_> {
             return None;
         }
 
-        // The absent replicas vote too, with an unknown data centre. But the earlier release stops
+        // The absent replicas vote too, with an unknown data centre. But an old replica stops
         // counting a lost replica as soon as a majority is live.
         for id in self.absent_members() {
             if !self.state.ledger.get(id).is_lost {
@@ -183,7 +183,7 @@ impl Census<'_> {
 
         state.ledger.own.merge(self.own_absence());
         if !state.ledger.is_cleansed() && state.is_voting() {
-            // An earlier version has purged without this replica, so it is not intact.
+            // An old replica has purged without this replica, so it is not intact.
             state.keeping.keepers.release(|keeper, _| keeper.id == self.state.me);
             state.start_joining();
         }

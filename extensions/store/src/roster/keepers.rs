@@ -27,7 +27,7 @@ use crate::model::document::Version;
 use crate::model::limits::ROSTER_MAX;
 
 /// The term that stands for a storage's time before it first became a keeper. It is released from
-/// the start, unless the storage has voted under a release without keepers.
+/// the start, unless the storage has voted under a release up to 0.1.4, which knows no keepers.
 pub(super) const TERM_BEFORE: u64 = 1;
 
 /// The records of present and former keepers. A former keeper's record stays, so that an outdated
@@ -83,7 +83,7 @@ pub(crate) struct Admission {
 
 impl KeeperId {
     /// Returns whether both ids have the same documents. A disk may move to another id, but all
-    /// storages of early releases share one storage id.
+    /// storages that release 0.1.1 or 0.1.2 has created share one storage id.
     pub(crate) fn shares_disk(self, other: Self) -> bool {
         self == other || (self.storage == other.storage && self.storage != StorageId::UPGRADED)
     }
@@ -120,7 +120,7 @@ impl Record {
         self.released.max(self.handed_over)
     }
 
-    /// Returns whether the replica has ever begun to vote.
+    /// Returns whether the replica has ever begun to vote. That stays true after it is released.
     pub(super) const fn has_voted(&self) -> bool {
         self.admission.term > 0
     }
@@ -194,7 +194,9 @@ impl Keepers {
         self.merge(ended.collect());
     }
 
-    /// Merges `records` into the list, which keeps at most `ROSTER_MAX` of them.
+    /// Merges `records` into the list. Every storage that has ever been a keeper leaves a record,
+    /// and the list is saved and sent whole. So it keeps at most `ROSTER_MAX`, and drops released
+    /// records before open ones. Only within that limit is the order of merges sure not to matter.
     pub(crate) fn merge(&mut self, records: Vec<(KeeperId, Record)>) {
         if records.is_empty() {
             return;
@@ -213,7 +215,12 @@ impl Keepers {
     }
 
     /// Cuts the list down to `ROSTER_MAX` records. Those of former keepers go first, because no
-    /// purge waits for them. Among each kind, the oldest go first (PROTOCOL.md §6.10.6).
+    /// purge waits for them. Among each kind, those go first whose term in `unsettled` began
+    /// earliest.
+    ///
+    /// This weakens the promises. The storage of a dropped released record can pass for intact if
+    /// it returns (PROTOCOL.md §6.10.6). An open record is dropped only if more than `ROSTER_MAX`
+    /// are open, and then no longer holds back purges.
     fn drop_oldest(&mut self) {
         let mut all: Vec<_> = self.records().collect();
         all.sort_by_key(|(_, record)| (record.is_open(), record.unsettled.since));

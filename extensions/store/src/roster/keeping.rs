@@ -13,6 +13,8 @@
 //! - The *floor* is the stamp up to which tombstones may have been purged. It applies neither to an
 //!   intact keeper's documents nor to unsettled writes.
 //! - A replica is *seated* if the roster of voters lists it. A *site* is a data centre.
+//! - A *badge* is the summary of a replica's state in its messages. It has a hash of the list of
+//!   keepers, which shows whether the sender *shares* the local list.
 
 use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp, View};
@@ -28,7 +30,9 @@ use crate::model::limits::GENERATION_MAX;
 /// The name of the storage record (mark) that holds the [`Keeping`].
 pub(crate) const MARK: &str = "v1.keepers";
 
-/// The most terms whose starts a replica remembers.
+/// The most terms whose starts a replica remembers. Each restart adds one, so the list needs a
+/// limit. Beyond it the oldest start is dropped, and the floor may then apply to the writes of that
+/// term.
 const TERMS_MAX: usize = 256;
 
 /// The list of keepers, and the local replica's own history as one.
@@ -37,7 +41,8 @@ pub(crate) struct Keeping {
     pub(crate) keepers: Keepers,
     /// The replica's latest terms, in order. A release of any of them may yet arrive.
     pub(crate) terms: Vec<Term>,
-    /// The time of the replica's latest finished hand-over.
+    /// The time of the replica's latest finished hand-over. Cleansing warns if it drops a newer
+    /// document (PROTOCOL.md §6.5.6).
     pub(crate) handed_over_at: Timestamp,
 }
 
@@ -230,7 +235,8 @@ struct Written {
 }
 
 impl Keeping {
-    /// Encodes the mark. It must be saved whenever `floor` rises.
+    /// Encodes the mark. It must be saved whenever `floor` rises. A copy that lags behind the
+    /// ledger is taken as a sign that a release without keepers has run (PROTOCOL.md §6.9.6).
     pub(crate) fn to_mark(&self, floor: Timestamp) -> Bytes {
         let written = Written {
             keepers: self.keepers.to_claim(),

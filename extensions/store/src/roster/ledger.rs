@@ -9,6 +9,8 @@
 //! - A node's *absence* sums up the purges that went on without it: a *generation* that counts
 //!   them, and their greatest stamp, the *horizon*. The node is *cleansed* of a generation once it
 //!   has dropped the documents that those purges may have deleted.
+//! - The ledger has an absence for each node that it lists, one for all other nodes (`rest`), and
+//!   one for the local replica (`own`). None of them is a length of time.
 //! - A node has *left* if it has stopped on purpose, and is *lost* if it is no longer waited for.
 //!   With both flags it is *removed*: taken out of the roster, or forgotten by an operator.
 //! - A *claim* is a ledger in a message, and a *statement* is such a claim after validation.
@@ -32,7 +34,8 @@ pub(crate) struct Ledger {
     pub(crate) own: Absence,
     /// The generation of `own` up to which this replica has cleaned up after its missed purges.
     pub(crate) cleansed: u64,
-    /// The greatest timestamp of a purged tombstone. New local writes get later timestamps.
+    /// The stamp up to which tombstones may have been purged. New local writes get later
+    /// timestamps.
     pub(crate) floor: Timestamp,
 }
 
@@ -108,7 +111,9 @@ struct Written {
     /// For each node: its id, the generation and horizon of its missed purges, and the flags
     /// [`LEFT`], [`LOST`] and [`WAITING`].
     members: Vec<(u64, u64, u64, u8)>,
+    /// The generation and horizon for all nodes that are not in `members`.
     rest: (u64, u64),
+    /// The generation and horizon for the local replica.
     own: (u64, u64),
     cleansed: u64,
     floor: u64,
@@ -331,9 +336,9 @@ impl Ledger {
         self.rest.merge(entry.absence);
     }
 
-    /// Raises the floor (the greatest purged timestamp), and records a missed purge for each node
-    /// that is not a voter. An earlier release that opens this storage then makes such a node drop
-    /// its outdated documents (PROTOCOL.md §6.9.5). Does nothing if `floor` is not higher.
+    /// Raises the floor, and records a missed purge for each node that is not a voter. If release
+    /// 0.1.1 or 0.1.2 opens this storage later, it makes such a node drop its outdated documents
+    /// (PROTOCOL.md §6.9.5). Does nothing if `floor` is not higher.
     pub(crate) fn raise_floor(&mut self, floor: Timestamp, is_voter: impl Fn(NodeId) -> bool) {
         if floor <= self.floor {
             return;
@@ -403,7 +408,7 @@ impl Ledger {
     }
 
     /// Converts the stored layout to a ledger. Returns `None` if it has more than `ROSTER_MAX`
-    /// nodes.
+    /// nodes, which only damage explains. The store then fails to open.
     fn read(written: &rkyv::Archived<Written>) -> Option<Self> {
         if written.members.len() > ROSTER_MAX {
             return None;
@@ -411,6 +416,7 @@ impl Ledger {
 
         let stamp = |raw: u64| Timestamp::from_raw(raw).min(Timestamp::MAX);
         // Generations count purges. Capping them at half of the range leaves room to increment.
+        // `cleansed` is never incremented, so it needs no cap.
         let absence = |generation: u64, horizon| Absence {
             generation: generation.min(u64::MAX / 2),
             horizon: stamp(horizon),
@@ -418,6 +424,7 @@ impl Ledger {
 
         let mut members = BTreeMap::new();
         for member in written.members.iter() {
+            // The tuple is (node id, generation, horizon, flags).
             let node = NodeId::new(member.0.to_native());
             let absence = absence(member.1.to_native(), member.2.to_native());
             members.insert(node, LedgerEntry::from_flags(absence, member.3));

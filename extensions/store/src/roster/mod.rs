@@ -6,6 +6,10 @@
 //! restarts with an empty storage is another replica. A *site* is a data centre. A *claim* is a
 //! value from a message or the storage that is not validated yet.
 //!
+//! A replica is *live* if the membership shows its node id running a store, on whichever storage. A
+//! *peer* is another live replica. A roster's *origin* names the chain of rosters that it belongs
+//! to. A *release* is a version of this software, and has nothing to do with a *released* keeper.
+//!
 //! | type | job |
 //! |---|---|
 //! | [`Roster`] | the numbered list of voters on which replicas agree |
@@ -68,7 +72,7 @@ pub(crate) struct RosterId {
 pub(crate) struct Origin(pub(crate) u64);
 
 impl Origin {
-    /// The origin of the rosters of a store that was created by an earlier release.
+    /// The origin of the rosters of a store that was created by release 0.1.1 or 0.1.2.
     pub(crate) const UPGRADED: Self = Self(0);
 
     /// Makes an origin from a random number. The result is never [`Origin::UPGRADED`].
@@ -82,7 +86,7 @@ impl Origin {
 pub(crate) struct StorageId(pub(crate) u64);
 
 impl StorageId {
-    /// The id of every storage that was created by an earlier release.
+    /// The id of every storage that was created by release 0.1.1 or 0.1.2.
     pub(crate) const UPGRADED: Self = Self(0);
 
     /// Makes an id from a random number. The result is never [`StorageId::UPGRADED`].
@@ -95,8 +99,8 @@ impl StorageId {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Voter {
     pub(crate) storage: StorageId,
-    /// The voter's data centre. `None` for a replica of an earlier release that was absent when the
-    /// first roster was created.
+    /// The voter's data centre. `None` for a replica of release 0.1.1 or 0.1.2 that was absent when
+    /// the first roster was created.
     pub(crate) data_center: Option<Arc<str>>,
 }
 
@@ -187,7 +191,11 @@ impl Roster {
         self.voters.get(&id).is_some_and(|voter| voter.storage == storage)
     }
 
-    /// Returns the next roster: this one with `change` applied, the next number, and `origin`.
+    /// Returns the next roster: this one with `change` applied, the next number, and `origin`. That
+    /// is this roster's own origin, unless most of its voters are gone (PROTOCOL.md §6.8.4).
+    ///
+    /// Only one voter changes, so each majority of this roster overlaps each of the next. The
+    /// result is only a proposal, and the caller decides whether `change` is allowed.
     pub(crate) fn next(&self, change: Change, origin: Origin) -> Self {
         let mut voters = self.voters.clone();
         match change {
@@ -249,6 +257,7 @@ impl ArchivedRosterClaim {
 
         let mut voters = BTreeMap::new();
         for voter in self.voters.iter() {
+            // The tuple is (node id, storage id, data centre).
             let data_center: Option<Arc<str>> = voter.2.as_ref().map(|name| name.as_str().into());
             if data_center.as_ref().is_some_and(|name| name.len() > DATA_CENTER_LEN_MAX) {
                 return Err(Invalid("the name of a data centre"));

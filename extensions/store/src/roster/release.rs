@@ -10,7 +10,11 @@
 //!   Its *admission* is the time at which it began to vote, with the site and origin of that time.
 //!   It is *intact* if it was not released since.
 //! - The *roster* is the numbered list of voters, and *seats* those that it lists. A *joining*
-//!   replica does not vote yet. A voter is *gone* if it is permanently lost.
+//!   replica does not vote yet. A voter is *gone* if an operator has forgotten it, or its id runs
+//!   with another storage.
+//! - A *badge* is the summary of a replica's state in its messages. It has a hash of the list of
+//!   keepers, which shows whether the sender *shares* the local list. Releases up to 0.1.4 have no
+//!   list, and pass for sharing it. Their voters are the *earlier* voters.
 //! - A roster's *origin* names its chain of rosters. When two chains meet, the stores *merge*, and
 //!   the replicas of the losing one join the other.
 //! - A *site* is a data centre. It is *stranded* if it has no voter, but an intact keeper *stands
@@ -30,7 +34,7 @@ impl Census<'_> {
     /// Updates the keepers in `state`, a copy of the saved state, from the live replicas
     /// (PROTOCOL.md §6.10.3).
     pub(super) fn review_keepers(&self, state: &mut State, wall: WallTime) {
-        // A storage counts as lost once its node id runs with another one.
+        // A storage is given up once its node id runs with another one.
         state.keeping.keepers.release(|keeper, _| self.is_emptied(keeper));
 
         if self.is_among_earlier_voters() {
@@ -169,10 +173,14 @@ impl Census<'_> {
         ids.into_iter().filter(|id| !self.is_live(*id) && self.owes_hand_over(*id)).collect()
     }
 
-    /// Returns whether purges are known to wait for the local replica: it has voted, or a voter
-    /// holds its record.
+    /// Returns whether the local replica may store a user's write without first waiting for a voter
+    /// to learn of its term: it has voted, or a voter holds its record (PROTOCOL.md §6.10.1).
+    /// Otherwise the voters could delete the key and purge the tombstone without this replica, and
+    /// the write would later bring the key back.
     pub(crate) fn is_announced(&self) -> bool {
-        // The record had spread before the replica began to vote.
+        // The record had spread before the replica began to vote. One that was released since
+        // passes too, although purges may not wait for it. Its write can then outlive a purged
+        // delete, which is a known limit (§6.10.4).
         if !self.state.join.is_joining || self.state.own_record().has_voted() {
             return true;
         }
@@ -203,7 +211,8 @@ impl Census<'_> {
     }
 
     /// Returns the live replicas of a store that has lost a merge, if they do not vote yet and the
-    /// local replica may be of that store too (PROTOCOL.md §6.10.5).
+    /// local replica may be of that store too (PROTOCOL.md §6.10.5). They may hold writes that no
+    /// voter has, so reads at a level that counts ask them too.
     pub(crate) fn merging(&self) -> BTreeSet<NodeId> {
         // A voter that has not changed its origin is not of the losing store.
         if !self.state.join.is_joining && !self.state.agreement.keeps_all {

@@ -8,8 +8,8 @@
 //!   other voters.
 //! - A leaver is *kept* if it stays in the roster.
 //! - A voter is *gone* if it is forgotten by an operator, or runs with another storage. It is
-//!   *lost* if it has been replaced, or an earlier release has stopped waiting for it. It is *new*
-//!   if it has begun no *term*, a period of taking writes. It has then neither written nor voted.
+//!   *lost* if it has been replaced, or an old replica has stopped waiting for it. It is *new* if
+//!   it has begun no *term*, a period of taking writes. It has then neither written nor voted.
 //! - A *site* is a data centre. `EachQuorum` needs a majority of each, so its last seat matters.
 //! - An *old* replica runs release 0.1.1 or 0.1.2, which takes no part in the ballots on a change.
 
@@ -105,7 +105,7 @@ impl Census<'_> {
     }
 
     /// Returns whether the voters that have `promised`, and so have working disks, are a majority
-    /// once the local replica has departed. Live voters of an earlier release cannot promise.
+    /// once the local replica has departed. Live old voters cannot promise.
     pub(crate) fn can_do_without_me(&self, promised: &BTreeSet<NodeId>) -> bool {
         let working = self.voting_peers().filter(|peer| peer.is_old || promised.contains(&peer.id));
         self.is_majority_without_me(working.count())

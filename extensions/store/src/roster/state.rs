@@ -56,7 +56,7 @@ pub(crate) struct Agreement {
     /// The greatest Paxos ballot that the replica has promised or accepted under `roster`.
     pub(crate) promised: u64,
     pub(crate) accepted: Option<(u64, Roster)>,
-    /// The voters and keepers that are not live, each with the start of its absence.
+    /// The voters and keepers that are not live, each with the time since which it is away.
     pub(crate) away: BTreeMap<NodeId, Away>,
 }
 
@@ -64,15 +64,15 @@ pub(crate) struct Agreement {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Away {
     pub(crate) since: WallTime,
-    /// Whether the voter left while running an earlier release, which does not remove itself from
-    /// the roster.
+    /// Whether the voter left while running release 0.1.1 or 0.1.2, which does not remove itself
+    /// from the roster.
     pub(crate) is_old_leaver: bool,
 }
 
 impl State {
     /// Builds the state from the records of a storage. Without a saved agreement, a joining replica
-    /// gets the random storage id `drawn`. One that is not joining has run an earlier release, and
-    /// gets `StorageId::UPGRADED`.
+    /// gets the random storage id `drawn`. One that is not joining has run release 0.1.1 or 0.1.2,
+    /// and gets `StorageId::UPGRADED`.
     pub(crate) fn open(
         me: NodeId,
         (ledger, agreement, join): (Ledger, Option<Agreement>, JoinMark),
@@ -129,13 +129,13 @@ impl State {
     }
 
     /// Returns whether the sender of `badge` holds the local roster and list of keepers, as far as
-    /// its release has them.
+    /// its version of the software has them.
     pub(crate) fn agrees(&self, badge: &Badge) -> bool {
         badge.holds(self.roster().id()) && self.shares_keepers(badge)
     }
 
-    /// Returns whether the sender of `badge` holds the local list of keepers. A sender whose
-    /// release has no such list cannot differ.
+    /// Returns whether the sender of `badge` holds the local list of keepers, by the hash in the
+    /// badge. A sender of a release up to 0.1.4 has no such list, and so cannot differ.
     pub(crate) fn shares_keepers(&self, badge: &Badge) -> bool {
         badge.suffix.is_none_or(|suffix| suffix.keepers == self.keepers().digest())
     }
@@ -161,7 +161,8 @@ impl State {
             return Some(self.ledger.floor);
         }
 
-        // Only an earlier release purges without waiting for a voter, and notes that as an absence.
+        // Only release 0.1.1 or 0.1.2 purges without waiting for a voter, and notes that as an
+        // absence.
         let absence = self.ledger.get(id).absence;
         (cleansed < absence.generation).then_some(absence.horizon)
     }
@@ -196,7 +197,7 @@ impl State {
     }
 
     /// Returns the origin of the store that the replica belongs to, if any. One that has finished
-    /// joining without a roster belongs to a store of an earlier release.
+    /// joining without a roster belongs to a store of release 0.1.1 or 0.1.2.
     fn origin_of_store(&self) -> Option<Origin> {
         if self.roster().exists() {
             return Some(self.roster().id().origin);
@@ -288,8 +289,8 @@ impl State {
         self.is_voting() && self.roster().id() == roster
     }
 
-    /// Confirms a purge of tombstones by raising the floor (the greatest purged timestamp) to
-    /// `horizon`. Returns `false` and changes nothing unless the replica is a voter, and holds the
+    /// Confirms a purge of tombstones by raising the floor to `horizon`, the greatest of their
+    /// stamps. Returns `false` and changes nothing unless the replica is a voter, and holds the
     /// roster and the keepers of the `janitor`, which has checked their receipts.
     pub(crate) fn handle_confirm(&mut self, janitor: &Badge, horizon: Timestamp) -> bool {
         // A janitor of 0.1.4 or earlier knows no keepers, so it ignores those outside the roster.
@@ -327,7 +328,7 @@ struct Written {
     promised: u64,
     accepted: Option<(u64, RosterClaim)>,
     /// For each absent voter: its id, the wall time in nanoseconds since which it is absent, and
-    /// whether it left under an earlier release.
+    /// whether it left under release 0.1.1 or 0.1.2.
     away: Vec<(u64, u64, bool)>,
 }
 

@@ -12,7 +12,7 @@ use futures_lite::Stream;
 
 use super::Keyspace;
 use crate::model::key::Key;
-use crate::replica::documents::watchers::{Interest, Turn};
+use crate::replica::documents::watchers::{Delivery, Interest};
 use crate::replica::error::ReadError;
 
 /// The current value or the deletion of one key, returned by [`Watcher::next`].
@@ -34,7 +34,7 @@ pub struct Watcher {
     interest: Arc<Interest>,
     /// The key whose value `next` is reading. It stays set if that read fails or is cancelled, so
     /// that the next call retries the key.
-    turn: Option<Turn>,
+    delivery: Option<Delivery>,
     /// The step that is under way. The mutex is never locked, and makes the watcher `Sync`.
     step: Mutex<Option<Step>>,
 }
@@ -71,7 +71,7 @@ impl Keyspace {
     /// ```
     pub fn watch(&self, prefix: impl AsRef<[u8]>) -> Watcher {
         let interest = self.shared.replica.documents.watch(self.name.clone(), prefix.as_ref());
-        Watcher { keyspace: self.clone(), interest, turn: None, step: Mutex::default() }
+        Watcher { keyspace: self.clone(), interest, delivery: None, step: Mutex::default() }
     }
 }
 
@@ -87,7 +87,7 @@ impl Watcher {
     }
 
     fn poll_update(&mut self, cx: &mut Context<'_>) -> Poll<Result<Update, ReadError>> {
-        let Self { keyspace, interest, turn, step } = self;
+        let Self { keyspace, interest, delivery, step } = self;
         let replica = &keyspace.shared.replica;
         let step = step.get_mut().unwrap_or_else(PoisonError::into_inner);
         loop {
@@ -96,14 +96,14 @@ impl Watcher {
                 return replica.runtime().poll_cooperate(cx).map(|()| Err(ReadError::Closed));
             }
             let running = step.get_or_insert_with(|| {
-                *turn = turn.take().or_else(|| replica.documents.next_turn(interest));
-                let key = turn.as_ref().map(|turn| turn.key.clone());
+                *delivery = delivery.take().or_else(|| replica.documents.next_delivery(interest));
+                let key = delivery.as_ref().map(|delivery| delivery.key.clone());
                 Box::pin(take_step(keyspace.clone(), interest.clone(), key))
             });
             let read = ready!(running.as_mut().poll(cx));
             *step = None;
             if let Some(read) = read {
-                turn.take_if(|_| read.is_ok());
+                delivery.take_if(|_| read.is_ok());
                 return Poll::Ready(read);
             }
         }
@@ -112,7 +112,8 @@ impl Watcher {
     /// Returns whether [`Watcher::next`] has yielded every key that had a document when the watch
     /// began. Until then, `next` does not wait for changes.
     pub fn is_loaded(&self) -> bool {
-        self.interest.has_passed_initial() && self.turn.as_ref().is_none_or(|turn| !turn.is_initial)
+        self.interest.has_passed_initial()
+            && self.delivery.as_ref().is_none_or(|delivery| !delivery.is_initial)
     }
 }
 

@@ -4,6 +4,9 @@
 //! and *marks*: small named records of the replica's state. A *probe* is a write that only tests
 //! the storage. The *condition* is the replica's entry in the readiness of its node.
 //!
+//! An *error* is the result of one call. Each error also puts the storage into *failure*, a lasting
+//! state that is *reported* by failing the condition. The node is then not ready.
+//!
 //! # Invariants
 //!
 //! - The store is *closed* once [`Disk::release`] has run. New calls fail from then on, and the
@@ -54,7 +57,7 @@ pub(crate) struct Disk {
     is_dropped: Receiver<()>,
     /// Whether the storage has ever returned `Pending`.
     has_waited: AtomicBool,
-    /// Whether the latest storage call failed. Only the first failure in a row is logged.
+    /// Whether the latest storage call failed. Only the first error in a row is logged.
     has_failed: AtomicBool,
     /// The latest failure of the storage, until a probe has found that it works again.
     failure: Mutex<Option<StorageError>>,
@@ -183,8 +186,9 @@ impl Disk {
         self.note_result(result.ok_or_else(closed_error)?)
     }
 
-    /// Returns the `result` of a call of the storage unchanged, and counts and reports it if it is
-    /// an error. Logs the first error in a row, and the next success.
+    /// Returns the `result` of a call of the storage unchanged, for the caller to handle. An error
+    /// is counted, puts the storage into failure, and fails the condition. Logs the first error in
+    /// a row, and the next success unless the storage must be reopened.
     pub(super) fn note_result<T>(
         &self,
         result: Result<T, StorageError>,
@@ -257,7 +261,8 @@ impl Disk {
         lock(&self.failure).clone()
     }
 
-    /// Records that the storage works again.
+    /// Records that the storage works again. The caller must have probed it, and must update the
+    /// condition.
     pub(super) fn clear_failure(&self) {
         *lock(&self.failure) = None;
     }

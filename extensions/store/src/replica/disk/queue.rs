@@ -1,9 +1,10 @@
-//! [`WriteQueue`]: the users' writes that wait for their turn at the storage (PROTOCOL.md §6.1.7).
-//! They have no version yet, so one whose caller gives up costs nothing.
+//! [`WriteQueue`]: the users' writes that wait for room at the storage (PROTOCOL.md §6.1.7). They
+//! have no version yet, so one whose caller gives up costs nothing.
 //!
-//! The *window* is the number of bytes that may be at the storage at once. A write's *turn* is its
-//! share of the window, and its *ticket* identifies it while it waits. *Background* batches are
-//! those of replication and exchanges: they do not wait here, but take their sizes from the window.
+//! The *window* is the number of bytes that may be at the storage at once. A write's *permit* is
+//! its share of the window. Its *ticket* is its number in the order of arrival, and has nothing to
+//! do with the tickets of purges. *Background* batches are those of replication and exchanges: they
+//! do not wait here, but take their sizes from the window.
 //!
 //! The [`Policy`] makes all decisions. This file gives it the time, and wakes the writes.
 
@@ -31,12 +32,12 @@ pub(crate) struct WriteQueue {
 
 struct State {
     policy: Policy,
-    waiting: BTreeMap<Ticket, oneshot::Sender<Turn>>,
+    waiting: BTreeMap<Ticket, oneshot::Sender<Permit>>,
 }
 
 /// The outcome of [`Caller::enter`].
 pub(crate) enum Entered {
-    Begun(Turn),
+    Begun(Permit),
     Waiting(Place),
 }
 
@@ -67,15 +68,15 @@ impl WriteQueue {
         lock(&self.state).policy.handle_write_of_peer(load, took);
     }
 
-    /// Gives their turns to the waiting writes that may begin.
+    /// Gives their permits to the waiting writes that may begin.
     fn admit<'a>(self: &'a Arc<Self>, mut state: MutexGuard<'a, State>) {
         while !state.waiting.is_empty()
             && let Some(start) = state.policy.poll_start(self.now())
         {
             let waiter = state.waiting.remove(&start.ticket).expect("each write has its sender");
-            // A turn that is no longer wanted takes the lock when it is dropped.
+            // A permit that is no longer wanted takes the lock when it is dropped.
             drop(state);
-            drop(waiter.send(Turn { queue: self.clone(), start }));
+            drop(waiter.send(Permit { queue: self.clone(), start }));
             state = lock(&self.state);
         }
     }
@@ -100,17 +101,17 @@ impl Caller<'_> {
         let (ticket, start) = state.policy.enter(len, keys, now);
         self.ticket = Some(ticket);
         if let Some(start) = start {
-            return Entered::Begun(Turn { queue, start });
+            return Entered::Begun(Permit { queue, start });
         }
 
-        let (sender, mut turn) = oneshot::channel();
+        let (sender, mut permit) = oneshot::channel();
         state.waiting.insert(ticket, sender);
         self.queue.admit(state);
 
-        // The write may be the next one, and then it has its turn already.
-        match turn.try_recv() {
-            Ok(turn) => Entered::Begun(turn),
-            Err(_) => Entered::Waiting(Place { queue, ticket, turn }),
+        // The write may be the next one, and then it has its permit already.
+        match permit.try_recv() {
+            Ok(permit) => Entered::Begun(permit),
+            Err(_) => Entered::Waiting(Place { queue, ticket, permit }),
         }
     }
 
@@ -133,20 +134,20 @@ impl Drop for Caller<'_> {
 pub(crate) struct Place {
     queue: Arc<WriteQueue>,
     ticket: Ticket,
-    turn: oneshot::Receiver<Turn>,
+    permit: oneshot::Receiver<Permit>,
 }
 
 impl Place {
     /// Waits until the write may begin.
-    pub(crate) async fn turn(mut self) -> Turn {
-        (&mut self.turn).await.expect("the queue keeps the sender until it sends")
+    pub(crate) async fn permit(mut self) -> Permit {
+        (&mut self.permit).await.expect("the queue keeps the sender until it sends")
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
         let mut state = lock(&self.queue.state);
-        // A write that has got its turn is no longer listed. Any other may have held up later ones.
+        // A write with a permit is no longer listed. Any other may have held up later ones.
         if let Some(_dropped_outside_the_lock) = state.waiting.remove(&self.ticket) {
             state.policy.cancel(self.ticket);
             self.queue.admit(state);
@@ -155,12 +156,12 @@ impl Drop for Place {
 }
 
 /// A write's share of the window. Dropping it lets further writes begin.
-pub(crate) struct Turn {
+pub(crate) struct Permit {
     queue: Arc<WriteQueue>,
     start: Start,
 }
 
-impl Turn {
+impl Permit {
     /// Records that the write has its versions, so that later writes of its keys may begin.
     pub(crate) fn note_versions(&mut self) {
         let mut state = lock(&self.queue.state);
@@ -168,14 +169,14 @@ impl Turn {
         self.queue.admit(state);
     }
 
-    /// Ends the turn of a write that was stored.
+    /// Gives back the permit of a write that was stored.
     pub(crate) fn finish(self) {
         let now = self.queue.now();
         lock(&self.queue.state).policy.handle_stored(self.start, now);
     }
 }
 
-impl Drop for Turn {
+impl Drop for Permit {
     fn drop(&mut self) {
         let mut state = lock(&self.queue.state);
         state.policy.handle_end(self.start);

@@ -2,7 +2,8 @@
 //!
 //! Under load, hedged requests and exchanges bring many documents a second time. Writing them again
 //! would take the time of a disk that has none to spare. So a task *claims* the versions that it
-//! writes, and another task with the same versions waits until that claim ends.
+//! writes, and another task with the same versions waits until that claim ends. This is not the
+//! *claim* of the wire format, which is an unvalidated value.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;

@@ -2,11 +2,14 @@
 //! keys (PROTOCOL.md §6.5.2).
 //!
 //! - A *purge* removes tombstones, the records of deletes. It *names* each node that has confirmed
-//!   it, with the turn from which that node's messages reflect the deletes.
-//! - A *turn* is the sequence number that a sender takes before it reads a message's documents.
+//!   it or given receipts for it, with the turn from which that node's messages reflect the
+//!   deletes.
+//! - A *turn* is the sequence number that a sender takes before it reads a message's documents. It
+//!   begins with the sender's epoch, so turns keep rising across a restart (§6.5.7).
 //! - A *ticket* is the receiver's count of purges, which comes with a refusal. The sender reads the
 //!   documents again and shows the ticket, which proves that they are not older than those purges.
 //! - An *epoch* names one run of a node. A ticket is valid only in the run that has issued it.
+//! - A message's *freshness* has its turn, and its ticket if any. Either one can admit it.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +37,8 @@ struct Required {
     purge: u64,
 }
 
-/// The most nodes that the gate tracks.
+/// The most nodes that the gate tracks. A full roster fits twice, which leaves room for the nodes
+/// that earlier purges have named.
 const NODES_MAX: usize = 2 * ROSTER_MAX;
 
 impl Gate {
@@ -45,15 +49,15 @@ impl Gate {
 
     /// Returns whether a message of `sender` was composed after every purge that named `sender`.
     /// `epoch` is that of the local node.
-    pub(crate) fn admits(&self, sender: NodeId, origin: &Freshness, epoch: u64) -> bool {
+    pub(crate) fn admits(&self, sender: NodeId, freshness: &Freshness, epoch: u64) -> bool {
         let Some(required) = self.required.get(&sender) else { return true };
-        if origin.turn >= required.turn {
+        if freshness.turn >= required.turn {
             return true;
         }
 
         // A ticket overrides the turn, so a turn that a third node invents costs only one retry. A
         // ticket above the count of purges was never issued.
-        let ticket = origin.ticket;
+        let ticket = freshness.ticket;
         ticket.epoch == epoch && (required.purge..=self.purges).contains(&ticket.purges)
     }
 
@@ -62,14 +66,20 @@ impl Gate {
         self.purges
     }
 
-    /// Records a purge: from now on, each node's messages need at least its turn in `turns`.
-    /// Returns `false` and records nothing if the table would overflow even without the nodes that
-    /// are not live.
+    /// Records a purge: from now on, each node's messages need at least its turn in `turns`, or a
+    /// ticket from after this purge.
+    ///
+    /// If the table could overflow, first drops the nodes that are not live. If that is not enough,
+    /// returns `false` without recording the purge, and the caller must keep the tombstones.
     pub(crate) fn require(
         &mut self,
         turns: Vec<(NodeId, ReadTurn)>,
         is_live: impl Fn(NodeId) -> bool,
     ) -> bool {
+        // The sum is an upper bound, because `turns` can name nodes that the table has. A dropped
+        // node's turns are not checked until a purge names it again. Its requests are refused while
+        // it is not live, unless it is a leaver (PROTOCOL.md §6.6.1), but no longer once it
+        // returns.
         if self.required.len() + turns.len() > NODES_MAX {
             self.required.retain(|node, _| is_live(*node));
         }
@@ -92,7 +102,7 @@ mod tests {
     use super::*;
     use crate::replica::wire::Ticket;
 
-    fn origin(count: u64, ticket: Ticket) -> Freshness {
+    fn freshness(count: u64, ticket: Ticket) -> Freshness {
         Freshness { turn: ReadTurn { epoch: 1, count }, cleansed: 0, ticket }
     }
 
@@ -104,18 +114,18 @@ mod tests {
         let none = Ticket::default();
         let ticket = |purges| Ticket { epoch: 9, purges };
         let mut gate = Gate::new(0);
-        assert!(gate.admits(node, &origin(0, none), 9), "nothing was purged");
+        assert!(gate.admits(node, &freshness(0, none), 9), "nothing was purged");
         let last = ReadTurn { epoch: u64::MAX, count: u64::MAX };
         assert!(gate.require(vec![(node, last)], |_| true));
-        assert!(!gate.admits(node, &origin(u64::MAX, none), 9));
-        assert!(gate.admits(other, &origin(0, none), 9), "another node");
-        assert!(gate.admits(node, &origin(1, ticket(1)), 9));
-        assert!(!gate.admits(node, &origin(1, ticket(0)), 9), "given before the purge");
-        assert!(!gate.admits(node, &origin(1, ticket(2)), 9), "never given");
-        assert!(!gate.admits(node, &origin(1, ticket(1)), 8), "given by another run");
+        assert!(!gate.admits(node, &freshness(u64::MAX, none), 9));
+        assert!(gate.admits(other, &freshness(0, none), 9), "another node");
+        assert!(gate.admits(node, &freshness(1, ticket(1)), 9));
+        assert!(!gate.admits(node, &freshness(1, ticket(0)), 9), "given before the purge");
+        assert!(!gate.admits(node, &freshness(1, ticket(2)), 9), "never given");
+        assert!(!gate.admits(node, &freshness(1, ticket(1)), 8), "given by another run");
         assert!(gate.require(vec![(node, ReadTurn { epoch: 1, count: 5 })], |_| true));
-        assert!(!gate.admits(node, &origin(9, ticket(1)), 9), "a purge has come since");
-        assert!(gate.admits(node, &origin(1, ticket(2)), 9));
+        assert!(!gate.admits(node, &freshness(9, ticket(1)), 9), "a purge has come since");
+        assert!(gate.admits(node, &freshness(1, ticket(2)), 9));
     }
 
     #[test]

@@ -5,6 +5,9 @@
 //! - A *tombstone* is the record of a delete. *Purging* removes it.
 //! - An index is *doubtful* if a write has failed, and may have taken effect all the same.
 //! - A *watcher* is a user's subscription to the changes of the keys with some prefix.
+//! - The *gate* is the lock that orders writes against purges. A *ticket* is the local count of
+//!   purges, by which a peer proves that it has read its documents after them.
+//! - *Room* is a share of the memory for documents that wait for the storage.
 //!
 //! # Invariants
 //!
@@ -63,7 +66,7 @@ use changing::Changing;
 use gate::Gate;
 use index::{Contents, Index};
 use shelf::Shelf;
-use watchers::{Interest, Turn, Watchers, Watching};
+use watchers::{Delivery, Interest, Watchers, Watching};
 
 /// The indexes of all keyspaces, and everything that must change together with them.
 pub(crate) struct Documents {
@@ -125,6 +128,7 @@ impl Documents {
         let mut after = None;
         loop {
             let entries = self.disk.scan(keyspace, after, BATCH_MAX).await?;
+            // A storage returns a short page only at the end of the keyspace.
             let is_last_page = entries.len() < BATCH_MAX;
             after = entries.last().map(|entry| entry.key.clone());
 
@@ -253,7 +257,9 @@ impl Documents {
         })
     }
 
-    /// Returns the number of documents and the number of tombstones, over all keyspaces.
+    /// Returns the number of keys with a value and the number of tombstones, over all indexes. They
+    /// serve for statistics, logs and the progress of a copy, so it does no harm that they can lag
+    /// behind the storage.
     pub(crate) fn held(&self) -> (usize, usize) {
         let mut documents = 0;
         let mut tombstones = 0;
@@ -352,8 +358,8 @@ impl Documents {
     }
 
     /// Removes and returns the next key to deliver to a watcher, or `None` if no key is pending.
-    pub(crate) fn next_turn(&self, interest: &Interest) -> Option<Turn> {
-        self.index(&interest.keyspace, |index| interest.next_turn(index))
+    pub(crate) fn next_delivery(&self, interest: &Interest) -> Option<Delivery> {
+        self.index(&interest.keyspace, |index| interest.next_delivery(index))
     }
 
     /// Wakes all watchers, so that they notice that the store is closed.

@@ -35,9 +35,9 @@ impl Shelf {
     }
 
     /// Chooses the version for a new write of `key` by `node`, and reserves it until
-    /// [`Shelf::release`]. The timestamp is at least `now`, and after `floor` (the greatest purged
-    /// timestamp) and every known version of the key (PROTOCOL.md §6.2.2). Returns `None` if
-    /// it would exceed `Timestamp::MAX` (§6.2.3).
+    /// [`Shelf::release`]. The timestamp is at least `now`, and after `floor` and every known
+    /// version of the key (PROTOCOL.md §6.2.2). Returns `None` if it would exceed `Timestamp::MAX`
+    /// (§6.2.3).
     pub(crate) fn reserve(
         &mut self,
         key: &Key,

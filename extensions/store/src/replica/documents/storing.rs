@@ -2,7 +2,8 @@
 //!
 //! - The *gate* is the lock that orders writes against purges. It also knows which messages are
 //!   *stale*: read by their sender before it agreed to a purge. Such a sender gets a *ticket*, with
-//!   which it sends the documents again.
+//!   which it sends the documents again. A message's *freshness* is its evidence of not being
+//!   stale.
 //! - A keyspace's *shelf* has its index. The index is *doubtful* if a write has failed, and may
 //!   have taken effect all the same.
 //! - A local write *reserves* its versions until it is stored, so that the key's next write gets a
@@ -90,10 +91,10 @@ impl Storing<'_> {
     pub(crate) fn ticket_if_stale(
         &self,
         sender: NodeId,
-        origin: &Freshness,
+        freshness: &Freshness,
         epoch: u64,
     ) -> Option<Ticket> {
-        if self.gate.admits(sender, origin, epoch) {
+        if self.gate.admits(sender, freshness, epoch) {
             return None;
         }
         Some(Ticket { epoch, purges: self.gate.purges() })

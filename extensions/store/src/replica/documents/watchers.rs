@@ -2,8 +2,9 @@
 //! §6.3.11).
 //!
 //! - A *watcher* is a user's subscription to the keys of one keyspace that begin with a prefix. Its
-//!   [`Interest`] has its *pending* keys, but no values. A value is read from the storage when the
-//!   key's *turn* comes, so several changes of one key are delivered as one.
+//!   [`Interest`] has its *pending* keys, but no values. A value is read from the storage at the
+//!   key's *delivery*, so several changes of one key are delivered as one.
+//! - A *document* here has a value. A key with a tombstone, the record of a delete, has none.
 //! - The *initial* keys are those that had a document when the watch began. They come first.
 //! - The storage changes before the index does. So a watcher can read a document that the index
 //!   does not have yet, and is then *ahead* for that key.
@@ -52,7 +53,7 @@ struct Pending {
 
 /// The next key to deliver to a watcher, and whether it belongs to the initial listing.
 #[derive(Clone, Debug)]
-pub(crate) struct Turn {
+pub(crate) struct Delivery {
     pub(crate) key: Key,
     pub(crate) is_initial: bool,
 }
@@ -168,18 +169,18 @@ impl Interest {
 
     /// Removes and returns the next key to deliver: initial keys first, then changed keys. Returns
     /// `None` if no key is pending.
-    pub(super) fn next_turn(&self, index: &Index) -> Option<Turn> {
+    pub(super) fn next_delivery(&self, index: &Index) -> Option<Delivery> {
         let mut pending = lock(&self.pending);
-        let turn = match pending.initial.pop_first() {
-            Some(key) => Turn { key, is_initial: true },
-            None => Turn { key: pending.pop_changed()?, is_initial: false },
+        let delivery = match pending.initial.pop_first() {
+            Some(key) => Delivery { key, is_initial: true },
+            None => Delivery { key: pending.pop_changed()?, is_initial: false },
         };
 
         // The watcher may still read a document from the storage, and must then see it deleted.
-        if index.document(&turn.key).is_none() {
-            pending.ahead.insert(turn.key.clone());
+        if index.document(&delivery.key).is_none() {
+            pending.ahead.insert(delivery.key.clone());
         }
-        Some(turn)
+        Some(delivery)
     }
 
     /// Records that the watcher found no document for `key` in the storage, so it needs no later

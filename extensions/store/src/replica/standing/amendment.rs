@@ -5,7 +5,8 @@
 //! crash can come between two of them. [`State`] explains why their order makes that safe.
 //!
 //! The *floor* is the stamp up to which tombstones may have been purged. The ledger has it, and the
-//! keepers' mark has a copy, which shows whether an earlier release has purged since.
+//! keepers' mark has a copy, which releases up to 0.1.4 do not update. So a lower copy is a sign
+//! that one of them has purged since.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Loads a replica's [`State`] from its storage, which an earlier release may have used last.
+//! Loads a replica's [`State`] from its storage, which an earlier version of the software may have
+//! used last.
 //!
 //! - A *mark* is a named record of the storage. The *ledger* lists the other replicas, the
 //!   *agreement* has the roster of voters, and *keeping* lists the *keepers*: the replicas for
@@ -18,8 +19,9 @@ use crate::roster::ledger::{self, Ledger};
 use crate::roster::state::{self, Agreement, State};
 use crate::storage::any::{AnyStorage, StorageError};
 
-/// Loads the replica's state from the marks in `storage`, and saves the marks that are missing or
-/// outdated. `is_empty` says that the storage has no keyspaces.
+/// Loads the replica's state from the marks in `storage`, and saves the join mark if it is missing
+/// or outdated, and the agreement if it is missing. The keepers' mark is saved later, when the term
+/// of this start begins. `is_empty` says that the storage has no keyspaces.
 pub(crate) async fn load(
     node: &Node,
     storage: &dyn AnyStorage,
@@ -35,22 +37,28 @@ pub(crate) async fn load(
     let agreement = decode(load(state::MARK).await?, Agreement::from_mark)?;
     let has_agreement = agreement.is_some();
 
-    // A used storage without a join mark was begun by an earlier release, and is not joining.
+    // A used storage without a join mark is older than that mark, and is not joining.
     let join_mark = load(join::MARK).await?;
+    // Release 0.1.2 marks a replica that has taken writes alone. It must join if it knows others.
     let has_met_others = !ledger.members.is_empty();
     let join = decode(join_mark.clone(), |mark| JoinMark::from_mark(&mark, has_met_others))?;
     let join = join.unwrap_or(JoinMark { is_joining: is_unused, ..JoinMark::default() });
 
+    // This id is used only by a joining replica whose storage has none yet.
     let drawn = StorageId::drawn(node.runtime().seed());
     let (keeping, copied_floor) = decode(load(keeping::MARK).await?, Keeping::from_mark)?.unzip();
     let mut state = State::open(node.id(), (ledger, agreement, join), keeping, drawn);
 
-    // Only an earlier release raises the floor without its copy (PROTOCOL.md §6.9.6).
-    let was_rolled_back = copied_floor.is_some_and(|floor| floor < state.ledger.floor);
-    if was_rolled_back {
-        release_ignored_keepers(node, storage, &mut state).await.map_err(OpenError::Storage)?;
+    // The keepers' mark has a copy of the floor. Only a release up to 0.1.4 raises the floor
+    // without it, so the software was downgraded in between. That alone does not prove a purge
+    // (PROTOCOL.md §6.9.6).
+    let was_downgraded = copied_floor.is_some_and(|floor| floor < state.ledger.floor);
+    if was_downgraded {
+        release_unseated_if_purged(node, storage, &mut state).await.map_err(OpenError::Storage)?;
     }
 
+    // Without this mark, a new replica would pass for a voter once its storage is used. A crash
+    // between the two saves does no harm, because the next start repeats the missing one.
     if join_mark != Some(state.join.to_mark()) {
         save(join::MARK, state.join.to_mark()).await?;
     }
@@ -70,9 +78,9 @@ fn decode<T>(
     from_mark(mark).map(Some).ok_or(OpenError::Mark)
 }
 
-/// Releases the unseated keepers if an earlier release has purged on this storage. It knows no
+/// Releases the unseated keepers if a version up to 0.1.4 has purged on this storage. It knows no
 /// keepers, so it has not waited for them, and their documents could bring deleted keys back.
-async fn release_ignored_keepers(
+async fn release_unseated_if_purged(
     node: &Node,
     storage: &dyn AnyStorage,
     state: &mut State,

@@ -4,6 +4,8 @@
 //! each input, the owner calls [`Policy::poll_start`] until it returns `None`.
 //!
 //! - A write *waits*, then *begins*, then gets its versions and reaches the storage, and *ends*.
+//! - A write's *ticket* has its size and its time of arrival. It has nothing to do with the tickets
+//!   of purges.
 //! - The *load* is the bytes of the writes that have begun. The *window* is its limit.
 //! - The *patience* is the time after which callers have recently given up.
 //! - A *background* batch is one for which no user waits. The storage is *busy* for a while after
