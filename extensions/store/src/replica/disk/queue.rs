@@ -1,5 +1,10 @@
-//! [`WriteQueue`]: the users' writes that wait for their turn at the storage (PROTOCOL.md §6.1.7).
-//! They have no version yet, so one whose caller gives up costs nothing.
+//! [`WriteQueue`]: the users' writes that wait for room at the storage (PROTOCOL.md §6.1.7). They
+//! have no version yet, so one whose caller gives up costs nothing.
+//!
+//! The *window* is the number of bytes that may be at the storage at once. A write's *permit* is
+//! its share of the window. Its *ticket* is its number in the order of arrival, and has nothing to
+//! do with the tickets of purges. *Background* batches are those of replication and exchanges: they
+//! do not wait here, but take their sizes from the window.
 //!
 //! The [`Policy`] makes all decisions. This file gives it the time, and wakes the writes.
 
@@ -27,12 +32,12 @@ pub(crate) struct WriteQueue {
 
 struct State {
     policy: Policy,
-    waiting: BTreeMap<Ticket, oneshot::Sender<Turn>>,
+    waiting: BTreeMap<Ticket, oneshot::Sender<Permit>>,
 }
 
 /// The outcome of [`Caller::enter`].
-pub(super) enum Entered {
-    Begun(Turn),
+pub(crate) enum Entered {
+    Begun(Permit),
     Waiting(Place),
 }
 
@@ -52,25 +57,26 @@ impl WriteQueue {
         Background { queue: self, previous: Mutex::default() }
     }
 
+    /// Records the times of a completed call of the storage, from which the window gets its size.
     pub(super) fn note_completion(&self, completion: Completion, now: Instant) {
         lock(&self.state).policy.handle_completion(completion, now);
     }
 
     /// Records a peer's write, with which `load` bytes had begun.
-    pub(super) fn note_write_of_peer(&self, load: usize, began: Instant) {
+    pub(crate) fn note_write_of_peer(&self, load: usize, began: Instant) {
         let took = self.now().since(began);
         lock(&self.state).policy.handle_write_of_peer(load, took);
     }
 
-    /// Gives their turns to the waiting writes that may begin.
+    /// Gives their permits to the waiting writes that may begin.
     fn admit<'a>(self: &'a Arc<Self>, mut state: MutexGuard<'a, State>) {
         while !state.waiting.is_empty()
             && let Some(start) = state.policy.poll_start(self.now())
         {
             let waiter = state.waiting.remove(&start.ticket).expect("each write has its sender");
-            // A turn that is no longer wanted takes the lock when it is dropped.
+            // A permit that is no longer wanted takes the lock when it is dropped.
             drop(state);
-            drop(waiter.send(Turn { queue: self.clone(), start }));
+            drop(waiter.send(Permit { queue: self.clone(), start }));
             state = lock(&self.state);
         }
     }
@@ -88,21 +94,24 @@ pub(crate) struct Caller<'a> {
 
 impl Caller<'_> {
     /// Adds the caller's write, of `len` bytes. `keys` are the hashes of its keys.
-    pub(super) fn enter(&mut self, len: usize, keys: &mut dyn Iterator<Item = u64>) -> Entered {
+    pub(crate) fn enter(&mut self, len: usize, keys: &mut dyn Iterator<Item = u64>) -> Entered {
         let queue = self.queue.clone();
         let now = queue.now();
         let mut state = lock(&self.queue.state);
         let (ticket, start) = state.policy.enter(len, keys, now);
         self.ticket = Some(ticket);
         if let Some(start) = start {
-            return Entered::Begun(Turn { queue, start });
+            return Entered::Begun(Permit { queue, start });
         }
-        let (sender, mut turn) = oneshot::channel();
+
+        let (sender, mut permit) = oneshot::channel();
         state.waiting.insert(ticket, sender);
         self.queue.admit(state);
-        match turn.try_recv() {
-            Ok(turn) => Entered::Begun(turn),
-            Err(_) => Entered::Waiting(Place { queue, ticket, turn }),
+
+        // The write may be the next one, and then it has its permit already.
+        match permit.try_recv() {
+            Ok(permit) => Entered::Begun(permit),
+            Err(_) => Entered::Waiting(Place { queue, ticket, permit }),
         }
     }
 
@@ -122,21 +131,23 @@ impl Drop for Caller<'_> {
 }
 
 /// A waiting write's place in the queue, which it loses when dropped.
-pub(super) struct Place {
+pub(crate) struct Place {
     queue: Arc<WriteQueue>,
     ticket: Ticket,
-    turn: oneshot::Receiver<Turn>,
+    permit: oneshot::Receiver<Permit>,
 }
 
 impl Place {
-    pub(super) async fn turn(mut self) -> Turn {
-        (&mut self.turn).await.expect("the queue keeps the sender until it sends")
+    /// Waits until the write may begin.
+    pub(crate) async fn permit(mut self) -> Permit {
+        (&mut self.permit).await.expect("the queue keeps the sender until it sends")
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
         let mut state = lock(&self.queue.state);
+        // A write with a permit is no longer listed. Any other may have held up later ones.
         if let Some(_dropped_outside_the_lock) = state.waiting.remove(&self.ticket) {
             state.policy.cancel(self.ticket);
             self.queue.admit(state);
@@ -145,27 +156,27 @@ impl Drop for Place {
 }
 
 /// A write's share of the window. Dropping it lets further writes begin.
-pub(super) struct Turn {
+pub(crate) struct Permit {
     queue: Arc<WriteQueue>,
     start: Start,
 }
 
-impl Turn {
+impl Permit {
     /// Records that the write has its versions, so that later writes of its keys may begin.
-    pub(super) fn note_versions(&mut self) {
+    pub(crate) fn note_versions(&mut self) {
         let mut state = lock(&self.queue.state);
         state.policy.handle_versions(&mut self.start);
         self.queue.admit(state);
     }
 
-    /// Ends the turn of a write that was stored.
-    pub(super) fn finish(self) {
+    /// Gives back the permit of a write that was stored.
+    pub(crate) fn finish(self) {
         let now = self.queue.now();
         lock(&self.queue.state).policy.handle_stored(self.start, now);
     }
 }
 
-impl Drop for Turn {
+impl Drop for Permit {
     fn drop(&mut self) {
         let mut state = lock(&self.queue.state);
         state.policy.handle_end(self.start);
