@@ -9,7 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
-const DRIVER: &[&str] = &["tcp", "base", "stats", "message", "link", "serve", "call", "node"];
+const DRIVER: &[&str] = &[
+    "tcp", "base", "secure", "life", "balance", "health", "stats", "message", "link", "serve",
+    "call", "node",
+];
 const STORE: &[&str] = &["model", "storage", "roster", "replica", "sync", "api", "fuzzing"];
 const SIM: &[&str] = &[
     "base", "fault", "network", "checker", "protocol", "node", "net", "disk", "history", "check",

@@ -117,14 +117,27 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[forbid(unsafe_code)]
+mod balance;
+#[forbid(unsafe_code)]
 mod base;
 #[forbid(unsafe_code)]
 mod call;
+#[forbid(unsafe_code)]
+mod health;
+#[forbid(unsafe_code)]
+mod life;
 #[forbid(unsafe_code)]
 mod link;
 mod message;
 #[forbid(unsafe_code)]
 mod node;
+#[cfg(feature = "secure")]
+#[forbid(unsafe_code)]
+pub mod secure;
+#[cfg(not(feature = "secure"))]
+#[forbid(unsafe_code)]
+#[path = "secure/plain.rs"]
+mod secure;
 #[forbid(unsafe_code)]
 mod serve;
 #[forbid(unsafe_code)]
@@ -153,10 +166,13 @@ pub mod __private {
     };
 }
 
+/// Encrypted streams and sealed datagrams without a node, only for fuzzing and benchmarks
+/// (`docs/protocol.md` §5.13, §2.6).
 #[cfg(feature = "fuzzing")]
-pub use base::secure::fuzzing;
-#[cfg(feature = "secure")]
-pub use base::secure::public as secure;
+pub mod fuzzing {
+    pub use crate::secure::fuzzing::{Encryption, seal};
+}
+
 pub use base::{limits, runtime, text};
 pub use bytes::Bytes;
 pub use chinwag_core as protocol;
@@ -173,16 +189,16 @@ pub use rkyv;
 #[cfg(feature = "secure")]
 pub use rustls;
 
-pub use base::node_runtime;
 pub use base::runtime::Runtime;
-#[cfg(feature = "secure")]
-pub use base::secure::Secret;
-pub use base::watch::{Members, Watch};
 pub use call::balanced::Balanced;
 pub use call::by_view::ByView;
 pub use call::client::Client;
 #[cfg(feature = "macros")]
 pub use chinwag_macros::{Layout, message, service};
+#[doc(hidden)]
+pub use health::part;
+pub use life::node_runtime;
+pub use life::watch::{Members, Watch};
 pub use link::stream_halves::{Incoming, Outgoing};
 pub use message::method::Raw;
 pub use message::view::View;
@@ -197,9 +213,9 @@ pub use node::on;
 #[doc(hidden)]
 #[expect(deprecated, reason = "programs name it here")]
 pub use node::on::NodeOn;
+#[cfg(feature = "secure")]
+pub use secure::secret::Secret;
 pub use serve::context::Context;
-#[doc(hidden)]
-pub use stats::part;
 
 // These modules' items are also exported at the root, so programs that import them from there
 // compile.
@@ -216,11 +232,11 @@ pub mod cluster {
         Cause, Death, GoneMember, Metadata, Planes, Snapshot, State,
     };
 
-    pub use crate::base::guards::{LeaveGuard, Leaving, WorkGuard};
-    pub use crate::base::leave::LeaveReport;
-    pub use crate::base::node_runtime::NodeRuntime;
     pub use crate::base::runtime::Ambient;
-    pub use crate::base::seeds::SeedProvider;
+    pub use crate::life::guards::{LeaveGuard, Leaving, WorkGuard};
+    pub use crate::life::leave::LeaveReport;
+    pub use crate::life::node_runtime::NodeRuntime;
+    pub use crate::life::seeds::SeedProvider;
     pub use crate::node::builder::OnRuntime;
     pub use crate::node::guest::GuestBuilder;
     pub use crate::node::identity::Identity;
@@ -290,20 +306,22 @@ pub mod security {
     pub use chinwag_core::seal::Mode as SecurityMode;
 
     #[cfg(feature = "secure")]
-    pub use crate::base::secure::{CertificateFault, Certificates, RefusalReason};
-    #[cfg(feature = "secure")]
     pub use crate::node::security::Security;
+    #[cfg(feature = "secure")]
+    pub use crate::secure::{
+        certificates::Certificates, fault::CertificateFault, refusal::RefusalReason,
+    };
 }
 
 /// Counters, health, metrics and traces.
 pub mod monitoring {
+    pub use crate::health::condition::{Condition, ConditionState, ConditionStatus, NeedStatus};
+    pub use crate::health::node_health::Health;
     pub use crate::node::connections::ConnectionStats;
     pub use crate::node::readiness::Readiness;
     pub use crate::node::routes::HttpResponse;
-    pub use crate::stats::condition::{Condition, ConditionState, ConditionStatus, NeedStatus};
     pub use crate::stats::counters::{MethodStats, Stats};
     pub use crate::stats::extension::{Counter, ExtensionMetric, Gauge, LabelledMetric};
-    pub use crate::stats::health::Health;
     pub use crate::stats::latency::Latency;
     pub use crate::stats::metric::{Metric, MetricKind, MetricUnit};
     pub use crate::stats::openmetrics::{OPENMETRICS_END, OPENMETRICS_TYPE};
@@ -321,12 +339,10 @@ pub mod error {
     pub use chinwag_core::seal::KeyError;
     pub use chinwag_core::select::SelectError;
 
-    pub use crate::base::guards::LeaveGuardError;
-    #[cfg(feature = "secure")]
-    pub use crate::base::secure::SecretError;
-    pub use crate::base::seeds::{AddSeedError, SeedError};
-    pub use crate::base::watch::WaitError;
     pub use crate::call::fan_out::FanOutError;
+    pub use crate::life::guards::LeaveGuardError;
+    pub use crate::life::seeds::{AddSeedError, SeedError};
+    pub use crate::life::watch::WaitError;
     pub use crate::message::malformed::Malformed;
     pub use crate::node::follower::ConnectError;
     pub use crate::node::leave::LeaveError;
@@ -335,6 +351,8 @@ pub mod error {
     #[cfg(feature = "secure")]
     pub use crate::node::security::{RemoveKeyError, RequireCertificatesError, RequireError};
     pub use crate::node::start_error::StartError;
+    #[cfg(feature = "secure")]
+    pub use crate::secure::secret::SecretError;
     pub use crate::serve::layout_file::LayoutsError;
     pub use crate::serve::service::AddServiceError;
     pub use crate::stats::extension::MetricError;

@@ -8,8 +8,8 @@ use chinwag_core::drain::Phase;
 use chinwag_core::rpc::{Code, Status};
 
 use super::target::Target;
-use crate::base::leave::GuardKind;
 use crate::base::runtime::{Alarm, Boxed};
+use crate::life::leave::GuardKind;
 
 impl Target {
     /// Returns whether a new call must wait. It must if the leaving node has finished its accepted

@@ -12,12 +12,12 @@ use std::task::{Context, Poll};
 use chinwag_core::id::NodeId;
 use chinwag_core::rpc::Status;
 
-use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::BoxFuture;
 use crate::call::client::receive;
 use crate::call::options::call_options;
 use crate::call::request_body::RequestBody;
 use crate::call::target::{OutboundRequest, Target};
+use crate::life::owned_task::OwnedTask;
 use crate::link::call::Call;
 use crate::message::answer::ReplyParts;
 use crate::message::method::{Message, Method, Received};

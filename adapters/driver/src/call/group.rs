@@ -6,9 +6,9 @@ use std::sync::Arc;
 use chinwag_core::membership::Member;
 use chinwag_core::select::{Consistency, Picks, Rendezvous, SelectError, Topology};
 
-use crate::base::rotation::Rotation;
+use crate::balance::balancer::CandidateSets;
+use crate::balance::rotation::Rotation;
 use crate::serve::shared::Shared;
-use crate::stats::balancer::CandidateSets;
 use crate::stats::meter::ByName;
 
 /// The members of the cluster that satisfy a condition, such as having a role or a tag; see

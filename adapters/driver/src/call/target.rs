@@ -16,10 +16,10 @@ use chinwag_core::time::{Instant, Now};
 use tracing::{Instrument, Span};
 
 use crate::base::limits::CALL_ATTEMPTS_MAX;
-use crate::base::losses::Since;
 use crate::call::options::{CallOptions, Timeout};
 use crate::call::sending::{RemoteCall, Sending, WhileWaiting};
 use crate::call::source::Source;
+use crate::life::losses::Since;
 use crate::link::call::Call;
 use crate::link::handle::Link;
 use crate::link::local::{InPlace, LocalCall, Waiting};

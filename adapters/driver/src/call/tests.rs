@@ -143,7 +143,7 @@ fn a_stream_that_is_dropped_is_counted_as_cancelled_at_both_ends() {
 fn a_look_up_keeps_the_methods_with_higher_numbers() {
     let registry = Registry::default();
     let runtime = std::sync::Arc::<crate::base::runtime::fake::FakeRuntime>::default();
-    registry.add(Water, &crate::stats::condition::Conditions::new(runtime)).expect("added");
+    registry.add(Water, &crate::health::condition::Conditions::new(runtime)).expect("added");
     let fingerprint = <Dive as crate::message::method::Method>::FINGERPRINT;
     let mut cache = MethodCache::default();
     for id in [3, 1] {

@@ -22,9 +22,9 @@ use super::state::forward::Forward;
 use super::state::guarded::Guarded;
 use super::state::ports::Port;
 use crate::base::runtime::Runtime;
-use crate::base::state::NodeState;
 use crate::base::streak::Streak;
 use crate::base::sync::{TaskWaker, WaitList, lock};
+use crate::life::state::NodeState;
 use crate::message::answer::Answer;
 
 /// The ids of links that have stopped taking new calls since the connection table was last locked.

@@ -13,11 +13,11 @@ use chinwag_core::rpc::{Code, Held, Status};
 use chinwag_core::time::Instant;
 
 use crate::base::limits::NESTED_IN_PLACE_MAX;
-use crate::base::owned_task::OwnedTask;
 use crate::base::pipe::{Arrival, Pipe, too_large};
 use crate::base::runtime::Alarm;
-use crate::base::state::NodeState;
 use crate::base::sync::{TaskWaker, lock};
+use crate::life::owned_task::OwnedTask;
+use crate::life::state::NodeState;
 use crate::link::state::Ended;
 use crate::message::answer::{HandlerFuture, Response};
 use crate::stats::meter::Meter;

@@ -20,9 +20,9 @@ use chinwag_core::time::{Instant, Now};
 
 use crate::base::id_map::IdMap;
 use crate::base::runtime::{Alarm, Stream};
-use crate::base::state::NodeState;
 use crate::base::sync::{WaitList, lock};
 use crate::base::warned::Warned;
+use crate::life::state::NodeState;
 use crate::link::handle::{Link, Retired};
 use crate::link::one_way::channels::SharedChannels;
 use crate::link::routes::Routes;

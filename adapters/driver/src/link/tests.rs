@@ -29,11 +29,11 @@ use super::state::ports::{Port, Ports};
 use super::streams::RemoteEnd;
 use super::table::Links;
 use super::task::LinkTask;
-use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Runtime;
 use crate::base::runtime::fake::FakeRuntime;
-use crate::base::state::{NodeParts, NodeState};
 use crate::base::sync::lock;
+use crate::life::owned_task::OwnedTask;
+use crate::life::state::{NodeParts, NodeState};
 use crate::message::answer::Response;
 
 /// What an [`Answerer`] has seen of its connections, in order.
@@ -140,7 +140,7 @@ impl Pair {
                 security: None,
                 rpc: Arc::new(config),
                 clock: Arc::new(SharedHlc::new(Duration::from_millis(500))),
-                seeds: crate::base::seeds::SeedList::default(),
+                seeds: crate::life::seeds::SeedList::default(),
                 held_max: if id == 1 { held_max } else { usize::MAX },
                 limits_unsent: true,
             };

@@ -20,12 +20,9 @@ use chinwag_core::select::NodeSelector;
 
 use crate::base::limits::{CALL_TIMEOUT_DEFAULT, CONNECTIONS_MAX, HELD_MAX_DEFAULT};
 use crate::base::runtime::{Ambient, BoxFuture, Runtime};
-use crate::base::secure;
-#[cfg(feature = "secure")]
-use crate::base::secure::{Certificates, Secret};
-use crate::base::seeds::{SeedProvider, Source};
 use crate::base::streak::yield_on_error;
-use crate::base::watch::Watch;
+use crate::life::seeds::{SeedProvider, Source};
+use crate::life::watch::Watch;
 use crate::node::handle::Node;
 use crate::node::identity::Identity;
 use crate::node::member_file::MemberFile;
@@ -35,6 +32,9 @@ use crate::node::simulated::{self, StartedMember};
 use crate::node::start::{Place, advertised, announce, bind, is_own_address};
 use crate::node::start_error::StartError;
 use crate::node::task::NodeTask;
+use crate::secure;
+#[cfg(feature = "secure")]
+use crate::secure::{Certificates, Secret};
 use crate::stats::counters::Role;
 use crate::stats::interceptor::Interceptor;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use chinwag_core::clock::{Stamp, Timestamp, Timestamps, TooFarAhead};
 use chinwag_core::time::WallTime;
 
-use crate::base::state::NodeState;
+use crate::life::state::NodeState;
 
 /// The node's hybrid logical clock. Each timestamp is later than all that this node has issued or
 /// received, except those that it refused as too far ahead. It is lock-free and cheap to clone.

@@ -7,10 +7,10 @@ use std::task::Poll;
 
 use chinwag_core::rpc::Status;
 
-use crate::base::guards::LeaveGuard;
-use crate::base::node_runtime::NodeRuntime;
-use crate::base::owned_task::{OwnedTask, panic_message};
 use crate::base::runtime::BoxFuture;
+use crate::life::guards::LeaveGuard;
+use crate::life::node_runtime::NodeRuntime;
+use crate::life::owned_task::{OwnedTask, panic_message};
 use crate::message::answer::record_caught_panic;
 use crate::node::handle::Node;
 

@@ -10,9 +10,9 @@ use chinwag_core::membership::Dialed;
 use chinwag_core::time::Instant;
 
 use crate::base::limits::DIAL_TIMEOUT;
-use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
-use crate::base::state::NodeState;
+use crate::life::owned_task::OwnedTask;
+use crate::life::state::NodeState;
 
 /// Spawns a task that test-dials `addr`, and posts the outcome (connected, refused or failed) to
 /// the node task's inbox.

@@ -8,10 +8,10 @@ use std::task::Poll;
 use chinwag_core::drain::{Drain, OpenWork, Phase};
 use chinwag_core::time::{Instant, Now};
 
-use crate::base::leave::GuardKind;
-use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
 use crate::base::sync::first_of;
+use crate::life::leave::GuardKind;
+use crate::life::owned_task::OwnedTask;
 use crate::node::leaver_view;
 use crate::serve::shared::Shared;
 

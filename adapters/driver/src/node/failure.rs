@@ -3,8 +3,8 @@
 use chinwag_core::__into_status;
 use chinwag_core::rpc::{Code, Status};
 
-use crate::base::{node_runtime, seeds, watch};
 use crate::call::fan_out::FanOutError;
+use crate::life::{node_runtime, seeds, watch};
 use crate::message::body::EncodeError;
 use crate::message::malformed::Malformed;
 use crate::message::method::Method;
@@ -27,8 +27,8 @@ __into_status!(
 
 #[cfg(feature = "secure")]
 __into_status!(
-    crate::base::secure::CertificateFault,
-    crate::base::secure::SecretError,
+    crate::secure::CertificateFault,
+    crate::secure::SecretError,
     crate::node::security::RemoveKeyError,
     crate::node::security::RequireCertificatesError,
     crate::node::security::RequireError,

@@ -239,8 +239,8 @@ mod tests {
 
     use super::*;
     use crate::base::runtime::fake::FakeRuntime;
-    use crate::base::seeds::Source;
     use crate::base::sync::lock;
+    use crate::life::seeds::Source;
     use crate::node::handle::Node;
     use crate::serve::guests::Guests;
 

@@ -14,19 +14,17 @@ use chinwag_core::rpc::{self, Headers, Status};
 use chinwag_core::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
 use chinwag_core::time::Now;
 
-use crate::base::node_runtime::NodeRuntime;
-use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::{Ambient, BoxFuture, Runtime};
-#[cfg(feature = "secure")]
-use crate::base::secure::{Certificates, Secret};
-use crate::base::seeds::SeedProvider;
 use crate::base::streak::yield_on_error;
-use crate::base::watch::{Members, WaitError, Watch};
 use crate::call::balanced::Balanced;
 use crate::call::client::Client;
 use crate::call::fan_out::FanOut;
 use crate::call::group::Group;
 use crate::call::target::{OutboundRequest, Target};
+use crate::life::node_runtime::NodeRuntime;
+use crate::life::owned_task::OwnedTask;
+use crate::life::seeds::SeedProvider;
+use crate::life::watch::{Members, WaitError, Watch};
 use crate::message::method::raw_fingerprint;
 use crate::node::builder::{Builder, OnRuntime};
 use crate::node::clock::Clock;
@@ -38,6 +36,8 @@ use crate::node::security::Security;
 use crate::node::simulated;
 use crate::node::start::Place;
 use crate::node::start_error::StartError;
+#[cfg(feature = "secure")]
+use crate::secure::{Certificates, Secret};
 use crate::serve::service::Service;
 use crate::serve::shared::EndsWithRuntime;
 use crate::stats::counters::{Role, Stats};

@@ -13,14 +13,14 @@ use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
 use chinwag_core::time::{Instant, Now};
 
-use crate::base::life::Ending;
-use crate::base::node_runtime::NodeRuntime;
-use crate::base::owned_task::OwnedTask;
-use crate::base::scope::Scope;
 use crate::call::balanced::Balanced;
 use crate::call::client::Client;
 use crate::call::fan_out::FanOut;
 use crate::call::target::Target;
+use crate::life::lifecycle::Ending;
+use crate::life::node_runtime::NodeRuntime;
+use crate::life::owned_task::OwnedTask;
+use crate::life::scope::Scope;
 use crate::node::clock::Clock;
 use crate::node::extension::ClusterExtension;
 #[cfg(feature = "secure")]

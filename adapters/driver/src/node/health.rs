@@ -3,8 +3,8 @@
 use chinwag_core::membership::Snapshot;
 use chinwag_core::rpc::Distrust;
 
+use crate::health::node_health::Health;
 use crate::node::handle::Node;
-use crate::stats::health::Health;
 
 /// # Health
 impl Node {

@@ -14,12 +14,12 @@ use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 
-use crate::base::node_runtime::JoinHandle;
 use crate::base::runtime::{Listener, Stream};
+use crate::health::node_health::Health;
+use crate::life::node_runtime::JoinHandle;
 use crate::node::handle::Node;
 use crate::node::routes::HttpResponse;
 use crate::node::weak_node::WeakNode;
-use crate::stats::health::Health;
 
 /// The most open connections. A further one closes the oldest, so that idle clients can neither
 /// take the node's descriptors nor keep a health check out.

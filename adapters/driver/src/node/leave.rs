@@ -5,8 +5,8 @@ use std::time::Duration;
 use chinwag_core::drain::{Drain, Phase};
 
 use crate::base::debug_as_display;
-use crate::base::guards::{LeaveGuard, LeaveGuardError, Leaving, WorkGuard};
-use crate::base::leave::{GuardKind, LeaveReport};
+use crate::life::guards::{LeaveGuard, LeaveGuardError, Leaving, WorkGuard};
+use crate::life::leave::{GuardKind, LeaveReport};
 use crate::message::answer::depth_here;
 use crate::node::drain;
 use crate::node::handle::Node;

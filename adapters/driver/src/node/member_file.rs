@@ -10,10 +10,10 @@ use std::time::Duration;
 use blocking::unblock;
 use chinwag_core::membership::SEEDS_MAX;
 
-use crate::base::seeds::Source;
 use crate::base::sync::lock;
 use crate::base::text;
 use crate::base::warned::Warned;
+use crate::life::seeds::Source;
 use crate::node::handle::Node;
 
 /// The delay between a change of the member list and the write of the file, to batch changes.

@@ -8,7 +8,7 @@ use chinwag_core::membership::Snapshot;
 use chinwag_core::time::Instant;
 
 use crate::base::runtime::Alarm;
-use crate::base::watch::{Members, WaitError, Watch};
+use crate::life::watch::{Members, WaitError, Watch};
 use crate::node::handle::Node;
 
 /// # Members

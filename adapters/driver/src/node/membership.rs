@@ -14,10 +14,10 @@ use chinwag_core::membership::{
 };
 use chinwag_core::time::Now;
 
-use crate::base::seeds::{AddSeedError, SeedList, SeedProvider, Source, warn_of_typos};
 use crate::base::sync::lock;
 use crate::base::text;
-use crate::base::watch::{Members, WaitError};
+use crate::life::seeds::{AddSeedError, SeedList, SeedProvider, Source, warn_of_typos};
+use crate::life::watch::{Members, WaitError};
 use crate::node::handle::Node;
 use crate::node::start::is_own_address;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::base::limits::{LOOKUP_TIMEOUT, LOOKUPS_MAX};
 use crate::base::runtime::{Alarm, Runtime};
-use crate::base::seeds::{SeedList, Source};
+use crate::life::seeds::{SeedList, Source};
 use crate::node::start_error::StartError;
 
 /// How long the address search waits for the remaining seed look-ups after one seed has a route.

@@ -9,10 +9,10 @@ use chinwag_core::rpc::Status;
 
 use crate::base::debug_as_display;
 use crate::base::runtime::Alarm;
+use crate::health::condition::{Condition, ConditionStatus};
+use crate::health::node_health::Health;
+use crate::health::part::Parts;
 use crate::node::handle::Node;
-use crate::stats::condition::{Condition, ConditionStatus};
-use crate::stats::health::Health;
-use crate::stats::part::Parts;
 
 /// The interval at which the node's health is polled. Polling is needed because no event reports a
 /// change of the certificate's state.

@@ -7,8 +7,8 @@ use std::task::Poll;
 
 use crate::base::debug_as_display;
 use crate::base::runtime::Boxed;
+use crate::health::condition::ConditionStatus;
 use crate::node::handle::Node;
-use crate::stats::condition::ConditionStatus;
 
 /// # Running a service
 impl Node {

@@ -8,9 +8,9 @@ use chinwag_core::id::NodeId;
 use chinwag_core::membership::Certified;
 use chinwag_core::seal::{KEY_ID_KEY, KeyError, KeyId, Mode as SecurityMode};
 
-use crate::base::secure::{self, CertificateFault, RefusalReason, Secret};
 use crate::node::builder::Builder;
 use crate::node::handle::Node;
+use crate::secure::{self, CertificateFault, RefusalReason, Secret};
 
 /// A handle to inspect and change the keys that a node accepts, and the key that it uses.
 ///

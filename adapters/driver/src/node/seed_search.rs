@@ -17,7 +17,7 @@ use chinwag_core::rng::Rng;
 
 use crate::base::limits::FOLLOW_TIMEOUT;
 use crate::base::runtime::{Alarm, Runtime};
-use crate::base::seeds::Source;
+use crate::life::seeds::Source;
 use crate::node::sources::{self, Dialer, Offer, SourceError, within};
 use crate::serve::shared::Shared;
 

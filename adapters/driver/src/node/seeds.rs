@@ -19,11 +19,11 @@ use chinwag_core::time::Instant;
 use crate::base::limits::{
     LOOKUP_TIMEOUT, LOOKUPS_MAX, SEED_WARNING_MAX, SEED_WARNING_MIN, SEEDS_NAMED_MAX,
 };
-use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
-use crate::base::seeds::{SeedList, Source};
-use crate::base::state::NodeState;
 use crate::base::sync::lock;
+use crate::life::owned_task::OwnedTask;
+use crate::life::seeds::{SeedList, Source};
+use crate::life::state::NodeState;
 
 /// The result of looking up one seed: its addresses, or the error.
 pub(super) type Answer = io::Result<Vec<SocketAddr>>;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use chinwag_core::drain::Phase;
 
 use crate::base::runtime::{Ambient, BoxFuture, Runtime};
-use crate::base::watch::Watch;
+use crate::life::watch::Watch;
 use crate::node::builder::Builder;
 use crate::node::handle::Node;
 

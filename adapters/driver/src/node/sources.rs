@@ -20,11 +20,11 @@ use chinwag_core::rpc::Status;
 
 use crate::base::limits::{BACKOFF_MAX, BACKOFF_MIN, FOLLOW_TIMEOUT, LOOKUP_TIMEOUT};
 use crate::base::runtime::{Alarm, Runtime};
-use crate::base::seeds::Source;
 use crate::base::sync::lock;
 use crate::call::client::Client;
 use crate::call::stream_call::StreamCall;
 use crate::call::target::Target;
+use crate::life::seeds::Source;
 use crate::serve::guests::{Follow, Guests};
 use crate::serve::shared::Shared;
 

@@ -13,13 +13,13 @@ use chinwag_core::seal;
 
 use crate::base::limits::BIND_ATTEMPTS_MAX;
 use crate::base::runtime::Runtime;
-use crate::base::secure;
-use crate::base::seeds::{SeedList, Source, warn_of_typos};
-use crate::base::state::{NodeParts, NodeState};
 use crate::base::text;
+use crate::life::seeds::{SeedList, Source, warn_of_typos};
+use crate::life::state::{NodeParts, NodeState};
 use crate::node::builder::Builder;
 use crate::node::start_error::{StartError, UdpBindError};
 use crate::node::task::Sockets;
+use crate::secure;
 use crate::serve::shared::{Parts, Shared};
 
 /// Whether a starting node is a member with socket addresses, or a guest without any.

@@ -7,10 +7,10 @@ use chinwag_core::membership::{self, MetadataError};
 use chinwag_core::rpc;
 
 use crate::base::debug_as_display;
-use crate::base::secure;
+use crate::life::seeds::SeedError;
+use crate::secure;
 #[cfg(feature = "secure")]
-use crate::base::secure::{CertificateFault, SecretError};
-use crate::base::seeds::SeedError;
+use crate::secure::{CertificateFault, SecretError};
 
 /// The reason why a node did not start. No socket or task of the node remains.
 #[derive(thiserror::Error)]

@@ -21,15 +21,15 @@ use chinwag_core::membership::{Destination, Event};
 use chinwag_core::seal::OVERHEAD;
 use chinwag_core::time::{Instant, Now};
 
-use crate::base::inbox::DialFailure;
-use crate::base::leave::LeaveReport;
-use crate::base::life::Alive;
 use crate::base::limits::{
     ACCEPT_PAUSE, ACCEPTS_PER_TURN_MAX, DATAGRAM_LEN_MAX, DATAGRAMS_PER_TURN_MAX, TURNS_MAX,
 };
 use crate::base::runtime::{Alarm, Listener, UdpSocket};
 use crate::base::sync::lock;
 use crate::base::warned::Warned;
+use crate::life::inbox::DialFailure;
+use crate::life::leave::LeaveReport;
+use crate::life::lifecycle::Alive;
 use crate::node::report::{report, report_clock};
 use crate::node::seeds::{self, Seeds};
 use crate::node::stall::{CatchUp, Stall};

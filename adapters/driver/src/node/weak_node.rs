@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-use crate::base::node_runtime::NodeRuntime;
+use crate::life::node_runtime::NodeRuntime;
 use crate::node::handle::Node;
 use crate::serve::shared::Shared;
 

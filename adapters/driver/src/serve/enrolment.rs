@@ -11,9 +11,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chinwag_core::rpc::{Code, Fingerprint, Shape, Status};
 
-use crate::base::resident::Resident;
 use crate::base::runtime::BoxFuture;
 use crate::base::streak::yield_now;
+use crate::life::resident::Resident;
 use crate::link::stream_halves::{End, Incoming, Outgoing};
 use crate::message::answer::Answer;
 use crate::message::archive::Packed;

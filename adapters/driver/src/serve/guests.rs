@@ -9,7 +9,7 @@ use chinwag_core::guest::{CHUNK_MEMBERS_MAX, changes, mark_isolated, whole_at};
 use chinwag_core::membership::{Event, Member, State};
 use chinwag_core::rpc::Status;
 
-use crate::base::watch::Watch;
+use crate::life::watch::Watch;
 use crate::link::stream_halves::{Incoming, Outgoing};
 use crate::message::method::{Method, Never, Raw, Streaming};
 use crate::serve::context::Context;

@@ -14,10 +14,10 @@ use chinwag_core::id::NodeId;
 use chinwag_core::rpc::{Admission, CallId, Code, HandlerQueue, Status};
 use chinwag_core::time::Instant;
 
-use crate::base::guards::Leaving;
 use crate::base::runtime::{Alarm, BoxFuture, Runtime};
-use crate::base::state::NodeState;
 use crate::base::sync::{WaitList, lock};
+use crate::life::guards::Leaving;
+use crate::life::state::NodeState;
 use crate::link::stream_halves::End;
 use crate::message::answer::Answer;
 use crate::serve::context::{Caller, InboundRequest};

@@ -12,10 +12,11 @@ use bytes::Bytes;
 use chinwag_core::rpc::{Code, Fingerprint, MethodName, Shape, Status};
 
 use crate::base::limits::VALIDATED_IN_PLACE_MAX;
-use crate::base::resident::Resident;
 use crate::base::runtime::BoxFuture;
-use crate::base::scope::Scope;
 use crate::base::sync::lock;
+use crate::health::condition::Conditions;
+use crate::life::resident::Resident;
+use crate::life::scope::Scope;
 use crate::link::stream_halves::End;
 use crate::message::answer::Answer;
 use crate::message::mismatch;
@@ -26,7 +27,6 @@ use crate::serve::needs::Conditional;
 use crate::serve::pace::Pace;
 use crate::serve::service::{AddServiceError, Declaration, Service};
 use crate::serve::shared::SharedRef;
-use crate::stats::condition::Conditions;
 use crate::stats::counters::{MethodStats, Role};
 use crate::stats::meter::{Meter, Meters};
 

@@ -12,25 +12,25 @@ use chinwag_core::membership::{Certified, Event, Membership, Snapshot};
 use chinwag_core::seal::Seal;
 use chinwag_core::select::{NodeSelector, Spread};
 
-use crate::base::life::Ending;
-use crate::base::retries::RetryBudget;
-use crate::base::secure::{Cipher, Security};
+use crate::balance::balancer::Lacking;
+use crate::balance::retries::RetryBudget;
 use crate::base::sharded::{Apart, Numbers, Sharded};
-use crate::base::state::{NodeParts, NodeState};
 use crate::base::sync::lock;
-use crate::base::watch::SharedView;
+use crate::health::condition::Conditions;
+use crate::health::part;
+use crate::life::lifecycle::Ending;
+use crate::life::state::{NodeParts, NodeState};
+use crate::life::watch::SharedView;
 use crate::link::table::{Links, SharedTable};
 use crate::link::task::LinkTask;
+use crate::secure::{Cipher, Security};
 use crate::serve::guests::Guests;
 use crate::serve::one_way::mailbox::Mailboxes;
 use crate::serve::registry::Registry;
-use crate::stats::balancer::Lacking;
-use crate::stats::condition::Conditions;
 use crate::stats::counters::Role;
 use crate::stats::extension::ExtensionMetrics;
 use crate::stats::interceptor::{Chain, Interceptor};
 use crate::stats::meter::{ByName, Meters};
-use crate::stats::part;
 use crate::stats::trace::TraceIds;
 
 /// The core state machine of a member node. Its seal (datagram encryption) and its connection table

@@ -14,9 +14,9 @@ use std::task::{Context, Poll, Waker, ready};
 use chinwag_core::rpc::{Code, InboundId, Status};
 use chinwag_core::time::Instant;
 
-use crate::base::life::Alive;
 use crate::base::limits::{IDLE_TASKS_INTERVAL, IDLE_TASKS_MAX};
 use crate::base::sync::lock;
+use crate::life::lifecycle::Alive;
 use crate::link::gate::Entrant;
 use crate::link::handle::Link;
 use crate::message::answer::{Answer, HandlerFuture};

@@ -6,10 +6,10 @@ use chinwag_core::membership;
 use chinwag_core::rpc::Code;
 use chinwag_core::seal;
 
-use crate::base::secure::Security;
-use crate::stats::condition::{ConditionStatus, NeedStatus};
+use crate::health::condition::{ConditionStatus, NeedStatus};
+use crate::health::node_health::Health;
+use crate::secure::Security;
 use crate::stats::extension::{ExtensionMetric, LabelledMetric};
-use crate::stats::health::Health;
 use crate::stats::latency::Latency;
 use crate::stats::view::ViewStats;
 

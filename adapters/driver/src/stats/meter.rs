@@ -7,9 +7,9 @@ use std::time::Duration;
 use chinwag_core::rpc::Code;
 use chinwag_core::time::Instant;
 
+use crate::balance::balancer::{Balancer, CandidateSets};
 use crate::base::runtime::Runtime;
 use crate::base::sharded::Sharded;
-use crate::stats::balancer::{Balancer, CandidateSets};
 use crate::stats::counters::{Count, MethodStats, Role};
 use crate::stats::latency::{Histogram, Latency};
 

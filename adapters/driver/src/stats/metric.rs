@@ -3,8 +3,8 @@
 //! Exporters, the bridge to the crate `metrics`, the dashboard and the alert rules all use this one
 //! table. A name consists of `chinwag_`, the field's name, and the suffix that Prometheus expects.
 
+use crate::health::node_health::Health;
 use crate::stats::counters::{MethodStats, Stats};
-use crate::stats::health::Health;
 
 /// The definition of one metric; see [`Stats::to_openmetrics`]. [`Metric::ALL`] lists them all.
 #[derive(Clone, Copy, Debug)]

@@ -14,12 +14,12 @@ use super::method_check::{self, Asked};
 use super::search::{Choice, search};
 use super::selection::Selection;
 use super::{Balanced, Policy, destination};
+use crate::balance::balancer::{Call, Candidates, Lacking, Outcome};
 use crate::base::limits::BALANCED_DIAL_WAIT;
 use crate::base::sync::lock;
 use crate::call::group::Group;
 use crate::call::target::OutboundRequest;
 use crate::serve::shared::{Shared, SharedRef};
-use crate::stats::balancer::{Call, Candidates, Lacking, Outcome};
 use crate::stats::meter::Meter;
 
 /// The most members that are dialled in advance, before any call has chosen them, after one dial

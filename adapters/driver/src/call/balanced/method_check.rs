@@ -10,14 +10,14 @@ use chinwag_core::id::{NodeId, fnv1a};
 use chinwag_core::rpc::{Code, Fingerprint, Headers, MethodName, Status};
 use chinwag_core::time::Instant;
 
-use crate::base::owned_task::OwnedTask;
+use crate::balance::balancer::{CHECK_INTERVAL, LackingMethod, Missing};
 use crate::call::sending::RemoteCall;
 use crate::call::source::Source;
 use crate::call::target::{OutboundRequest, Target};
+use crate::life::owned_task::OwnedTask;
 use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
 use crate::serve::shared::{Shared, SharedRef};
-use crate::stats::balancer::{CHECK_INTERVAL, LackingMethod, Missing};
 
 const CHECK_FINGERPRINT: Fingerprint = Fingerprint::new(fnv1a(b"chinwag.method-check"));
 

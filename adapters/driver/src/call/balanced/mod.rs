@@ -23,8 +23,9 @@ use chinwag_core::select::{NodeSelector, Rendezvous};
 use self::attempts::Attempts;
 use self::chooser::{Attempt, Chooser};
 pub(super) use self::method_check::Asked;
+use crate::balance::balancer::Outcome;
+use crate::balance::retries::RetryBudget;
 use crate::base::limits::RETRY_ATTEMPTS_DEFAULT;
-use crate::base::retries::RetryBudget;
 use crate::base::runtime::{Alarm, BoxFuture};
 use crate::call::client::receive;
 use crate::call::group::Group;
@@ -40,7 +41,6 @@ use crate::message::member_fault;
 use crate::message::method::{Message, Method, Received, Streaming, stream_fingerprint};
 use crate::serve::service::{Handler, Service, StreamHandler};
 use crate::serve::shared::Shared;
-use crate::stats::balancer::Outcome;
 
 /// The least time for which a call waits for one member before it moves to another.
 const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);

@@ -9,10 +9,10 @@ use chinwag_core::select::{Consistency, NodeSelector, Picks, Preference, Topolog
 use chinwag_core::time::Now;
 
 use super::destination;
+use crate::balance::balancer::{Balancer, Call, Candidates, Symptom};
 use crate::base::sync::lock;
 use crate::link::routes::Routes;
 use crate::serve::shared::Shared;
-use crate::stats::balancer::{Balancer, Call, Candidates, Symptom};
 use crate::stats::meter::Meter;
 
 /// The state on which one choice of a member is based. It must not be held across an `await`.

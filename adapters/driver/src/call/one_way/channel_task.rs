@@ -16,9 +16,9 @@ use chinwag_core::rpc::channel::{Carrier, Intake, Message, Receipt};
 use chinwag_core::rpc::{Code, Loss, Status};
 use chinwag_core::time::{Instant, Now};
 
-use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
 use crate::call::target::Target;
+use crate::life::owned_task::OwnedTask;
 use crate::link::handle::Link;
 use crate::link::one_way::channels::Watch;
 use crate::link::one_way::shared_channel::{By, SharedChannel};

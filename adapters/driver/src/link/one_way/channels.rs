@@ -13,8 +13,8 @@ use chinwag_core::rpc::channel::{Channel, Label, MailboxId, Origin, Receipt, Tok
 use chinwag_core::time::{Instant, Now};
 
 use super::shared_channel::{Address, SharedChannel};
-use crate::base::state::NodeState;
 use crate::base::sync::lock;
+use crate::life::state::NodeState;
 use crate::link::handle::Link;
 
 /// All shared channels (send queues for one-way messages) of a node, by destination. Senders look

@@ -12,10 +12,10 @@ use chinwag_core::rpc::channel::{Carrier, Channel, Lost, MailboxId};
 use chinwag_core::rpc::{Flush, Loss, Trash};
 use chinwag_core::time::{Instant, Now};
 
-use crate::base::state::NodeState;
 use crate::base::sync::{TaskWaker, WaitList, lock};
-use crate::base::unfinished::Work;
 use crate::base::watermark::Watermark;
+use crate::life::state::NodeState;
+use crate::life::unfinished::Work;
 use crate::link::handle::Link;
 
 /// The destination of a shared channel: one mailbox (receive queue) at one run (process lifetime)

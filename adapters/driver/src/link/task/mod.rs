@@ -34,11 +34,11 @@ use super::handle::Link;
 use super::serve::{Inbound, Serve};
 use super::state::State;
 use super::table::{Links, Origin};
-use crate::base::inbox::DialFailure;
-use crate::base::life::Alive;
 use crate::base::limits::{CALL_ATTEMPTS_MAX, TURNS_MAX, WAKE_GROUP_MIN, WAKE_GROUPS};
 use crate::base::runtime::{Alarm, BoxFuture, Stream};
-use crate::base::state::NodeState;
+use crate::life::inbox::DialFailure;
+use crate::life::lifecycle::Alive;
+use crate::life::state::NodeState;
 
 /// The capacity, in items, that the event and waker buffers keep between batches. One read brings
 /// about this many.

@@ -9,8 +9,8 @@ use chinwag_core::rpc::Distrust;
 use chinwag_core::time::{Instant, Now};
 
 use crate::base::runtime::Stream;
-use crate::base::secure::Security;
 use crate::link::handle::Link;
+use crate::secure::Security;
 
 /// The time after which a peer is checked again although nothing has changed, since certificates
 /// expire. A check takes about 0.1 ms, and an idle connection carries a keepalive this often.

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 
 use crate::base::limits::ONE_WAYS_MAX;
-use crate::base::state::NodeState;
 use crate::base::sync::{TaskWaker, WaitList, lock};
-use crate::base::unfinished::Work;
 use crate::base::watermark::Watermark;
+use crate::life::state::NodeState;
+use crate::life::unfinished::Work;
 
 /// A service name and a method name.
 type Names = (&'static str, &'static str);

@@ -19,9 +19,9 @@ use rkyv::util::AlignedVec;
 use super::handlers::{AllHandlers, Handlers};
 use super::starter::ReceivedRequest;
 use crate::base::limits::{LETTER_HELD, MAILBOX_HELD, MAILBOX_LEN_MAX};
-use crate::base::state::NodeState;
 use crate::base::sync::lock;
 use crate::base::warned::Warned;
+use crate::life::state::NodeState;
 use crate::link::handle::Link;
 use crate::link::handle::PeerMethod;
 

@@ -9,8 +9,8 @@ use chinwag_core::time::{Instant, Now};
 use super::mailbox::{Confirm, Mailbox, Queued};
 use super::starter::{HandlerStarter, Pause};
 use crate::base::limits::RECEIPT_INTERVAL;
-use crate::base::owned_task::OwnedTask;
-use crate::base::unfinished::Work;
+use crate::life::owned_task::OwnedTask;
+use crate::life::unfinished::Work;
 use crate::link::handle::Link;
 use crate::serve::shared::SharedRef;
 

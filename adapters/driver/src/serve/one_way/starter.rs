@@ -14,10 +14,10 @@ use chinwag_core::time::Instant;
 
 use super::handlers::{Handlers, Permit};
 use crate::base::limits::{MAILBOX_STALL_MAX, STREAK_MAX, UNTIMED_MAX};
-use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
 use crate::base::streak::yield_now;
 use crate::base::sync::lock;
+use crate::life::owned_task::OwnedTask;
 use crate::message::archive::Packed;
 use crate::serve::begin::begin;
 use crate::serve::context::{Caller, InboundRequest};

@@ -1,7 +1,7 @@
 use chinwag_core::rpc::Code;
 
 use super::*;
-use crate::stats::condition::{ConditionState, ConditionStatus, NeedStatus};
+use crate::health::condition::{ConditionState, ConditionStatus, NeedStatus};
 use crate::stats::latency::Histogram;
 
 fn stats() -> Stats {

@@ -6,9 +6,9 @@ use chinwag_core::drain::Drain;
 use chinwag_core::membership::TimeoutReason;
 
 use super::*;
-use crate::base::inbox::DialFailure;
 use crate::base::limits::{DATAGRAMS_PER_TURN_MAX, TURNS_MAX};
 use crate::base::logged::logged;
+use crate::life::inbox::DialFailure;
 use crate::node::drain;
 
 fn start(runtime: &Arc<FakeRuntime>, id: u16, seeds: &[&str]) -> Node {

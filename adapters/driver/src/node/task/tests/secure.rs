@@ -5,10 +5,10 @@ use chinwag_core::seal::KEY_ID_KEY;
 
 use super::*;
 use crate::base::logged::logged;
-use crate::base::secure::Secret;
-use crate::base::secure::tests::certificates::Authority;
 use crate::link::tests::{one_way, request};
 use crate::node::security::{RemoveKeyError, RequireCertificatesError, RequireError};
+use crate::secure::Secret;
+use crate::secure::tests::certificates::Authority;
 use crate::{NodeId, SecurityMode};
 
 fn secret(seed: u8) -> Secret {

@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use crate::base::debug_as_display;
-use crate::base::life::Life;
 use crate::base::runtime::BoxFuture;
 use crate::base::sync::{TaskWaker, lock};
+use crate::life::lifecycle::Life;
 
 /// A future for the result of a task from [`NodeRuntime::spawn`](super::NodeRuntime::spawn). It is
 /// ready once the task has ended and has been dropped. Dropping the handle leaves the task running.

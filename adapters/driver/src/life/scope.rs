@@ -10,8 +10,8 @@ use std::task::{Context, Poll};
 
 use chinwag_core::id::NodeId;
 
-use crate::base::life::Life;
 use crate::base::runtime::Runtime;
+use crate::life::lifecycle::Life;
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<Scope>>> = const { RefCell::new(None) };

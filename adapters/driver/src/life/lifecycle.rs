@@ -7,9 +7,9 @@ use std::task::{Context, Poll};
 use chinwag_core::drain::Phase;
 use chinwag_core::rpc;
 
-use crate::base::leave::Leave;
 use crate::base::streak::Streak;
 use crate::base::sync::{Registration, WaitList};
+use crate::life::leave::Leave;
 
 /// A node's leave, its end, and the count of its running tasks.
 pub(crate) struct Life {
@@ -25,7 +25,7 @@ pub(crate) struct Life {
     /// The wakers of futures that wait until all the node's tasks have ended.
     pub(crate) enders: WaitList,
     /// The wakers of the tasks to cancel when the node ends
-    /// ([`OwnedTask`](crate::base::owned_task::OwnedTask)).
+    /// ([`OwnedTask`](crate::life::owned_task::OwnedTask)).
     pub(crate) owned: WaitList,
     /// Counts operations that completed without waiting, so that a loop of them yields now and
     /// then. Calls have their own count, `NodeState::quick_calls`.

@@ -12,7 +12,7 @@ use chinwag_core::select::Topology;
 use chinwag_core::time::Instant;
 
 use super::LackingMethod;
-use crate::base::rotation::Rotation;
+use crate::balance::rotation::Rotation;
 use crate::base::sync::lock;
 
 /// The time for which an answer is reused, for each member of its set. The passes thus take the

@@ -1,23 +1,69 @@
-//! Encryption: `core::seal` protects datagrams, and TLS 1.3 protects streams. Both derive their
-//! keys from the cluster's secret.
+//! Encryption without sockets, for a driver of your own. A [`Node`](crate::Node) runs on the same
+//! parts.
+//!
+//! ```text
+//!   datagrams   payload <-> Seal<Ring> <-> UDP
+//!   streams     rpc::Connection <-> Session <-> TCP      Tls makes a Session for each stream
+//! ```
+//!
+//! ```
+//! use std::io::{ErrorKind, IoSlice};
+//!
+//! use chinwag::Secret;
+//! use chinwag::secure::{Session, Tls};
+//!
+//! /// Stands for the network, in one direction. Returns what `to` has decrypted.
+//! fn carry(from: &mut Session, to: &mut Session) -> std::io::Result<Vec<u8>> {
+//!     let (mut wire, mut plain, mut buf) = (Vec::new(), Vec::new(), [0; 4_096]);
+//!     from.write_tls(&mut wire)?;
+//!     let mut left = &wire[..];
+//!     loop {
+//!         match to.read(&mut buf) {
+//!             Ok(0) => return Ok(plain),
+//!             Ok(len) => plain.extend_from_slice(&buf[..len]),
+//!             Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
+//!             Err(_) if left.is_empty() => return Ok(plain),
+//!             Err(_) => _ = to.read_tls(&mut left)?,
+//!         }
+//!     }
+//! }
+//!
+//! let tls = Tls::new("demo", &Secret::generate()?, &[]);
+//! let (mut dialer, mut acceptor) = (tls.dial()?, tls.accept());
+//! let message = b"hello".repeat(20_000);
+//! dialer.write(&[IoSlice::new(&message)])?;
+//! // The handshake takes one round trip.
+//! carry(&mut dialer, &mut acceptor)?;
+//! carry(&mut acceptor, &mut dialer)?;
+//! assert!(carry(&mut dialer, &mut acceptor)? == message);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! A [`Tls`] accepts one kind of credentials. Only a `Node` can accept two kinds at once, as a
+//! running cluster needs while it adopts a secret or certificates.
 
-mod certificates;
+// This folder holds all of a node's encryption: its secrets, keyring and certificates, and the
+// streams that use them. `core::seal` protects datagrams, and TLS 1.3 protects streams. Both derive
+// their keys from the cluster's secret. Without the feature `secure`, `plain.rs` replaces it.
+//
+// The module is public, so each `pub` item of this file is a part of the API.
+
+pub(crate) mod certificates;
 mod cipher;
 mod dates;
 mod dial;
-mod fault;
+pub(crate) mod fault;
 #[cfg(feature = "fuzzing")]
-pub mod fuzzing;
+pub(crate) mod fuzzing;
 mod identity;
 mod keyring_file;
 mod keys;
 mod path;
 mod pem;
-pub mod public;
 mod read_ahead;
-mod refusal;
+pub(crate) mod refusal;
 mod revocation;
-mod secret;
+pub(crate) mod secret;
 mod session;
 mod stream;
 mod tls;
@@ -43,16 +89,17 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
 
-pub use self::certificates::Certificates;
+pub(crate) use self::certificates::Certificates;
 use self::certificates::unix_time;
-pub(crate) use self::cipher::Ring;
-pub use self::fault::CertificateFault;
+pub use self::cipher::Ring;
+pub(crate) use self::fault::CertificateFault;
 use self::identity::Identity;
 use self::keyring_file::KeyringFile;
-pub use self::refusal::RefusalReason;
+pub(crate) use self::refusal::RefusalReason;
 use self::refusal::Refusals;
-pub use self::secret::{Secret, SecretError};
-use self::tls::Tls;
+pub(crate) use self::secret::{Secret, SecretError};
+pub use self::session::Session;
+pub use self::tls::Tls;
 use self::transition::Basis;
 use self::trust::Trust;
 use crate::base::runtime::Runtime;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-use crate::base::life::Life;
+use crate::life::lifecycle::Life;
 
 /// The count of unfinished work on one-way messages, which delays a leave: channels and mailboxes
 /// that hold messages, and running handlers. Each stage starts the next stage's [`Work`] before its

@@ -15,8 +15,8 @@ use chinwag_core::time::{Instant, Now};
 
 pub use self::join::{JoinError, JoinHandle};
 pub use self::sleep::{Elapsed, Sleep, Timeout};
-use crate::base::owned_task::OwnedTask;
-use crate::base::scope::{Scope, Scoped};
+use crate::life::owned_task::OwnedTask;
+use crate::life::scope::{Scope, Scoped};
 
 /// The time, tasks and randomness of one node. Code that takes them from here runs unchanged on
 /// every runtime, and repeats exactly in the simulator.

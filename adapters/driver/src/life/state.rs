@@ -12,17 +12,17 @@ use chinwag_core::rng::mix;
 use chinwag_core::rpc;
 use chinwag_core::rpc::config::{BRIEF_SLOTS, SLOTS_MAX};
 
-use crate::base::inbox::Inbox;
-use crate::base::life::Life;
 use crate::base::limits::{HANDLER_HELD, HANDLERS_MIN};
-use crate::base::losses::Losses;
 use crate::base::runtime::{BoxFuture, Runtime, Stream};
-use crate::base::scope::Scope;
-use crate::base::secure::Security;
-use crate::base::seeds::SeedList;
 use crate::base::streak::Streak;
 use crate::base::sync::lock;
-use crate::base::unfinished::Unfinished;
+use crate::life::inbox::Inbox;
+use crate::life::lifecycle::Life;
+use crate::life::losses::Losses;
+use crate::life::scope::Scope;
+use crate::life::seeds::SeedList;
+use crate::life::unfinished::Unfinished;
+use crate::secure::Security;
 
 /// The state that all of a node's tasks share: identity, runtime, configuration, limits and
 /// lifecycle.

@@ -9,9 +9,9 @@ use std::task::{Context, Poll};
 use chinwag_core::time::Instant;
 
 use crate::base::debug_as_display;
-use crate::base::life::Life;
 use crate::base::runtime::Alarm;
-use crate::base::scope::Scope;
+use crate::life::lifecycle::Life;
+use crate::life::scope::Scope;
 
 /// The future of [`NodeRuntime::sleep`](super::NodeRuntime::sleep).
 #[must_use = "a future does nothing unless it is awaited"]

@@ -10,8 +10,8 @@ use std::task::{Context, Poll};
 use chinwag_core::drain::Phase;
 
 use crate::base::debug_as_display;
-use crate::base::leave::{GuardKind, GuardTable};
-use crate::base::life::Life;
+use crate::life::leave::{GuardKind, GuardTable};
+use crate::life::lifecycle::Life;
 
 /// Delays the announcement of a leave until it is dropped, for at most
 /// [`LEAVE_GUARD_WAIT_MAX`](crate::limits::LEAVE_GUARD_WAIT_MAX). It does not keep the node alive.

@@ -3,8 +3,8 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use crate::base::owned_task::OwnedTask;
-use crate::base::scope::Scope;
+use crate::life::owned_task::OwnedTask;
+use crate::life::scope::Scope;
 
 /// A wrapper that drops a user's service on its node's thread. Where
 /// [`Runtime::is_here`](crate::Runtime::is_here) is false, the drop moves to a task, which

@@ -7,10 +7,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use crate::base::life::{Alive, Life};
 use crate::base::runtime::BoxFuture;
-use crate::base::scope::{Scope, Scoped};
-use crate::base::state::NodeState;
+use crate::life::lifecycle::{Alive, Life};
+use crate::life::scope::{Scope, Scoped};
+use crate::life::state::NodeState;
 
 /// A task that is cancelled when its node ends. [`Node::shutdown`] waits until the task's future is
 /// dropped, so its resources are free when `shutdown` returns.

@@ -10,8 +10,8 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType,
 
 use super::certificates::{Authority, fault, node_on, says};
 use super::*;
-use crate::base::secure::dates::Validity;
 use crate::base::text::tests::as_saved;
+use crate::secure::dates::Validity;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -331,7 +331,7 @@ fn a_secret_in_place_of_its_path_is_not_printed() {
     let typed = [format!("\"{hex}\"\n"), format!("/etc/{hex}"), hex[..40].into(), pem, body];
     for text in typed.iter().chain([&hex]) {
         let of_secret = Secret::from_file(text).expect_err("no file");
-        let of_key = crate::base::secure::pem::PemFile::read(text.as_ref()).err().expect("no file");
+        let of_key = crate::secure::pem::PemFile::read(text.as_ref()).err().expect("no file");
         let said = format!("{of_secret} {of_secret:?} {of_key} {of_key:?}");
         assert!(said.contains("give its path") && !said.contains(&text[30..40]), "{said}");
     }

@@ -1,5 +1,4 @@
-//! Encrypted streams and sealed datagrams without a node, only for fuzzing and benchmarks
-//! (`docs/protocol.md` §5.13, §2.6).
+//! The items of the public module [`fuzzing`](crate::fuzzing), which use encryption without a node.
 
 use std::io;
 use std::sync::Arc;
