@@ -84,9 +84,9 @@ fn chunks<'a>(
     let chunks = (1 + view.members().len() + gone.len()).div_ceil(CHUNK_MEMBERS_MAX);
     let live = core::iter::once(view.local()).chain(view.members());
     let mut records = live.map(|member| (member, None)).chain(gone);
-    (0..chunks).map(move |at| {
-        let mut flags = if at == 0 { BEGINS } else { 0 };
-        flags |= if at + 1 == chunks { ENDS } else { 0 };
+    (0..chunks).map(move |index| {
+        let mut flags = if index == 0 { BEGINS } else { 0 };
+        flags |= if index + 1 == chunks { ENDS } else { 0 };
         encode(flags, records.by_ref().take(CHUNK_MEMBERS_MAX))
     })
 }
@@ -250,26 +250,35 @@ impl View {
     }
 
     /// Applies the `changed` records to the member list, and returns the resulting events. If the
-    /// current time `at` is given, also remembers the members that died or left.
-    fn fold(&mut self, at: Option<Now>, changed: Vec<Record<Member>>) -> Vec<Event> {
+    /// current time `now` is given, also remembers the members that died or left.
+    fn fold(&mut self, now: Option<Now>, changed: Vec<Record<Member>>) -> Vec<Event> {
         let mut events = Vec::new();
-        for (now, age) in changed {
-            self.gone.retain(|gone| gone.member.id != now.id);
-            if let Some(at) = at
-                && !now.state.is_live()
+        for (member, age) in changed {
+            self.gone.retain(|gone| gone.member.id != member.id);
+            if let Some(now) = now
+                && !member.state.is_live()
             {
                 let age = Duration::from_secs(age.unwrap_or(0).into());
-                self.remember(GoneMember::new(now.clone(), at, age));
+                self.remember(GoneMember::new(member.clone(), now, age));
             }
-            let before = self.members.get(&now.id);
-            // A new epoch means a restart. Report the old process as dead first, as members do.
-            let over = before.filter(|before| now.state.is_live() && before.epoch != now.epoch);
-            let over = over.map(|before| dead(before, Cause::Superseded));
-            events.extend(over.and_then(|over| self.put(over)));
-            events.extend(self.put(now));
+
+            // Report the old process of a restarted member as dead first, as members do.
+            if let Some(earlier) = self.superseded_by(&member) {
+                events.extend(self.put(dead(earlier, Cause::Superseded)));
+            }
+            events.extend(self.put(member));
         }
+
         self.version += u64::from(!events.is_empty());
         events
+    }
+
+    /// Returns the known record of `member`, if that member is live under another epoch now, and so
+    /// has restarted.
+    fn superseded_by(&self, member: &Member) -> Option<&Member> {
+        let before = self.members.get(&member.id)?;
+        let has_restarted = member.state.is_live() && before.epoch != member.epoch;
+        has_restarted.then_some(before)
     }
 
     fn remember(&mut self, gone: GoneMember) {
@@ -280,28 +289,37 @@ impl View {
         }
     }
 
-    fn put(&mut self, now: Member) -> Option<Event> {
-        let before = self.members.get(&now.id);
-        if before == Some(&now) || before.is_none() && self.members.len() >= MEMBERS_MAX {
+    /// Stores the new record of `member`, and returns the event for the change, if there is one.
+    fn put(&mut self, member: Member) -> Option<Event> {
+        let before = self.members.get(&member.id);
+        if before == Some(&member) {
             return None;
         }
-        let event = match (before, now.state) {
+        // A full view still follows the members that it has.
+        if before.is_none() && self.members.len() >= MEMBERS_MAX {
+            return None;
+        }
+
+        let event = match (before, member.state) {
+            // The view does not have this member, so its end is no news.
             (None, State::Dead | State::Left) => return None,
-            (Some(_), State::Dead) => Event::Died(now.clone()),
-            (Some(_), State::Left) => Event::Left(now.clone()),
-            (None, _) => Event::Joined(now.clone()),
+            (Some(_), State::Dead) => Event::Died(member.clone()),
+            (Some(_), State::Left) => Event::Left(member.clone()),
+            (None, _) => Event::Joined(member.clone()),
             (Some(before), State::Suspect) if before.state == State::Alive => {
-                Event::Suspected(now.clone())
+                Event::Suspected(member.clone())
             }
             (Some(before), State::Alive) if before.state == State::Suspect => {
-                Event::Recovered(now.clone())
+                Event::Recovered(member.clone())
             }
-            (Some(_), _) => Event::Updated(now.clone()),
+            (Some(_), _) => Event::Updated(member.clone()),
         };
-        match now.state.is_live() {
-            true => self.members.insert(now.id, now),
-            false => self.members.remove(&now.id),
-        };
+
+        if member.state.is_live() {
+            self.members.insert(member.id, member);
+        } else {
+            self.members.remove(&member.id);
+        }
         Some(event)
     }
 

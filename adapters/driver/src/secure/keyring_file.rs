@@ -53,25 +53,30 @@ impl KeyringFile {
             }
             Err(error) => return Err(error),
         };
+
         let ids = |secrets: &[Secret]| secrets.iter().map(&id_of).collect::<Vec<_>>();
         let saved = ids(&secrets);
         remember(&mut known, saved.iter().copied());
-        let is_new = |secret: &&Secret| !known.contains(&id_of(secret));
-        if given.first().is_some_and(|first| is_new(&first)) {
+
+        let replaces_saved = given.first().is_some_and(|first| !known.contains(&id_of(first)));
+        if replaces_saved {
             secrets.clear();
         }
-        // A removed key is never restored, even if it is given together with a new one.
-        let is_taken =
-            |it: &&Secret| is_new(it) || secrets.is_empty() && saved.contains(&id_of(it));
-        let taken: Vec<Secret> = given.iter().filter(is_taken).cloned().collect();
-        secrets.extend(taken);
+        for secret in given {
+            if must_add(id_of(secret), &known, &saved, replaces_saved) {
+                secrets.push(secret.clone());
+            }
+        }
         if secrets.len() > KEYS_MAX {
             return Err(invalid(&path, &format!("a keyring has {KEYS_MAX} keys at most")));
         }
-        let (file, keys) = (Self { path, known: Mutex::new(known) }, ids(&secrets));
+
+        let file = Self { path, known: Mutex::new(known) };
+        let keys = ids(&secrets);
         if keys != saved {
             file.save(keys.iter().copied().zip(&secrets))?;
         }
+
         let path = file.path.display();
         if !keys.starts_with(&saved) {
             tracing::warn!(
@@ -105,6 +110,18 @@ impl KeyringFile {
         text::replace(&self.path, &text, 0o600).map_err(|error| of_file(&self.path, error))?;
         *lock(&self.known) = known;
         Ok(())
+    }
+}
+
+/// Returns whether a given `key` is added to the keyring at the start. `known` are all the keys
+/// that the node has had, and `saved` are those in its file.
+fn must_add(key: KeyId, known: &[KeyId], saved: &[KeyId], replaces_saved: bool) -> bool {
+    if saved.contains(&key) {
+        // The key is in the keyring already, unless a new secret has just replaced the saved keys.
+        replaces_saved
+    } else {
+        // A known key was removed. It is never restored, even if it is given with a new one.
+        !known.contains(&key)
     }
 }
 

@@ -231,36 +231,41 @@ struct Payload {
 
 impl Payload {
     fn decode(payload: &[u8]) -> Option<Self> {
-        let mut r = Reader::new(payload);
-        let [version_min, version_max, format, name_len] = r.array::<4>()?;
-        let (methods_max, port) = (r.u16()?, r.u16()?);
-        let fence = Fence::from_raw(r.u64()?);
-        let (id, epoch) = (NodeId::new(r.u64()?), r.u64()?);
-        let ip = Ipv6Addr::from(r.array::<16>()?).to_canonical();
-        // The fields below are read in wire order.
-        let flags;
+        // The fields are read in wire order.
+        let mut reader = Reader::new(payload);
+        let [version_min, version_max, format, name_len] = reader.array::<4>()?;
+        let methods_max = reader.u16()?;
+        let port = reader.u16()?;
+        let fence = Fence::from_raw(reader.u64()?);
+        let id = NodeId::new(reader.u64()?);
+        let epoch = reader.u64()?;
+        let ip = Ipv6Addr::from(reader.array::<16>()?).to_canonical();
+        let in_flight_max = reader.u32()?;
+        let message_len_max = reader.u32()?;
+        let headers_len_max = reader.u32()?;
+        let response_window = reader.u32()?;
+        let request_budget = reader.u32()?;
+        let flags = reader.u32()?;
+        // Release f4f2c7d has a window in bytes 72 to 75. All later ones must leave them zero.
+        let is_too_old = reader.u32()? != 0;
+        let reserve_max = reader.u32()?;
+        let cluster = String::from_utf8_lossy(reader.take(usize::from(name_len))?).into_owned();
+        let nonce = if flags & HAS_CHANNELS != 0 { reader.u64() } else { None };
+
         let peer = PeerHello {
             id,
             epoch: Epoch::new(epoch),
             addr: SocketAddr::new(ip, port),
             version: 0,
             methods_max,
-            in_flight_max: r.u32()?,
+            in_flight_max,
             // No receiver accepts a longer message (§5.7.2), whatever its hello claims.
-            message_len_max: r.u32()?.min(MESSAGE_LEN_CEILING),
-            headers_len_max: r.u32()?,
-            response_window: r.u32()?,
-            request_budget: r.u32()?,
-            is_guest: {
-                flags = r.u32()?;
-                flags & IS_GUEST != 0
-            },
+            message_len_max: message_len_max.min(MESSAGE_LEN_CEILING),
+            headers_len_max,
+            response_window,
+            request_budget,
+            is_guest: flags & IS_GUEST != 0,
         };
-        // Release f4f2c7d has a window in bytes 72 to 75. All later ones must leave them zero.
-        let is_too_old = r.u32()? != 0;
-        let reserve_max = r.u32()?;
-        let cluster = String::from_utf8_lossy(r.take(usize::from(name_len))?).into_owned();
-        let nonce = r.u64().filter(|_| flags & HAS_CHANNELS != 0);
         let offer = (flags & REPORTS_ROOM != 0).then_some(Offer { reserve_max, nonce });
         let versions = (version_min, version_max);
         Some(Self { versions, format, fence, epoch, cluster, is_too_old, offer, peer })

@@ -28,6 +28,7 @@ pub(crate) struct Gate {
 
 struct State {
     policy: Policy,
+    /// The sender that wakes each waiting request.
     waiting: BTreeMap<Ticket, oneshot::Sender<Start>>,
 }
 
@@ -40,27 +41,27 @@ impl Gate {
     /// Waits until a request of `len` bytes may begin. Returns `None` after `timeout`.
     pub(crate) async fn enter(self: &Arc<Self>, len: usize, timeout: Duration) -> Option<Turn<'_>> {
         let now = self.now();
-        let turn = |ticket, start| Turn {
-            caller: Caller { gate: self, ticket: Some(ticket) },
-            permit: Permit { gate: self.clone(), ticket, len, start },
-        };
         let (ticket, poll_at, begun) = {
             let mut state = lock(&self.state);
-            match state.policy.enter(Request { len, timeout }, now) {
-                (ticket, Entered::Begun(start)) => return Some(turn(ticket, start)),
-                (ticket, Entered::Waiting { poll_at }) => {
-                    let (begin, begun) = oneshot::channel();
-                    state.waiting.insert(ticket, begin);
-                    self.admit(&mut state);
-                    (ticket, poll_at, begun)
-                }
-            }
+            let (ticket, entered) = state.policy.enter(Request { len, timeout }, now);
+            let poll_at = match entered {
+                Entered::Begun(start) => return Some(self.turn(ticket, len, start)),
+                Entered::Waiting { poll_at } => poll_at,
+            };
+
+            let (begin, begun) = oneshot::channel();
+            state.waiting.insert(ticket, begin);
+            self.admit(&mut state);
+            (ticket, poll_at, begun)
         };
+
         // The guards exist during the wait, so that a cancelled request leaves the queue.
-        let mut turn = turn(ticket, Start::default());
+        let mut turn = self.turn(ticket, len, Start::default());
         let expired = async {
+            // The wait itself can make room, even if no other request ends meanwhile.
             self.runtime.sleep_until(poll_at).await;
             self.admit(&mut lock(&self.state));
+
             self.runtime.sleep_until(now + timeout).await;
             None
         };
@@ -73,13 +74,22 @@ impl Gate {
         access(&mut lock(&self.state).policy.backlog)
     }
 
+    /// Returns the guards of the request with this `ticket`.
+    fn turn(self: &Arc<Self>, ticket: Ticket, len: usize, start: Start) -> Turn<'_> {
+        Turn {
+            caller: Caller { gate: self, ticket: Some(ticket) },
+            permit: Permit { gate: self.clone(), ticket, len, start },
+        }
+    }
+
     /// Wakes the waiting requests that may begin.
     fn admit(&self, state: &mut State) {
         while !state.waiting.is_empty()
             && let Some((ticket, start)) = state.policy.poll_start(self.now())
         {
             let begin = state.waiting.remove(&ticket).expect("each request has its sender");
-            let _its_permit_ends_it = begin.send(start);
+            // If the request was cancelled meanwhile, its permit frees the room.
+            let _is_cancelled = begin.send(start);
         }
     }
 
@@ -97,6 +107,7 @@ pub(crate) struct Turn<'a> {
 /// A guard that tells the gate if a caller gives up.
 pub(crate) struct Caller<'a> {
     gate: &'a Gate,
+    /// `None` once the caller has its answer.
     ticket: Option<Ticket>,
 }
 
@@ -128,7 +139,7 @@ impl Permit {
     /// Frees the share of a write that was applied, and so shows the speed of the group.
     pub(crate) fn finish(self, committed_at: Instant) {
         let now = self.gate.now();
-        self.gate.backlog(|it| it.handle_write(self.start, committed_at, now));
+        self.gate.backlog(|backlog| backlog.handle_write(self.start, committed_at, now));
     }
 }
 

@@ -76,6 +76,7 @@ pub(crate) struct Backlog {
     previous: Period,
 }
 
+/// The measurements of one [`PERIOD`].
 #[derive(Clone, Copy, Default)]
 struct Period {
     /// The number of applied commands, and the time that they have taken together.
@@ -87,6 +88,14 @@ struct Period {
     rate_max: f64,
     /// The longest time that a write has spent in the backlog.
     lag_max: Duration,
+}
+
+impl Period {
+    /// Returns the bytes that the disks and links can be expected to carry within `time`.
+    fn len_within(&self, time: Duration) -> f64 {
+        // The rate is the best case, so it gets only a third of the time.
+        self.rate_max * time.as_secs_f64() / 3.0
+    }
 }
 
 impl Backlog {
@@ -102,6 +111,7 @@ impl Backlog {
     pub(crate) fn handle_apply_end(&mut self, now: Instant) {
         let time = now.since(self.applying_since.take().unwrap_or(now));
         self.apply_time = time;
+
         let period = self.period_at(now);
         period.applied += 1;
         period.apply_time += time;
@@ -110,10 +120,13 @@ impl Backlog {
     /// Records that a write has left the backlog.
     pub(crate) fn handle_write(&mut self, start: Start, committed_at: Instant, now: Instant) {
         self.commit_time = committed_at.since(start.at);
-        if start.load.count == 1 || self.commit_time < self.commit_time_min {
+        // A lone write has waited for no other, so it shows the present time of a bare commit.
+        let began_alone = start.load.count == 1;
+        if began_alone || self.commit_time < self.commit_time_min {
             self.commit_time_min = self.commit_time;
         }
         self.apply_lag = now.since(committed_at);
+
         let lag = now.since(start.at);
         let period = self.period_at(now);
         period.count_max = period.count_max.max(start.load.count);
@@ -122,6 +135,7 @@ impl Backlog {
         let load_time = lag.max(start.commit_time_before);
         period.rate_max = period.rate_max.max(start.load.len as f64 / load_time.as_secs_f64());
         period.lag_max = period.lag_max.max(lag);
+
         self.lag = self.recent(now).lag_max;
         self.advanced_at = now;
     }
@@ -134,51 +148,84 @@ impl Backlog {
 
     /// Returns whether the next write may begin beside `load`.
     pub(super) fn has_room(&mut self, load: Load, mut demand: Demand, now: Instant) -> bool {
-        // A backlog that suits still hastier callers would leave the group idle between commits.
-        demand.patience.take_if(|it| *it < self.steps_time() / 2);
+        if self.are_callers_too_hasty(demand) {
+            demand.patience = None;
+        }
         let recent = self.recent(now);
+
         // The writes of a lone voter count no bytes, so its measured rate and this limit are zero.
         if load.len as f64 > len_max(recent, demand) {
             return false;
         }
-        self.must_skip_steps(demand)
-            || self.apply_keeps_up(load, recent, demand, now) && self.may_grow(load, recent, demand)
+        if self.must_skip_steps(demand) {
+            return true;
+        }
+        self.apply_keeps_up(load, recent, demand, now) && self.may_grow(load, recent, demand)
+    }
+
+    /// Returns whether callers give up too soon for the backlog to follow them. One that suited
+    /// them would leave the group idle between commits.
+    fn are_callers_too_hasty(&self, demand: Demand) -> bool {
+        demand.patience.is_some_and(|patience| patience < self.steps_time() / 2)
     }
 
     /// Returns whether a write has no time for steps. Only a guess at the cost of its command would
     /// hold it, unless `apply` has work or an older write shows a lasting queue.
     fn must_skip_steps(&self, demand: Demand) -> bool {
         let is_idle = self.applying_since.is_none();
-        is_idle && demand.timeout_min.max(demand.waited_max) < self.steps_time()
+        let is_time_short = demand.timeout_min < self.steps_time();
+        let is_queue_new = demand.waited_max < self.steps_time();
+        is_idle && is_time_short && is_queue_new
     }
 
+    /// Returns whether `apply` would finish the writes of `load` in time for one more.
     fn apply_keeps_up(&self, load: Load, recent: Period, demand: Demand, now: Instant) -> bool {
+        self.expected_work(load, recent, now) < self.work_max(demand)
+    }
+
+    /// Returns the time that `apply` is expected to take for the writes of `load`.
+    fn expected_work(&self, load: Load, recent: Period, now: Instant) -> Duration {
+        let running_for = now.since(self.applying_since.unwrap_or(now));
+        let mean_time = recent.apply_time / recent.applied.max(1);
+        let latest_time = mean_time.max(self.apply_time).max(running_for);
+
         // The mean covers a mix of commands, in a backlog of a length that has gone well. The
         // latest commands cover a sudden change.
-        let mean = recent.apply_time / recent.applied.max(1);
-        let running = now.since(self.applying_since.unwrap_or(now));
-        let latest = mean.max(self.apply_time).max(running);
-        let goes_well = self.apply_lag.max(running) < APPLY_LAG_MAX;
-        let usual = if goes_well { recent.count_max.min(load.count) } else { 0 };
-        let work = mean * usual + latest * (load.count - usual);
-        // `apply` must not run out of work while the next writes are being committed. But the
-        // work ahead of a write must leave it time to finish.
-        let work_max = APPLY_LAG_MAX + 2 * self.commit_time;
-        let work_max = demand.patience.map_or(work_max, |it| work_max.min(it / 2));
-        work < work_max
+        let goes_well = self.apply_lag.max(running_for) < APPLY_LAG_MAX;
+        let usual_count = if goes_well { recent.count_max.min(load.count) } else { 0 };
+        mean_time * usual_count + latest_time * (load.count - usual_count)
     }
 
-    /// The commands of a burst may be far slower than the measured ones, so a burst enters in
-    /// steps. If commits are slow, the steps would cost it too much time.
+    /// Returns the most work for `apply` that the backlog may hold.
+    fn work_max(&self, demand: Demand) -> Duration {
+        // `apply` must not run out of work while the next writes are being committed.
+        let work_max = APPLY_LAG_MAX + 2 * self.commit_time;
+
+        match demand.patience {
+            // The work ahead of a write must leave it time to finish.
+            Some(patience) => work_max.min(patience / 2),
+            None => work_max,
+        }
+    }
+
+    /// Returns whether one more write may enter before the current step of a burst is committed.
     fn may_grow(&self, load: Load, recent: Period, demand: Demand) -> bool {
+        // The commands of a burst may be far slower than the measured ones, so it enters in steps.
         let count_max = BURST_START + BURST_GROWTH * recent.count_max;
+        if load.count < count_max {
+            return true;
+        }
+
+        // If commits are slow or the burst has waited long, further steps would cost too much time.
         let time_max = match self.applying_since {
+            // A wait costs nothing while `apply` has work, so short timeouts do not shorten it.
             Some(_) => STEP_TIME_MAX,
             None => step_time_max(demand.timeout_min),
         };
-        load.count < count_max || self.commit_time.max(demand.waited_max) >= time_max
+        self.commit_time.max(demand.waited_max) >= time_max
     }
 
+    /// Returns the time that a caller needs to afford steps.
     fn steps_time(&self) -> Duration {
         STEPS_MIN * self.commit_time_min
     }
@@ -187,6 +234,7 @@ impl Backlog {
     fn period_at(&mut self, now: Instant) -> &mut Period {
         let age = now.since(self.period_began);
         if age >= PERIOD {
+            // After a whole period without a call, the measurements are too old to count.
             let ended = std::mem::take(&mut self.current);
             self.previous = if age < 2 * PERIOD { ended } else { Period::default() };
             self.period_began = now;
@@ -209,10 +257,13 @@ impl Backlog {
 
 /// Returns the bytes that the disks and links carry in time.
 fn len_max(recent: Period, demand: Demand) -> f64 {
-    // The rate is the best case, so it gets only a third of the time.
-    let len_within = |time: Duration| recent.rate_max * time.as_secs_f64() / 3.0;
-    let len_max = len_within(demand.timeout).max(LEN_MIN as f64);
-    demand.patience.map_or(len_max, |it| len_max.min(len_within(it)))
+    let len_max = recent.len_within(demand.timeout).max(LEN_MIN as f64);
+
+    match demand.patience {
+        // Busy links are of no use if the callers are gone before their writes end.
+        Some(patience) => len_max.min(recent.len_within(patience)),
+        None => len_max,
+    }
 }
 
 /// Returns the longest wait for the steps of a burst that a write with this `timeout` can afford.

@@ -58,12 +58,16 @@ impl Policy {
         }
     }
 
+    /// Begins a new request at once, or puts it into the queue.
     pub(crate) fn enter(&mut self, request: Request, now: Instant) -> (Ticket, Entered) {
         // The cost of a command is unknown, so all places have one size.
         let ticket = self.queue.ticket(1, now);
+
+        // Only the queue may let a request overtake those that wait.
         if self.queue.is_empty() && self.has_room_for(request, now) {
             return (ticket, Entered::Begun(self.begin(request, now)));
         }
+
         self.queue.push(ticket, Vec::new());
         self.waiting.insert(ticket, request);
         self.timeouts.insert((request.timeout, ticket));
@@ -93,6 +97,7 @@ impl Policy {
         if !self.has_room_for(request, now) {
             return None;
         }
+
         self.queue.begin(ticket);
         self.waiting.remove(&ticket);
         self.timeouts.remove(&(request.timeout, ticket));
@@ -100,18 +105,30 @@ impl Policy {
     }
 
     fn has_room_for(&mut self, request: Request, now: Instant) -> bool {
-        if let Limit::Count(count_max) = self.limit {
-            return self.load.count < count_max;
+        match self.limit {
+            Limit::Count(count_max) => self.load.count < count_max,
+            // A lone request always begins. Otherwise bad measurements could never be replaced.
+            Limit::Measured if self.load.count == 0 => true,
+            Limit::Measured => {
+                let demand = self.demand(request, now);
+                self.backlog.has_room(self.load, demand, now)
+            }
         }
-        let demand = Demand {
-            timeout: request.timeout,
-            timeout_min: self.timeouts.first().map_or(request.timeout, |it| it.0),
-            waited_max: now.since(self.queue.oldest().map_or(now, |it| it.since)),
-            patience: self.queue.patience(now),
-        };
-        self.load.count == 0 || self.backlog.has_room(self.load, demand, now)
     }
 
+    /// Returns the times of the waiting requests, of which `next` would begin first.
+    fn demand(&self, next: Request, now: Instant) -> Demand {
+        let timeout_min = self.timeouts.first().map(|&(timeout, _)| timeout);
+        let oldest_since = self.queue.oldest().map(|ticket| ticket.since);
+        Demand {
+            timeout: next.timeout,
+            timeout_min: timeout_min.unwrap_or(next.timeout),
+            waited_max: now.since(oldest_since.unwrap_or(now)),
+            patience: self.queue.patience(now),
+        }
+    }
+
+    /// Adds `request` to the load.
     const fn begin(&mut self, request: Request, now: Instant) -> Start {
         self.load.count += 1;
         self.load.len += request.len;

@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use chinwag::Cbor;
+use chinwag::protocol::time::Instant;
+use chinwag::{Cbor, NodeRuntime};
 use futures_lite::future::or;
 use futures_lite::{FutureExt as _, StreamExt as _};
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 
 use super::facts::{Facts, Follower};
@@ -21,6 +24,7 @@ use crate::handover::transfer_or_resume;
 use crate::replicated::TARGET;
 use crate::replicated::peers::Peers;
 use crate::replicated::replica::{Leader, RaftMember, Replica, behind, can_serve, unheard_for};
+use crate::replicated::state::AnyTypes;
 use crate::replicated::wire::{AddLearner, Ids, Position};
 use crate::runtime::grid;
 
@@ -36,14 +40,17 @@ pub(crate) async fn drive(
     let mut metrics = member.raft.metrics();
     let mut running = BTreeMap::new();
     let mut ended = None;
+
     let mut facts = observe(replica, member);
     shared.leadership().start(&facts);
     loop {
+        // A new action of a rule replaces the running one, and so cancels it.
         let actions = shared.leadership().handle(&facts, ended.take());
         for (rule, action) in actions {
             running.insert(rule, perform(replica, member, rule, action).boxed());
         }
         monitor.publish(member, &facts);
+
         let deadline = shared.leadership().poll_timeout();
         let is_paused = shared.leadership().pause().is_some();
         member.raft.runtime_config().heartbeat(!is_paused);
@@ -52,23 +59,33 @@ pub(crate) async fn drive(
             unless_ended(roles.changed().await).await;
             shared.leadership().handle_change(runtime.now().mono);
         };
+        // An answer or a commit ends a pause at once. At other times they are too many to follow.
         let progress_in_pause = async {
             if is_paused { unless_ended(metrics.changed().await).await } else { pending().await }
         };
         let end_of_action = poll_fn(|cx| {
-            for (&rule, action) in &mut running {
-                if let Poll::Ready(event) = action.poll(cx) {
-                    running.remove(&rule);
-                    ended = Some((rule, event));
-                    return Poll::Ready(());
-                }
-            }
-            Poll::Pending
+            ended = Some(ready!(poll_actions(&mut running, cx)));
+            Poll::Ready(())
         });
         let due = or(shared.leader_returned.notified(), grid::sleep_until(&runtime, deadline));
         end_of_action.or(role_change).or(progress_in_pause).or(due).await;
+
         facts = observe(replica, member);
     }
+}
+
+/// Polls the running actions in the order of their rules. Removes the first that ends.
+fn poll_actions(
+    running: &mut BTreeMap<Rule, BoxFuture<'_, Event>>,
+    cx: &mut Context<'_>,
+) -> Poll<(Rule, Event)> {
+    for (&rule, action) in &mut *running {
+        if let Poll::Ready(event) = action.poll(cx) {
+            running.remove(&rule);
+            return Poll::Ready((rule, event));
+        }
+    }
+    Poll::Pending
 }
 
 /// Returns the present facts of a running replica.
@@ -80,17 +97,7 @@ pub(crate) fn observe(replica: &Replica, member: &RaftMember) -> Facts {
     let role = member.raft.server_metrics().borrow_watched().clone();
     let now = runtime.now().mono;
     let behind = behind(&metrics);
-    let others = metrics.replication.iter().flatten().filter(|(id, _)| **id != metrics.id);
-    let followers = others.map(|(&id, confirmed)| {
-        let answered = metrics.heartbeat.as_ref().and_then(|all| *all.get(&id)?);
-        let follower = Follower {
-            silence: answered.map_or(Duration::MAX, |at| now.since(at.on(&runtime))),
-            confirmed: confirmed.map(Into::into),
-            lacks_entries: behind[&id] > 0,
-            is_live: member.node.upgrade().is_some_and(|it| it.members().get(id.into()).is_some()),
-        };
-        (id, follower)
-    });
+
     Facts {
         now,
         id: metrics.id,
@@ -101,7 +108,7 @@ pub(crate) fn observe(replica: &Replica, member: &RaftMember) -> Facts {
         can_serve: can_serve(member, &metrics, shared.timing.silence_max),
         unheard_for: unheard_for(&metrics, &runtime),
         committed: metrics.local_committed.map(Into::into),
-        followers: followers.collect(),
+        followers: followers(member, &metrics, &behind, &runtime, now),
         learners: metrics.membership_config.membership().learner_ids().collect(),
         entries_behind: behind.into_values().max(),
         is_below_floor: metrics.last_applied < member.floor,
@@ -113,10 +120,43 @@ pub(crate) fn observe(replica: &Replica, member: &RaftMember) -> Facts {
     }
 }
 
+/// Returns the other replicas that get a leader's log. `behind` has the entries that each lacks.
+fn followers(
+    member: &RaftMember,
+    metrics: &RaftMetrics<AnyTypes>,
+    behind: &BTreeMap<u64, u64>,
+    runtime: &NodeRuntime,
+    now: Instant,
+) -> BTreeMap<u64, Follower> {
+    let mut followers = BTreeMap::new();
+    for (&id, confirmed) in metrics.replication.iter().flatten() {
+        if id == metrics.id {
+            continue;
+        }
+
+        let answered_at = metrics.heartbeat.as_ref().and_then(|answers| *answers.get(&id)?);
+        let follower = Follower {
+            silence: answered_at.map_or(Duration::MAX, |at| now.since(at.on(runtime))),
+            confirmed: confirmed.map(Into::into),
+            lacks_entries: behind[&id] > 0,
+            is_live: is_live(member, id),
+        };
+        followers.insert(id, follower);
+    }
+    followers
+}
+
+/// Returns whether gossip has the node `id` as a live member.
+fn is_live(member: &RaftMember, id: u64) -> bool {
+    member.node.upgrade().is_some_and(|node| node.members().get(id.into()).is_some())
+}
+
+/// Performs the `action` of `rule`, and returns the event with which it has ended.
 async fn perform(replica: &Replica, member: &Arc<RaftMember>, rule: Rule, action: Action) -> Event {
     let shared = &replica.shared;
     let peers = Peers::of(member);
     let leader = Leader(member.clone());
+
     match action {
         Action::Probe(ids, timeout, round) => {
             probe(replica, &peers, rule, ids, timeout, round).await;
@@ -125,7 +165,9 @@ async fn perform(replica: &Replica, member: &Arc<RaftMember>, rule: Rule, action
         Action::AwaitEntry(entry) => {
             let mut log = member.raft.watch_log_progress();
             let last = Some(entry.into());
-            let synced = log.wait_until(|it| it.as_ref().is_some_and(|it| it.last_log_id >= last));
+            let synced = log.wait_until(|progress| {
+                progress.as_ref().is_some_and(|flushed| flushed.last_log_id >= last)
+            });
             unless_ended(synced.await).await;
             applied(member, entry).await;
         }
@@ -174,9 +216,11 @@ async fn probe(
     timeout: Duration,
     round: Round,
 ) {
+    // All the nodes that the replica knows may have been replaced, so a search asks others too.
     if let Round::Search(_) = round {
         ids.extend(peers.sample(&ids));
     }
+
     let ask = |id| async move {
         match round {
             Round::Padded => (id, peers.large_probe(id, timeout).await),
@@ -184,8 +228,9 @@ async fn probe(
         }
     };
     let mut replies: FuturesUnordered<_> = ids.into_iter().map(ask).collect();
+
     while let Some((id, reply)) = replies.next().await {
-        let is_last = matches!((&reply, round), (Ok(it), Round::Search(own)) if it.leads_past(own));
+        let is_last = reply.as_ref().is_ok_and(|answer| round.ends_with(answer));
         let reply = reply.map_err(|status| status.code);
         replica.shared.leadership().table.handle_reply(peers.runtime.now().mono, rule, id, reply);
         if is_last {

@@ -54,21 +54,31 @@ pub(super) struct Follower {
 }
 
 impl Facts {
+    /// Returns the voters of all sets, without this replica.
     pub(super) fn other_voters(&self) -> Ids {
-        self.own.voters.iter().flatten().copied().filter(|id| *id != self.id).collect()
+        let mut voters = self.own.all_voters();
+        voters.remove(&self.id);
+        voters
     }
 
-    pub(super) fn silence(&self, follower: u64) -> Duration {
-        self.followers.get(&follower).map_or(Duration::MAX, |it| it.silence)
+    /// Returns the time since the follower `id` has answered a heartbeat, or `Duration::MAX`.
+    pub(super) fn silence(&self, id: u64) -> Duration {
+        self.followers.get(&id).map_or(Duration::MAX, |follower| follower.silence)
     }
 
     /// Returns the longest silence of a live follower that lies in `range`, or zero.
     pub(super) fn longest_silence_in(&self, range: Range<Duration>) -> Duration {
-        let live = self.followers.values().filter(|it| it.is_live);
-        live.map(|it| it.silence).filter(|it| range.contains(it)).max().unwrap_or_default()
+        let live = self.followers.values().filter(|follower| follower.is_live);
+        let silences = live.map(|follower| follower.silence);
+        silences.filter(|silence| range.contains(silence)).max().unwrap_or_default()
     }
 
-    pub(super) fn is_live(&self, follower: u64) -> bool {
-        self.followers.get(&follower).is_some_and(|it| it.is_live)
+    /// Returns whether `id` is a follower whose node gossip has as a live member.
+    pub(super) fn is_live(&self, id: u64) -> bool {
+        self.followers.get(&id).is_some_and(|follower| follower.is_live)
+    }
+
+    pub(super) fn is_any_live(&self, ids: &Ids) -> bool {
+        ids.iter().any(|&id| self.is_live(id))
     }
 }

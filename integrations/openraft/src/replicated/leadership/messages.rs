@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::replicated::history::complaint;
-use crate::replicated::wire::{Ids, Position, Progress};
+use crate::replicated::wire::{Ids, Position, Progress, Standing};
 
 /// Work that a rule asks for. It replaces that rule's earlier action, and ends with one [`Event`].
 #[derive(Debug, PartialEq)]
@@ -31,6 +31,16 @@ pub(super) enum Round {
     Padded,
     /// It also asks a few random members, and ends at a leader that covers a log of this state.
     Search(Progress),
+}
+
+impl Round {
+    /// Returns whether `answer` makes the other answers of this round needless.
+    pub(super) fn ends_with(self, answer: &Standing) -> bool {
+        match self {
+            Self::Search(own) => answer.leads_past(own),
+            Self::Small | Self::Padded => false,
+        }
+    }
 }
 
 /// The reason for a step of a rule: its deadline, or the end of its action.
@@ -76,6 +86,7 @@ pub(super) enum Unready {
     Behind,
 }
 
+/// Returns the advice for a disk whose syncs take longer than `sync_time_max`.
 pub(super) fn slow_disk(sync_time_max: Duration) -> String {
     format!(
         "the replica's disk takes over {sync_time_max:?} to sync, so elections can fail; use a \

@@ -82,6 +82,7 @@ impl Metrics {
         if old == new {
             return;
         }
+
         let _update = lock(&UPDATE);
         for ((gauge, old), new) in self.gauges.iter().zip(old.values()).zip(new.values()) {
             gauge.set(gauge.get().saturating_sub(old).saturating_add(new));
@@ -103,9 +104,12 @@ pub(crate) struct GroupMetrics {
 
 impl GroupMetrics {
     pub(crate) fn of(node: &Node, name: GroupName) -> Result<Self, MetricError> {
-        let (shard, mut labels) =
-            (name.shard.map(|it| it.to_string()), vec![("group", name.machine)]);
-        labels.extend(shard.as_deref().map(|shard| ("shard", shard)));
+        let shard = name.shard.map(|shard| shard.to_string());
+        let mut labels = vec![("group", name.machine)];
+        if let Some(shard) = &shard {
+            labels.push(("shard", shard));
+        }
+
         let gauge = |name, help| node.labelled_gauge(name, help, &labels);
         Ok(Self {
             leader_changes: node.labelled_counter(
@@ -147,6 +151,7 @@ impl GroupMetrics {
         let counts = sets.iter().map(|set| (set.len(), set.difference(missing).count()));
         let weakest = counts.min_by_key(|(all, answering)| answering.saturating_sub(all / 2));
         let (all, answering) = weakest.unwrap_or_default();
+
         self.voters.set(all as u64);
         self.voters_answering.set(answering as u64);
     }

@@ -14,6 +14,7 @@ use crate::shards::preferred;
 pub(super) struct Preferred {
     voter: Option<u64>,
     role: Role,
+    /// The time for which the voter must be ready before it gets the leadership.
     wait: Duration,
     /// The time at which this replica founded the shard, until the voter has led.
     founded_at: Option<Instant>,
@@ -21,11 +22,13 @@ pub(super) struct Preferred {
     ready: Option<(u64, Instant)>,
 }
 
+/// The role of the preferred voter, as this replica has last seen it.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Role {
     /// This replica has seen no other voter lead.
     #[default]
     First,
+    /// Another voter leads.
     Follower,
     /// The voter took over from another leader at this time.
     LeaderSince(Instant),
@@ -33,29 +36,32 @@ enum Role {
 
 impl Preferred {
     pub(super) fn new(facts: &Facts) -> Self {
-        let voter = preferred(facts.own.all_voters().into_iter(), facts.shard).first().copied();
-        let founded_at = (!facts.own.founded_with.is_empty()).then_some(facts.now);
-        Self { voter, wait: WAIT_MIN, founded_at, ..Self::default() }
+        let has_founded = !facts.own.founded_with.is_empty();
+        Self {
+            voter: preferred_voter(facts),
+            wait: WAIT_MIN,
+            founded_at: has_founded.then_some(facts.now),
+            ..Self::default()
+        }
     }
 
     /// Records which voter is preferred, and whether it leads. Returns that voter.
     pub(super) fn handle_facts(&mut self, facts: &Facts) -> Option<u64> {
-        let anew = Self { founded_at: None, ..Self::new(facts) };
-        if anew.voter != self.voter {
-            *self = anew;
+        // The observations of one voter say nothing of the next, which gets the usual wait.
+        let voter = preferred_voter(facts);
+        if voter != self.voter {
+            *self = Self { voter, wait: WAIT_MIN, ..Self::default() };
         }
-        if facts.leader.is_some_and(|it| Some(it.node) == self.voter) {
-            self.handle_leading(facts.now);
-        } else if facts.leader.is_some() {
-            if let Role::LeaderSince(since) = self.role {
-                let was_brief = facts.now.since(since) < PROBATION;
-                self.wait = if was_brief { WAIT_MAX.min(2 * self.wait) } else { WAIT_MIN };
-            }
-            self.role = Role::Follower;
+
+        match facts.leader {
+            Some(leader) if Some(leader.node) == voter => self.handle_leading(facts.now),
+            Some(_) => self.handle_following(facts.now),
+            None => {}
         }
-        self.voter
+        voter
     }
 
+    /// Records that the voter leads. Its probation begins if it has taken over from another leader.
     pub(super) fn handle_leading(&mut self, now: Instant) {
         if self.role == Role::Follower {
             self.role = Role::LeaderSince(now);
@@ -64,15 +70,35 @@ impl Preferred {
         self.ready = None;
     }
 
+    /// Records that another voter leads. The wait doubles if the preferred one has lost the
+    /// leadership during its probation, and is the shortest again if it has lost it later.
+    fn handle_following(&mut self, now: Instant) {
+        if let Role::LeaderSince(since) = self.role {
+            let was_brief = now.since(since) < PROBATION;
+            self.wait = if was_brief { WAIT_MAX.min(2 * self.wait) } else { WAIT_MIN };
+        }
+        self.role = Role::Follower;
+    }
+
     /// Records that this run of the voter is ready. Returns whether it has waited long enough.
     pub(super) fn handle_ready(&mut self, now: Instant, run: u64) -> bool {
-        self.ready.take_if(|(known, _)| *known != run);
-        let (_, since) = *self.ready.get_or_insert((run, now));
+        let since = match self.ready {
+            Some((known_run, since)) if known_run == run => since,
+            // A voter that has restarted between two checks has not stayed up.
+            _ => now,
+        };
+        self.ready = Some((run, since));
+
         let is_founding = self.founded_at.is_some_and(|at| now.since(at) < FOUNDING_TIME);
         is_founding || now.since(since) >= self.wait
     }
 
+    /// Records that a check has not found the voter ready, so that its wait begins anew.
     pub(super) const fn handle_unready(&mut self) {
         self.ready = None;
     }
+}
+
+fn preferred_voter(facts: &Facts) -> Option<u64> {
+    preferred(facts.own.all_voters().into_iter(), facts.shard).first().copied()
 }

@@ -22,7 +22,7 @@ const fn millis(milliseconds: u64) -> Duration {
 /// Runs `story` on the group of each seed, after a random time in which all replicas get ready.
 #[expect(clippy::disallowed_methods, reason = "a long search sets the variable")]
 fn check(shard: Option<u64>, story: impl Fn(&mut Group) + RefUnwindSafe) {
-    let count = std::env::var("LEADERSHIP_SEEDS").map_or(4, |it| it.parse().expect("a number"));
+    let count = std::env::var("LEADERSHIP_SEEDS").map_or(4, |text| text.parse().expect("a number"));
     for seed in 0..count {
         let result = catch_unwind(|| {
             let mut group = Group::start(seed, shard);
@@ -56,7 +56,11 @@ fn set_links(group: &mut Group, count: usize, link: Link) {
 }
 
 fn padded_probes(group: &Group) -> usize {
-    group.actions.iter().filter(|it| matches!(it.action, Action::Probe(.., Round::Padded))).count()
+    group
+        .actions
+        .iter()
+        .filter(|asked| matches!(asked.action, Action::Probe(.., Round::Padded)))
+        .count()
 }
 
 #[test]
@@ -74,9 +78,9 @@ fn a_healthy_leader_stays_through_any_faults_of_a_minority_or_yields_to_its_pref
                     group.node(id).sync_time = [millis(10), secs(3), HUNG][group.rng.index(3)];
                 }
                 let time = millis(group.rng.below_u64(12_000));
-                expect_never(group, time, |it| {
-                    let mut healthy = it.nodes.iter().filter(|(id, _)| !minority.contains(id));
-                    is_paused(it) || healthy.any(|(_, node)| node.unready.is_some())
+                expect_never(group, time, |group| {
+                    let mut healthy = group.nodes.iter().filter(|(id, _)| !minority.contains(id));
+                    is_paused(group) || healthy.any(|(_, node)| node.unready.is_some())
                 });
                 assert!(group.leader.node == leader || (shard.is_some() && group.leader.node == 1));
             }
@@ -91,9 +95,9 @@ fn an_idle_replica_sends_one_small_probe_a_second() {
         group.run(secs(2));
         group.actions.clear();
         group.run(secs(20));
-        group.actions.retain(|it| !matches!(it.action, Action::AwaitEntry(_)));
+        group.actions.retain(|asked| !matches!(asked.action, Action::AwaitEntry(_)));
         let probe = Action::Probe([group.leader.node].into(), secs(2), Round::Small);
-        assert!(group.actions.iter().all(|it| it.action == probe));
+        assert!(group.actions.iter().all(|asked| asked.action == probe));
         assert_eq!(group.actions.len(), 20 * group.voters.len());
     });
 }
@@ -102,11 +106,11 @@ fn an_idle_replica_sends_one_small_probe_a_second() {
 fn an_unheard_leader_pauses_in_turns_until_a_majority_answers() {
     check(None, |group| {
         set_links(group, group.voters.len() / 2 + 1, Link::Cut);
-        expect(group, 1_700..2_200, |it| it.pause() == Some(Pause::Unheard));
-        expect(group, 4_000..4_100, |it| !is_paused(it));
+        expect(group, 1_700..2_200, |group| group.pause() == Some(Pause::Unheard));
+        expect(group, 4_000..4_100, |group| !is_paused(group));
         expect(group, 4_000..4_100, is_paused);
         set_links(group, group.voters.len() - 1, Link::Up);
-        expect(group, 0..100, |it| !is_paused(it));
+        expect(group, 0..100, |group| !is_paused(group));
     });
 }
 
@@ -120,9 +124,9 @@ fn a_leader_with_a_hung_disk_pauses_only_if_it_blocks_a_majority() {
         lost.iter().for_each(|id| group.node(*id).link = Link::Dead);
         expect_never(group, secs(15), is_paused);
         lost.iter().for_each(|id| group.node(*id).link = Link::Cut);
-        expect(group, 0..2_400, |it| it.pause() == Some(Pause::CannotCommit));
+        expect(group, 0..2_400, |group| group.pause() == Some(Pause::CannotCommit));
         group.elect(lost[0]);
-        expect(group, 0..100, |it| it.nodes[&leader].machine.pause().is_none());
+        expect(group, 0..100, |group| group.nodes[&leader].machine.pause().is_none());
     });
 }
 
@@ -130,14 +134,14 @@ fn a_leader_with_a_hung_disk_pauses_only_if_it_blocks_a_majority() {
 fn a_leader_whose_link_drops_large_packets_pauses() {
     check(None, |group| {
         set_links(group, group.voters.len() / 2 + 1, Link::SmallPacketsOnly);
-        expect(group, 5_000..12_000, |it| it.pause() == Some(Pause::CannotCommit));
+        expect(group, 5_000..12_000, |group| group.pause() == Some(Pause::CannotCommit));
     });
 }
 
 /// Runs until the leader sends padded probes, because a follower's connection has stopped.
 fn stop_one_connection(group: &mut Group) {
     set_links(group, 1, Link::Cut);
-    expect(group, 650..1_400, |it| it.nodes[&it.leader.node].runs(Rule::Links));
+    expect(group, 650..1_400, |group| group.nodes[&group.leader.node].runs(Rule::Links));
 }
 
 #[test]
@@ -147,8 +151,8 @@ fn a_leader_pauses_if_heartbeats_overtake_the_padded_probes_of_a_majority() {
         group.run(secs(1));
         stop_one_connection(group);
         set_links(group, group.voters.len() - 1, Link::SmallPacketsOnly);
-        expect(group, 2_000..2_100, |it| it.pause() == Some(Pause::CannotCommit));
-        expect(group, 4_000..4_100, |it| !is_paused(it));
+        expect(group, 2_000..2_100, |group| group.pause() == Some(Pause::CannotCommit));
+        expect(group, 4_000..4_100, |group| !is_paused(group));
     });
 }
 
@@ -168,7 +172,7 @@ fn appends_go_on_if_heartbeats_are_as_late_as_the_padded_probes() {
     check(None, |group| {
         stop_one_connection(group);
         set_links(group, group.voters.len() - 1, Link::Cut);
-        expect_never(group, secs(15), |it| it.pause() == Some(Pause::CannotCommit));
+        expect_never(group, secs(15), |group| group.pause() == Some(Pause::CannotCommit));
     });
 }
 
@@ -191,7 +195,7 @@ fn a_silent_follower_that_returns_during_the_padded_probes_does_not_delay_the_pa
         let followers = group.followers(group.voters.len() - 1);
         followers.iter().for_each(|id| group.node(*id).sync_time = HUNG);
         set_links(group, group.voters.len() / 2, Link::Cut);
-        expect(group, 4_700..9_000, |it| it.nodes[&it.leader.node].runs(Rule::Majority));
+        expect(group, 4_700..9_000, |group| group.nodes[&group.leader.node].runs(Rule::Majority));
         set_links(group, followers.len(), Link::SmallPacketsOnly);
         expect(group, 0..2_100, is_paused);
     });
@@ -203,15 +207,17 @@ fn a_leader_stays_if_all_disks_are_slow() {
         for id in group.voters.clone() {
             group.node(id).sync_time = millis(1_000 + group.rng.below_u64(30_000));
         }
-        expect_never(group, secs(90), |it| is_paused(it) || it.leader.term > 1);
+        expect_never(group, secs(90), |group| is_paused(group) || group.leader.term > 1);
     });
 }
 
 #[test]
 fn replicas_stay_ready_if_all_disks_become_slow_alike() {
     check(None, |group| {
-        group.nodes.values_mut().for_each(|it| it.sync_time = secs(4));
-        expect_never(group, secs(40), |it| it.nodes.values().any(|it| it.unready.is_some()));
+        group.nodes.values_mut().for_each(|node| node.sync_time = secs(4));
+        expect_never(group, secs(40), |group| {
+            group.nodes.values().any(|node| node.unready.is_some())
+        });
     });
 }
 
@@ -219,7 +225,7 @@ fn replicas_stay_ready_if_all_disks_become_slow_alike() {
 fn a_follower_says_why_it_is_not_ready() {
     check(None, |group| {
         let id = group.followers(1)[0];
-        let is = |unready| move |it: &Group| it.nodes[&id].unready == unready;
+        let is = |unready| move |group: &Group| group.nodes[&id].unready == unready;
         group.node(id).link = Link::Cut;
         expect(group, 2_000..2_400, is(Some(Unready::NoLeader)));
         group.node(id).link = Link::Transferring;
@@ -241,26 +247,26 @@ fn a_stalled_follower_causes_padded_probes_but_a_slow_or_dead_one_does_not() {
         let id = group.followers(1)[0];
         for link in [Link::Transferring, Link::Dead] {
             group.node(id).link = link;
-            expect_never(group, secs(15), |it| padded_probes(it) > 0);
+            expect_never(group, secs(15), |group| padded_probes(group) > 0);
         }
         group.node(id).link = Link::SmallPacketsOnly;
-        expect(group, 0..1_100, |it| it.nodes[&it.leader.node].runs(Rule::Links));
-        expect(group, 2_000..2_100, |it| padded_probes(it) == 1);
-        expect(group, 5_000..5_100, |it| padded_probes(it) == 2);
+        expect(group, 0..1_100, |group| group.nodes[&group.leader.node].runs(Rule::Links));
+        expect(group, 2_000..2_100, |group| padded_probes(group) == 1);
+        expect(group, 5_000..5_100, |group| padded_probes(group) == 2);
     });
 }
 
 #[test]
 fn leaders_without_descriptors_hand_over_to_the_next_id_and_at_most_every_ten_seconds() {
     check(None, |group| {
-        group.nodes.values_mut().for_each(|it| it.lacks_descriptors = true);
-        expect_never(group, secs(10), |it| it.leader.term > 1);
+        group.nodes.values_mut().for_each(|node| node.lacks_descriptors = true);
+        expect_never(group, secs(10), |group| group.leader.term > 1);
         set_links(group, 1, Link::Cut);
-        expect(group, 3_700..7_000, |it| it.leader.term > 1);
+        expect(group, 3_700..7_000, |group| group.leader.term > 1);
         group.run(secs(60));
-        group.actions.retain(|it| matches!(it.action, Action::HandOver(_)));
-        for (id, _) in group.nodes.iter().filter(|(_, it)| it.link == Link::Up) {
-            let own = Vec::from_iter(group.actions.iter().filter(|it| it.by == *id));
+        group.actions.retain(|asked| matches!(asked.action, Action::HandOver(_)));
+        for (id, _) in group.nodes.iter().filter(|(_, node)| node.link == Link::Up) {
+            let own = Vec::from_iter(group.actions.iter().filter(|asked| asked.by == *id));
             assert!(own.len() > 1, "node {id} gets no turns");
             assert!(own.windows(2).all(|pair| pair[1].at.since(pair[0].at) >= secs(12)));
         }
@@ -271,14 +277,14 @@ fn leaders_without_descriptors_hand_over_to_the_next_id_and_at_most_every_ten_se
 #[ignore = "slow"]
 fn the_wait_of_the_preferred_voter_doubles_to_a_bound_until_it_has_led_for_five_minutes() {
     check(Some(0), |group| {
-        expect(group, 6_000..13_000, |it| it.leader.node == 1);
+        expect(group, 6_000..13_000, |group| group.leader.node == 1);
         for (led, wait) in
             [(3, 20), (290, 40), (3, 80), (3, 160), (3, 320), (3, 640), (3, 640), (302, 10)]
         {
             group.run(secs(led));
             let next = group.followers(1)[0];
             group.elect(next);
-            expect(group, wait * 1_000..(wait + 5) * 1_000, |it| it.leader.node == 1);
+            expect(group, wait * 1_000..(wait + 5) * 1_000, |group| group.leader.node == 1);
         }
     });
 }
@@ -287,11 +293,11 @@ fn the_wait_of_the_preferred_voter_doubles_to_a_bound_until_it_has_led_for_five_
 fn a_restart_or_a_failed_check_of_the_preferred_voter_begins_its_wait_anew() {
     check(Some(0), |group| {
         group.node(1).run += 1;
-        expect_never(group, secs(10), |it| it.leader.node == 1);
+        expect_never(group, secs(10), |group| group.leader.node == 1);
         group.node(1).link = Link::Cut;
         group.run(secs(2));
         group.node(1).link = Link::Up;
-        expect(group, 10_000..15_000, |it| it.leader.node == 1);
+        expect(group, 10_000..15_000, |group| group.leader.node == 1);
     });
 }
 
@@ -300,7 +306,7 @@ fn a_restart_or_a_failed_check_of_the_preferred_voter_begins_its_wait_anew() {
 fn a_leaving_leader_begins_no_second_hand_over() {
     check(Some(0), |group| {
         group.node(group.leader.node).is_leaving = true;
-        expect_never(group, secs(20), |it| it.leader.term > 1);
+        expect_never(group, secs(20), |group| group.leader.term > 1);
     });
 }
 
@@ -309,10 +315,10 @@ fn a_removed_follower_finds_out_and_a_removed_leader_steps_aside() {
     check(None, |group| {
         let id = group.followers(1)[0];
         group.voters.remove(&id);
-        expect(group, 1_000..2_000, |it| it.nodes[&id].machine.contact.is_outside);
+        expect(group, 1_000..2_000, |group| group.nodes[&id].machine.contact.is_outside);
         group.voters.remove(&group.leader.node);
         group.learners.insert(group.leader.node);
-        expect(group, 0..2_400, |it| it.learners.is_empty());
+        expect(group, 0..2_400, |group| group.learners.is_empty());
     });
 }
 
@@ -323,13 +329,13 @@ fn a_learner_gets_the_log_until_it_dies_and_a_new_voter_for_a_minute() {
         let new_voter = 9;
         group.add_node(learner);
         group.node(learner).is_learner = true;
-        expect(group, 0..1_200, |it| it.learners.contains(&learner));
+        expect(group, 0..1_200, |group| group.learners.contains(&learner));
         group.add_node(new_voter);
         group.learners.insert(new_voter);
-        expect(group, 60_000..68_000, |it| it.learners.len() == 1);
+        expect(group, 60_000..68_000, |group| group.learners.len() == 1);
         group.node(learner).link = Link::Cut;
-        expect_never(group, secs(10), |it| !it.learners.contains(&learner));
+        expect_never(group, secs(10), |group| !group.learners.contains(&learner));
         group.node(learner).link = Link::Dead;
-        expect(group, 0..5_000, |it| it.learners.is_empty());
+        expect(group, 0..5_000, |group| group.learners.is_empty());
     });
 }

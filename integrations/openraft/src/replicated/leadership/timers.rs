@@ -59,6 +59,7 @@ impl Timing {
         let heartbeat = election_timeout / 10 * 3;
         let silence_max = 2 * election_timeout;
         let stall_max = 5 * election_timeout.max(Duration::from_secs(1));
+
         Self {
             sync_time_max: heartbeat,
             verdict_every: heartbeat.min(Duration::from_secs(1)),
@@ -89,15 +90,22 @@ pub(super) enum Rule {
     Learners,
 }
 
+impl Rule {
+    fn is_for_leaders(self) -> bool {
+        self >= Self::Progress
+    }
+}
+
 /// The state of each rule: it waits for a deadline, it runs, or it is stopped.
 #[derive(Default)]
 pub(super) struct Timers {
     deadlines: BTreeMap<Rule, Instant>,
     /// The rules that run, each with the time at which it began.
-    pub(super) running: BTreeMap<Rule, Instant>,
+    running: BTreeMap<Rule, Instant>,
 }
 
 impl Timers {
+    /// Makes `rule` wait for `deadline`, even if it runs.
     pub(super) fn set(&mut self, rule: Rule, deadline: Instant) {
         self.running.remove(&rule);
         self.deadlines.insert(rule, deadline);
@@ -108,15 +116,24 @@ impl Timers {
         self.deadlines.remove(&rule);
     }
 
-    /// Returns the earliest deadline, and its rule.
+    /// Returns the time at which `rule` began, if it runs.
+    pub(super) fn began_at(&self, rule: Rule) -> Option<Instant> {
+        self.running.get(&rule).copied()
+    }
+
+    /// Returns the earliest deadline, and its rule. A leader's rules count only if `is_elected`.
     pub(super) fn next(&self, is_elected: bool) -> Option<(Instant, Rule)> {
-        let applying = self.deadlines.iter().filter(|it| is_elected || *it.0 < Rule::Progress);
-        applying.map(|(rule, deadline)| (*deadline, *rule)).min()
+        let deadlines = self.deadlines.iter().map(|(&rule, &deadline)| (deadline, rule));
+        deadlines.filter(|(_, rule)| is_elected || !rule.is_for_leaders()).min()
     }
 
     /// Returns a rule that is due, which then runs.
     pub(super) fn begin_due(&mut self, now: Instant, is_elected: bool) -> Option<Rule> {
-        let (_, rule) = self.next(is_elected).filter(|(deadline, _)| *deadline <= now)?;
+        let (deadline, rule) = self.next(is_elected)?;
+        if deadline > now {
+            return None;
+        }
+
         self.deadlines.remove(&rule);
         self.running.insert(rule, now);
         Some(rule)

@@ -128,7 +128,7 @@ impl Group {
 
     pub(super) fn elect(&mut self, node: u64) {
         self.leader = Ballot { term: self.leader.term + 1, node };
-        self.nodes.values_mut().for_each(|it| it.machine.handle_change(self.now));
+        self.nodes.values_mut().for_each(|node| node.machine.handle_change(self.now));
     }
 
     pub(super) fn run(&mut self, time: Duration) {
@@ -173,7 +173,7 @@ impl Group {
                 node.transactions += 1;
             }
         }
-        self.committed = self.committed.max(self.of_majority(|it| it.saved));
+        self.committed = self.committed.max(self.of_majority(|node| node.saved));
     }
 
     /// Returns the greatest value that a majority of the voters has reached.
@@ -240,7 +240,8 @@ impl Group {
             }
             Action::FindSuccessor(voters) => {
                 let mut voters = voters.iter().map(|id| (*id, &self.nodes[id]));
-                let ready = voters.find(|(_, it)| it.link == Link::Up && it.sync_time != HUNG);
+                let ready =
+                    voters.find(|(_, node)| node.link == Link::Up && node.sync_time != HUNG);
                 return Some(Event::Successor(ready.map(|(id, _)| id)));
             }
             Action::HandOver(successor) => self.elect(*successor),
@@ -273,7 +274,7 @@ impl Group {
             is_catching_up: !leads && !node.machine.is_caught_up(self.now),
             is_learner: node.is_learner,
             activity: Some(Activity { transactions: node.transactions, received_len }),
-            lag: self.of_majority(|it| it.sync_time).checked_mul(2).unwrap_or_default(),
+            lag: self.of_majority(|node| node.sync_time).checked_mul(2).unwrap_or_default(),
             ..Standing::default()
         }
     }
@@ -281,16 +282,16 @@ impl Group {
     fn facts(&self, id: u64) -> Facts {
         let node = &self.nodes[&id];
         let is_elected = id == self.leader.node;
-        let unheard_for = self.now.since(self.of_majority(|it| it.answered));
+        let unheard_for = self.now.since(self.of_majority(|node| node.answered));
         let mut followers = BTreeMap::new();
-        for (other, it) in &self.nodes {
+        for (other, peer) in &self.nodes {
             let gets_log = self.voters.contains(other) || self.learners.contains(other);
             if is_elected && *other != id && gets_log {
                 let follower = Follower {
-                    silence: self.now.since(it.answered),
-                    confirmed: entry(it.saved),
-                    lacks_entries: it.saved < self.last,
-                    is_live: it.link != Link::Dead,
+                    silence: self.now.since(peer.answered),
+                    confirmed: entry(peer.saved),
+                    lacks_entries: peer.saved < self.last,
+                    is_live: peer.link != Link::Dead,
                 };
                 followers.insert(*other, follower);
             }
