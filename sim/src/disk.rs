@@ -249,7 +249,8 @@ impl File {
     pub fn write_all_at(&self, mut buf: &[u8], mut offset: u64) -> io::Result<()> {
         while !buf.is_empty() {
             let len = self.disk.access(Access::Write, |files| files.write(self.id, offset, buf))?;
-            (buf, offset) = (&buf[len..], offset + len as u64);
+            buf = &buf[len..];
+            offset += len as u64;
         }
         Ok(())
     }

@@ -165,7 +165,8 @@ impl<M: Model> Pending<M> {
         let mut book = lock(&self.history.book);
         let ended = book.moment();
         let operation = &mut book.operations[self.at];
-        (operation.outcome, operation.ended) = (outcome, Some(ended));
+        operation.outcome = outcome;
+        operation.ended = Some(ended);
     }
 }
 

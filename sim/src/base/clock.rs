@@ -66,7 +66,8 @@ impl HostClock {
     /// nanoseconds. The rate is clamped to ±100,000.
     pub fn drift(&mut self, at: u64, ppm: i64) {
         if self.stopped.is_none() {
-            (self.read_then, self.since) = (self.mono(at), at);
+            self.read_then = self.mono(at);
+            self.since = at;
         }
         self.drift_ppm = ppm.clamp(-100_000, 100_000);
     }
@@ -83,7 +84,8 @@ impl HostClock {
     /// Stops the monotonic clock at the true time `at`, in nanoseconds, as when the host is
     /// suspended. With `wall_stops`, the wall clock stops too.
     pub fn stop(&mut self, at: u64, wall_stops: bool) {
-        (self.read_then, self.since) = (self.mono(at), at);
+        self.read_then = self.mono(at);
+        self.since = at;
         self.stopped = Some((at, wall_stops));
     }
 

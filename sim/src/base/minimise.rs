@@ -71,11 +71,13 @@ impl<W: Write> TimeLimit<W> {
 
     /// Returns whether there is time for another run, and now and then shows how small `best` is.
     pub(crate) fn allows<S: Parts>(&mut self, best: &Minimised<S, S::Outcome>) -> bool {
-        let (elapsed, is_over) = ((self.elapsed)(), self.is_over());
+        let elapsed = (self.elapsed)();
+        let is_over = self.is_over();
         if self.line_at.is_some_and(|at| at <= elapsed || is_over) {
             self.line_at = (!is_over).then_some(elapsed + LINE_EVERY);
             let state = if is_over { "stops with its best run" } else { "goes on" };
-            let (seconds, runs) = (elapsed.as_secs(), best.runs);
+            let seconds = elapsed.as_secs();
+            let runs = best.runs;
             let left = format!("{} left: {}", S::GROUPS[0], best.scenario.count(0));
             _ = writeln!(
                 self.output,
@@ -161,7 +163,8 @@ fn simplify<S: Parts>(
                 return was_simplified;
             }
             if take(best, candidate, fails) {
-                (was_taken, was_simplified) = (true, true);
+                was_taken = true;
+                was_simplified = true;
                 break;
             }
         }
@@ -178,7 +181,8 @@ fn take<S: Parts>(
 ) -> bool {
     best.runs += 1;
     let Some(outcome) = fails(&candidate) else { return false };
-    (best.scenario, best.outcome) = (candidate, outcome);
+    best.scenario = candidate;
+    best.outcome = outcome;
     true
 }
 

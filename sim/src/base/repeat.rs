@@ -64,7 +64,8 @@ pub(crate) fn difference(one: &[Record], other: &[Record]) -> Option<String> {
     };
     let last = shared.checked_sub(1).and_then(|last| one.get(last));
     let last = last.map_or_else(|| "their beginning".into(), |last| line(Some(last)));
-    let (one, other) = (line(one.get(shared)), line(other.get(shared)));
+    let one = line(one.get(shared));
+    let other = line(other.get(shared));
     Some(format!(
         "the last event that both runs have: {last}\nthe next event of one run: {one}\n\
          the next event of the other: {other}"

@@ -76,7 +76,8 @@ pub(crate) trait Simulation {
     /// Runs the recovery phase after the last fault, starting now, and checks that the views
     /// converge and stay correct. Returns the nanoseconds that they took to converge.
     fn calm(&mut self, config: &Config, nodes: usize, plan: &Plan) -> Result<u64, Violation> {
-        let (began, usual) = (self.now(), converges_within(config, nodes));
+        let began = self.now();
+        let usual = converges_within(config, nodes);
         let mut within = nanos(usual);
         // Payloads that a fault delayed arrive now, perhaps from a process that has since died.
         // Agreement counts only after they have arrived.

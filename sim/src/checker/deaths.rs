@@ -106,7 +106,8 @@ impl Deaths {
     /// one can relay between the two. A fault of a mild plan
     /// ([`Plan::is_mild`](crate::fault::Plan::is_mild)) excuses no node.
     pub fn fault(&mut self, timed: &Timed, is_of_mild_plan: bool) {
-        let (fault, during) = (&timed.fault, timed.at..timed.until.saturating_add(LINGERS));
+        let fault = &timed.fault;
+        let during = timed.at..timed.until.saturating_add(LINGERS);
         self.has_faulted |= !fault.is_operation();
         if let Fault::Link { to, quality, .. } = fault
             && quality.opens_refused

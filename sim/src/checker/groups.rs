@@ -3,7 +3,8 @@
 /// Returns the connected components of `nodes`, starting with that of the first node. Nodes `a` and
 /// `b` are connected if `joins(a, b)` or `joins(b, a)` is true.
 pub fn groups(nodes: &[u32], joins: impl Fn(u32, u32) -> bool) -> Vec<Vec<u32>> {
-    let (mut groups, mut apart) = (Vec::new(), nodes.to_vec());
+    let mut groups = Vec::new();
+    let mut apart = nodes.to_vec();
     while !apart.is_empty() {
         let mut group = vec![apart.remove(0)];
         let mut at = 0;

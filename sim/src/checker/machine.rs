@@ -54,7 +54,8 @@ impl Machines {
         gauge.fired = if gauge.at == now { gauge.fired + 1 } else { 1 };
         gauge.at = now;
         gauge.wakes += 1;
-        let (fired, wakes) = (gauge.fired, gauge.wakes);
+        let fired = gauge.fired;
+        let wakes = gauge.wakes;
         let is_past = next.is_some_and(|next| next <= now);
         ensure(!is_past || fired <= FIRED_AT_ONCE_MAX, "poll_contract", || {
             format!("host {node} has fired {fired} times at {now:?} and wants {next:?}")
@@ -145,7 +146,10 @@ impl Machines {
         let gauge = &mut self.gauges[node as usize];
         let second = now.as_nanos() / 1_000_000_000;
         if gauge.second != second {
-            (gauge.second, gauge.wakes, gauge.sent, gauge.received) = (second, 0, 0, 0);
+            gauge.second = second;
+            gauge.wakes = 0;
+            gauge.sent = 0;
+            gauge.received = 0;
         }
         gauge
     }

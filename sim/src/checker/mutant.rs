@@ -146,13 +146,19 @@ impl Mutation {
             (Defect::TrustsTwins, Event::Conflict { id: of, .. }) if *of != id(node) => {
                 let death = Some(Arc::new(Death::new(Cause::Superseded, [])));
                 let member = self.known.get(&of.get())?;
-                let dead = with(member, |m| (m.state, m.death) = (State::Dead, death));
+                let dead = with(member, |m| {
+                    m.state = State::Dead;
+                    m.death = death;
+                });
                 vec![event.clone(), Event::Died(dead)]
             }
             (Defect::MixesClusters, Event::ForeignCluster { from, .. }) => {
                 let member = self.known.values().find(|member| member.addr.ip() == from.ip())?;
                 let epoch = Epoch::new(member.epoch.get() + 1);
-                vec![Event::Joined(with(member, |m| (m.state, m.epoch) = (State::Alive, epoch)))]
+                vec![Event::Joined(with(member, |m| {
+                    m.state = State::Alive;
+                    m.epoch = epoch;
+                }))]
             }
             (Defect::ForgetsIncarnations, Event::Recovered(member)) => {
                 vec![Event::Recovered(with(member, |m| m.incarnation = before(member)))]
@@ -175,7 +181,10 @@ impl Mutation {
             }
             (Defect::TrustsRefusals, Event::Suspected(member)) => {
                 let death = Some(Arc::new(Death::new(Cause::Refused, [])));
-                let dead = with(member, |m| (m.state, m.death) = (State::Dead, death));
+                let dead = with(member, |m| {
+                    m.state = State::Dead;
+                    m.death = death;
+                });
                 vec![event.clone(), Event::Died(dead)]
             }
             (Defect::RepeatsBroadcasts, Event::Broadcast { .. }) => vec![event.clone(); 2],

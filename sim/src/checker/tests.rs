@@ -19,7 +19,8 @@ use crate::fault::{Fault, Quality, Timed};
 fn member(node: u32, epoch: u64, incarnation: u32, state: State) -> Member {
     let addr = crate::protocol::host::first_addr(node);
     let mut member = Member::new(id(node), Epoch::new(epoch), addr);
-    (member.incarnation, member.state) = (Incarnation::new(incarnation), state);
+    member.incarnation = Incarnation::new(incarnation);
+    member.state = state;
     member
 }
 
@@ -185,7 +186,8 @@ fn quarantine_is_caught_where_it_is_off() {
         let config = Config { quarantine, ..Config::lan() };
         caught(Suspicions::new(&config, false).event(0, Instant::from_nanos(1), event))
     };
-    let (begins, is_heard) = (Event::Quarantined { cause: Cause::Lossy }, Event::Died(dead));
+    let begins = Event::Quarantined { cause: Cause::Lossy };
+    let is_heard = Event::Died(dead);
     assert_eq!((check(true, &begins), check(false, &begins)), ("nothing", "self_is_alive"));
     assert_eq!((check(true, &is_heard), check(false, &is_heard)), ("nothing", "suspicion_time"));
 }
@@ -211,7 +213,8 @@ fn a_snapshot_or_a_getter_that_differs_from_the_events_is_caught() {
 fn a_broadcast_given_twice_or_made_up_is_caught() {
     let mut views = views();
     let event = |payload: &'static [u8]| {
-        let (from, stamp) = (id(1), Timestamp::default());
+        let from = id(1);
+        let stamp = Timestamp::default();
         Event::Broadcast { from, number: 1, stamp, payload: payload.to_vec().into() }
     };
     views.broadcast(b"one");

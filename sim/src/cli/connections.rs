@@ -32,7 +32,8 @@ pub(super) fn command(args: &ExhaustiveArgs) -> bool {
     let &ExhaustiveArgs { hurries, drops, states_max, .. } = args;
     let wanted = Search { hurries, drops, states_max, stops_when_stuck: args.without.is_some() };
     let is_needed = |story: &Story| args.without.is_none_or(|rule| story.needs == Some(rule));
-    let (mut all, mut holds) = (Vec::new(), true);
+    let mut all = Vec::new();
+    let mut holds = true;
     for (nth, story) in stories().iter().enumerate() {
         if args.story.is_some_and(|asked| asked != nth) || !is_needed(story) {
             continue;

@@ -89,7 +89,8 @@ struct ClusterArgs {
 impl ClusterArgs {
     fn scenario(&self, nodes: usize, seed: u64, faults: Faults) -> Scenario {
         let config = args::preset(&self.preset).expect("the command line takes no other");
-        let (level, span) = (self.level, nanos(self.span));
+        let level = self.level;
+        let span = nanos(self.span);
         Scenario { level, nodes, seed, span, config, faults, ..Scenario::default() }
     }
 }
@@ -341,7 +342,8 @@ fn explore_command(args: &ExploreArgs) -> Result<bool, String> {
 /// Shrinks a failing seed, writes its tape, trace and timeline, and prints the command that replays
 /// it. Returns a summary for the JSON report.
 fn shrink(scenario: &Scenario, outcome: &RunOutcome, args: &ExploreArgs) -> Result<Value, String> {
-    let (seed, preset) = (scenario.seed, &args.cluster.preset);
+    let seed = scenario.seed;
+    let preset = &args.cluster.preset;
     if run(scenario).hash != outcome.hash {
         eprintln!(
             "seed {seed}: two runs of it are not the same, so what follows may not come again"
@@ -353,7 +355,8 @@ fn shrink(scenario: &Scenario, outcome: &RunOutcome, args: &ExploreArgs) -> Resu
     let files = case::leave(&small.scenario, preset, &folder)
         .map_err(|error| file_error(&folder, &error))?;
     let of = |outcome: &RunOutcome| outcome.failure.as_ref().map(ToString::to_string);
-    let (what, left) = (of(outcome), of(&small.outcome));
+    let what = of(outcome);
+    let left = of(&small.outcome);
     let plan = small.scenario.plan();
     let present = small.scenario.scenario.nodes - small.scenario.scenario.absent.len();
     let span_s = seconds(small.scenario.scenario.span);

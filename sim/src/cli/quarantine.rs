@@ -59,7 +59,8 @@ fn bad_links(args: &QuarantineArgs, config: &Config) -> bool {
     for (name, link) in quarantine::LINKS {
         let members = (args.members, bad);
         let report = quarantine::measure(config, members, link, args.span, args.seed);
-        let (out, back) = (report.out.len(), report.back.len());
+        let out = report.out.len();
+        let back = report.back.len();
         println!(
             "| {name} | {out} of {bad} | {} | {} | {back} of {bad} | {} | {} |",
             last(&report.out),

@@ -133,7 +133,8 @@ mod tests {
             (slow, |conditions| conditions.read_interval() == Some(5)),
         ];
         for (fault, holds) in rows {
-            let (mut conditions, mut clock) = (Conditions::default(), HostClock::right());
+            let mut conditions = Conditions::default();
+            let mut clock = HostClock::right();
             assert!(!holds(&conditions), "{fault:?}");
             conditions.begin(&fault, &mut clock, 1);
             conditions.begin(&fault, &mut clock, 2);

@@ -255,7 +255,8 @@ impl<'a> Draw<'a> {
     fn crashes(&mut self) {
         for _ in 0..self.family(500_000, 4) {
             let node = self.node();
-            let (moves, keeps_clock) = (self.one_in(4), self.one_in(2));
+            let moves = self.one_in(4);
+            let keeps_clock = self.one_in(2);
             let fault = Fault::Crash { node, moves, keeps_clock };
             if self.one_in(4) {
                 self.push_for_ever(node, fault);
@@ -272,7 +273,9 @@ impl<'a> Draw<'a> {
     }
 
     fn clock(&mut self, ms_max: u64, ppm_max: u64) {
-        let (node, step_ms, drift_ppm) = (self.node(), self.signed(ms_max), self.signed(ppm_max));
+        let node = self.node();
+        let step_ms = self.signed(ms_max);
+        let drift_ppm = self.signed(ppm_max);
         self.push(SECOND, self.span, Fault::Clock { node, step_ms, drift_ppm });
     }
 
@@ -314,7 +317,8 @@ impl<'a> Draw<'a> {
 
     fn names_and_offsets(&mut self) {
         for _ in 0..self.family(250_000, 3) {
-            let (node, ms) = (self.node(), self.signed(3_600_000));
+            let node = self.node();
+            let ms = self.signed(3_600_000);
             self.faults.push(Timed { at: 0, until: u64::MAX, fault: Fault::Offset { node, ms } });
         }
         for _ in 0..self.family(250_000, 3) {

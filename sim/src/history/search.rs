@@ -42,7 +42,9 @@ fn check_part<M: Model>(operations: &[&Operation<M>]) -> Result<(), NotLineariza
     let mut state = M::State::default();
     let mut steps: Vec<Step<M::State>> = Vec::new();
     let mut tried: Tried<M::State> = Tried::default();
-    let (mut done, mut best, mut from) = (0, 0, 0);
+    let mut done = 0;
+    let mut best = 0;
+    let mut from = 0;
     loop {
         best = best.max(done);
         if done == must {
@@ -63,7 +65,8 @@ fn check_part<M: Model>(operations: &[&Operation<M>]) -> Result<(), NotLineariza
                 };
                 placed[operation / 64] &= !(1 << (operation % 64));
                 done -= usize::from(operations[operation].ended.is_some());
-                (state, from) = (before, operation + 1);
+                state = before;
+                from = operation + 1;
             }
         }
     }

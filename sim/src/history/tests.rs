@@ -23,7 +23,8 @@ fn one_after_the_other_means_what_it_says() {
 fn what_overlaps_may_come_in_any_order_and_what_does_not_may_not() {
     for (read, is_right) in [(None, true), (Some(1), true), (Some(2), false)] {
         let history = History::<Register>::default();
-        let (write, reading) = (history.begin(Write(1)), history.begin(Read));
+        let write = history.begin(Write(1));
+        let reading = history.begin(Read);
         reading.ok(read);
         write.ok(None);
         assert_eq!(history.check().is_ok(), is_right, "{read:?}");

@@ -88,7 +88,8 @@ fn end_in_turn(
     rng: &mut Rng,
 ) -> Vec<u64> {
     let apart = config.pause_forgiven * 2 + config.probe_interval * 5;
-    let (mut plan, mut ended) = (Plan::default(), Vec::new());
+    let mut plan = Plan::default();
+    let mut ended = Vec::new();
     let mut nodes = 0..;
     for turn in 0..u32::try_from(turns).expect("few") {
         let chance = Duration::from_nanos(rng.below_u64(nanos(config.probe_interval * 4)));

@@ -163,7 +163,8 @@ pub fn search(search: &Search) -> ClusterFindings {
     for depth in 1..=search.depth {
         let mut next = Vec::new();
         for order in &frontier {
-            let (mut choice, mut choices) = (0, 1);
+            let mut choice = 0;
+            let mut choices = 1;
             while choice < choices {
                 let longer: Vec<u32> = order.iter().copied().chain([choice]).collect();
                 let (mut cluster, count, checked) = match play(search, &longer) {

@@ -239,7 +239,8 @@ impl Case {
         world.record_deaths();
         let before = world.tally();
         world.run_until(begins + lasts).expect("nothing is checked");
-        let (declared_deaths, after) = (world.take_deaths(), world.tally());
+        let declared_deaths = world.take_deaths();
+        let after = world.tally();
         if self.turns.is_none() {
             return detection(&declared_deaths, &slow, begins);
         }
@@ -274,8 +275,8 @@ impl Case {
 
     fn plan(self, slow: &BTreeSet<u32>) -> Plan {
         let mut plan = Plan::default();
-        let (begins, ends) =
-            (Duration::from_secs(SETTLES_FOR), Duration::from_secs(SETTLES_FOR + LASTS));
+        let begins = Duration::from_secs(SETTLES_FOR);
+        let ends = Duration::from_secs(SETTLES_FOR + LASTS);
         for &node in slow {
             let fault = match self.slowness {
                 Slowness::IoBlock => Fault::IoBlock(node),

@@ -120,7 +120,8 @@ pub fn measure(
     let plan = plan(link, (well..members).collect(), members, span);
     let mut world = world(config, members, plan, seed);
     world.record_deaths();
-    let (begins, ends) = (nanos(SETTLES_FOR), nanos(SETTLES_FOR + span));
+    let begins = nanos(SETTLES_FOR);
+    let ends = nanos(SETTLES_FOR + span);
     let mut report = Report::default();
     let mut states = vec![(false, false, false); bad as usize];
     let mut now = begins;
@@ -160,7 +161,8 @@ fn trouble_plan(config: &Config, trouble: Trouble, members: u32, span: Duration)
             plan.with(SETTLES_FOR, span, link(Vec::new(), Quality { loss, ..Quality::default() }))
         }
         Trouble::Pauses => {
-            let (lasts, mut at) = (config.pause_forgiven, SETTLES_FOR);
+            let lasts = config.pause_forgiven;
+            let mut at = SETTLES_FOR;
             for node in (0..members).cycle() {
                 if at + lasts > SETTLES_FOR + span {
                     break;
@@ -201,7 +203,8 @@ pub fn wronged(
 ) -> usize {
     let plan = trouble_plan(config, trouble, members, span);
     let mut world = world(config, members, plan, seed);
-    let (mut out, mut now) = (BTreeSet::new(), 0);
+    let mut out = BTreeSet::new();
+    let mut now = 0;
     while now < nanos(SETTLES_FOR + span * 2) {
         // Sampling every 10 s is enough: no preset has a shorter quarantine.
         now += nanos(Duration::from_secs(10));

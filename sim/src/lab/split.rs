@@ -39,7 +39,8 @@ pub fn measure(config: &Config, members: usize, few: usize, seed: u64) -> Split 
     let plan = Plan::default().with(at, Duration::MAX, Fault::Cut { from, to, one_way: false });
     let setup = Setup::unchecked(members, config.clone());
     let mut world = World::new(setup, plan, seed, Box::new(Seeded::new(seed)));
-    let (mut split, mut passed) = (Split::default(), Duration::ZERO);
+    let mut split = Split::default();
+    let mut passed = Duration::ZERO;
     let mut sent: Vec<Vec<u64>> = Vec::new();
     while split.right_after.is_none() && passed <= config.pause_forgiven * 10 {
         world.run_until(nanos(at + passed)).expect("nothing is checked");

@@ -228,13 +228,16 @@ impl Network {
     pub fn begin(&mut self, number: usize, fault: &Fault) {
         match fault {
             Fault::Link { from, to, quality } => {
-                let (from, to) = (from.clone(), to.clone());
+                let from = from.clone();
+                let to = to.clone();
                 self.ills.push(Ill { fault: number, from, to, quality: *quality });
             }
             Fault::Cut { from, to, one_way } | Fault::Flap { from, to, one_way, .. } => {
                 let kind =
                     if matches!(fault, Fault::Flap { .. }) { 2 } else { usize::from(*one_way) };
-                let (from, to, one_way) = (from.clone(), to.clone(), *one_way);
+                let from = from.clone();
+                let to = to.clone();
+                let one_way = *one_way;
                 self.cuts.push(Cut { fault: number, from, to, one_way, kind, is_on: true });
             }
             Fault::NoDescriptors(node) => _ = self.exhausted.insert(number, *node),
@@ -472,7 +475,8 @@ impl Network {
 
     /// Returns the bytes that the link from `from` to `to` carries in one round trip.
     pub(crate) fn bandwidth_delay_product(&self, from: u32, to: u32) -> usize {
-        let (there, back) = (self.quality(from, to), self.quality(to, from));
+        let there = self.quality(from, to);
+        let back = self.quality(to, from);
         // Subtract the jitter that every link has, so that the result for a local link fits into
         // the initial TCP window.
         let latency = |way: Quality| (way.delay + way.jitter - LATENCY_JITTER).as_nanos();
@@ -507,7 +511,8 @@ impl Network {
         latencies: u64,
         mut choose: impl FnMut(Key, Odds) -> u32,
     ) -> (SegmentFate, Quality) {
-        let (nth, quality) = (self.count(from, to), self.quality(from, to));
+        let nth = self.count(from, to);
+        let quality = self.quality(from, to);
         let mut ask = |site, odds| choose(Key { site, who: from, whom: to, nth }, odds);
         let harsh = self.quality_under(from, to, |fault| !self.exact_losses.contains(&fault));
         // The probability that a segment needs retransmissions, of which there are at most four.
@@ -614,7 +619,8 @@ impl Network {
     /// Returns the index of a directed link in the per-link tables. The two directions of a pair
     /// are adjacent, so that a reply finds its counter in the CPU cache.
     fn link(&self, from: u32, to: u32) -> usize {
-        let (low, high) = (from.min(to) as usize, from.max(to) as usize);
+        let low = from.min(to) as usize;
+        let high = from.max(to) as usize;
         let at = high * high + 2 * low + usize::from(from > to);
         at & (self.links.sent.len() - 1)
     }

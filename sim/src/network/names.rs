@@ -14,7 +14,8 @@ impl Network {
     /// the lookup fails, and the active fault that alters DNS answers, if any.
     pub(crate) fn look_up(&mut self, conditions: &mut Conditions) -> (bool, Option<Answers>) {
         conditions.lookups += 1;
-        let (fails, answers) = (conditions.fails_lookups(), conditions.answers());
+        let fails = conditions.fails_lookups();
+        let answers = conditions.answers();
         let family = if fails { Some("lookup") } else { answers.map(Answers::family) };
         family.into_iter().for_each(|family| self.count_fault(family));
         (fails, answers)

@@ -76,7 +76,8 @@ impl Regions {
         other: &str,
         time: Duration,
     ) -> Result<(), RegionsError> {
-        let (a, b) = (self.index_of(one)?, self.index_of(other)?);
+        let a = self.index_of(one)?;
+        let b = self.index_of(other)?;
         if time > ROUND_TRIP_MAX {
             return Err(RegionsError::RoundTripTooLong(one.into(), other.into()));
         }

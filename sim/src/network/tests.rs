@@ -193,7 +193,8 @@ fn one_plane_is_closed_and_the_other_open() {
 
 #[test]
 fn the_loss_of_a_plan_stalls_a_quarter_of_the_lost_segments_for_three_seconds() {
-    let (mut network, mut seeded) = (with(Quality::losing(0.1)), Seeded::new(4));
+    let mut network = with(Quality::losing(0.1));
+    let mut seeded = Seeded::new(4);
     let times = (0..10_000).map(|_| network.segment(&mut seeded, 0, (0, 1), 100).takes);
     let stalls = times.filter(|&takes| takes > 3_000_000_000).count();
     assert!((200..300).contains(&stalls), "{stalls}");

@@ -94,7 +94,8 @@ impl Files {
     }
 
     pub(crate) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
-        let (id, to) = (self.find(from)?, Some(file_name(to)?));
+        let id = self.find(from)?;
+        let to = Some(file_name(to)?);
         self.change_name(NameChange { id, from: Some(normal(from)), to });
         Ok(())
     }
@@ -124,7 +125,8 @@ impl Files {
             return Ok(0);
         }
         let end = offset(at.saturating_add(buf.len() as u64))?;
-        let (at, room) = (end - buf.len(), self.room());
+        let at = end - buf.len();
+        let room = self.room();
         let contents = &mut self.file(id).contents;
         let len = room.map_or(buf.len(), |room| contents.image().fitting_len(at..end, room));
         if len == 0 {
@@ -176,7 +178,10 @@ impl Files {
 
     /// Closes all handles and releases all locks, as the death of the process does.
     pub(crate) fn close_all(&mut self) {
-        self.files.values_mut().for_each(|file| (file.handles, file.is_locked) = (0, false));
+        for file in self.files.values_mut() {
+            file.handles = 0;
+            file.is_locked = false;
+        }
         self.collect();
     }
 

@@ -295,7 +295,8 @@ impl State {
         waker: Option<&Waker>,
     ) -> Poll<io::Result<&VecDeque<u8>>> {
         let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
-        let (pipe, end) = (&conn.pipes[1 - end], &mut conn.ends[end]);
+        let pipe = &conn.pipes[1 - end];
+        let end = &mut conn.ends[end];
         let is_blocked = self.host_states[end.host as usize].conditions.is_blocked();
         match (pipe.unread.is_empty(), end.error) {
             _ if is_blocked => {}
@@ -371,7 +372,8 @@ impl State {
             return Poll::Pending;
         }
         let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
-        let (pipe, end) = (&conn.pipes[end], &mut conn.ends[end]);
+        let pipe = &conn.pipes[end];
+        let end = &mut conn.ends[end];
         if end.error.is_some() || pipe.has_ended {
             return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
         }
@@ -477,7 +479,8 @@ impl State {
     /// Returns the peer's address, as `end` of connection `id` sees it.
     pub(super) fn peer_of(&self, id: u64, end: usize) -> io::Result<SocketAddr> {
         let conn = self.conns.get(&id).ok_or(NotConnected)?;
-        let (host, peer) = (conn.ends[end].host, conn.ends[1 - end].own);
+        let host = conn.ends[end].host;
+        let peer = conn.ends[1 - end].own;
         Ok(self.network.addresses.seen_by(host, peer).0)
     }
 }

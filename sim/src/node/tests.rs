@@ -183,7 +183,8 @@ fn a_closed_end_that_has_or_gets_input_delivers_only_the_bytes_that_it_has_sent(
         let engine = engine(2);
         engine.run(async {
             let (mut one, mut two) = engine.streams(0, 1).await;
-            let (delay, bandwidth) = (Duration::from_secs(1), (!is_sent).then_some(1));
+            let delay = Duration::from_secs(1);
+            let bandwidth = (!is_sent).then_some(1);
             let quality = Quality { delay, bandwidth, ..Quality::default() };
             engine.begin_fault(0, &Fault::Link { from: vec![0], to: vec![1], quality });
             if input == Input::Unread {

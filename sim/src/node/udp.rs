@@ -76,7 +76,8 @@ impl State {
         buf: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>> {
         let conditions = &self.host_states[host as usize].conditions;
-        let (is_blocked, slow) = (conditions.is_blocked(), conditions.read_interval());
+        let is_blocked = conditions.is_blocked();
+        let slow = conditions.read_interval();
         let udp = self.udp.get_mut(&(host, port)).ok_or(NotConnected)?;
         let next = if is_blocked || udp.is_resting { None } else { udp.inbox.pop_front() };
         let Some((from, bytes)) = next else {
@@ -155,7 +156,8 @@ impl State {
             return;
         }
         self.payloads += 1;
-        let (id, before) = (self.payloads, self.network.applied);
+        let id = self.payloads;
+        let before = self.network.applied;
         self.record(host, || RecordKind::send(to_host, id, Way::Datagram, bytes));
         let way = (host, to_host);
         let fates = self.network.datagram(&mut *self.choices, self.now, way, bytes.len());

@@ -236,8 +236,10 @@ pub(crate) struct User {
 impl User {
     /// Returns the user of node 0 of this cluster.
     pub(crate) fn of(cluster: &Cluster) -> Self {
-        let (world, ledger) = (cluster.engine.inner().clone(), cluster.ledger.clone());
-        let (hosts, mutant) = (cluster.hosts(), cluster.setup.mutant);
+        let world = cluster.engine.inner().clone();
+        let ledger = cluster.ledger.clone();
+        let hosts = cluster.hosts();
+        let mutant = cluster.setup.mutant;
         Self { world, ledger, host: 0, hosts, mutant, shared: Arc::default() }
     }
 
@@ -247,9 +249,11 @@ impl User {
         node.add_service(Work(always)).map_err(|error| error.to_string())?;
         self.shared.enter(self.host, node);
         self.breaks(node)?;
-        let (user, on) = (self.clone(), node.clone());
+        let user = self.clone();
+        let on = node.clone();
         node.spawn(async move { user.calls(on).await });
-        let (user, on) = (self.clone(), node.clone());
+        let user = self.clone();
+        let on = node.clone();
         node.spawn(async move { user.has_guests(on).await });
         Ok(())
     }
@@ -347,7 +351,9 @@ impl User {
     }
 
     fn ask<S: Handler<Ask>>(&self, node: &Node, to: u32, how: CallPlan, open: &Arc<()>) {
-        let (user, on, held) = (self.clone(), node.clone(), open.clone());
+        let user = self.clone();
+        let on = node.clone();
+        let held = open.clone();
         node.spawn(async move {
             let _held = held;
             let client = on.client::<S>(id(to));
@@ -358,7 +364,9 @@ impl User {
 
     /// Spawns a call that its caller drops after a random time of up to 20 ms.
     fn gives_up(&self, node: &Node, to: u32, how: CallPlan, open: &Arc<()>) {
-        let (user, on, held) = (self.clone(), node.clone(), open.clone());
+        let user = self.clone();
+        let on = node.clone();
+        let held = open.clone();
         let wait = Duration::from_micros(u64::from(self.choose(6, Odds::up_to(20_000))));
         node.spawn(async move {
             let _held = held;
@@ -401,7 +409,8 @@ impl User {
     ) -> Result<(), Status> {
         let ticket = self.ledger.begin(self.host, to);
         let ask = self.question(node, &ticket, how);
-        let (begun, pauses) = (node.now().mono, self.pauses_so_far());
+        let begun = node.now().mono;
+        let pauses = self.pauses_so_far();
         let client = match how.patience {
             Some(patience) => client.clone().until(begun + patience),
             None => client.clone().without_timeout(),
@@ -426,7 +435,8 @@ impl User {
             self.ledger.note(is_after(node, heard, "an answer", ago));
             let is_ours = answer.id.to_native() == ticket.id && answer.pad.as_slice() == ask.pad;
             self.ledger.note(ensure(is_ours, "rpc_answer", || {
-                let (call, len) = (ticket.id, answer.pad.len());
+                let call = ticket.id;
+                let len = answer.pad.len();
                 format!("call {call} is answered with {} and {len} bytes", answer.id)
             }));
         }

@@ -26,11 +26,13 @@ impl World {
         host.generation += 1;
         host.is_off = false;
         host.started_at = self.now;
-        (host.version, host.own_version) = (u64::MAX, u64::MAX);
+        host.version = u64::MAX;
+        host.own_version = u64::MAX;
         let now = host.now(self.now);
         let metadata =
             Metadata::new().with("dc", ["eu", "us"][node as usize % 2]).unwrap_or_default();
-        let (impostor, mut config) = (host.impostor, self.setup.config.clone());
+        let impostor = host.impostor;
+        let mut config = self.setup.config.clone();
         if impostor == Some(Impostor::Foreign) {
             config.cluster = Impostor::CLUSTER.into();
         }
@@ -251,7 +253,8 @@ impl World {
     pub(super) fn hold(&mut self, node: u32, payload: Box<Payload>) {
         let host = &mut self.hosts[node as usize];
         let is_slow = host.conditions.read_interval().is_some();
-        let (from, number) = (payload.from, payload.number);
+        let from = payload.from;
+        let number = payload.number;
         if !host.hold(payload) {
             self.trace.record(self.now, from, || RecordKind::lost(node, number, "buffer full"));
         }

@@ -27,7 +27,8 @@ impl World {
     /// cluster to the state machine.
     pub(super) fn turns_away(&mut self, node: u32, payload: &Payload) -> bool {
         let is_foreign = |host: u32| self.hosts[host as usize].impostor == Some(Impostor::Foreign);
-        let (from, own) = (is_foreign(payload.from), is_foreign(node));
+        let from = is_foreign(payload.from);
+        let own = is_foreign(node);
         let host = &mut self.hosts[node as usize];
         let now = host.now(self.now);
         let Some(machine) = &mut host.machine else { return false };

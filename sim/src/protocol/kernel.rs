@@ -65,7 +65,8 @@ impl World {
             return Dialed::Refused;
         }
         let host = &self.hosts[there as usize];
-        let (is_off, is_up) = (host.is_off, host.machine.is_some() && host.port == to.port());
+        let is_off = host.is_off;
+        let is_up = host.machine.is_some() && host.port == to.port();
         if is_off || self.network.stops_stream(node, there, true) {
             return Dialed::Failed;
         }

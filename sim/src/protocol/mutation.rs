@@ -40,7 +40,8 @@ impl Mutation {
         bytes: &[u8],
     ) -> Option<Vec<Vec<u8>>> {
         let is_datagram = transmit.plane == Plane::Datagram;
-        let (defect, mut bytes) = (self.defect(node, now)?, bytes.to_vec());
+        let defect = self.defect(node, now)?;
+        let mut bytes = bytes.to_vec();
         match defect {
             Defect::RepeatsStamp => {
                 let stamp = self.stamp.get_or_insert_with(|| bytes[STAMP_AT].to_vec());

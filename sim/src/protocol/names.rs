@@ -23,7 +23,8 @@ impl World {
             Some(Answers::Changing | Answers::Foreign) => 1,
             _ => names.len(),
         };
-        let (who, how) = ((node, host.port), (answers, host.conditions.lookups));
+        let who = (node, host.port);
+        let how = (answers, host.conditions.lookups);
         let seeds: Vec<_> =
             (0..asked).flat_map(|place| self.network.resolve(who, how, &names, place)).collect();
         self.input(node, |machine, now| machine.handle_seeds(now, &seeds));

@@ -178,7 +178,9 @@ impl World {
 
     fn send(&mut self, node: u32, mut payload: Box<Payload>) -> Check {
         let Payload { transmit, bytes, .. } = &*payload;
-        let (plane, len, stamp) = (transmit.plane, bytes.len(), stamp_of(bytes));
+        let plane = transmit.plane;
+        let len = bytes.len();
+        let stamp = stamp_of(bytes);
         payload.digest = digest(bytes);
         let is_stream = plane == Plane::Stream;
         self.hash.add(
@@ -240,7 +242,8 @@ impl World {
         } else {
             (id(node), Epoch::default())
         };
-        let (home, generation) = (self.network.addresses.home(node, host.port), host.generation);
+        let home = self.network.addresses.home(node, host.port);
+        let generation = host.generation;
         payload.from = node;
         payload.generation = generation;
         payload.peer = StreamPeer { id: who, epoch, addr: home };
@@ -310,7 +313,8 @@ impl World {
     }
 
     fn observe_event(&mut self, node: u32, event: &Event) -> Check {
-        let (at, about) = (self.now, self.oracles.subject(event));
+        let at = self.now;
+        let about = self.oracles.subject(event);
         self.oracles.note_event(at, node, event);
         self.tally.count(event);
         match event.member() {
@@ -324,7 +328,8 @@ impl World {
                 deaths.push(DeclaredDeath { at, observer: node, subject, life });
             }
         }
-        let (host, subject) = (&self.hosts[node as usize], about.map(|(subject, _)| subject));
+        let host = &self.hosts[node as usize];
+        let subject = about.map(|(subject, _)| subject);
         if !self.setup.checks || host.impostor.is_some() {
             return Ok(());
         }
@@ -371,7 +376,8 @@ impl World {
         let mut at = host.clock.true_time(due).max(self.now);
         if host.conditions.has_early_timers() {
             host.wakes += 1;
-            let (nth, span) = (host.wakes, at - self.now);
+            let nth = host.wakes;
+            let span = at - self.now;
             if self.choose(Site::EarlyWake, node, nth, Odds::chance(62_500)) > 0 {
                 at = self.now + span.div_ceil(2);
                 self.network.count_fault("early_timers");

@@ -35,8 +35,8 @@ pub fn nodes(text: &str, count: usize) -> Result<Nodes, String> {
     let mut nodes = Nodes::new();
     for part in text.split(',') {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last): (u32, u32) =
-            (first.parse().map_err(|_| wrong())?, last.parse().map_err(|_| wrong())?);
+        let first: u32 = first.parse().map_err(|_| wrong())?;
+        let last: u32 = last.parse().map_err(|_| wrong())?;
         if first > last || last as usize >= count {
             return Err(wrong());
         }

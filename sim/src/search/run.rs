@@ -241,7 +241,8 @@ fn run_protocol(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut Ru
 }
 
 fn drive(scenario: &Scenario, world: &mut World, outcome: &mut RunOutcome) -> Check {
-    let (Scenario { config, nodes, span, .. }, plan) = (scenario, &outcome.plan);
+    let Scenario { config, nodes, span, .. } = scenario;
+    let plan = &outcome.plan;
     world.converge(*span, &mut outcome.converged)?;
     if !scenario.checks {
         return Ok(());
@@ -262,7 +263,8 @@ impl RunOutcome {
     /// Fills in the failure, the oracles' statistics, the trace and the log of a finished run.
     /// `ended` is the run's result.
     fn conclude(&mut self, mut trace: Trace, cluster: &mut impl Simulation, ended: Check) {
-        let (at, event) = (cluster.now(), self.tally.events);
+        let at = cluster.now();
+        let event = self.tally.events;
         if let Err(violation) = ended {
             trace.record(at, None, || violation.record());
             self.failure = Some(Failure { violation, at, event });
@@ -270,9 +272,12 @@ impl RunOutcome {
         let Oracles { deaths, story, .. } = cluster.oracles();
         self.virtual_nanos = at;
         self.detections = deaths.detections().collect();
-        (self.false_suspicions, self.false_deaths) = (deaths.false_suspicions, deaths.false_deaths);
-        (self.excused, self.flaps) = (deaths.excused.clone(), deaths.flaps);
-        (self.trace, self.story) = (trace.into_records(), std::mem::take(story).into_lines());
+        self.false_suspicions = deaths.false_suspicions;
+        self.false_deaths = deaths.false_deaths;
+        self.excused = deaths.excused.clone();
+        self.flaps = deaths.flaps;
+        self.trace = trace.into_records();
+        self.story = std::mem::take(story).into_lines();
     }
 
     /// Returns the report of the run as one JSON object. `wall_s` is the real time that the run

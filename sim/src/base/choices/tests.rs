@@ -43,7 +43,8 @@ fn odds_are_kept() {
 
 #[test]
 fn domains_are_drawn_apart() {
-    let (mut one, mut other) = (Seeded::new(1), Seeded::new(1).with_domain(Domain::Network, 2));
+    let mut one = Seeded::new(1);
+    let mut other = Seeded::new(1).with_domain(Domain::Network, 2);
     let differ = |one: &mut Seeded, other: &mut Seeded, site| {
         (0..64).any(|nth| {
             one.choose(key(site, nth), Odds::up_to(1_000))

@@ -193,7 +193,8 @@ impl Frames {
         if matches!(self.sides[side].at, At::Hello) {
             return self.hello(side, &header);
         }
-        let (kind, flags) = (kind_of(header[8]), header[9]);
+        let kind = kind_of(header[8]);
+        let flags = header[9];
         let frame = self.describe(side, kind, whole, &header);
         let is_message = matches!(kind, Kind::Request | Kind::OneWay | Kind::Answer | Kind::Chunk);
         let is_in_fragments = is_message && flags & MORE != 0;
@@ -223,7 +224,9 @@ impl Frames {
     /// Builds the summary of a frame, with its method and call. Remembers new methods and requests
     /// for later frames.
     fn describe(&mut self, side: usize, kind: Kind, whole: &[u8], header: &[u8; UNIT]) -> Frame {
-        let (len, call, flags) = (u32_at(header, 0), u32_at(header, 4), header[9]);
+        let len = u32_at(header, 0);
+        let call = u32_at(header, 4);
+        let flags = header[9];
         let method = self.sides[side].methods.get(usize::from(u16_at(header, 10))).cloned();
         let frame = self.frame(kind, len);
         let is_from_callee = kind == Kind::Answer

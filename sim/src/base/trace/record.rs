@@ -170,13 +170,15 @@ pub enum RecordKind {
 impl RecordKind {
     /// Returns the `Send` record for a datagram, or for a membership payload on a stream.
     pub(crate) fn send(peer: u32, id: u64, way: Way, bytes: &[u8]) -> Self {
-        let (len, digest) = (u32::try_from(bytes.len()).unwrap_or(u32::MAX), short_digest(bytes));
+        let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        let digest = short_digest(bytes);
         Self::Send { peer, id, way, len, digest, says: says(bytes), frames: Vec::new() }
     }
 
     /// Returns the `Send` record for `bytes` written to a connection, which contain `frames`.
     pub(crate) fn write(peer: u32, id: u64, bytes: &[u8], frames: Vec<Frame>) -> Self {
-        let (len, digest) = (u32::try_from(bytes.len()).unwrap_or(u32::MAX), short_digest(bytes));
+        let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        let digest = short_digest(bytes);
         Self::Send { peer, id, way: Way::Stream, len, digest, says: words(&frames), frames }
     }
 
@@ -191,7 +193,8 @@ impl RecordKind {
             State::Dead => Belief::Dead,
             State::Left => Belief::Left,
         };
-        let (epoch, incarnation) = (member.epoch.get(), member.incarnation.get());
+        let epoch = member.epoch.get();
+        let incarnation = member.incarnation.get();
         let why = member.death.as_ref().map(ToString::to_string);
         Self::View { peer, state, epoch, incarnation, why }
     }
@@ -212,7 +215,8 @@ impl RecordKind {
         sides: (Vec<u32>, Vec<u32>),
         text: String,
     ) -> Self {
-        let (fault, (from, to)) = (u32::try_from(number).unwrap_or(u32::MAX), sides);
+        let fault = u32::try_from(number).unwrap_or(u32::MAX);
+        let (from, to) = sides;
         Self::Begin { fault, family: family.into(), from, to, text }
     }
 
@@ -317,7 +321,8 @@ pub(crate) fn says(bytes: &[u8]) -> String {
     ];
     const CLAIM: usize = 5;
     let mut reader = Reader::new(bytes.get(HEADER_LEN..).unwrap_or_default());
-    let (mut said, mut claims) = (Vec::new(), 0);
+    let mut said = Vec::new();
+    let mut claims = 0;
     while let (Some(kind), Some(_)) = (reader.u8(), reader.slice()) {
         let kind = usize::from(kind);
         match NAMES.get(kind.wrapping_sub(1)) {

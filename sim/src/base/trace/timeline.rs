@@ -82,7 +82,8 @@ fn data(heading: &Heading, records: &[Record]) -> Value {
 
 impl Tables {
     fn add(&mut self, record: &Record) {
-        let (at, node) = (at(record), json!(record.node));
+        let at = at(record);
+        let node = json!(record.node);
         match &record.what {
             RecordKind::Start { .. } => {
                 self.running.insert(record.node.unwrap_or(0), self.lives.len());
@@ -151,10 +152,12 @@ impl Tables {
         let place = *place;
         if is_copy {
             let mut copy = self.sends[place].clone();
-            (copy[3], copy[4]) = (at, json!(2));
+            copy[3] = at;
+            copy[4] = json!(2);
             self.sends.push(copy);
         } else {
-            (self.sends[place][3], self.sends[place][4]) = (at, json!(0));
+            self.sends[place][3] = at;
+            self.sends[place][4] = json!(0);
         }
     }
 
@@ -165,7 +168,9 @@ impl Tables {
         }
         let says = format!("{} ({why})", self.sends[place][7].as_str().unwrap_or_default());
         let send = &mut self.sends[place];
-        (send[3], send[4], send[7]) = (at, json!(1), json!(says));
+        send[3] = at;
+        send[4] = json!(1);
+        send[7] = json!(says);
     }
 }
 

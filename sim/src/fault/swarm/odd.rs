@@ -78,7 +78,8 @@ impl Draw<'_> {
             }
         }
         for _ in 0..self.family(200_000, 1) {
-            let (node, by) = (self.node(), self.node());
+            let node = self.node();
+            let by = self.node();
             if node != by {
                 self.push(SECOND, self.span, Fault::TakeOver { node, by });
             }
@@ -99,7 +100,8 @@ impl Draw<'_> {
     /// keep their family numbers.
     fn impostors(&mut self) {
         for _ in 0..self.family(250_000, 1) {
-            let (node, of) = (self.node(), self.node());
+            let node = self.node();
+            let of = self.node();
             if node != of {
                 self.push(SECOND, self.span / 2, Fault::Twin { node, of });
             }
@@ -119,7 +121,8 @@ impl Draw<'_> {
 
     fn suspends(&mut self) {
         for _ in 0..self.family(400_000, 2) {
-            let (node, wall_stops) = (self.node(), self.one_in(2));
+            let node = self.node();
+            let wall_stops = self.one_in(2);
             self.push(50 * MILLI, self.span / 2, Fault::Suspend { node, wall_stops });
         }
     }

@@ -120,7 +120,9 @@ impl Cluster {
     /// Ends the set-up: allows `crashes` crashes and `restarts` restarts, resets the counts of
     /// suspicions and events, and turns the log on if `is_tracing`.
     pub(super) fn release(&mut self, crashes: u32, restarts: u32, is_tracing: bool) {
-        (self.crashes_left, self.restarts_left, self.is_tracing) = (crashes, restarts, is_tracing);
+        self.crashes_left = crashes;
+        self.restarts_left = restarts;
+        self.is_tracing = is_tracing;
         self.suspected.clear();
         self.emitted = [0; EVENT_NAMES.len()];
     }
@@ -269,12 +271,14 @@ impl Cluster {
     /// Drains the output of the state machine of `node`, as a driver does after every input, and
     /// passes it to the oracles.
     fn settle(&mut self, node: u32) -> Check {
-        let (mut polls, mut touched) = (0, Vec::new());
+        let mut polls = 0;
+        let mut touched = Vec::new();
         self.show_own(node)?;
         while polls <= POLLS_MAX {
             polls += 1;
             let process = &mut self.processes[node as usize];
-            let (now, starts) = (process.now(), process.starts);
+            let now = process.now();
+            let starts = process.starts;
             let Some(machine) = &mut process.machine else { return Ok(()) };
             let mut bytes = Vec::new();
             if let Some(transmit) = machine.poll_transmit(now, &mut bytes) {
@@ -327,7 +331,8 @@ impl Cluster {
             return Ok(());
         };
         process.own_version = machine.version();
-        let (local, has_left) = (machine.local(), machine.has_left());
+        let local = machine.local();
+        let has_left = machine.has_left();
         let word = Word::new(has_left, &machine.stats());
         self.oracles.views.local(node, &local, has_left)?;
         self.oracles.views.life(node, &local, word)
@@ -381,7 +386,8 @@ impl Cluster {
     /// Runs the cluster without faults until it converges: payloads arrive in order, and the
     /// earliest timer fires first. Fails if that takes more than `within` nanoseconds.
     pub(super) fn heals(&mut self, within: u64) -> Check {
-        (self.crashes_left, self.restarts_left) = (0, 0);
+        self.crashes_left = 0;
+        self.restarts_left = 0;
         let until = self.latest() + within;
         while !self.is_converged() {
             ensure(self.latest() <= until, "convergence", || {

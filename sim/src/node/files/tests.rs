@@ -11,7 +11,9 @@ fn create(files: &mut Files, path: &str, bytes: &[u8]) -> FileId {
 /// Returns the contents that `path` can have after `work` and a power cut, over many seeds.
 fn outcomes(path: &str, work: impl Fn(&mut Files)) -> BTreeSet<Option<Vec<u8>>> {
     let outcome = |seed| {
-        let (mut files, mut choices, mut nth) = (Files::default(), Seeded::new(seed), 0);
+        let mut files = Files::default();
+        let mut choices = Seeded::new(seed);
+        let mut nth = 0;
         work(&mut files);
         files.close_all();
         files.cut_power(|odds| {
@@ -70,7 +72,8 @@ fn a_file_is_replaced_safely_only_with_both_syncs() {
 #[test]
 fn a_full_disk_takes_what_fits_and_has_room_again_after_a_removal() {
     let mut files = Files::default();
-    let (id, old) = (create(&mut files, "log", b"abc"), create(&mut files, "old", b"12"));
+    let id = create(&mut files, "log", b"abc");
+    let old = create(&mut files, "old", b"12");
     files.set_room(Some(1));
     assert_eq!(files.write(id, 3, b"de").expect("a part"), 1);
     assert_eq!(files.write(id, 4, b"e").expect_err("full").kind(), ErrorKind::StorageFull);

@@ -153,7 +153,8 @@ fn a_call_that_does_not_move_is_caught_unless_something_disturbs_it() {
 
 #[test]
 fn a_call_that_moves_ends_or_is_not_polled_is_not_caught() {
-    let (mut calls, mut pieces) = (Vec::new(), None);
+    let mut calls = Vec::new();
+    let mut pieces = None;
     let moves = watched(Some(0), |ledger, second| {
         if second == 0 {
             calls.push(ledger.begin(0, 1));

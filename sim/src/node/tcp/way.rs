@@ -28,7 +28,8 @@ impl State {
         if conn.pipes[pipe].is_cut {
             return;
         }
-        let (from, to) = (conn.ends[pipe].host, conn.ends[1 - pipe].host);
+        let from = conn.ends[pipe].host;
+        let to = conn.ends[1 - pipe].host;
         let is_known =
             (to as usize) < self.host_states.len() && (from as usize) < self.host_states.len();
         let now = self.now;
@@ -112,7 +113,8 @@ impl State {
             let is_open = matches!(first.packet, Packet::Open);
             let is_of_dial = is_open || matches!(first.packet, Packet::Opened);
             let gives_up = is_of_dial && self.now - conn.opened_at > OPEN_FAILS;
-            let (from, to) = (conn.ends[pipe].host, conn.ends[1 - pipe].host);
+            let from = conn.ends[pipe].host;
+            let to = conn.ends[1 - pipe].host;
             let is_stuck = self.is_stuck(conn, pipe, is_open);
             if gives_up {
                 self.fail_end(id, 0, ErrorKind::TimedOut);
@@ -138,7 +140,8 @@ impl State {
     /// its retransmission instead.
     fn transmit(&mut self, id: u64, pipe: usize) {
         let conn = self.conns.get_mut(&id).expect("the caller has found it");
-        let (from, to) = (conn.ends[pipe].host, conn.ends[1 - pipe].host);
+        let from = conn.ends[pipe].host;
+        let to = conn.ends[1 - pipe].host;
         let under_way = &mut conn.pipes[pipe].under_way;
         let mut first = under_way.pop_front().expect("the caller has found it");
         if self.network.loses_segment(&mut *self.choices, from, to) {
@@ -153,7 +156,8 @@ impl State {
     /// Returns whether direction `pipe` cannot deliver now. `is_open` says that the packet is
     /// `Open`.
     fn is_stuck(&self, conn: &Conn, pipe: usize, is_open: bool) -> bool {
-        let (from, to) = (conn.ends[pipe].host, conn.ends[1 - pipe].host);
+        let from = conn.ends[pipe].host;
+        let to = conn.ends[1 - pipe].host;
         let Some(there) = self.host_states.get(to as usize) else { return true };
         let is_silent = self
             .host_states
@@ -237,7 +241,9 @@ impl State {
     /// connection at the listener, or refuses it. If the backlog is full, the packet is sent again.
     fn open_arrives(&mut self, id: u64) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        let (from, host, to) = (conn.ends[0].host, conn.ends[1].host, conn.ends[1].own);
+        let from = conn.ends[0].host;
+        let host = conn.ends[1].host;
+        let to = conn.ends[1].own;
         if from != host && self.network.refuses(from, host) {
             conn.ends[1].phase = Phase::Gone;
             return self.send_packet(id, 1, Packet::Reset);

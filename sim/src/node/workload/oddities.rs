@@ -156,7 +156,8 @@ impl Drop for LooksBack {
 
 /// Polls `work` at most `times` times, and then drops it at whichever await point it has reached.
 async fn polled_at_most(times: u32, work: impl Future<Output = ()>) {
-    let (mut work, mut polls) = (pin!(work), 0);
+    let mut work = pin!(work);
+    let mut polls = 0;
     poll_fn(|cx| {
         polls += 1;
         if work.as_mut().poll(cx).is_ready() || polls >= times {
@@ -232,7 +233,9 @@ impl User {
     /// Spawns a call that its caller drops after a random number of polls.
     fn drops(&self, node: &Node, to: u32, open: &Arc<()>) {
         let times = 1 + self.choose(20, Odds::up_to(11));
-        let (user, on, held) = (self.clone(), node.clone(), open.clone());
+        let user = self.clone();
+        let on = node.clone();
+        let held = open.clone();
         node.spawn(async move {
             let _held = held;
             let client = on.client::<Work>(id(to));
@@ -260,7 +263,9 @@ impl User {
     fn hoards(&self, node: &Node, to: u32, open: &Arc<()>) {
         let size = self.choose(21, Odds { per_million: 300_000, most: 3 });
         let count = HOARDS[size as usize];
-        let (user, on, held) = (self.clone(), node.clone(), open.clone());
+        let user = self.clone();
+        let on = node.clone();
+        let held = open.clone();
         node.spawn(async move {
             let _held = held;
             let client = on.client::<Work>(id(to));

@@ -121,7 +121,8 @@ impl Piece for Part {
     }
 
     fn read(received: &View<Self>, len: u32) -> (u64, u32, bool) {
-        let (of, number) = (received.of.to_native(), received.number.to_native());
+        let of = received.of.to_native();
+        let number = received.number.to_native();
         (of, number, received.pad.as_slice() == pad(of, number, len))
     }
 }
@@ -250,7 +251,9 @@ impl User {
             millis => Some(Duration::from_millis(millis.into())),
         };
         let talk = Talk { id: 0, stamp: 0, into: count, out: count, len, enough, is_slow };
-        let (user, on, held) = (self.clone(), node.clone(), open.clone());
+        let user = self.clone();
+        let on = node.clone();
+        let held = open.clone();
         node.spawn(async move {
             let _held = held;
             let call = async {
@@ -302,7 +305,8 @@ impl User {
         M: Method<Request = Talk, Reply = StreamReply> + Streaming<In: Piece, Out: Piece>,
         Work: StreamHandler<M>,
     {
-        let (begun, pauses) = (node.now().mono, self.pauses_so_far());
+        let begun = node.now().mono;
+        let pauses = self.pauses_so_far();
         let (mut outgoing, mut reader) = client.open_with::<M>(talk, &[]).await?.split();
         let mut pieces = Pieces::new(&self.ledger, talk.id, talk.out);
         let takes = take_all(node, &mut reader, talk, u32::MAX, &mut pieces);
@@ -315,7 +319,8 @@ impl User {
         let unread = if was_delayed { node.now().mono.since(begun) } else { talk.own_pace() };
         let ago = unread + self.stalled_for();
         self.ledger.note(is_after(node, heard, "the answer of a stream", ago));
-        let (of, took) = (answer.id.to_native(), answer.taken.to_native());
+        let of = answer.id.to_native();
+        let took = answer.taken.to_native();
         let Talk { id, into, enough, .. } = *talk;
         self.ledger.note(ensure(of == id && took == into.min(enough), "rpc_answer", || {
             format!("call {id} of {into} chunks is answered with {of} and {took} chunks")

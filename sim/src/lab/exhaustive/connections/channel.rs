@@ -163,7 +163,8 @@ impl ChannelReceiver {
         let label = self.labels.pop_front().flatten().expect("each message is numbered");
         let receipt = match self.intake.judge(label) {
             Arrival::Next if body[1] == 1 && self.dropped < Some(label.number) => {
-                (self.dropped, self.awaits_repeat) = (Some(label.number), true);
+                self.dropped = Some(label.number);
+                self.awaits_repeat = true;
                 self.intake.receipt().dropped()
             }
             Arrival::Next => {

@@ -40,7 +40,8 @@ fn the_story_of_each_rule_is_searched_to_its_end() {
 fn a_search_is_the_same_again() {
     let story = &stories()[1];
     let wanted = Search { states_max: 300, ..Search::default() };
-    let (one, other) = (search(story, &wanted), search(story, &wanted));
+    let one = search(story, &wanted);
+    let other = search(story, &wanted);
     assert_eq!((one.states, one.steps, one.merged), (other.states, other.steps, other.merged));
 }
 
@@ -49,11 +50,13 @@ fn a_search_is_the_same_again() {
 #[test]
 #[ignore = "slow"]
 fn a_remembered_step_is_what_the_machines_do() {
-    let (search, mut rng) = (Search::default(), chinwag_core::rng::Rng::new(1));
+    let search = Search::default();
+    let mut rng = chinwag_core::rng::Rng::new(1);
     for story in stories() {
         let (mut steps, first) = Steps::new(&story, &search);
         for _ in 0..4 {
-            let (mut pair, mut state) = (pair::Pair::new(&story, &search), first);
+            let mut pair = pair::Pair::new(&story, &search);
+            let mut state = first;
             let mut way = Vec::new();
             while !state.is_over() {
                 let possible: Vec<Act> = ACTS.into_iter().filter(|&act| state.can(act)).collect();
