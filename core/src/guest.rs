@@ -13,7 +13,8 @@
 //! # use chinwag_core::membership::{Config, Local, Member, Membership, Metadata};
 //! # use chinwag_core::time::{Instant, Now, WallTime};
 //! # let now = Now { mono: Instant::ZERO, wall: WallTime::from_nanos(1_700_000_000_000_000_000) };
-//! # let (epoch, addr) = (Epoch::at(now.wall), "10.0.0.1:7000".parse().unwrap());
+//! # let epoch = Epoch::at(now.wall);
+//! # let addr = "10.0.0.1:7000".parse().unwrap();
 //! # let member = |id| Member::new(NodeId::new(id), epoch, addr);
 //! # let local = Local { id: NodeId::new(1), epoch, addr, metadata: Metadata::new() };
 //! # let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));

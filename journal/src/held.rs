@@ -184,12 +184,14 @@ mod tests {
     #[test]
     fn it_reads_as_a_file_that_has_the_changes() {
         for seed in 0..50 {
-            let (file, plain, mut rng) =
-                (InMemoryBackend::new(), InMemoryBackend::new(), Rng::with_seed(seed));
+            let file = InMemoryBackend::new();
+            let plain = InMemoryBackend::new();
+            let mut rng = Rng::with_seed(seed);
             for backend in [&file, &plain] {
                 backend.set_len(40).and_then(|()| backend.write(0, &[7; 40])).expect("in memory");
             }
-            let (held, mut len) = (Held::new(file), 40);
+            let held = Held::new(file);
+            let mut len = 40;
             for step in 0..20 {
                 if rng.u8(..3) == 0 {
                     len = 1 + rng.u64(..80);
@@ -199,7 +201,8 @@ mod tests {
                     let offset = rng.u64(..len);
                     (offset, 1 + rng.u64(..len - offset))
                 };
-                let ((at, count), (from, read)) = (part(), part());
+                let (at, count) = part();
+                let (from, read) = part();
                 let data = vec![100 + step; usize::try_from(count).expect("short")];
                 held.write(at, &data).and(plain.write(at, &data)).expect("in memory");
                 assert_eq!(bytes(&held, from, read), bytes(&plain, from, read), "{seed} {step}");

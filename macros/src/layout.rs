@@ -14,7 +14,9 @@ use crate::types::is_generic;
 
 pub(crate) fn expand(root: Path, item: TokenStream) -> Result<TokenStream> {
     let DeriveInput { attrs, ident, generics, data, .. } = syn::parse2(item)?;
-    let (mut renamed_root, mut tag, mut renamed) = (None, None::<LitStr>, Vec::new());
+    let mut renamed_root = None;
+    let mut tag = None::<LitStr>;
+    let mut renamed = Vec::new();
     for attribute in named(&attrs, "layout") {
         attribute.parse_nested_meta(|meta| match &*key(&meta) {
             "crate" => set(&mut renamed_root, &meta),
@@ -31,10 +33,12 @@ pub(crate) fn expand(root: Path, item: TokenStream) -> Result<TokenStream> {
     let kind = match &data {
         Data::Struct(data) => steps.fields("", &data.fields).map(|()| "struct")?,
         Data::Enum(data) => {
-            let (mut base, mut offset) = (quote!(0), 0_u8);
+            let mut base = quote!(0);
+            let mut offset = 0_u8;
             for variant in &data.variants {
                 if let Some((_, discriminant)) = &variant.discriminant {
-                    (base, offset) = (quote!((#discriminant)), 0);
+                    base = quote!((#discriminant));
+                    offset = 0;
                 }
                 let old = renamed.extract_if(.., |(new, _)| *new == variant.ident).next();
                 let name = old.map_or_else(|| variant.ident.unraw().to_string(), |(_, old)| old);
@@ -73,7 +77,8 @@ struct Steps {
 impl Steps {
     fn fields(&mut self, prefix: &str, fields: &Fields) -> Result<()> {
         for (at, field) in fields.iter().enumerate() {
-            let (mut rename, mut opaque) = (None::<LitStr>, None::<LitStr>);
+            let mut rename = None::<LitStr>;
+            let mut opaque = None::<LitStr>;
             for attribute in named(&field.attrs, "layout") {
                 attribute.parse_nested_meta(|meta| match &*key(&meta) {
                     "rename" => set(&mut rename, &meta),
@@ -83,7 +88,8 @@ impl Steps {
             }
             let own = field.ident.as_ref().map_or(at.to_string(), |it| it.unraw().to_string());
             let name = format!("{prefix}{}", rename.map_or(own, |old| old.value()));
-            let (ty, root) = (&field.ty, &self.root);
+            let ty = &field.ty;
+            let root = &self.root;
             if let Some(tag) = opaque {
                 self.calls.push(quote!(.opaque::<#ty>(#name, #tag)));
                 continue;

@@ -129,7 +129,8 @@ impl Service {
     /// Also returns the wrapper, which the orphan rule requires: `impl<T: Trait> Service for T`
     /// is not allowed.
     fn of_trait(root: Path, item: &mut ItemTrait) -> Result<(Self, TokenStream)> {
-        let (ident, vis) = (item.ident.clone(), item.vis.clone());
+        let ident = item.ident.clone();
+        let vis = item.vis.clone();
         let signatures = item.items.iter().filter_map(|item| match item {
             TraitItem::Fn(it) => Some(&it.sig),
             _ => None,

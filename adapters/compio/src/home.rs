@@ -140,15 +140,18 @@ struct Porter {
 impl Porter {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
-            let (now, waker) = (self.shared.now(), cx.waker().clone());
+            let now = self.shared.now();
+            let waker = cx.waker().clone();
             let mut state = self.shared.state();
             let mut due = Vec::new();
             while let Some(first) = state.timers.first_entry().filter(|it| it.key().0 <= now) {
                 due.push(first.remove());
             }
             let wakes_at = state.timers.keys().next().map(|key| key.0.min(now + SLEEP_MAX));
-            (state.wakes_at, state.porter) = (wakes_at, Some(waker));
-            let (tasks, has_ended) = (std::mem::take(&mut state.tasks), state.has_ended);
+            state.wakes_at = wakes_at;
+            state.porter = Some(waker);
+            let tasks = std::mem::take(&mut state.tasks);
+            let has_ended = state.has_ended;
             drop(state);
             due.into_iter().for_each(Waker::wake);
             tasks.into_iter().for_each(|task| compio::runtime::spawn(task).detach());

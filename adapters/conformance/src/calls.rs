@@ -17,7 +17,8 @@ pub async fn many_calls_at_once_from_both_sides_all_end_well(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let runtime = host.runtime();
     let calls = (0..200).map(|_| {
-        let (one, two) = (nodes[0].0.clone(), nodes[1].0.clone());
+        let one = nodes[0].0.clone();
+        let two = nodes[1].0.clone();
         spawn(&*runtime, async move { (echo(&one, 2).await, echo(&two, 1).await) })
     });
     for call in calls.collect::<Vec<_>>() {
@@ -196,7 +197,8 @@ pub async fn calls_wait_for_room_until_their_deadlines(host: &dyn Host) {
 
     let client = one.client::<Probe>(2).timeout(PATIENCE);
     let hanging = (0..3).map(|_| {
-        let (client, stop) = (client.clone(), Arc::new(Tally::default()));
+        let client = client.clone();
+        let stop = Arc::new(Tally::default());
         let stopped = stop.clone();
         let call = async move {
             or(async { drop(client.call(&Hang).await) }, stopped.reaches(1)).await;

@@ -133,7 +133,9 @@ impl Watcher {
 impl Interceptor for Watcher {
     fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
         let Self { name, .. } = self;
-        let (service, method, peer) = (call.service(), call.method(), call.peer());
+        let service = call.service();
+        let method = call.method();
+        let peer = call.peer();
         self.note(format!("{name} {:?} {service}.{method} with {peer}", call.role()));
         if call.headers().get("forbidden").is_some_and(|by| by == name.as_bytes()) {
             return Err(Status::new(Code::AppError, "forbidden"));

@@ -102,7 +102,8 @@ impl Corners {
     async fn dive(&self, cx: &Context, dive: View<Dive>) -> Result<u64, Status> {
         self.begin(cx);
         let members = [dive.members[1].to_native(), dive.members[0].to_native()];
-        let (depth, panics) = (dive.depth.to_native(), dive.panics);
+        let depth = dive.depth.to_native();
+        let panics = dive.panics;
         if depth == 0 {
             assert!(!panics, "on purpose");
             let left = cx.remaining().map_or(u128::MAX, |left| left.as_millis());
@@ -167,7 +168,8 @@ fn nested(of: &ArchivedNested) -> Nested {
 }
 
 async fn cluster_with_corners(host: &dyn Host, count: u64) -> (Vec<(Node, Probe)>, Corners) {
-    let (nodes, corners) = (cluster(host, count).await, Corners::default());
+    let nodes = cluster(host, count).await;
+    let corners = Corners::default();
     for (node, _) in &nodes {
         node.add_service(corners.clone()).expect("added");
     }

@@ -74,7 +74,8 @@ pub async fn a_guest_calls_members_and_is_in_nobodys_view(host: &dyn Host) {
         for id in 1..=count {
             let echoed = guest.client::<Probe>(id).timeout(PATIENCE).call(&question).await;
             let echoed = echoed.expect("answered");
-            let (server, caller) = (echoed.server.to_native(), echoed.caller.to_native());
+            let server = echoed.server.to_native();
+            let caller = echoed.caller.to_native();
             assert_eq!((server, caller), (id, guest.id().get()));
         }
         let balanced = guest.balanced::<Probe>().timeout(PATIENCE).call(&question).await;

@@ -53,12 +53,14 @@ pub async fn a_leave_drains_on_streams_alone(host: &dyn Host) {
 async fn drains(host: &dyn Host, config: Config) {
     let nodes = cluster_with(host, 3, config).await;
     let runtime = host.runtime();
-    let (gate, flows) = (Gate::default(), Flows::default());
+    let gate = Gate::default();
+    let flows = Flows::default();
     for (node, _) in &nodes {
         node.add_service(gate.clone()).expect("added");
         node.add_service(flows.clone()).expect("added");
     }
-    let (stayer, leaver) = (&nodes[0].0, &nodes[1].0);
+    let stayer = &nodes[0].0;
+    let leaver = &nodes[1].0;
     let waits = [(stayer, 2), (leaver, 1)].map(|(from, to)| {
         let client = from.client::<Gate>(to).timeout(PATIENCE);
         spawn(&*runtime, async move {
@@ -80,7 +82,8 @@ async fn drains(host: &dyn Host, config: Config) {
     }
     let has_left = Arc::new(AtomicBool::new(false));
     let leaving = spawn(&*runtime, {
-        let (leaver, has_left) = (leaver.clone(), has_left.clone());
+        let leaver = leaver.clone();
+        let has_left = has_left.clone();
         async move {
             let report = leaver.leave().await;
             has_left.store(true, Ordering::SeqCst);

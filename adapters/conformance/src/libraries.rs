@@ -48,7 +48,9 @@ impl ClusterExtension for Library {
 /// Each handler and task finds its own node, although several nodes share the threads.
 pub async fn handlers_and_tasks_find_their_node(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
-    let (one, two, found) = (&nodes[0].0, &nodes[1].0, Arc::new(Tally::default()));
+    let one = &nodes[0].0;
+    let two = &nodes[1].0;
+    let found = Arc::new(Tally::default());
     assert_eq!(two.add_extension(Library(2, found.clone())).await, Ok([2, 2]));
     for caller in [one, two] {
         let client = caller.client::<Library>(2).timeout(PATIENCE);
@@ -93,7 +95,8 @@ pub async fn the_runtime_of_a_node_does_not_keep_it_alive(host: &dyn Host) {
 /// A task's resources are freed before its handle is ready. Dropping the handle does not stop it.
 pub async fn a_task_has_a_result_or_a_reason(host: &dyn Host) {
     let node = start(host, 1, &[]).await;
-    let (runtime, begun) = (node.runtime(), Arc::new(Tally::default()));
+    let runtime = node.runtime();
+    let begun = Arc::new(Tally::default());
     let held = begun.clone();
     let task = runtime.spawn(async move {
         held.add();
@@ -114,7 +117,8 @@ pub async fn a_task_has_a_result_or_a_reason(host: &dyn Host) {
 /// Checks that a timeout expires and a sleep can be reset, both on the node's clock.
 pub async fn a_timeout_gives_up_and_a_sleep_moves(host: &dyn Host) {
     let node = start(host, 1, &[]).await;
-    let (runtime, moment) = (node.runtime(), Duration::from_millis(5));
+    let runtime = node.runtime();
+    let moment = Duration::from_millis(5);
     let deadline = runtime.now().mono + moment;
     assert!(runtime.timeout_at(deadline, pending::<()>()).await.is_err());
     assert!(runtime.now().mono >= deadline);

@@ -63,7 +63,8 @@ pub async fn shutdown_waits_for_every_task(host: &dyn Host) {
     let file = Arc::new(());
     let (node, probe) = &nodes[1];
     for sleeps in [true, false] {
-        let (held, weak) = (file.clone(), node.downgrade());
+        let held = file.clone();
+        let weak = node.downgrade();
         node.spawn(async move {
             let _held = held;
             while let Some(node) = weak.upgrade() {
@@ -74,7 +75,8 @@ pub async fn shutdown_waits_for_every_task(host: &dyn Host) {
         });
     }
     // This task spawns another one when it is dropped.
-    let (held, weak) = (file.clone(), node.downgrade());
+    let held = file.clone();
+    let weak = node.downgrade();
     let starts = OnDrop(move || {
         let held = held.clone();
         if let Some(node) = weak.upgrade() {
@@ -86,8 +88,10 @@ pub async fn shutdown_waits_for_every_task(host: &dyn Host) {
         std::future::pending::<()>().await;
     });
     // Two handlers hang as well: one for a remote call and one for a local call.
-    let (far, near) = (nodes[0].0.client::<Probe>(2), node.client::<Probe>(2));
-    let (far, near) = (far.without_timeout(), near.without_timeout());
+    let far = nodes[0].0.client::<Probe>(2);
+    let near = node.client::<Probe>(2);
+    let far = far.without_timeout();
+    let near = near.without_timeout();
     let end = async {
         probe.begun.reaches(2).await;
         assert_eq!(Arc::strong_count(&file), 4);
@@ -127,8 +131,11 @@ async fn nodes_end_with_their_handles(host: &dyn Host) -> io::Result<()> {
     let tasks = || counted.counted.tasks();
     let nodes = cluster(&counted, 3).await;
     let addrs: Vec<_> = nodes.iter().map(|(node, _)| node.local_addr()).collect();
-    let (first, probe) = (nodes[0].0.clone(), nodes[1].1.clone());
-    let (client, clock, mut watch) = (first.client::<Probe>(2), first.clock(), first.watch());
+    let first = nodes[0].0.clone();
+    let probe = nodes[1].1.clone();
+    let client = first.client::<Probe>(2);
+    let clock = first.clock();
+    let mut watch = first.watch();
     let weak = first.downgrade();
     assert_eq!(weak.upgrade().map(|node| node.id()), Some(first.id()));
     nodes[0].0.client::<Probe>(3).one_way(&Hang).expect("queued");

@@ -28,7 +28,8 @@ pub async fn three_nodes_see_each_other_and_call_both_ways(host: &dyn Host) {
     let nodes = cluster(host, 3).await;
     for (from, _) in &nodes {
         for (to, _) in &nodes {
-            let (from_id, to_id) = (from.id().get(), to.id().get());
+            let from_id = from.id().get();
+            let to_id = to.id().get();
             assert_eq!(
                 echo(from, to_id).await,
                 Ok((from_id, to_id)),
@@ -86,10 +87,12 @@ pub async fn a_restart_replaces_the_old_run(host: &dyn Host) {
 /// (`docs/protocol.md` §4.9, §4.9.5).
 pub async fn a_second_node_with_a_live_id_takes_nothing(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
-    let (one, two) = (&nodes[0].0, &nodes[1].0);
+    let one = &nodes[0].0;
+    let two = &nodes[1].0;
     assert_eq!(echo(one, 2).await, Ok((1, 2)));
     let held = two.epoch();
-    let (mut at_one, mut at_two) = (one.watch(), two.watch());
+    let mut at_one = one.watch();
+    let mut at_two = two.watch();
     // It has no service, so that a call that reaches it fails.
     let twin = start(host, 2, &[one]).await;
     let conflict = |event| match event {
@@ -203,7 +206,8 @@ impl ClusterExtension for Listen {
 /// An extension can add services, watch events and spawn tasks.
 pub async fn an_extension_uses_the_node_like_anybody(host: &dyn Host) {
     let node = start(host, 1, &[]).await;
-    let (joined, heard) = (Arc::new(Mutex::default()), Arc::new(Tally::default()));
+    let joined = Arc::new(Mutex::default());
+    let heard = Arc::new(Tally::default());
     let listen = || Listen { joined: joined.clone(), heard: heard.clone() };
     assert_eq!(node.add_extension(listen()).await, Ok(0));
     let peer = start(host, 2, &[&node]).await;
@@ -282,7 +286,8 @@ pub async fn after_its_end_a_node_says_so_to_every_verb(host: &dyn Host) {
 /// Eviction removes even a responsive member, and the evicted node is notified.
 pub async fn who_is_evicted_is_out_until_it_starts_anew(host: &dyn Host) {
     let nodes = cluster(host, 3).await;
-    let (one, out) = (&nodes[0].0, &nodes[2].0);
+    let one = &nodes[0].0;
+    let out = &nodes[2].0;
     let mut watch = out.watch();
     assert_eq!(one.evict(9), Err(EvictError::UnknownMember(9.into())));
     one.evict(3).expect("it is a member");

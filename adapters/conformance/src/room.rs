@@ -86,7 +86,8 @@ pub async fn a_request_that_was_released_leaves_its_room_to_others(host: &dyn Ho
     };
     let (one, _two, watches) = pair_with(host, tight).await;
     let client = one.client::<Watches>(2).timeout(PATIENCE);
-    let (large, blob) = (Raw(vec![7; 40_000].into()), Bytes::from(vec![8; 20_000]));
+    let large = Raw(vec![7; 40_000].into());
+    let blob = Bytes::from(vec![8; 20_000]);
     let mut open = Vec::new();
     for count in 1..=20 {
         // Only the last has an attachment, which the context holds until the handler ends.

@@ -118,10 +118,12 @@ impl Gate {
 /// Covers local and remote calls. New calls are refused both before and after the old ones finish.
 pub async fn a_removed_service_answers_calls_in_flight_and_refuses_new_ones(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
-    let (two, gate) = (&nodes[1].0, Gate::default());
+    let two = &nodes[1].0;
+    let gate = Gate::default();
     two.add_service(gate.clone()).expect("added");
     let client = |from: usize| nodes[from].0.client::<Gate>(2).timeout(PATIENCE);
-    let (other, own) = (client(0), client(1));
+    let other = client(0);
+    let own = client(1);
     let is_refused = async || {
         for from in [0, 1] {
             let status = client(from).call(&Pass).await.map(drop).expect_err("removed");
@@ -145,7 +147,8 @@ pub async fn a_removed_service_answers_calls_in_flight_and_refuses_new_ones(host
 /// Calls in flight go on when their service is removed.
 pub async fn services_come_and_go_while_the_node_runs(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
-    let (one, two) = (&nodes[0].0, &nodes[1].0);
+    let one = &nodes[0].0;
+    let two = &nodes[1].0;
     let other = one.client::<Alike>(2).call(&Missing).await.expect_err("not there");
     assert_eq!((other.code, other.may_have_run()), (Code::UnknownService, false));
 

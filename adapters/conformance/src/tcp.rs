@@ -23,7 +23,8 @@ pub async fn bytes_go_both_ways(host: &dyn Host) {
     let (mut listener, addr) = listen(host).await;
     let runtime = host.runtime();
     let (one, two) = zip(runtime.connect(addr), poll_fn(|cx| listener.poll_accept(cx))).await;
-    let (mut one, mut two) = (one.expect("connected"), two.expect("accepted"));
+    let mut one = one.expect("connected");
+    let mut two = two.expect("accepted");
     assert_eq!(one.peer_addr().expect("connected"), addr);
     assert_eq!(two.peer_addr().expect("connected").ip(), addr.ip());
     for _ in 0..3 {
@@ -172,7 +173,8 @@ pub async fn a_port_is_free_once_its_listener_is_dropped(host: &dyn Host) {
         let taken = runtime.listen(addr).await.err().expect("in use");
         assert_eq!(taken.kind(), ErrorKind::AddrInUse);
         let (one, two) = zip(runtime.connect(addr), poll_fn(|cx| listener.poll_accept(cx))).await;
-        let (mut one, mut two) = (one.expect("connected"), two.expect("accepted"));
+        let mut one = one.expect("connected");
+        let mut two = two.expect("accepted");
         drop(listener);
         // The accepted end closes first, so it is the one that lingers.
         close(&mut *two).await;
@@ -211,7 +213,8 @@ pub async fn small_writes_are_not_held_back(host: &dyn Host) {
 /// Reads and writes have separate wakers. Polling one direction must not replace the other's waker.
 pub async fn writing_does_not_forget_who_waits_to_read(host: &dyn Host) {
     let (mut one, mut two) = streams(host).await;
-    let (reader, writer) = (Arc::new(Tally::default()), Arc::new(Tally::default()));
+    let reader = Arc::new(Tally::default());
+    let writer = Arc::new(Tally::default());
     let chunk = vec![5; 65_536];
     let mut buf = [0; 10];
     assert!(poll_with(&reader.clone().into(), |cx| one.poll_read(cx, &mut buf)).is_pending());

@@ -58,13 +58,16 @@ pub async fn a_timer_moves_between_threads(host: &dyn Host) {
 /// Sockets bound on another thread work in the runtime's tasks. Dropping them frees their ports,
 /// even with a receive or an accept pending.
 pub async fn sockets_are_bound_and_dropped_on_any_thread(host: &dyn Host) {
-    let (runtime, any) = (host.runtime(), host.addr());
+    let runtime = host.runtime();
+    let any = host.addr();
     takes_a_port_again(async || {
         let mut socket = elsewhere(async { runtime.bind_udp(any).await }).await.expect("bound");
         let mut listener = elsewhere(async { runtime.listen(any).await }).await.expect("bound");
-        let (own, other) = (&mut socket, &mut listener);
+        let own = &mut socket;
+        let other = &mut listener;
         let addrs = on_another_thread(move || (own.local_addr(), other.local_addr()));
-        let (udp_addr, tcp_addr) = (addrs.0.expect("bound"), addrs.1.expect("bound"));
+        let udp_addr = addrs.0.expect("bound");
+        let tcp_addr = addrs.1.expect("bound");
         let (mut sender, from) = udp(host).await;
         send(&mut *sender, b"hello", udp_addr).await.expect("sent");
         let mut buf = [0; 10];
@@ -82,7 +85,8 @@ pub async fn sockets_are_bound_and_dropped_on_any_thread(host: &dyn Host) {
 pub async fn a_node_is_used_from_a_second_thread(host: &dyn Host) {
     let first = cluster(host, 1).await.remove(0).0;
     let builder = builder(host, 2).cluster("test").config(patient());
-    let (builder, runtime) = (builder.seeds([first.advertised_addr().to_string()]), host.runtime());
+    let builder = builder.seeds([first.advertised_addr().to_string()]);
+    let runtime = host.runtime();
     elsewhere(async {
         let node = builder.start_on(runtime).await.expect("starts");
         node.add_service(Probe::default()).expect("added");

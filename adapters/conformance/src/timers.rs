@@ -72,7 +72,9 @@ pub async fn a_deadline_in_the_past_has_come(host: &dyn Host) {
 /// Covers a new timer, a disarmed one, and one with a deadline in the far future.
 pub async fn a_timer_without_a_deadline_never_fires(host: &dyn Host) {
     let runtime = host.runtime();
-    let (mut fresh, mut disarmed, mut far) = (runtime.timer(), runtime.timer(), runtime.timer());
+    let mut fresh = runtime.timer();
+    let mut disarmed = runtime.timer();
+    let mut far = runtime.timer();
     disarmed.reset(runtime.now().mono + SOON);
     let _is_armed = poll_with(Waker::noop(), |cx| disarmed.poll_expired(cx));
     disarmed.reset(Instant::FAR_FUTURE);
@@ -88,7 +90,8 @@ pub async fn a_timer_without_a_deadline_never_fires(host: &dyn Host) {
 /// A timer wakes the waker of its latest poll, so that it can move between tasks.
 pub async fn the_latest_waker_is_woken(host: &dyn Host) {
     let runtime = host.runtime();
-    let (old, new) = (Arc::new(Tally::default()), Arc::new(Tally::default()));
+    let old = Arc::new(Tally::default());
+    let new = Arc::new(Tally::default());
     let mut timer = runtime.timer();
     timer.reset(runtime.now().mono + LATER);
     assert!(poll_with(&old.into(), |cx| timer.poll_expired(cx)).is_pending());
@@ -107,7 +110,8 @@ pub async fn many_timers_fire_each_at_its_own_time(host: &dyn Host) {
     let start = runtime.now().mono;
     let mut tasks = Vec::new();
     for task in 0..100_u64 {
-        let (own, deadline) = (runtime.clone(), start + Duration::from_millis(task * 37 % 100));
+        let own = runtime.clone();
+        let deadline = start + Duration::from_millis(task * 37 % 100);
         tasks.push(spawn(&*runtime, async move {
             sleep_until(&*own, deadline).await;
             own.now().mono >= deadline

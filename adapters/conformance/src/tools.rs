@@ -68,8 +68,10 @@ where
     T: Send + 'static,
     F: Future<Output = T> + Send + 'static,
 {
-    let (slot, ended) = (Arc::new(Mutex::new(None)), Arc::new(Tally::default()));
-    let (filled, signal) = (slot.clone(), ended.clone());
+    let slot = Arc::new(Mutex::new(None));
+    let ended = Arc::new(Tally::default());
+    let filled = slot.clone();
+    let signal = ended.clone();
     runtime.spawn(Box::pin(async move {
         let result = future.await;
         *lock(&filled) = Some(result);
@@ -147,7 +149,8 @@ pub fn on_another_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
 pub async fn elsewhere<T: Send>(future: impl Future<Output = T> + Send) -> T {
     let mut future = pin!(future);
     poll_fn(|cx| {
-        let (future, waker) = (future.as_mut(), cx.waker());
+        let future = future.as_mut();
+        let waker = cx.waker();
         on_another_thread(|| poll_with(waker, |cx| future.poll(cx)))
     })
     .await

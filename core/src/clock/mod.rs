@@ -18,7 +18,8 @@
 //! use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 //! use chinwag_core::time::WallTime;
 //!
-//! let (ada, bob) = (SharedHlc::new(DRIFT_MAX_DEFAULT), SharedHlc::new(DRIFT_MAX_DEFAULT));
+//! let ada = SharedHlc::new(DRIFT_MAX_DEFAULT);
+//! let bob = SharedHlc::new(DRIFT_MAX_DEFAULT);
 //! let sent = ada.tick(WallTime::from_nanos(5_000_000));
 //! // Bob's wall clock is 3 ms behind Ada's. After he observes her stamp, his own stamps are
 //! // still later than hers.

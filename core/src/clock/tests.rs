@@ -92,7 +92,8 @@ fn rule_3_3_a_tick_is_the_greater_of_last_plus_one_and_the_wall() {
         (0, raw(10, 3)),  // all the way
         (12, raw(12, 0)), // and leads again
     ];
-    let (mut pure, shared) = (Hlc::new(DRIFT), SharedHlc::new(DRIFT));
+    let mut pure = Hlc::new(DRIFT);
+    let shared = SharedHlc::new(DRIFT);
     for (at, expected) in table {
         assert_eq!(pure.tick(wall(at)), expected);
         assert_eq!(shared.tick(wall(at)), expected);
@@ -108,7 +109,9 @@ fn rule_3_3_a_full_counter_carries_into_the_microseconds() {
 
 #[test]
 fn rule_3_3_a_range_is_as_many_ticks() {
-    let (mut ticks, mut pure, shared) = (Hlc::new(DRIFT), Hlc::new(DRIFT), SharedHlc::new(DRIFT));
+    let mut ticks = Hlc::new(DRIFT);
+    let mut pure = Hlc::new(DRIFT);
+    let shared = SharedHlc::new(DRIFT);
     for (at, n) in [(10, 5), (10, 4_100), (12, 1), (3, 2)] {
         let expected: Vec<_> = (0..n).map(|_| ticks.tick(wall(at))).collect();
         let range = shared.reserve(wall(at), count(n));
@@ -121,7 +124,8 @@ fn rule_3_3_a_range_is_as_many_ticks() {
 
 #[test]
 fn rule_3_4_observing_a_stamp_puts_every_later_tick_past_it() {
-    let (mut pure, shared) = (Hlc::new(DRIFT), SharedHlc::new(DRIFT));
+    let mut pure = Hlc::new(DRIFT);
+    let shared = SharedHlc::new(DRIFT);
     let remote = raw(TODAY + 400_000, 17);
     pure.observe(wall(TODAY), remote).unwrap();
     shared.observe(wall(TODAY), remote).unwrap();
@@ -135,7 +139,8 @@ fn rule_3_4_observing_a_stamp_puts_every_later_tick_past_it() {
 
 #[test]
 fn rule_3_5_a_stamp_too_far_ahead_moves_nothing_and_is_counted() {
-    let (mut pure, shared) = (Hlc::new(DRIFT), SharedHlc::new(DRIFT));
+    let mut pure = Hlc::new(DRIFT);
+    let shared = SharedHlc::new(DRIFT);
     let before = shared.tick(wall(TODAY));
     pure.tick(wall(TODAY));
     let far = [raw(TODAY + 500_001, 0), raw(TODAY + 60_000_000, 5), Timestamp::from_raw(u64::MAX)];
@@ -157,7 +162,8 @@ fn rule_3_5_a_stamp_too_far_ahead_moves_nothing_and_is_counted() {
 #[test]
 fn rule_3_6_at_the_end_of_time_the_clock_stays_and_neither_wraps_nor_panics() {
     for past in [WallTime::from_nanos(u64::MAX), wall(1 << 52), wall(Timestamp::MAX.micros() + 1)] {
-        let (mut pure, shared) = (Hlc::new(DRIFT), SharedHlc::new(DRIFT));
+        let mut pure = Hlc::new(DRIFT);
+        let shared = SharedHlc::new(DRIFT);
         for at in [past, past, wall(TODAY), past] {
             assert_eq!(shared.tick(at), Timestamp::MAX);
             assert_eq!(pure.tick(at), Timestamp::MAX);
@@ -200,8 +206,10 @@ fn rule_3_3_to_3_6_the_shared_clock_is_the_pure_one_under_any_schedule() {
             [DRIFT, Duration::ZERO, Duration::from_secs(4_100), Duration::MAX][rng.index(4)];
         let start = Timestamp::from_raw([0, raw(TODAY, 0).get(), u64::MAX][rng.index(16).min(2)]);
         let start = if rng.below(4) == 0 { start } else { Timestamp::default() };
-        let (mut pure, shared) = (Hlc::resume(start, drift), SharedHlc::resume(start, drift));
-        let (mut at, mut previous) = (TODAY, pure.last());
+        let mut pure = Hlc::resume(start, drift);
+        let shared = SharedHlc::resume(start, drift);
+        let mut at = TODAY;
+        let mut previous = pure.last();
         for _ in 0..300 {
             at = match rng.below(40) {
                 0 => rng.below_u64(u64::MAX / 1_000),
@@ -214,7 +222,8 @@ fn rule_3_3_to_3_6_the_shared_clock_is_the_pure_one_under_any_schedule() {
             match rng.below(6) {
                 0 => {
                     let n = count(rng.below(500) + 1);
-                    let (a, b) = (pure.reserve(now, n), shared.reserve(now, n));
+                    let a = pure.reserve(now, n);
+                    let b = shared.reserve(now, n);
                     assert_eq!(a.collect::<Vec<_>>(), b.collect::<Vec<_>>(), "seed {seed}");
                 }
                 1..3 => {
@@ -332,7 +341,8 @@ fn rules_3_4_and_3_7_cause_comes_before_effect_and_no_clock_leads_by_more_than_t
                 past: [0; SITES],
             })
             .collect();
-        let (mut events, mut network) = (Vec::new(), Vec::new());
+        let mut events = Vec::new();
+        let mut network = Vec::new();
         let mut real = 0;
         for _ in 0..400 {
             real += rng.below_u64(30_000);
@@ -384,12 +394,15 @@ fn rule_3_8_a_resumed_clock_starts_past_its_bound() {
 fn rule_3_9_the_persisted_bound_is_ahead_of_every_stamp_and_peers_accept_it() {
     let mut rng = Rng::new(3);
     let clock = SharedHlc::new(DRIFT);
-    let (mut at, mut persisted, mut writes) = (TODAY, Timestamp::default(), 0);
+    let mut at = TODAY;
+    let mut persisted = Timestamp::default();
+    let mut writes = 0;
     for _ in 0..10_000 {
         at += rng.below_u64(2_000); // polled well within half a window
         if let Some(bound) = clock.persist_bound(wall(at)) {
             assert!(bound > persisted);
-            (persisted, writes) = (bound, writes + 1);
+            persisted = bound;
+            writes += 1;
         }
         assert!(clock.tick(wall(at)) <= persisted);
     }

@@ -83,7 +83,8 @@ pub struct WrongPeer {
 
 impl fmt::Display for WrongPeer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (addr, found) = (self.target.addr, self.found);
+        let addr = self.target.addr;
+        let found = self.found;
         match self.target.id {
             Some(id) if id == found => {
                 write!(f, "cannot connect to node {id} at {addr}: another run of it is there")

@@ -235,7 +235,8 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
     fn handle_closed(&mut self, now: Now, id: ConnectionId, reason: &CloseReason) {
         let Some(entry) = self.table(|table| table.get(id).cloned()) else { return };
         self.table(|table| table.handle_closed(now.mono, id, Some(reason.to_string())));
-        let (member, remote) = (entry.member.and(entry.peer), entry.target.map(|to| to.addr));
+        let member = entry.member.and(entry.peer);
+        let remote = entry.target.map(|to| to.addr);
         let report = match reason {
             CloseReason::Drained => return,
             CloseReason::Lost => member.filter(|_| entry.is_usable).map(Report::Lost),

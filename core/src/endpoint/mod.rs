@@ -39,7 +39,8 @@
 //! let node_at = |addr: SocketAddr| usize::from(addr.port() - 7000);
 //! let mut now = Now { mono: Instant::ZERO, wall: WallTime::from_nanos(1_700_000_000 << 30) };
 //! let mut nodes: [Endpoint; 2] = [0, 1].map(|node| {
-//!     let (id, epoch) = ((node as u64).into(), Epoch::at(now.wall));
+//!     let id = (node as u64).into();
+//!     let epoch = Epoch::at(now.wall);
 //!     let local = Local { id, epoch, addr: addr(node), metadata: Metadata::new() };
 //!     let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));
 //!     Endpoint::new(Config::lan(), local, None, clock, id.get(), now).unwrap()
@@ -49,7 +50,9 @@
 //!     Stream { machine, receiver, dial: None, peer: None }
 //! };
 //! let mut streams = BTreeMap::<(usize, ConnectionId), Stream>::new();
-//! let (mut buf, mut to_call, mut answer) = (Vec::new(), None, None);
+//! let mut buf = Vec::new();
+//! let mut to_call = None;
+//! let mut answer = None;
 //! nodes[1].membership_mut().join(now);
 //!
 //! // A real driver sleeps until there is input, or until the earliest `poll_timeout` or dial.

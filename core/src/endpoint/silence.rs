@@ -80,8 +80,8 @@ mod tests {
 
     #[test]
     fn s5_8_3_only_a_dial_that_overtakes_the_ping_replaces_a_connection() {
-        let (at, mut silence) =
-            (|ms| Instant::ZERO + Duration::from_millis(ms), Silence::default());
+        let at = |ms| Instant::ZERO + Duration::from_millis(ms);
+        let mut silence = Silence::default();
         silence.expect_answer(at(0));
         silence.expect_answer(at(400));
         assert!(!silence.handle_reached(at(450)), "that dial is of an earlier silence");

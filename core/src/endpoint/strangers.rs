@@ -47,7 +47,8 @@ pub(super) fn admit(
         return Admission::Free;
     }
     let most = (connections_max / 2).max(STRANGERS_MIN);
-    let (mut all, mut of_host) = (0, 0);
+    let mut all = 0;
+    let mut of_host = 0;
     for stranger in strangers {
         all += 1;
         of_host += usize::from(stranger == host);
@@ -78,7 +79,8 @@ mod tests {
         let mut strangers = Vec::new();
         for _ in 0..connections_max {
             for number in 0..hosts {
-                let (all, from) = (members + strangers.len(), host(number));
+                let all = members + strangers.len();
+                let from = host(number);
                 if admit(connections_max, all, from, strangers.iter().copied()) == Admission::Free {
                     strangers.push(from);
                 }

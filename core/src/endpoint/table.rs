@@ -194,7 +194,8 @@ impl Table {
         if self.is_closed {
             return Err(NoConnection::Closed);
         }
-        let (host, hosts) = (from.map(|it| Host::of(it.ip())), self.strangers().map(Entry::host));
+        let host = from.map(|addr| Host::of(addr.ip()));
+        let hosts = self.strangers().map(Entry::host);
         let has_room = match admit(self.connections_max, self.len(), host, hosts) {
             Admission::Free => true,
             Admission::Full => self.close_idle_stranger(now, idle_since),
@@ -234,7 +235,8 @@ impl Table {
         let Some(entry) = self.entries.get_mut(&id).filter(|it| it.peer.is_none()) else {
             return Ok(());
         };
-        (entry.peer, entry.has_worked_at) = (Some(peer.into()), now + WORKED_AFTER);
+        entry.peer = Some(peer.into());
+        entry.has_worked_at = now + WORKED_AFTER;
         entry.greeted_at = Some(now);
         if peer.is_guest && entry.target.is_none_or(|target| target.id.is_none()) {
             // A guest only makes calls. Nothing is routed to it, whatever its id (docs/protocol.md
@@ -433,7 +435,8 @@ impl Table {
         if self.len() >= self.connections_max {
             return Err(NoConnection::TooMany);
         }
-        let (id, has_worked_at) = (ConnectionId(self.next_id), Instant::FAR_FUTURE);
+        let id = ConnectionId(self.next_id);
+        let has_worked_at = Instant::FAR_FUTURE;
         self.next_id += 1;
         let entry = Entry {
             id,

@@ -55,7 +55,8 @@ impl Table {
     }
 
     fn greet(&mut self, id: ConnectionId, peer: &PeerHello) -> Result<(), WrongPeer> {
-        let (own, epoch) = (NodeId::new(1), Epoch::new(1));
+        let own = NodeId::new(1);
+        let epoch = Epoch::new(1);
         let local =
             Hello { cluster: "test".into(), id: own, epoch, addr: addr(1), is_guest: false };
         self.handle_hello(NOW, id, &local, peer)
@@ -165,8 +166,8 @@ fn s4_9_5_an_answer_goes_back_over_the_connection_of_the_run_that_asked() {
 
 #[test]
 fn s4_9_5_a_dial_that_reaches_somebody_else_fails_and_backs_off() {
-    let (seed, guest) =
-        (Destination::new(addr(1), None), PeerHello { is_guest: true, ..hello(2, 5) });
+    let seed = Destination::new(addr(1), None);
+    let guest = PeerHello { is_guest: true, ..hello(2, 5) };
     for (target, peer, may_gossip, text) in [
         (to(2), hello(3, 5), false, "node 3 is there"),
         (to(2), hello(2, 6), true, "another run of it is there"),
@@ -251,10 +252,12 @@ fn at(millis: u64) -> Now {
 
 /// Node `id`, with the secret of the cluster.
 fn sealed(id: u8) -> Endpoint<RustCrypto> {
-    let (config, own) = (Config::lan(), NodeId::new(id.into()));
+    let config = Config::lan();
+    let own = NodeId::new(id.into());
     let started = Timestamp::at(at(0).wall);
     let seal = Seal::new(RustCrypto::default(), &config.cluster, own, &[7; 32], started);
-    let (epoch, metadata) = (Epoch::at(at(0).wall), Metadata::new());
+    let epoch = Epoch::at(at(0).wall);
+    let metadata = Metadata::new();
     let local = Local { id: own, epoch, addr: addr(id), metadata };
     let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));
     Endpoint::new(config, local, Some(seal), clock, 1, at(0)).expect("it is valid")
@@ -311,7 +314,9 @@ fn s2_8_no_datagram_leaves_without_randomness() {
 
 #[test]
 fn s4_8_a_dial_comes_before_its_gossip_and_its_end_backs_off() {
-    let (mut endpoint, seed, mut buf) = (sealed(1), Destination::new(addr(2), None), Vec::new());
+    let mut endpoint = sealed(1);
+    let seed = Destination::new(addr(2), None);
+    let mut buf = Vec::new();
     join(&mut endpoint, seed.addr);
     let outputs: Vec<_> = from_fn(|| endpoint.poll_output(at(0), &mut buf)).collect();
     let id = ConnectionId(0);

@@ -32,7 +32,8 @@ fn addr(text: &str) -> SocketAddr {
 /// Asserts that `write` gives the recorded bytes, and that they are read as `message`.
 #[track_caller]
 fn assert_message(name: &str, message: Message<'_>, write: impl FnOnce(&mut Vec<u8>)) {
-    let (golden, mut written) = (Golden::open(FILE), Vec::new());
+    let golden = Golden::open(FILE);
+    let mut written = Vec::new();
     write(&mut written);
     golden.assert_bytes(name, &written);
     let bytes = golden.bytes(name);
@@ -61,7 +62,8 @@ fn alive() -> Update<'static> {
 
 #[test]
 fn the_header() {
-    let (golden, mut written) = (Golden::open(FILE), Vec::new());
+    let golden = Golden::open(FILE);
+    let mut written = Vec::new();
     header().encode(&mut written);
     golden.assert_bytes("header", &written);
     assert_eq!(Header::decode(&mut Reader::new(&golden.bytes("header"))), Ok(header()));
@@ -69,7 +71,9 @@ fn the_header() {
 
 #[test]
 fn messages_of_probes() {
-    let (seq, subject, incarnation) = (SEQ, RUN, Incarnation::new(300));
+    let seq = SEQ;
+    let subject = RUN;
+    let incarnation = Incarnation::new(300);
     assert_message("ping", Message::Ping { seq, target: RUN.into() }, |out| {
         encode::ping(out, seq, RUN);
     });
@@ -119,11 +123,13 @@ fn updates() {
 
 #[test]
 fn messages_of_exchanges() {
-    let (exchange, mask) = (SEQ, 0x3132_3334_3536_3738);
+    let exchange = SEQ;
+    let mask = 0x3132_3334_3536_3738;
     let mut buckets = [0; BUCKETS];
     buckets[1] = mask;
     let bytes: Vec<u8> = buckets.into_iter().flat_map(u64::to_le_bytes).collect();
-    let (digest, own) = (Digest::of_bytes(&bytes).unwrap(), alive());
+    let digest = Digest::of_bytes(&bytes).unwrap();
+    let own = alive();
     let request = Message::SyncRequest { exchange, is_joining: true, digest, own };
     assert_message("sync request", request, |out| {
         encode::sync_request(out, exchange, true, digest, &alive());
@@ -141,7 +147,8 @@ fn messages_of_exchanges() {
 
 #[test]
 fn a_request_with_a_short_digest() {
-    let (golden, mut written) = (Golden::open("b9e977b3/datagrams.txt"), Vec::new());
+    let golden = Golden::open("b9e977b3/datagrams.txt");
+    let mut written = Vec::new();
     let digest = Digest::short(&core::array::from_fn(|at| fnv1a(&at.to_le_bytes()[..1])));
     encode::sync_request(&mut written, SEQ, false, digest, &alive());
     golden.assert_bytes("short sync request", &written);
@@ -152,7 +159,9 @@ fn a_request_with_a_short_digest() {
 
 #[test]
 fn other_messages() {
-    let (seq, addr, payload) = (SEQ, addr("10.0.0.2:7000"), &[b'a'; 200]);
+    let seq = SEQ;
+    let addr = addr("10.0.0.2:7000");
+    let payload = &[b'a'; 200];
     let broadcast = Message::Broadcast { origin: RUN, seq, stamp: STAMP, payload };
     assert_message("broadcast", broadcast, |out| encode::broadcast(out, RUN, seq, STAMP, payload));
     assert_message("payload", Message::Payload { target: RUN, payload }, |out| {
@@ -180,7 +189,8 @@ fn node(id: u64) -> Membership {
 
 /// Returns the first payload of node 2, which joins node 1.
 fn join_request() -> Vec<u8> {
-    let (mut joiner, mut payload) = (node(2), Vec::new());
+    let mut joiner = node(2);
+    let mut payload = Vec::new();
     joiner.join(START);
     joiner.handle_timeout(START);
     assert!(joiner.poll_lookup());
@@ -226,7 +236,8 @@ fn a_guest_reads_the_view_of_the_release() {
 fn a_sealed_datagram() {
     let golden = Golden::open(FILE);
     let seal = |id| Seal::new(RustCrypto::default(), CLUSTER, id, &[7; 32], STAMP);
-    let (mut sender, receiver) = (seal(RUN.id), NodeId::new(1));
+    let mut sender = seal(RUN.id);
+    let receiver = NodeId::new(1);
     golden.assert("key id", sender.key_in_use().to_string());
     assert!(sender.poll_random(START));
     sender.handle_random(START, RUN.epoch, &[9; 32]);
@@ -240,7 +251,8 @@ fn a_sealed_datagram() {
 
 #[test]
 fn a_node_of_f4f2c7d_is_reported_once_as_too_old() {
-    let (mut node, from) = (node(1), peer(2).addr);
+    let mut node = node(1);
+    let from = peer(2).addr;
     let payload = Golden::open("f4f2c7d/wire.txt").bytes("payload");
     for _ in 0..3 {
         node.handle_datagram(START, from, &payload);

@@ -74,7 +74,8 @@ impl End {
     }
 
     fn write(&mut self, now: Now) -> Vec<u8> {
-        let (mut bytes, mut out) = (Vec::new(), Transmit::new());
+        let mut bytes = Vec::new();
+        let mut out = Transmit::new();
         while self.machine.poll_transmit(now, &mut out) > 0 {
             while !out.is_empty() {
                 let before = bytes.len();
@@ -219,7 +220,8 @@ impl Conversation {
     /// automatically.
     fn step(&mut self, name: &str) {
         let Self { golden, caller, callee, now, kinds } = self;
-        let (mut from, mut to) = (caller, callee);
+        let mut from = caller;
+        let mut to = callee;
         for (turn, writer) in [(1, "caller"), (1, "callee"), (2, "caller"), (2, "callee")] {
             let name = format!("{name} {turn}, {writer}");
             let written = from.write(*now);
@@ -366,7 +368,8 @@ fn numbered_messages_and_their_receipts() {
     channel.attach(START.mono, &mut talk.caller.machine);
     for (len, headers) in [(6, Headers::new()), (6, headers()), (40_000, headers())] {
         let Request { service, method, fingerprint, .. } = request(&[]);
-        let (name, body) = (MethodName { service, method, fingerprint }, [b'a'].repeat(len).into());
+        let name = MethodName { service, method, fingerprint };
+        let body = [b'a'].repeat(len).into();
         let deadline = Some(after(3).mono);
         channel
             .queue(START.mono, Message { name, headers, body, attachments: Vec::new(), deadline });

@@ -39,7 +39,8 @@ fn timestamps_and_their_text() {
 
 #[test]
 fn owners_of_keys() {
-    let (golden, mut picks) = (Golden::open(FILE), Picks::new());
+    let golden = Golden::open(FILE);
+    let mut picks = Picks::new();
     let topology = Topology::new(0, NodeId::new(1), "", (2..=20).map(|id| (NodeId::new(id), "")));
     for key in ["ada", "grace", "a key of more than sixteen bytes"] {
         Rendezvous::new(key.as_bytes()).owners(&topology, 5, &mut picks).expect("enough members");

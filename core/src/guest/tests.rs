@@ -73,7 +73,8 @@ fn s5_15_4_changes_are_emitted_as_a_member_would_hear_them() {
         (dead, None),
         (left, Some("left")),
     ] {
-        let (before, is_live) = (view.snapshot(), member.state.is_live());
+        let before = view.snapshot();
+        let is_live = member.state.is_live();
         let death = member.death.clone();
         let events = view.handle_chunk(&changes(&[member])).expect("well formed");
         let received = events.last().and_then(Event::member).filter(|_| !is_live);
@@ -126,14 +127,17 @@ fn whatever_comes_the_view_stays_whole() {
 
 #[test]
 fn s5_15_3_the_latest_deaths_are_sent_with_their_causes_and_ages() {
-    let (now, death) = (Now::default(), Death::new(Cause::Refused, [NodeId::new(1)]));
+    let now = Now::default();
+    let death = Death::new(Cause::Refused, [NodeId::new(1)]);
     let mut source = view_of(member(1), vec![member(2)]);
     source.gone.extend((0..300).map(|at| {
-        let (id, death) = (NodeId::new(1_000 + at), Some(death.clone().into()));
+        let id = NodeId::new(1_000 + at);
+        let death = Some(death.clone().into());
         let dead = Member { id, state: State::Dead, death, ..member(3) };
         GoneMember::new(dead, now, Duration::from_secs(300 - at))
     }));
-    let (mut view, mut without) = (View::new(member(0)), View::new(member(0)));
+    let mut view = View::new(member(0));
+    let mut without = View::new(member(0));
     for chunk in whole_at(&source, now) {
         let events = view.handle_chunk_at(now, &chunk).expect("well formed");
         assert!(events.iter().all(|event| matches!(event, Event::Joined(_))));

@@ -126,12 +126,15 @@
 //! # };
 //! # let [(mut a, mut near), (mut b, mut far)] = [(1, 2), (2, 1)].map(|(own, other): (u8, u8)| {
 //! #     let [addr, peer] = [own, other].map(|host| ([10, 0, 0, host], 7_000).into());
-//! #     let (id, epoch) = (NodeId::new(own.into()), Epoch::at(at(0).wall));
+//! #     let id = NodeId::new(own.into());
+//! #     let epoch = Epoch::at(at(0).wall);
 //! #     let local = Local { id, epoch, addr, metadata: Metadata::new() };
 //! #     let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));
 //! #     let machine = Membership::new(Config::lan(), local, clock, id.get(), at(0)).unwrap();
-//! #     let (local, inbox) = (StreamPeer { id, epoch, addr }, VecDeque::new());
-//! #     let (events, sent) = (Vec::new(), Vec::new());
+//! #     let local = StreamPeer { id, epoch, addr };
+//! #     let inbox = VecDeque::new();
+//! #     let events = Vec::new();
+//! #     let sent = Vec::new();
 //! #     (machine, Host { local, peer, is_alone: false, events, inbox, sent, kept: 0 })
 //! # });
 //! # a.join(at(0));

@@ -79,7 +79,9 @@ mod tests {
     /// §2.10: a node that has sent a sealed datagram encrypts, whatever its metadata says.
     #[test]
     fn a_member_without_a_key_that_is_heard_encrypted_encrypts() {
-        let (mut peers, id, epoch) = (Peers::default(), NodeId::new(1), Epoch::new(5));
+        let mut peers = Peers::default();
+        let id = NodeId::new(1);
+        let epoch = Epoch::new(5);
         peers.joined(id, epoch, None);
         assert_eq!(peers.encrypts(id, |_| false), Some(false));
         peers.heard(id, epoch);

@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn only_members_are_remembered_without_end() {
-        let (mut runs, key) = (Runs::default(), KeyId::new(1));
+        let mut runs = Runs::default();
+        let key = KeyId::new(1);
         runs.joined(NodeId::new(0), Epoch::new(1), Some(key));
         for id in (1..20_000).map(NodeId::new) {
             runs.joined(id, Epoch::new(1), None);

@@ -44,7 +44,8 @@ impl<C: Cryptography> Sending<C> {
     /// Returns whether the sessions need new random bytes: they are too old, a counter is
     /// exhausted, the key in use has changed, or the two clocks have diverged.
     pub(super) fn is_over(&self, now: Now, in_use: KeyId) -> bool {
-        let (mono, wall) = (now.mono.since(self.began.mono), now.wall);
+        let mono = now.mono.since(self.began.mono);
+        let wall = now.wall;
         let expected = self.began.wall + mono;
         mono >= SALT_AGE_MAX
             || self.sessions.iter().any(|session| session.counter == u32::MAX)

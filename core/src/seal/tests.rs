@@ -122,7 +122,8 @@ fn open(by: &mut Seal<RustCrypto>, datagram: &[u8], secs: u64) -> Result<Opened,
 
 #[test]
 fn s2_6_a_payload_comes_out_as_it_went_in() {
-    let (mut one, mut two) = (node(1, 0), node(2, 0));
+    let mut one = node(1, 0);
+    let mut two = node(2, 0);
     for len in [0, 1, 15, 16, 17, 1_334] {
         let plain = payload(1, 1, len);
         let mut datagram = plain.clone();
@@ -153,7 +154,8 @@ const VECTOR: &str = "8133caf16c01000000013000e8084c10eee5f8ceaa2631f7ea3fcbe3ac
 
 #[test]
 fn s2_6_no_bit_may_change_and_no_byte_be_missing() {
-    let (mut one, mut two) = (node(1, 0), node(2, 0));
+    let mut one = node(1, 0);
+    let mut two = node(2, 0);
     let datagram = sealed(&mut one, 2, 1);
     for at in 0..datagram.len() * 8 {
         let mut bytes = datagram.clone();
@@ -170,7 +172,9 @@ fn s2_6_no_bit_may_change_and_no_byte_be_missing() {
 
 #[test]
 fn s2_6_a_datagram_is_for_one_node_of_one_cluster() {
-    let (mut one, mut two, mut three) = (node(1, 0), node(2, 0), node(3, 0));
+    let mut one = node(1, 0);
+    let mut two = node(2, 0);
+    let mut three = node(3, 0);
     let datagram = sealed(&mut one, 2, 1);
     assert_eq!(open(&mut three, &datagram, 1), Err(Refusal::Forged), "another receiver");
     assert_eq!(open(&mut one, &datagram, 1), Err(Refusal::Forged), "back to its sender");
@@ -183,7 +187,8 @@ fn s2_6_a_datagram_is_for_one_node_of_one_cluster() {
 
 #[test]
 fn s2_9_a_datagram_is_opened_once_and_a_replay_is_not_decrypted() {
-    let (mut one, mut two) = (node(1, 0), node(2, 0));
+    let mut one = node(1, 0);
+    let mut two = node(2, 0);
     let datagrams: Vec<_> = (0..2_000).map(|_| sealed(&mut one, 2, 1)).collect();
     // The datagrams are reordered by less than the replay window.
     for pair in datagrams.chunks(500) {
@@ -218,7 +223,8 @@ fn s2_9_what_was_sealed_before_this_run_proves_nothing() {
 
 #[test]
 fn s2_9_an_old_stamp_proves_nothing_until_a_ping_is_answered() {
-    let (mut one, mut two) = (node(1, 0), node(2, 0));
+    let mut one = node(1, 0);
+    let mut two = node(2, 0);
     let behind = sealed(&mut one, 2, 10);
     let opened = open(&mut two, &behind, 71).unwrap();
     assert!(!opened.is_proven(), "its clock is more than a minute behind");
@@ -255,7 +261,7 @@ fn s2_9_what_is_forgotten_is_not_a_way_in() {
 
 #[test]
 fn s2_8_a_session_ends_with_time_with_a_clock_that_jumps_and_with_its_counter() {
-    let one = node(1, 0);
+    let mut one = node(1, 0);
     assert!(!one.poll_random(at(599)));
     assert!(one.poll_random(at(600)));
     let jumped = Now { wall: at(10).wall + Duration::from_millis(1_100), ..at(10) };
@@ -264,7 +270,8 @@ fn s2_8_a_session_ends_with_time_with_a_clock_that_jumps_and_with_its_counter() 
     assert!(one.poll_random(back));
     let slewed = Now { wall: at(10).wall + Duration::from_millis(900), ..at(10) };
     assert!(!one.poll_random(slewed));
-    let (mut one, mut two) = (one, node(2, 0));
+
+    let mut two = node(2, 0);
     one.use_up();
     assert!(!one.poll_random(at(10)));
     assert!(open(&mut two, &sealed(&mut one, 2, 10), 10).is_ok(), "the last one");
@@ -277,7 +284,8 @@ fn s2_8_a_session_ends_with_time_with_a_clock_that_jumps_and_with_its_counter() 
 fn s2_8_runs_that_share_an_epoch_and_a_clock_share_no_session() {
     let mut twins = [node_of(CLUSTER, 1, 0, 1), node_of(CLUSTER, 1, 0, 2)];
     let [a, b] = &mut twins;
-    let (a, b) = (sealed(a, 2, 1), sealed(b, 2, 1));
+    let a = sealed(a, 2, 1);
+    let b = sealed(b, 2, 1);
     assert_ne!(a.last_chunk::<SALT_LEN>(), b.last_chunk::<SALT_LEN>());
     let mut two = node(2, 0);
     assert!(open(&mut two, &a, 1).is_ok() && open(&mut two, &b, 1).is_ok());
@@ -294,7 +302,8 @@ fn s2_8_without_a_session_nothing_is_sent() {
 
 #[test]
 fn s2_7_keys_are_changed_without_a_gap() {
-    let (mut one, mut two) = (node(1, 0), node(2, 0));
+    let mut one = node(1, 0);
+    let mut two = node(2, 0);
     let old = one.key_in_use();
     let new = one.install(&OTHER).unwrap();
     assert_eq!(one.use_key(KeyId::new(1)), Err(KeyError::Unknown(KeyId::new(1))));
@@ -315,10 +324,12 @@ fn s2_7_keys_are_changed_without_a_gap() {
 
 #[test]
 fn s2_7_a_key_that_comes_back_brings_no_replays() {
-    let (mut one, mut two) = (node(1, 0), node(2, 0));
+    let mut one = node(1, 0);
+    let mut two = node(2, 0);
     let recorded = sealed(&mut one, 2, 1);
     assert!(open(&mut two, &recorded, 1).unwrap().is_proven());
-    let (old, new) = (two.key_in_use(), two.install(&OTHER).unwrap());
+    let old = two.key_in_use();
+    let new = two.install(&OTHER).unwrap();
     two.use_key(new).unwrap();
     two.remove(old).unwrap();
     two.install(&SECRET).unwrap();
@@ -327,10 +338,13 @@ fn s2_7_a_key_that_comes_back_brings_no_replays() {
 
 #[test]
 fn s2_9_3_a_stamp_under_a_removed_key_does_not_touch_other_keys() {
-    let (mut thief, mut two, mut three) = (node(1, 0), node(2, 0), node(3, 0));
+    let mut thief = node(1, 0);
+    let mut two = node(2, 0);
+    let mut three = node(3, 0);
     assert!(open(&mut two, &sealed(&mut thief, 2, 1_000_000), 1).unwrap().is_proven());
     for node in [&mut two, &mut three] {
-        let (old, new) = (node.key_in_use(), node.install(&OTHER).unwrap());
+        let old = node.key_in_use();
+        let new = node.install(&OTHER).unwrap();
         node.use_key(new).unwrap();
         node.remove(old).unwrap();
     }
@@ -351,7 +365,8 @@ fn s2_7_a_keyring_has_an_end() {
 
 #[test]
 fn a_session_has_one_sender() {
-    let (mut one, mut two) = (node(1, 0), node(2, 0));
+    let mut one = node(1, 0);
+    let mut two = node(2, 0);
     assert!(open(&mut two, &sealed(&mut one, 2, 1), 1).is_ok());
     let mut datagram = payload(9, 1, 20);
     assert!(one.seal(NodeId::new(2), &mut datagram));
@@ -364,7 +379,8 @@ fn a_session_has_one_sender() {
 fn s2_9_the_window_takes_each_counter_once() {
     for seed in 0..200 {
         let mut rng = Rng::new(seed);
-        let (mut window, mut taken) = (Window::new(), BTreeSet::new());
+        let mut window = Window::new();
+        let mut taken = BTreeSet::new();
         let mut newest = 0_u64;
         for _ in 0..3_000 {
             let reach = [4, 70, 1_100, 5_000][rng.index(4)];

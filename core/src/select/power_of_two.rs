@@ -65,7 +65,8 @@ impl PowerOfTwo {
         // Draw the second as an offset from the first, so that the two differ.
         let second = first + 1 + below(rest, size - 1).0;
         let second = if second >= size { second - size } else { second };
-        let (first, second) = (start + first, start + second);
+        let first = start + first;
+        let second = start + second;
         if on.load_at(member(second)) < on.load_at(member(first)) { second } else { first }
     }
 

@@ -267,7 +267,8 @@ fn load_is_even_to_within_one_whatever_the_mix_of_levels() {
     for seed in 0..100 {
         let mut rng = Rng::new(seed);
         let sizes = any_sizes(&mut rng);
-        let (on, mut load) = (topology(&sizes), BTreeMap::<NodeId, u32>::new());
+        let on = topology(&sizes);
+        let mut load = BTreeMap::<NodeId, u32>::new();
         for _ in 0..300 {
             let level = Consistency::EVERY[rng.index(8)];
             for id in pick(&Spread, &on, level).unwrap_or_default() {
@@ -275,8 +276,8 @@ fn load_is_even_to_within_one_whatever_the_mix_of_levels() {
             }
             for (name, ids) in on.data_centers() {
                 let counts: Vec<u32> = ids.map(|id| load.get(&id).copied().unwrap_or(0)).collect();
-                let (low, high) =
-                    (counts.iter().min().unwrap_or(&0), counts.iter().max().unwrap_or(&0));
+                let low = counts.iter().min().unwrap_or(&0);
+                let high = counts.iter().max().unwrap_or(&0);
                 assert!(high - low <= 1, "seed {seed} {sizes:?} {name}: {counts:?}");
             }
         }
@@ -419,7 +420,8 @@ fn owners_across_data_centers_share_one_only_where_they_must() {
     let mut rng = Rng::new(7);
     for key in 0..300 {
         let sizes = any_sizes(&mut rng);
-        let (on, total) = (topology(&sizes), sizes.iter().sum());
+        let on = topology(&sizes);
+        let total = sizes.iter().sum();
         let all = owners_across(key, &on, total).unwrap();
         assert_eq!(BTreeSet::from_iter(all.clone()), members(&sizes).map(|it| it.0).collect());
         let mut taken = std::vec![0; sizes.len()];
@@ -499,7 +501,8 @@ fn turns_and_loads_go_on_when_the_topology_changes() {
 
 #[test]
 fn of_two_the_busier_is_left_alone() {
-    let (on, selector) = (topology(&[3]), PowerOfTwo::new(1));
+    let on = topology(&[3]);
+    let selector = PowerOfTwo::new(1);
     let call = on.load(node(0, 1)).unwrap().begin();
     for _ in 0..100 {
         assert_eq!(pick(&selector, &on, Consistency::One).unwrap(), [node(0, 2)]);
@@ -512,7 +515,8 @@ fn of_two_the_busier_is_left_alone() {
 
 #[test]
 fn power_of_two_keeps_queues_short_and_reaches_everybody() {
-    let (on, selector) = (topology(&[21, 20, 20, 20, 20]), PowerOfTwo::new(7));
+    let on = topology(&[21, 20, 20, 20, 20]);
+    let selector = PowerOfTwo::new(7);
     let mut calls = Vec::new();
     for _ in 0..100 * 10 {
         for id in pick(&selector, &on, Consistency::One).unwrap() {
@@ -565,11 +569,10 @@ fn rendezvous_moves_only_the_keys_of_the_member_that_left() {
     let mut held = BTreeMap::<NodeId, u32>::new();
     for key in 0..3_000u64 {
         let selector = Rendezvous::new(&key.to_le_bytes());
-        let (old, new) = (
-            pick(&selector, &before, Consistency::Three),
-            pick(&selector, &after, Consistency::Three),
-        );
-        let (old, new) = (old.unwrap(), new.unwrap());
+        let old = pick(&selector, &before, Consistency::Three);
+        let new = pick(&selector, &after, Consistency::Three);
+        let old = old.unwrap();
+        let new = new.unwrap();
         let kept = old.iter().filter(|id| new.contains(id)).count();
         assert_eq!(kept, if old.contains(&gone) { 2 } else { 3 }, "key {key}");
         old.into_iter().for_each(|id| *held.entry(id).or_default() += 1);
@@ -580,8 +583,10 @@ fn rendezvous_moves_only_the_keys_of_the_member_that_left() {
 
 #[test]
 fn rendezvous_ranks_alike_with_and_without_inline_room() {
-    let (on, selector) = (topology(&[30]), Rendezvous::new(b"k"));
-    let (mut few, mut many) = (Picks::new(), Picks::new());
+    let on = topology(&[30]);
+    let selector = Rendezvous::new(b"k");
+    let mut few = Picks::new();
+    let mut many = Picks::new();
     selector.owners(&on, 29, &mut many).unwrap();
     for count in 0..=12 {
         selector.owners(&on, count, &mut few).unwrap();

@@ -449,7 +449,8 @@ impl Topology {
         // In one round, every data centre with members left gives one. Find the number of full
         // rounds that fit in `count` by binary search.
         let given = |rounds: u32| lens().map(|len| u64::from(len.min(rounds))).sum::<u64>();
-        let (mut rounds, mut over) = (0, count.saturating_add(1));
+        let mut rounds = 0;
+        let mut over = count.saturating_add(1);
         while over - rounds > 1 {
             let middle = rounds + (over - rounds) / 2;
             if given(middle) <= u64::from(count) { rounds = middle } else { over = middle }

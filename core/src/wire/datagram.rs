@@ -316,14 +316,19 @@ fn decode<'a>(kind: u8, body: &mut Reader<'a>) -> Option<Message<'a>> {
             own: rare_update(body)?,
         },
         kind::SYNC_CHUNK => {
-            let (exchange, flags, mask) = (body.u32()?, body.u8()?, body.u64()?);
-            let (is_reply, is_last) = (flags & IS_REPLY != 0, flags & IS_LAST != 0);
+            let exchange = body.u32()?;
+            let flags = body.u8()?;
+            let mask = body.u64()?;
+            let is_reply = flags & IS_REPLY != 0;
+            let is_last = flags & IS_LAST != 0;
             Message::SyncChunk { exchange, is_reply, is_last, mask }
         }
         kind::SYNC_BUSY => Message::SyncBusy { exchange: body.u32()? },
         kind::LEAVE => Message::Leave { seq: body.u32()? },
         kind::CONFLICT => {
-            let (rival, addr, flags) = (run(body)?, body.addr()?, body.u8()?);
+            let rival = run(body)?;
+            let addr = body.addr()?;
+            let flags = body.u8()?;
             Message::Conflict { rival, addr, is_awaited: flags & IS_AWAITED != 0 }
         }
         kind::VOTE => Message::Vote { subject: run(body)?, vote: Vote::from_code(body.u8()?) },
@@ -421,8 +426,12 @@ pub(crate) mod encode {
     /// cause. `run` has the receiver's own id, so the update makes the receiver move to a later
     /// epoch (`docs/protocol.md` §4.9.2).
     pub(crate) fn over(out: &mut Vec<u8>, run: Run, incarnation: Incarnation) {
-        let (Run { id, epoch }, state, accusers) = (run, State::Dead, Accusers::new());
-        let (cause, age, details) = (None, None, None);
+        let Run { id, epoch } = run;
+        let state = State::Dead;
+        let accusers = Accusers::new();
+        let cause = None;
+        let age = None;
+        let details = None;
         update(out, &Update { id, epoch, incarnation, state, accusers, cause, age, details });
     }
 

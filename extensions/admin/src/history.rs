@@ -54,7 +54,8 @@ impl History {
                 None => (None, String::new()),
             },
         };
-        let (event, about) = (event.name().into(), about.map(|id| id.get()));
+        let event = event.name().into();
+        let about = about.map(|id| id.get());
         let mut events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
         if events.len() == EVENTS_MAX {
             events.pop_front();

@@ -89,7 +89,8 @@ impl Handler<ListEvents> for Administration {
 impl Handler<ListGone> for Administration {
     async fn handle(&self, _: &Context, _: View<ListGone>) -> Result<Vec<GoneMember>, Status> {
         let node = self.node()?;
-        let (members, now) = (node.members(), node.now());
+        let members = node.members();
+        let now = node.now();
         Ok(members.gone().iter().map(|gone| GoneMember::new(gone, now)).collect())
     }
 }

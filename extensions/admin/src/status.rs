@@ -70,7 +70,8 @@ pub struct PartReport {
 
 impl NodeStatus {
     pub(crate) fn of(node: &Node) -> Self {
-        let (stats, parts) = (node.stats(), node.parts().all().into_iter());
+        let stats = node.stats();
+        let parts = node.parts().all().into_iter();
         let conditions = stats.conditions.into_iter().map(|it| ConditionReport {
             has_failed: it.state == ConditionState::Failed,
             reason: (!it.is_ready()).then_some(it.reason),

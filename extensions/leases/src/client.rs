@@ -86,10 +86,14 @@ impl<S: Service> SlotClient<S> {
     where
         F: Future<Output = Result<Received<M::Reply>, Status>>,
     {
-        let (set, slot) = (self.slots.set(), self.slot);
-        let (runtime, pause_max) = (&set.shared.runtime, set.shared.term.window() / 8);
+        let set = self.slots.set();
+        let slot = self.slot;
+        let runtime = &set.shared.runtime;
+        let pause_max = set.shared.term.window() / 8;
         let deadline = runtime.now().mono + self.timeout;
-        let (mut hint, mut pause, mut has_run) = (None, Duration::from_millis(1), false);
+        let mut hint = None;
+        let mut pause = Duration::from_millis(1);
+        let mut has_run = false;
         let mut last = String::new();
         // The voters name a holder whose host is lost until its grants have expired.
         let is_alive = |id: &_| set.shared.member(*id).is_some_and(|it| it.state == State::Alive);
@@ -97,7 +101,8 @@ impl<S: Service> SlotClient<S> {
             let own = set.held(slot).map(|_| runtime.id());
             // Follow at most one redirect in a row, so that nodes with outdated member lists cannot
             // redirect the call in a circle.
-            let (hinted, first) = (hint.take().filter(is_alive), self.slots.holder(slot));
+            let hinted = hint.take().filter(is_alive);
+            let first = self.slots.holder(slot);
             if let Some(peer) = own.or(hinted).or(first) {
                 let Ok(client) = set.shared.client::<S>(peer) else { break ended() };
                 let client = client.with_options(self.options.clone()).until(deadline);

@@ -88,7 +88,8 @@ fn compare(set: &Arc<Set>, (hash, member): (u64, NodeId), theirs: &Settings) {
         set.state().conflicts.found.remove(&hash).is_some()
     } else if (has_contact || !has_common_voter) && theirs.is_stable {
         // A node without a quorum may just not have heard of the other's list yet.
-        let (name, term) = (&set.name, Duration::from_nanos(theirs.term_nanos));
+        let name = &set.name;
+        let term = Duration::from_nanos(theirs.term_nanos);
         let text = format!(
             "lease settings differ: node {member} competes for {name:?} with the voters {:?} and \
              the term {term:?}, and this node with {:?} and {:?}; nodes need the same term, and a \

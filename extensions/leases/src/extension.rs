@@ -174,7 +174,8 @@ impl Leases {
             let role = set.state().role_with(placement);
             self.shared.announce(&node, &sets, Some((&set, role)))?;
             set.update(|state, _| {
-                (state.placement, state.is_open) = (Some(placement), true);
+                state.placement = Some(placement);
+                state.is_open = true;
                 state.active_until = Some(Instant::FAR_FUTURE);
                 set.rank(state);
             });

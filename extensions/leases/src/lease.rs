@@ -143,9 +143,11 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let (set, slot) = (self.slots.set(), self.ticket.slot);
+        let set = self.slots.set();
+        let slot = self.ticket.slot;
         if matches!(self.cargo, Cargo::State { .. }) && !set.shared.runtime.has_ended() {
-            let (local, name) = (set.shared.runtime.id(), &set.name);
+            let local = set.shared.runtime.id();
+            let name = &set.name;
             tracing::warn!(target: LOG, %local, name, slot, "inherited state was never taken");
         }
         if !self.is_handed_over {
@@ -158,7 +160,8 @@ impl Drop for Lease {
 
 impl fmt::Debug for Lease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, Ticket { slot, token, .. }) = (&self.slots.set().name, &self.ticket);
+        let name = &self.slots.set().name;
+        let Ticket { slot, token, .. } = &self.ticket;
         f.debug_struct("Lease")
             .field("name", name)
             .field("slot", slot)

@@ -95,7 +95,8 @@ impl Competitors {
         settings: u64,
         conflicts: &BTreeSet<u64>,
     ) -> Self {
-        let (mut found, mut known) = (Self::default(), BTreeMap::new());
+        let mut found = Self::default();
+        let mut known = BTreeMap::new();
         for member in members {
             let Some(entry) = member.metadata.get(KEY) else { continue };
             let (entry, hash) = entry.split_once(':').unwrap_or((entry, ""));
@@ -103,7 +104,8 @@ impl Competitors {
             let marks = known.entry(hash).or_insert_with(|| Marks::new(hash, name, count));
             let has =
                 |mark: &str| entry.as_bytes().chunks(MARK_LEN).any(|it| it == mark.as_bytes());
-            let (competes, is_conflict) = (has(&marks.competes), conflicts.contains(&hash));
+            let competes = has(&marks.competes);
+            let is_conflict = conflicts.contains(&hash);
             if is_conflict || (competes && hash != settings) {
                 found.foreign.entry(hash).or_default().push(member.id);
             }

@@ -55,8 +55,8 @@ impl Operator {
     async fn describe(&self, _request: View<Describe>) -> Report {
         let voter = lock(&self.0.voter);
         let state = voter.as_ref().map(|voter| voter.state(self.0.runtime.now()));
-        let (problem, names) =
-            (state.map_or(NO_MAJORITY, describe), voter.iter().flat_map(Voter::names));
+        let problem = state.map_or(NO_MAJORITY, describe);
+        let names = voter.iter().flat_map(Voter::names);
         Report {
             voters: self.0.voters.0.clone(),
             problem: (state != Some(VoterState::Ready)).then(|| problem.to_owned()),
@@ -65,7 +65,8 @@ impl Operator {
     }
 
     async fn grants(&self, name: View<ListGrants>) -> Vec<Grant> {
-        let (voter, now) = (lock(&self.0.voter), self.0.runtime.now().mono);
+        let voter = lock(&self.0.voter);
+        let now = self.0.runtime.now().mono;
         let grants = voter.iter().flat_map(|voter| voter.grants(now, &name.0));
         grants.map(|(it, holder)| Grant { slot: it.slot, holder, token: it.token }).collect()
     }

@@ -39,7 +39,8 @@ pub(crate) fn poll(set: &Arc<Set>, peer: NodeId) -> Option<Result<Peer, Status>>
     if runtime.has_ended() {
         return Some(Err(ended()));
     }
-    let (now, mut answers) = (runtime.now().mono, lock(&set.peers.answers));
+    let now = runtime.now().mono;
+    let mut answers = lock(&set.peers.answers);
     let is_fresh = |answer: &Entry| answer.as_ref().is_none_or(|it| now < it.1);
     if let Some(known) = answers.get(&peer).filter(|answer| is_fresh(answer)) {
         return known.as_ref().map(|(answer, _)| answer.clone());

@@ -184,8 +184,10 @@ impl Monitor {
 
     /// Runs until the node leaves.
     pub(crate) async fn run(mut self, condition: Condition, mut watch: Watch) {
-        let (shared, mut checks_counts) = (self.shared.clone(), true);
-        let (runtime, term) = (&shared.runtime, shared.term);
+        let shared = self.shared.clone();
+        let mut checks_counts = true;
+        let runtime = &shared.runtime;
+        let term = shared.term;
         while let Some(runs) = voter_runs(&shared) {
             let began = runtime.now().mono;
             note_evictions(&shared);
@@ -217,7 +219,9 @@ impl Monitor {
     /// Sets the gauges, and logs each new problem of a voter.
     fn record(&mut self, Survey(answers): &Survey) {
         let Shared { runtime, quorum, term, .. } = &*self.shared;
-        let (local, now, lists) = (runtime.id(), runtime.now().mono, lock(quorum).lists().clone());
+        let local = runtime.id();
+        let now = runtime.now().mono;
+        let lists = lock(quorum).lists().clone();
         if lists.len() > 1 && self.lists.get() <= 1 {
             let why = "a lease needs a majority of each until all nodes have the same";
             warn!(target: LOG, %local, "the nodes have different voters, {lists:?}: {why}");

@@ -138,7 +138,8 @@ impl Voting {
     }
 
     async fn vote(&self, cx: &Context, vote: View<Vote>) -> Result<legacy::Answer, Status> {
-        let (from, vote) = (Sender { id: member(cx)?, is_legacy: true }, vote.into_owned()?);
+        let from = Sender { id: member(cx)?, is_legacy: true };
+        let vote = vote.into_owned()?;
         if vote.settings != self.0.settings {
             return Err(self.settings_differ());
         }
@@ -172,7 +173,8 @@ impl Voting {
         let voter = voter.as_mut().ok_or_else(|| {
             Status::new(Code::Unavailable, format!("it {NO_MAJORITY}, {:?}", self.0.voters))
         })?;
-        let (now, quorum) = (self.0.runtime.now(), lock(&self.0.quorum));
+        let now = self.0.runtime.now();
+        let quorum = lock(&self.0.quorum);
         let answer = voter.handle_request(now, &quorum, from, slots, &request(voter));
         answer.map_err(|error| Status::new(Code::AppError, error.to_string()))
     }

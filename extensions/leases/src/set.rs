@@ -160,8 +160,11 @@ impl Set {
             offers: BTreeMap::new(),
             loss_warnings: Vec::new(),
         });
-        let (marks, peers) = (Marks::new(shared.settings, name, count), Peers::default());
-        let (name, task_waker, arrivals) = (name.to_owned(), Notify::new(), Notify::new());
+        let marks = Marks::new(shared.settings, name, count);
+        let peers = Peers::default();
+        let name = name.to_owned();
+        let task_waker = Notify::new();
+        let arrivals = Notify::new();
         Arc::new(Self { shared, name, count, marks, peers, state, task_waker, arrivals })
     }
 
@@ -214,7 +217,8 @@ impl Set {
     /// winner of an election in front. The first one should hold the slot.
     pub(crate) fn owners(&self, state: &State, slot: u32, count: usize) -> Picks {
         let key = fnv1a_from(fnv1a(self.name.as_bytes()), &slot.to_le_bytes());
-        let (on, mut owners) = (&state.ranking, Picks::new());
+        let on = &state.ranking;
+        let mut owners = Picks::new();
         let count = count.min(on.len() + usize::from(on.has_local()));
         Rendezvous::from_hash(key).owners(on, count, &mut owners).expect("there are that many");
         let leader = state.leads.then(|| self.shared.runtime.id()).or(state.others.leader);
@@ -236,7 +240,8 @@ impl Set {
     /// reassigns the slots.
     pub(crate) fn follow(self: &Arc<Self>, node: &Node) {
         let begins_check = self.update(|state, _| {
-            let (slots, conflicts) = ((&*self.name, self.count), state.conflicts.hashes());
+            let slots = (&*self.name, self.count);
+            let conflicts = state.conflicts.hashes();
             let others =
                 Competitors::read(node.view().members(), slots, self.shared.settings, &conflicts);
             let before = mem::replace(&mut state.others, others);

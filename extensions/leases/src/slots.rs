@@ -141,7 +141,8 @@ impl Slots {
     /// # Errors
     /// [`NotHolder`], which makes a [`SlotClient`] call again.
     pub fn check(&self, key: impl AsRef<[u8]>) -> Result<Held, NotHolder> {
-        let (set, slot) = (self.set(), self.slot_of(key));
+        let set = self.set();
+        let slot = self.slot_of(key);
         set.held(slot).map(|ticket| Held { slot, token: ticket.token }).ok_or_else(|| {
             // If the first-ranked node still waits for the slot, a voter has usually named the
             // holder. Until then, the second-ranked node is the best guess.

@@ -6,9 +6,11 @@ use crate::shared::{Shared, lock};
 
 impl Part for Shared {
     fn status(&self) -> Option<PartStatus> {
-        let (lists, mut status) = (lock(&self.quorum).lists().clone(), PartStatus::default());
+        let lists = lock(&self.quorum).lists().clone();
+        let mut status = PartStatus::default();
         status.voters = lists.iter().map(|it| it.0.iter().map(|id| id.get()).collect()).collect();
-        let (granting, voters) = (lock(&self.granting), lists.iter().flat_map(|it| &it.0));
+        let granting = lock(&self.granting);
+        let voters = lists.iter().flat_map(|it| &it.0);
         status.missing = voters.filter(|id| !granting.contains(id)).map(|id| id.get()).collect();
         Some(status)
     }

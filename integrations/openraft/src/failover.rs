@@ -53,7 +53,8 @@ async fn replace<C: RaftGroup, M: Machine<C>>(
     member: &Member<C, M>,
     gone: u64,
 ) -> Result<(), Fatal<C>> {
-    let (raft, runtime) = (&member.raft, member.node.runtime());
+    let raft = &member.raft;
+    let runtime = member.node.runtime();
     let current = || raft.server_metrics().borrow_watched().clone();
     let before = current();
     if before.current_leader != Some(gone) || before.id == gone {

@@ -100,7 +100,8 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
 
     fn spawn_tasks(self: &Arc<Self>, node: &Node, stands_later: bool) {
         if C::ELECTS_EARLY {
-            let (member, events) = (self.clone(), node.watch());
+            let member = self.clone();
+            let events = node.watch();
             node.spawn(async move { or(member.ended(), failover::watch(&member, events)).await });
         }
         match node.leave_guard(self.names.unnumbered) {

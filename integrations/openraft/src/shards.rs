@@ -122,7 +122,8 @@ impl Callee {
 /// Returns `voters` in the order in which they should lead this shard. Consecutive shards begin
 /// with different voters, and those with the same first voter go on with different ones.
 pub(crate) fn preferred(voters: impl Iterator<Item = u64>, shard: Option<u64>) -> Vec<u64> {
-    let (mut voters, mut digits) = (Vec::from_iter(voters), shard.unwrap_or(0));
+    let mut voters = Vec::from_iter(voters);
+    let mut digits = shard.unwrap_or(0);
     for first in 0..voters.len() {
         let count = (voters.len() - first) as u64;
         voters[first..].rotate_left(usize::try_from(digits % count).expect("it is below a length"));

@@ -42,7 +42,8 @@ pub(crate) fn unpack<C: RaftGroup>(
 ) -> Result<(AppendEntriesRequest<C>, Vec<Bytes>), CodecError> {
     let (vote, prev_log_id, last, leader_commit): Head<C> =
         CborCodec::decode(take_part(&mut body)?)?;
-    let (mut entries, mut saved) = (Vec::<C::Entry>::new(), Vec::new());
+    let mut entries = Vec::<C::Entry>::new();
+    let mut saved = Vec::new();
     while !body.is_empty() {
         let bytes = take_part(&mut body)?;
         entries.push(decode(bytes.clone())?);

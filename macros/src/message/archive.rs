@@ -12,7 +12,8 @@ use crate::types::placed;
 
 /// `serialize` is placed where it can name rkyv's resolver.
 pub(super) fn expand(shape: &Shape, serialize: &TokenStream) -> TokenStream {
-    let (fields, tags) = (check_fields(shape), Tags::of(shape));
+    let fields = check_fields(shape);
+    let tags = Tags::of(shape);
     let constants = [fields, tags.constant(shape)];
     if !has_undocumented_resolver(shape) {
         let copy = copy(shape, &tags, &shape.options, &quote!());
@@ -20,9 +21,11 @@ pub(super) fn expand(shape: &Shape, serialize: &TokenStream) -> TokenStream {
     }
     let mut options = shape.options.clone();
     ["derive", "attr", "bytecheck"].into_iter().for_each(|key| options.remove(key));
-    let (archived, (_, arguments, _)) = (shape.archived(), shape.generics.split_for_impl());
+    let archived = shape.archived();
+    let (_, arguments, _) = shape.generics.split_for_impl();
     let copy = copy(shape, &tags, &options, &quote!(#[rkyv(as = #archived #arguments)]));
-    let (archived, resolver) = (archived_enum(shape, &tags), resolver_alias(shape));
+    let archived = archived_enum(shape, &tags);
+    let resolver = resolver_alias(shape);
     quote!(#(#constants)* #archived #resolver const _: () = { #copy #serialize };)
 }
 
@@ -39,7 +42,8 @@ fn has_undocumented_resolver(shape: &Shape) -> bool {
 
 /// The constant that reports each field whose type rkyv does not know.
 fn check_fields(shape: &Shape) -> TokenStream {
-    let (root, name) = (&shape.root, shape.constant("FIELDS"));
+    let root = &shape.root;
+    let name = shape.constant("FIELDS");
     let checked = shape.fields().filter(|field| shape.is_checked(field));
     let checks = checked.map(|field @ Field { ty, .. }| match field.with() {
         Some(with) => quote!(#root::__private::is_field_with::<#ty, #with>();),
@@ -51,7 +55,8 @@ fn check_fields(shape: &Shape) -> TokenStream {
 
 fn copy(shape: &Shape, tags: &Tags, options: &Options, more: &TokenStream) -> TokenStream {
     let Shape { root, vis, ident, generics, .. } = shape;
-    let (rkyv, bounds) = (shape.rkyv(), &generics.where_clause);
+    let rkyv = shape.rkyv();
+    let bounds = &generics.where_clause;
     let mut bodies = shape.variants.iter().map(|variant| {
         body(variant, |field @ Field { options, .. }| {
             // Without a wrapper, rkyv names each field in an `offset_of!`, where it would warn.
@@ -102,7 +107,9 @@ fn body(variant: &Variant, declare: impl Fn(&Field) -> (TokenStream, TokenStream
 /// The enum that rkyv would declare.
 fn archived_enum(shape: &Shape, tags: &Tags) -> TokenStream {
     let Shape { vis, ident, generics, options, .. } = shape;
-    let (rkyv, archived, bounds) = (shape.rkyv(), shape.archived(), shape.archive_bounds());
+    let rkyv = shape.rkyv();
+    let archived = shape.archived();
+    let bounds = shape.archive_bounds();
     let variants = shape.variants.iter().map(|variant| {
         let body = body(variant, |field| {
             let doc = format!("The archived `{}`.", field.path);
@@ -115,8 +122,10 @@ fn archived_enum(shape: &Shape, tags: &Tags) -> TokenStream {
         let doc = format!("The archived `{ident}::{}`.", name.to_token_stream());
         quote!(#[doc = #doc] #[allow(dead_code)] #name #body)
     });
-    let (doc, tags) = (format!("An archived [`{ident}`]."), tags.each(shape));
-    let (derives, attributes) = (options.list("derive"), as_attributes(&options.list("attr")));
+    let doc = format!("An archived [`{ident}`].");
+    let tags = tags.each(shape);
+    let derives = options.list("derive");
+    let attributes = as_attributes(&options.list("attr"));
     let validation = options.all("bytecheck");
     quote! {
         #[doc = #doc]
@@ -137,7 +146,8 @@ fn as_attributes(list: &TokenStream) -> TokenStream {
 /// Keeps the resolver's name beside the type.
 fn resolver_alias(shape: &Shape) -> TokenStream {
     let Shape { vis, ident, generics, .. } = shape;
-    let (rkyv, resolver) = (shape.rkyv(), shape.resolver());
+    let rkyv = shape.rkyv();
+    let resolver = shape.resolver();
     let (_, arguments, _) = generics.split_for_impl();
     let parameters = generics.params.iter().map(|parameter| match parameter {
         GenericParam::Type(it) => it.ident.to_token_stream(),
@@ -182,7 +192,8 @@ impl Tags {
         if *self == Self::Written {
             return quote!();
         }
-        let (name, len) = (shape.constant("TAGS"), variants.len());
+        let name = shape.constant("TAGS");
+        let len = variants.len();
         let written = variants.iter().map(|variant| match &variant.discriminant {
             Some(value) => quote! {
                 ::core::option::Option::Some({ let value: #repr = #value; value as i128 })

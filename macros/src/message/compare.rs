@@ -13,7 +13,8 @@ pub(super) fn expand(shape: &Shape) -> TokenStream {
         return quote!();
     }
     let (parameters, arguments, _) = generics.split_for_impl();
-    let (archived, bounds) = (shape.archived(), shape.archive_bounds());
+    let archived = shape.archived();
+    let bounds = shape.archive_bounds();
     let view = quote!(#root::View<#ident #arguments>);
     // A `View` compares like its archived value, so these two compare a `View` with another.
     let equal = quote! {
@@ -48,7 +49,8 @@ pub(super) fn expand(shape: &Shape) -> TokenStream {
 fn with_owned(shape: &Shape) -> TokenStream {
     let Shape { ident, generics, .. } = shape;
     let (parameters, arguments, _) = generics.split_for_impl();
-    let (archived, bounds) = (shape.archived(), shape.archive_bounds());
+    let archived = shape.archived();
+    let bounds = shape.archive_bounds();
     let comparer = |field: &Field| {
         let ty = shape.checked_type(field);
         (shape.archived_type(field), quote!(::core::cmp::PartialEq<#ty>))
@@ -59,7 +61,8 @@ fn with_owned(shape: &Shape) -> TokenStream {
         let ours: Vec<_> = variant.fields.iter().map(|it| &it.binding).collect();
         let theirs: Vec<_> = ours.iter().map(|it| format_ident!("{it}_owned")).collect();
         let (types, traits): (Vec<_>, Vec<_>) = variant.fields.iter().map(comparer).unzip();
-        let (left, right) = (variant.of(&archived), variant.of(ident));
+        let left = variant.of(&archived);
+        let right = variant.of(ident);
         quote! {
             (#left { #(#members: #ours,)* }, #right { #(#members: #theirs,)* }) => {
                 true #(&& <#types as #traits>::eq(#ours, #theirs))*

@@ -51,7 +51,8 @@ pub(super) fn expand(shape: &Shape) -> TokenStream {
 }
 
 fn arm(shape: &Shape, variant: &Variant) -> TokenStream {
-    let (root, resolver) = (&shape.root, variant.of(&shape.resolver()));
+    let root = &shape.root;
+    let resolver = variant.of(&shape.resolver());
     if variant.options.has("other") {
         return quote!(_ => #resolver,);
     }
@@ -90,7 +91,8 @@ fn pattern(shape: &Shape, variant: &Variant) -> TokenStream {
 
 /// `Type as Serialize<__S>`, or `Wrapper as SerializeWith<Type, __S>`, as its two halves.
 fn serializer(shape: &Shape, field: &Field) -> (TokenStream, TokenStream) {
-    let (rkyv, ty) = (shape.rkyv(), shape.checked_type(field));
+    let rkyv = shape.rkyv();
+    let ty = shape.checked_type(field);
     match field.with() {
         Some(with) => (with, quote!(#rkyv::with::SerializeWith<#ty, __S>)),
         None => (ty, quote!(#rkyv::Serialize<__S>)),

@@ -158,7 +158,8 @@ impl Shape {
 
     /// rkyv copies tokens into other items, where `Self` is another type.
     fn without_self(&self, tokens: &impl ToTokens) -> TokenStream {
-        let (ident, (_, arguments, _)) = (&self.ident, self.generics.split_for_impl());
+        let ident = &self.ident;
+        let (_, arguments, _) = self.generics.split_for_impl();
         let arguments = arguments.as_turbofish();
         replace(tokens.to_token_stream(), &|token| match token {
             TokenTree::Ident(word) if word == "Self" => {
@@ -275,7 +276,9 @@ impl Shape {
 
     /// The field's type as rkyv gets it: one that causes no further errors if it is unknown.
     pub(super) fn checked_type(&self, field: &Field) -> TokenStream {
-        let (root, ty, fields) = (&self.root, &field.ty, self.constant("FIELDS"));
+        let root = &self.root;
+        let ty = &field.ty;
+        let fields = self.constant("FIELDS");
         if !self.is_checked(field) {
             return quote!(#ty);
         }
@@ -286,7 +289,8 @@ impl Shape {
 
     /// `Type as Archive`, or `Wrapper as ArchiveWith<Type>`, as its two halves.
     pub(super) fn archiver(&self, field: &Field) -> (TokenStream, TokenStream) {
-        let (rkyv, ty) = (self.rkyv(), self.checked_type(field));
+        let rkyv = self.rkyv();
+        let ty = self.checked_type(field);
         match field.with() {
             Some(with) => (with, quote!(#rkyv::with::ArchiveWith<#ty>)),
             None => (ty, quote!(#rkyv::Archive)),

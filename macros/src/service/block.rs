@@ -37,7 +37,9 @@ impl Block {
         for signature in signatures {
             add_local_names(signature.to_token_stream(), &mut taken);
         }
-        let (root, ident, generics) = (root.clone(), ident.clone(), generics.clone());
+        let root = root.clone();
+        let ident = ident.clone();
+        let generics = generics.clone();
         let (calls, errors, deferred) = Default::default();
         Self { root, ident, generics, taken, calls, errors, deferred }
     }
@@ -60,7 +62,8 @@ impl Block {
                 }
                 Err(error) if case.conditions.is_empty() => self.refuse(error),
                 Err(error) => {
-                    let (conditions, error) = (&case.conditions, error.into_compile_error());
+                    let conditions = &case.conditions;
+                    let error = error.into_compile_error();
                     self.deferred.extend(quote!(#conditions const _: () = { #error };));
                 }
             }

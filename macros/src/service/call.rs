@@ -182,10 +182,11 @@ impl Call {
     pub(super) fn marker(&self, root: &Path) -> Option<TokenStream> {
         let Self { vis, conditions, method, wire, .. } = self;
         let doc = format!("The method `{}`.", wire.name.as_ref()?.value());
-        let (request, check) = (self.request.body(root), self.request.hook(root));
+        let request = self.request.body(root);
+        let check = self.request.hook(root);
         let items = wire.items(root, &quote!(Method));
-        let (inference, stream_items) =
-            (self.inference.iter(), wire.stream_items(root).into_iter());
+        let inference = self.inference.iter();
+        let stream_items = wire.stream_items(root).into_iter();
         Some(quote! {
             #conditions
             #[doc = #doc]
@@ -228,7 +229,8 @@ impl Call {
         let expected = if self.is_one_way { quote!(()) } else { reply.clone() };
         // A reply of the wrong type is reported at the function's return type.
         let result = quote!(#root::__private::IntoReply::<#expected>::into_reply(__reply));
-        let (take, result) = (self.request.take(root), placed(result, self.output));
+        let take = self.request.take(root);
+        let result = placed(result, self.output);
         let serial = self.is_serial.then(|| quote! { const IS_SERIAL: bool = true; });
         let needs = self.needs.as_ref().map(needs_constant);
         let deprecated = self.is_deprecated.then(|| quote!(#[allow(deprecated)]));

@@ -92,7 +92,8 @@ impl Request {
             Self::Viewed(_) => return quote!(let #first = __request;),
             Self::One(Value { ty, .. }) => (quote!(#first), parameter(root, ty, &quote!(take))),
             Self::Many(values) => {
-                let (variables, body) = ((0..values.len()).map(Self::variable), self.body(root));
+                let variables = (0..values.len()).map(Self::variable);
+                let body = self.body(root);
                 (
                     quote!((#(#variables,)*)),
                     quote!(<#body as #root::__private::Parameter<false>>::take),
@@ -124,8 +125,8 @@ impl Request {
     pub(super) fn hook(&self, root: &Path) -> Option<TokenStream> {
         let body = self.body(root);
         let named = |value: &Value, ty: &TokenStream, place: TokenStream| {
-            let (check, name) =
-                (width::check(root, ty, &value.ty)?, value.name.unraw().to_string());
+            let check = width::check(root, ty, &value.ty)?;
+            let name = value.name.unraw().to_string();
             Some(quote!(#root::__private::check_named(#check, #place, #name)?;))
         };
         let checks: TokenStream = match self {

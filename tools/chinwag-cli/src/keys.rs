@@ -44,7 +44,8 @@ pub(crate) fn generate(file: &Path, is_json: bool) -> Result<(), Failure> {
 
 pub(crate) async fn list(session: &Session) -> Result<(), Failure> {
     let answers = any_answered(session.ask_all(&ListKeys).await)?;
-    let (standings, names) = (standings(&answers), session.names());
+    let standings = standings(&answers);
+    let names = session.names();
     let mut table = Table::new(&["KEY", "USED BY", "ACCEPTED BY", "LACKED BY"]);
     for (key, Standing { used_by, accepted_by, lacked_by }) in &standings {
         if session.json {
@@ -111,7 +112,9 @@ pub(crate) async fn install(session: &Session, file: &Path) -> Result<(), Failur
 
 pub(crate) async fn switch(session: &Session, key: KeyId) -> Result<(), Failure> {
     let listed = any_answered(session.ask_all(&ListKeys).await)?;
-    let (mut lacking, mut unknown, mut answers) = (Vec::new(), Vec::new(), Vec::new());
+    let mut lacking = Vec::new();
+    let mut unknown = Vec::new();
+    let mut answers = Vec::new();
     for Answered { member, took, result } in listed {
         match result {
             Ok(keys) if keys.accepted.contains(&key.get()) => {}
@@ -185,7 +188,8 @@ pub(crate) async fn remove(
         }
     }
     failures(session, &listed)?;
-    let (unknown, mut why) = (failed(&listed), Vec::new());
+    let unknown = failed(&listed);
+    let mut why = Vec::new();
     if !unknown.is_empty() {
         why.push(format!("no answer came from {}", session.names().list(&unknown)));
     }
@@ -209,7 +213,8 @@ pub(crate) async fn remove(
 /// Asks these members to remove `key`, until all have or the timeout passes.
 async fn remove_from(session: &Session, key: KeyId, mut asked: Vec<NodeId>) -> Vec<Answered<()>> {
     let until = session.guest.now().mono + session.timeout;
-    let (command, mut answers) = (RemoveKey { key: key.get() }, BTreeMap::new());
+    let command = RemoveKey { key: key.get() };
+    let mut answers = BTreeMap::new();
     while !asked.is_empty() {
         // A member that has gone meanwhile is skipped, and its last error is kept.
         let round = session.visit(|id| asked.contains(&id), |id| session.ask(id, &command)).await;

@@ -28,7 +28,8 @@ pub(crate) async fn run(session: &Session, name: Option<&str>) -> Result<(), Fai
     if let Some(name) = name.filter(|_| known.is_empty()) {
         return Err(Failure::Refused(format!("no voter knows a lease named {name:?}")));
     }
-    let (names, mut table) = (session.names(), Table::new(&["LEASE", "SLOT", "HOLDER", "TOKEN"]));
+    let names = session.names();
+    let mut table = Table::new(&["LEASE", "SLOT", "HOLDER", "TOKEN"]);
     for (lease, count) in &known {
         let grants = grants(session, &voters, lease).await?;
         for slot in 0..(*count).min(chinwag_leases::limits::SLOTS_MAX) {
@@ -82,7 +83,8 @@ async fn voters(session: &Session) -> Result<(Voters, BTreeSet<Vec<NodeId>>), Fa
 }
 
 fn print_voters(session: &Session, voters: &Voters) -> Result<(), Failure> {
-    let (names, mut table) = (session.names(), Table::new(&["VOTER", "NAME", "STATE", "DETAIL"]));
+    let names = session.names();
+    let mut table = Table::new(&["VOTER", "NAME", "STATE", "DETAIL"]);
     for (id, report) in voters {
         let (state, detail) = match report {
             Ok(Report { problem: None, .. }) => ("ready", None),

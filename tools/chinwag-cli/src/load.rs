@@ -78,7 +78,10 @@ fn a_second(count: u64, time: Duration) -> f64 {
 }
 
 fn load(before: &Counts, now: &Counts, time: Duration) -> Load {
-    let (mut inbound, mut outbound, mut failed, mut open) = (0, 0, 0, 0);
+    let mut inbound = 0;
+    let mut outbound = 0;
+    let mut failed = 0;
+    let mut open = 0;
     let mut latency: BTreeMap<u64, u64> = BTreeMap::new();
     for method in now.methods.iter().filter(|method| !QUIET.contains(&&*method.service)) {
         let named = |method: &MethodCounts| {

@@ -78,7 +78,8 @@ pub(crate) async fn list(session: &Session, states: &[State]) -> Result<(), Fail
     }
     table.print()?;
     for (state, gone) in by_state.iter().filter(|(_, gone)| gone.len() > shown_max) {
-        let (more, verb) = (gone.len() - shown_max, if *state == "dead" { "died" } else { state });
+        let more = gone.len() - shown_max;
+        let verb = if *state == "dead" { "died" } else { state };
         output::line(&format!("{more} more {verb} earlier: `--state {state}` lists them all"))?;
     }
     silent(&names, &live)
@@ -121,7 +122,8 @@ pub(crate) fn silent<R>(names: &Names, answers: &[Answered<R>]) -> Result<(), Fa
 }
 
 fn member_row(answered: &Answered<Details>, now_nanos: u64) -> [String; 10] {
-    let (member, details) = (&answered.member, answered.result.as_ref().ok());
+    let member = &answered.member;
+    let details = answered.result.as_ref().ok();
     let metadata = member.metadata.iter();
     let others = metadata.filter(|(key, _)| ![DATA_CENTER_KEY, NAME_KEY, KEY_ID_KEY].contains(key));
     let others: Vec<String> = others.map(|(key, value)| format!("{key}={value}")).collect();

@@ -90,7 +90,8 @@ impl Server {
         if request.method() != Method::GET {
             return text(StatusCode::METHOD_NOT_ALLOWED, "this page is only read\n");
         }
-        let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
+        let path = request.uri().path();
+        let query = request.uri().query().unwrap_or_default();
         match path {
             "/" => answer(StatusCode::OK, "text/html; charset=utf-8", PAGE),
             "/scene" => self.scene(query).await,
@@ -119,7 +120,8 @@ impl Server {
     /// Returns the events that members have recorded about `id`, the latest first.
     async fn why(&self, id: u64) -> Answer {
         let answers = self.session.ask_all(&ListEvents { about: Some(id) }).await;
-        let (seen, names) = (history(&self.session, id.into(), &answers), self.session.names());
+        let seen = history(&self.session, id.into(), &answers);
+        let names = self.session.names();
         let seen = seen.into_iter().rev().map(|(by, event)| {
             json!({
                 "at": moment(event.at_nanos),

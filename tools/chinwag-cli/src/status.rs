@@ -76,7 +76,9 @@ impl Verdict {
 
 /// Returns warnings of the parts that lose their majority when `depart` takes `member` out of them.
 pub(crate) fn losses(survey: &Survey, member: &Found, depart: fn(&mut Part, u64)) -> Vec<String> {
-    let (mut parts, id, silent) = (survey.parts(), member.id.get(), survey.silent());
+    let mut parts = survey.parts();
+    let id = member.id.get();
+    let silent = survey.silent();
     for part in &mut parts {
         // A silent voter may only be slow.
         let slow = &part.voters() & &silent;

@@ -149,7 +149,8 @@ async fn forget(
     pending: &Pending,
     replica: &Found,
 ) -> Result<(), Failure> {
-    let (id, names) = (replica.id.get(), session.names());
+    let id = replica.id.get();
+    let names = session.names();
     if reports.contains_key(&id) {
         return Err(Failure::Refused(format!(
             "replica {replica} is live: stop it before it is forgotten"
@@ -163,7 +164,8 @@ async fn forget(
     if !reports.keys().any(|member| may_know(NodeId::new(*member))) {
         return Err(Failure::Refused(format!("no replica knows the replica {replica}")));
     }
-    let (mut done, mut failures) = (Vec::new(), Vec::new());
+    let mut done = Vec::new();
+    let mut failures = Vec::new();
     let command = ForgetReplica { id };
     for answered in session.visit(may_know, |id| session.ask(id, &command)).await {
         match answered.result {

@@ -46,6 +46,7 @@ fn print_change(
         name => format!(" in {name}"),
     };
     let why = death.map_or_else(String::new, |death| names.name_observers(&format!(": {death}")));
-    let (title, addr) = (title_of(member), member.addr);
+    let title = title_of(member);
+    let addr = member.addr;
     output::line(&format!("{at}  {event:9}  node {title} at {addr}{place}{why}"))
 }

@@ -57,7 +57,9 @@ fn taken(polled: Poll<io::Result<usize>>) -> Option<usize> {
 
 #[test]
 fn nothing_is_tried_until_the_reactor_says_so() {
-    let (world, mut gate, task) = (World::default(), Gate::new(), Arc::new(Task::default()));
+    let world = World::default();
+    let mut gate = Gate::new();
+    let task = Arc::new(Task::default());
     for _ in 0..3 {
         assert_eq!(taken(world.poll(&mut gate, &task)), None);
     }
@@ -69,7 +71,8 @@ fn nothing_is_tried_until_the_reactor_says_so() {
 
 #[test]
 fn whoever_asked_last_is_woken() {
-    let (world, mut gate) = (World::default(), Gate::new());
+    let world = World::default();
+    let mut gate = Gate::new();
     let tasks = [Arc::new(Task::default()), Arc::new(Task::default())];
     for task in &tasks {
         assert_eq!(taken(world.poll(&mut gate, task)), None);
@@ -80,7 +83,9 @@ fn whoever_asked_last_is_woken() {
 
 #[test]
 fn after_all_was_taken_the_reactor_is_asked_first_and_what_it_noticed_before_is_no_news() {
-    let (world, mut gate, task) = (World::default(), Gate::new(), Arc::new(Task::default()));
+    let world = World::default();
+    let mut gate = Gate::new();
+    let task = Arc::new(Task::default());
     world.bytes.set(7);
     assert_eq!(taken(world.poll(&mut gate, &task)), Some(7));
     gate.drained();
@@ -93,7 +98,8 @@ fn after_all_was_taken_the_reactor_is_asked_first_and_what_it_noticed_before_is_
 
 #[test]
 fn what_comes_while_the_reactor_is_asked_is_not_missed() {
-    let (mut gate, task) = (Gate::new(), Arc::new(Task::default()));
+    let mut gate = Gate::new();
+    let task = Arc::new(Task::default());
     let tries = Cell::new(0);
     let attempt = || {
         tries.set(tries.get() + 1);

@@ -215,7 +215,8 @@ mod tests {
     #[test]
     fn both_ends_yield_although_they_never_have_to_wait() {
         let cx = &mut Context::from_waker(Waker::noop());
-        let (full, abandoned) = (Pipe::default(), Pipe::default());
+        let full = Pipe::default();
+        let abandoned = Pipe::default();
         abandoned.abandon();
         for turn in 1..=2 * (STREAK_MAX + 1) {
             let yields = turn % (STREAK_MAX + 1) == 0;
@@ -229,7 +230,8 @@ mod tests {
     #[test]
     fn what_nobody_will_take_is_given_back() {
         let mut wakers = Vec::new();
-        let (ended, abandoned) = (Pipe::default(), Pipe::default());
+        let ended = Pipe::default();
+        let abandoned = Pipe::default();
         assert!(ended.push(arrival(), &mut wakers).is_ok());
         ended.finish(&mut wakers);
         abandoned.abandon();

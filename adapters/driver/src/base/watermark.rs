@@ -62,7 +62,8 @@ impl Future for Reach<'_> {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let (this, waker) = (self.get_mut(), cx.waker().clone());
+        let this = self.get_mut();
+        let waker = cx.waker().clone();
         let _replaced = {
             let mut state = lock(&this.watermark.0);
             if state.reached >= this.target {
@@ -91,7 +92,8 @@ mod tests {
 
     #[test]
     fn a_step_ends_the_waits_that_it_reaches_and_a_dropped_one_leaves_nothing() {
-        let (watermark, cx) = (Watermark::default(), &mut Context::from_waker(Waker::noop()));
+        let watermark = Watermark::default();
+        let cx = &mut Context::from_waker(Waker::noop());
         let mut waits = [1, 2, 2, 3].map(|target| watermark.reach(target));
         assert_eq!(waits.each_mut().map(|wait| Pin::new(wait).poll(cx).is_ready()), [false; 4]);
         watermark.advance(2);

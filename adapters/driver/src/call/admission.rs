@@ -55,7 +55,8 @@ impl Target {
         is_held_back: fn(&Self) -> bool,
     ) -> Boxed<'_, Result<(), Status>> {
         Box::pin(async move {
-            let (life, runtime) = (&self.shared.node.life, &*self.shared.node.runtime);
+            let life = &self.shared.node.life;
+            let runtime = &*self.shared.node.runtime;
             let now = runtime.now().mono;
             let until =
                 self.deadline(now).into_iter().chain(life.leave.deadline()).min().unwrap_or(now);

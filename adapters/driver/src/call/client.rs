@@ -327,7 +327,8 @@ impl<S: Service> Client<S> {
     ) -> Result<StreamCall<M>, Status> {
         self.target.admit_stream().await?;
         let outbound = request.outbound::<S>(self.target.options.headers.clone())?;
-        let (fingerprint, attachments) = (stream_fingerprint::<M>(), attachments.to_vec().into());
+        let fingerprint = stream_fingerprint::<M>();
+        let attachments = attachments.to_vec().into();
         let opened = stream_call::open(
             &self.target,
             OutboundRequest { service, fingerprint, attachments, ..outbound },

@@ -180,7 +180,8 @@ impl<S: Service> FanOut<S> {
             target.end_all_at(Some(deadline));
         }
         let outbound = request.outbound::<S>(target.options.headers.clone())?;
-        let (open, is_detached) = (Vec::new(), Arc::default());
+        let open = Vec::new();
+        let is_detached = Arc::default();
         let mut calls = Calls { target, outbound, open, is_detached, method: PhantomData };
         self.members.iter().for_each(|&member| calls.add(member));
         Ok(calls)
@@ -211,7 +212,8 @@ impl<M: Method> Calls<M> {
     /// [`Calls::next`] is next awaited.
     pub fn add(&mut self, member: impl Into<NodeId>) {
         let member = member.into();
-        let (target, outbound) = (self.target.at(member), self.outbound.clone());
+        let target = self.target.at(member);
+        let outbound = self.outbound.clone();
         let is_detached = self.is_detached.clone();
         let mut waiting = move |call: &Call, _: &mut Context<'_>| {
             if is_detached.load(Ordering::Relaxed) {

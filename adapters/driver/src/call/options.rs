@@ -200,7 +200,8 @@ mod tests {
 
     #[test]
     fn a_call_ends_at_the_earliest_of_its_limits() {
-        let (secs, new) = (Duration::from_secs, CallOptions::new);
+        let secs = Duration::from_secs;
+        let new = CallOptions::new;
         let at = |seconds| Instant::ZERO + secs(seconds);
         for (options, end) in [
             (new(), Some(15)),

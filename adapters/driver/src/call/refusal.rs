@@ -67,7 +67,8 @@ impl Target {
             exceeds(request.len(), peer.message_len_max)
                 || request.attachments.len() > ATTACHMENTS_MAX
         });
-        let (len, len_max) = (request.len(), 0);
+        let len = request.len();
+        let len_max = 0;
         let error = match is_message {
             true => RequestError::TooLarge { len, len_max },
             false => RequestError::HeadersTooLarge { len, len_max },
@@ -89,15 +90,18 @@ impl Target {
         link: Option<&Link>,
         request: &OutboundRequest,
     ) -> Result<(), Status> {
-        let (own, peer) = (&self.shared.node.rpc, link.and_then(Link::peer));
+        let own = &self.shared.node.rpc;
+        let peer = link.and_then(Link::peer);
         let len_max = peer.map_or(own.message_len_max, |peer| peer.message_len_max);
         if exceeds(request.len(), len_max) || request.attachments.len() > ATTACHMENTS_MAX {
-            let (len, len_max) = (request.len(), len_max as usize);
+            let len = request.len();
+            let len_max = len_max as usize;
             return Err(self.refused(link, request, RequestError::TooLarge { len, len_max }));
         }
         let len_max = peer.map_or(own.headers_len_max, |peer| peer.headers_len_max);
         if exceeds(request.headers.encoded_len(), len_max) {
-            let (len, len_max) = (request.headers.encoded_len(), len_max as usize);
+            let len = request.headers.encoded_len();
+            let len_max = len_max as usize;
             return Err(self.refused(
                 link,
                 request,

@@ -65,7 +65,9 @@ impl<'a> Sending<'a> {
         if self.target.holds_back_calls() {
             return self.go_on_when_admitted(cx, source, waiting);
         }
-        let (target, request, node) = (self.target, source.request(), &*self.target.shared.node);
+        let target = self.target;
+        let request = source.request();
+        let node = &*self.target.shared.node;
         let (now, meter) = match self.known {
             Some(known) => known,
             None => (node.runtime.now(), &**target.meter(request)),

@@ -93,7 +93,8 @@ impl<'a> Source<'a> {
     /// Encodes the body again if `release` has dropped it.
     pub(super) fn restore(&mut self) -> Result<(), Status> {
         if let Self::Own { request, message, is_released: is_released @ true } = self {
-            (request.body, *is_released) = (message.encode_request()?, false);
+            request.body = message.encode_request()?;
+            *is_released = false;
         }
         Ok(())
     }

@@ -153,7 +153,8 @@ impl Target {
     /// Replaces the timeout and deadline with the fixed `deadline`, so that the attempts or fan-out
     /// calls of one operation share it, whenever each begins.
     pub(crate) fn end_all_at(&mut self, deadline: Option<Instant>) {
-        (self.options.timeout, self.options.deadline) = (Timeout::Never, deadline);
+        self.options.timeout = Timeout::Never;
+        self.options.deadline = deadline;
     }
 
     /// Returns the number of handlers that a call made now is nested in. The running handler counts
@@ -458,8 +459,8 @@ impl Target {
     ) -> Result<LocalHandler, Status> {
         let (endpoint, ReceivedRequest { caller, request, body }) =
             self.arrive_locally(now, request, deadline, shape)?;
-        let (meter, is_long) =
-            (endpoint.about().meter.clone(), endpoint.about().is_long(body.len()));
+        let meter = endpoint.about().meter.clone();
+        let is_long = endpoint.about().is_long(body.len());
         let future = begin::begin(&self.shared, endpoint, &caller, request, body, end);
         Ok(LocalHandler { future, meter, is_long })
     }
@@ -489,7 +490,8 @@ impl Target {
             shaped(shared.registry.find(MethodName { service, method, fingerprint })?, shape)?;
         endpoint.about().meter.received(request.len());
         let node = &shared.node;
-        let (epoch, addr) = (node.epoch(), node.addr());
+        let epoch = node.epoch();
+        let addr = node.addr();
         let caller = Caller { id: node.id, epoch, addr, is_guest: node.is_guest };
         let stamp = shared.node.clock.tick(now.wall);
         let headers = request.headers.clone();

@@ -197,7 +197,8 @@ fn calls_that_end_at_once_yield_now_and_then() {
     let start = Node::builder(1, ([127, 0, 0, 1], 1).into()).start_on(runtime.clone());
     let node = runtime.block_on(start).expect("it starts");
     node.add_service(Water).expect("added");
-    let ([own, absent], dive) = ([1, 2].map(|id| node.client::<Water>(id)), Dive { times: 0 });
+    let [own, absent] = [1, 2].map(|id| node.client::<Water>(id));
+    let dive = Dive { times: 0 };
     for kind in 0..4 {
         let calls = std::pin::pin!(async {
             for _ in 0..=crate::base::limits::STREAK_MAX {

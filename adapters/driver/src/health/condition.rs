@@ -218,10 +218,12 @@ impl Conditions {
     /// Adds a condition in the state `Waiting`. It replaces any earlier condition of this name.
     pub(crate) fn add(self: &Arc<Self>, name: String) -> Condition {
         let key = Arc::<str>::from(&*name);
-        let (state, reason) = (ConditionState::Waiting, "it is starting".to_owned());
+        let state = ConditionState::Waiting;
+        let reason = "it is starting".to_owned();
         let mut table = lock(&self.table);
         table.added += 1;
-        let (number, status) = (table.added, ConditionStatus { name, state, reason });
+        let number = table.added;
+        let status = ConditionStatus { name, state, reason };
         let now = table.runtime.now().mono;
         let mut outage = table.entries.remove(&key).map_or(Outage::new(now), |it| it.outage);
         outage.handle_state(now, false);

@@ -34,7 +34,8 @@ pub(crate) struct LeaveState {
 
 impl Leave {
     pub(crate) fn new(config: &rpc::Config) -> Self {
-        let (drain, guards) = (Drain::new(config), GuardTable::default());
+        let drain = Drain::new(config);
+        let guards = GuardTable::default();
         Self {
             phase: AtomicU8::new(drain.phase() as u8),
             state: Mutex::new(LeaveState { drain, guards, report: None }),
@@ -175,7 +176,8 @@ impl GuardTable {
     }
 
     pub(crate) fn summary(&self) -> Guards {
-        let (has, mut guards) = (|kind| self.latest(kind).is_some(), Guards::default());
+        let has = |kind| self.latest(kind).is_some();
+        let mut guards = Guards::default();
         guards.before_announcement = has(GuardKind::Leave) || has(GuardKind::Work);
         guards.with_handlers = has(GuardKind::Work) || has(GuardKind::OfHandler);
         guards.after_handlers = has(GuardKind::AfterHandlers);

@@ -119,7 +119,8 @@ mod tests {
 
     #[test]
     fn s5_6_6_a_loss_is_reported_once_to_each_client_that_was_made_before_it() {
-        let (losses, peer) = (Losses::default(), NodeId::new(2));
+        let losses = Losses::default();
+        let peer = NodeId::new(2);
         let clients = [losses.since_now(), losses.since_now()];
         losses.add(peer, SHARED, Lost::new(3, Loss::Gone));
         assert_eq!(losses.report(NodeId::new(3), SHARED, &losses.since_now()), Ok(()));

@@ -71,7 +71,8 @@ struct Watches {
 impl SharedView {
     /// Starts with `snapshot`. `seed` determines which members are selected first.
     pub(crate) fn new(snapshot: Snapshot, seed: u64) -> Self {
-        let (version, local) = (snapshot.version(), snapshot.local());
+        let version = snapshot.version();
+        let local = snapshot.local();
         let topology = Topology::new(version, local.id, local.data_center(), snapshot.members());
         let is_guest = !local.state.is_live();
         let topology = if is_guest { topology.without_local() } else { topology };
@@ -108,10 +109,12 @@ impl SharedView {
             return topology;
         }
         let _writer = lock(&self.topology_writer);
-        let (topology, snapshot) = (self.topology.load(), self.current.load());
+        let topology = self.topology.load();
+        let snapshot = self.current.load();
         if topology.version() != snapshot.version() {
             let local = snapshot.local();
-            let (version, dc) = (snapshot.version(), local.data_center());
+            let version = snapshot.version();
+            let dc = local.data_center();
             let next = topology.next(version, local.id, dc, snapshot.members());
             self.topology.store(Arc::new(next));
         }
@@ -155,7 +158,8 @@ impl SharedView {
         } else {
             watches.queues.insert(key, queue.clone());
         }
-        let (watches, ends) = (self.watches.clone(), self.ends.clone());
+        let watches = self.watches.clone();
+        let ends = self.ends.clone();
         Watch { queue, members: self.members(), key, watches, ends }
     }
 
@@ -355,7 +359,9 @@ mod tests {
     use super::*;
 
     fn numbered(number: u64) -> Event {
-        let (from, stamp, payload) = (number.into(), Timestamp::default(), bytes::Bytes::new());
+        let from = number.into();
+        let stamp = Timestamp::default();
+        let payload = bytes::Bytes::new();
         Event::Broadcast { from, number: 1, stamp, payload }
     }
 

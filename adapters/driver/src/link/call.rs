@@ -147,7 +147,8 @@ impl Call {
 
     /// Cancels the call if it is still open, and frees its entry and any unread answer.
     fn abandon(&mut self) {
-        let (now, mut wakers) = (self.link.runtime.now(), Vec::new());
+        let now = self.link.runtime.now();
+        let mut wakers = Vec::new();
         let found = self.with_state(|state, _, entry| {
             let mut released = state.calls.release(entry);
             if let Some(call) = released.call {

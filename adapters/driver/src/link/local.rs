@@ -80,7 +80,8 @@ impl LocalCall {
         begun: Instant,
     ) {
         let alarm = Alarm::new(&*self.node.runtime);
-        let (call, answer) = (self.clone(), Some(answer));
+        let call = self.clone();
+        let answer = Some(answer);
         let task = LocalTask { call, answer, meter, deadline, begun, alarm };
         OwnedTask::spawn(&self.node, Box::pin(task));
     }

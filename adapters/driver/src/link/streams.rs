@@ -56,7 +56,8 @@ impl RemoteEnd {
         body: &Bytes,
         attachments: &[Bytes],
     ) -> Poll<Result<(), Status>> {
-        let (waker, now) = (cx.waker().clone(), self.link.runtime.now());
+        let waker = cx.waker().clone();
+        let now = self.link.runtime.now();
         let mut waker = Some(waker);
         let (sent, link) = self.with_state(|state, stream| {
             let sent = state.machine.send(now, stream, sent_as(body), attachments);
@@ -111,7 +112,8 @@ impl RemoteEnd {
 
     /// Cancels the call if it is outbound and still open. Its future gets `Cancelled`.
     pub(crate) fn cancel(&self) {
-        let (now, mut wakers) = (self.link.runtime.now(), Vec::new());
+        let now = self.link.runtime.now();
+        let mut wakers = Vec::new();
         let ((), link) = self.with_state(|state, stream| {
             let status = Status::new(Code::Cancelled, "the caller's stream was dropped unfinished");
             state.cancel_stream(now, stream, status, &mut wakers);

@@ -191,7 +191,9 @@ impl Links {
                     let (Some(serve), Some(to)) = (self.serve.upgrade(), link.target) else {
                         return;
                     };
-                    let (key, addr, id) = (link.key, to.addr, to.id);
+                    let key = link.key;
+                    let addr = to.addr;
+                    let id = to.id;
                     tracing::debug!(target: "chinwag::link", link = key, %addr, ?id, "dialling");
                     (self.spawn)(self, serve, link, *receiver, Origin::Dial(not_before));
                 }
@@ -261,7 +263,8 @@ impl Links {
         may_dial: bool,
     ) -> Option<Arc<Link>> {
         let peer = link.destination()?.id.or(link.peer().map(|peer| peer.id))?;
-        let (life, is_answered) = (&self.node.life, link.state.lock().is_answered);
+        let life = &self.node.life;
+        let is_answered = link.state.lock().is_answered;
         let to = self.table(|table| {
             if is_answered {
                 table.handle_answered(link.id());
@@ -373,7 +376,9 @@ impl Links {
     /// Removes the closed `link` from the table, counts a failed dial if it was one, and wakes the
     /// calls that wait for a dial.
     pub(super) fn remove(self: &Arc<Self>, link: &Link, now: Now) {
-        let (id, trouble, is_answered) = (link.id(), link.trouble(), link.state.lock().is_answered);
+        let id = link.id();
+        let trouble = link.trouble();
+        let is_answered = link.state.lock().is_answered;
         let has_failed = self.change(|locked| {
             locked.links.remove(&id);
             if is_answered {

@@ -182,7 +182,8 @@ impl Pair {
 
     /// Opens a stream to the second side. Returns the call, the caller's end and the handler's.
     fn open(&self, link: &Arc<Link>) -> (Call, RemoteEnd, RemoteEnd) {
-        let (port, request) = (Arc::<Port>::default(), request(b"", Shape::BIDIRECTIONAL));
+        let port = Arc::<Port>::default();
+        let request = request(b"", Shape::BIDIRECTIONAL);
         let begun = link.begin(
             self.runtime.now(),
             |it| it.request(self.runtime.now(), request),
@@ -406,7 +407,9 @@ fn what_users_gave_is_dropped_where_the_link_is_not_locked() {
 #[test]
 fn a_leave_waits_for_a_message_that_arrives_together_with_the_go_away() {
     let pair = Pair::default();
-    let (link, leaver, now) = (pair.connect(), &pair.sides[1], pair.runtime.now());
+    let link = pair.connect();
+    let leaver = &pair.sides[1];
+    let now = pair.runtime.now();
     leaver.links.node.life.leave.skip_to_announcement();
     leaver.links.drain(now);
     one_way(&link, now);
@@ -488,7 +491,8 @@ fn a_dial_that_reaches_another_member_has_failed_and_backs_off() {
     // Node 2 has taken over node 7's address.
     let to = Destination::new(addr(2), Some(NodeId::new(7)));
     let find = || pair.sides[0].links.find_or_dial(pair.runtime.now(), to).expect("a link");
-    let (link, mut dials) = (find(), 0);
+    let link = find();
+    let mut dials = 0;
     let call = pair.begin(&link, b"echo").expect("it waits");
     for _ in 0..100 {
         find();
@@ -528,7 +532,8 @@ fn a_dial_that_reaches_the_node_itself_has_failed() {
 #[test]
 fn a_dial_that_is_led_back_takes_no_calls() {
     let pair = Pair::default();
-    let (links, now) = (&pair.sides[0].links, pair.runtime.now());
+    let links = &pair.sides[0].links;
+    let now = pair.runtime.now();
     let to = Destination::new(addr(2), Some(NodeId::new(2)));
     let link = links.find_or_dial(now, to).expect("a link");
     let call = pair.begin(&link, b"echo").expect("it waits");
@@ -548,7 +553,8 @@ fn a_dial_that_is_led_back_takes_no_calls() {
 fn what_waits_for_one_run_does_not_go_to_another() {
     for is_one_way in [true, false] {
         let pair = Pair::default();
-        let (links, now) = (&pair.sides[0].links, pair.runtime.now());
+        let links = &pair.sides[0].links;
+        let now = pair.runtime.now();
         let epoch = pair.sides[1].links.node.epoch().get();
         hold(links, &Member::new(NodeId::new(2), Epoch::new(epoch + 1), addr(2)));
         let to = Destination::new(addr(2), Some(NodeId::new(2)));
@@ -604,8 +610,10 @@ fn a_task_of_the_node_is_registered_until_it_ends() {
 #[test]
 fn calls_do_not_wait_for_a_dial_to_another_address() {
     let pair = Pair::default();
-    let (links, now) = (&pair.sides[0].links, pair.runtime.now());
-    let (id, epoch) = (NodeId::new(2), pair.sides[1].links.node.epoch());
+    let links = &pair.sides[0].links;
+    let now = pair.runtime.now();
+    let id = NodeId::new(2);
+    let epoch = pair.sides[1].links.node.epoch();
     hold(links, &Member::new(id, epoch, addr(2)));
     let find = |at| links.find_or_dial(now, Destination::new(addr(at), Some(id)));
     let elsewhere = find(7).expect("a link");

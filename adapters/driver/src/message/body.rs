@@ -6,7 +6,8 @@
 //! ```
 //! use chinwag::body;
 //!
-//! let (sent_as, bytes) = (body::fingerprint::<String>(), body::encode(&"hello".to_owned())?);
+//! let sent_as = body::fingerprint::<String>();
+//! let bytes = body::encode(&"hello".to_owned())?;
 //! assert_ne!(sent_as, body::fingerprint::<Vec<u8>>());
 //! assert_eq!(*body::decode::<String>(bytes)?, *"hello");
 //! # Ok::<(), Box<dyn std::error::Error>>(())

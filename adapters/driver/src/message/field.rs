@@ -55,7 +55,9 @@ impl<T> Same<true> for T {
 /// discriminant, if any. If all discriminants fit in a byte, they are the tags. Otherwise the
 /// variants are numbered from 0 in the order of their discriminants.
 pub const fn tags<const N: usize>(written: [Option<i128>; N]) -> [u8; N] {
-    let (mut values, mut all_fit, mut at) = ([0; N], true, 0);
+    let mut values = [0; N];
+    let mut all_fit = true;
+    let mut at = 0;
     while at < N {
         values[at] = match written[at] {
             Some(value) => value,
@@ -65,9 +67,11 @@ pub const fn tags<const N: usize>(written: [Option<i128>; N]) -> [u8; N] {
         all_fit &= 0 <= values[at] && values[at] <= u8::MAX as i128;
         at += 1;
     }
-    let (mut tags, mut at) = ([0; N], 0);
+    let mut tags = [0; N];
+    let mut at = 0;
     while at < N {
-        let (mut rank, mut other) = (0, 0);
+        let mut rank = 0;
+        let mut other = 0;
         while other < N {
             rank += (values[other] < values[at]) as u8;
             other += 1;

@@ -11,7 +11,8 @@ pub(crate) fn check(call: MethodName<'_>, own: Fingerprint, is_strict: bool) -> 
         return Ok(());
     }
     let mut parts: Vec<CallPart> = own.layouts().differing(theirs.layouts()).collect();
-    let (theirs_raw, own_raw) = (theirs.get(), own.get());
+    let theirs_raw = theirs.get();
+    let own_raw = own.get();
     if parts.is_empty() {
         // The upper half of a fingerprint stands for the request, the lower half for the reply.
         parts.extend((theirs_raw >> 32 != own_raw >> 32).then_some(CallPart::Request));

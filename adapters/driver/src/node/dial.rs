@@ -20,7 +20,8 @@ pub(super) fn spawn(node: &Arc<NodeState>, addr: SocketAddr, now: Instant) {
     // No TLS, even on an encrypted node: a host refuses a connection before any handshake.
     let connecting = node.runtime.connect(addr);
     let mut alarm = Alarm::new(&*node.runtime);
-    let (ends, owner) = (now + DIAL_TIMEOUT, node.clone());
+    let ends = now + DIAL_TIMEOUT;
+    let owner = node.clone();
     let dial = async move {
         let dialed = match alarm.race(ends, connecting).await {
             Some(Ok(_)) => Dialed::Connected,

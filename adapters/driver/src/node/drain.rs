@@ -21,7 +21,8 @@ const LOGGED_NAMES_MAX: usize = 16;
 /// Begins a leave by calling `cause` on the `Drain` state machine. If the node was not leaving yet,
 /// also spawns the task that drives the leave.
 pub(super) fn begin(shared: &Arc<Shared>, cause: fn(&mut Drain, Instant)) {
-    let (life, now) = (&shared.node.life, shared.node.runtime.now().mono);
+    let life = &shared.node.life;
+    let now = shared.node.runtime.now().mono;
     if life.is_closed() {
         return;
     }
@@ -72,7 +73,9 @@ async fn reach(shared: &Shared, goal: Phase) {
 fn advance(shared: &Shared, goal: Phase) -> Option<Instant> {
     let Shared { node, links, .. } = shared;
     while !node.life.has_reached_or_ended(goal) {
-        let (now, mut work, mut idle_at) = (node.runtime.now(), open_work(shared), None);
+        let now = node.runtime.now();
+        let mut work = open_work(shared);
+        let mut idle_at = None;
         if node.life.leave.has_reached(Phase::Closing) && !work.has_calls {
             links.drain(now);
             idle_at = links.cancel_idle_subscriptions(now);
@@ -182,6 +185,7 @@ fn warn_of_guards(shared: &Shared, kinds: &[GuardKind], warning: &str) {
     if held.len() > LOGGED_NAMES_MAX {
         names.push(format!("and {} more", held.len() - LOGGED_NAMES_MAX));
     }
-    let (local, names) = (shared.node.id, names.join(", "));
+    let local = shared.node.id;
+    let names = names.join(", ");
     tracing::warn!(target: "chinwag::node", %local, "{warning}: {names}");
 }

@@ -373,7 +373,8 @@ impl Node {
         let security = shared.node.security.as_deref();
         let key_in_use = security.map(|security| security.key_in_use());
         let view = ViewStats::new(&shared.view.members(), awareness, key_in_use);
-        let (health, mut methods) = (self.health(), Vec::new());
+        let health = self.health();
+        let mut methods = Vec::new();
         shared.meters.read(Role::Outbound, &mut methods);
         shared.registry.read(&mut methods);
         let counters = &shared.links.counters;

@@ -84,7 +84,8 @@ impl Node {
     /// leave waits for still gets a guard, which it can pass to a task that outlives it. That
     /// task can use other members, but cannot count on sending one-way messages to its own node.
     pub fn work_guard(&self, name: impl Into<String>) -> Result<WorkGuard, LeaveGuardError> {
-        let (shared, name) = (self.shared(), name.into());
+        let shared = self.shared();
+        let name = name.into();
         let life = &shared.node.life;
         // During a leave, a handler gets a guard only if the leave still waits for handlers or
         // peers. The leave does not wait for the node's calls to itself, which may never stop.

@@ -21,14 +21,17 @@ const FOLLOW_AFTER: Duration = Duration::from_millis(100);
 /// Keeps a leaving node's view current by streaming the member list from another member. Switches
 /// members whenever the stream ends, and never returns.
 pub(super) async fn keep_current(shared: &Arc<Shared>) {
-    let (life, runtime) = (&shared.node.life, &*shared.node.runtime);
+    let life = &shared.node.life;
+    let runtime = &*shared.node.runtime;
     if shared.membership(|it| it.is_evicted() || it.is_cut_off()) == Some(true) {
         life.set_view_stale(true);
         return std::future::pending().await;
     }
-    let (mut alarm, mut pause) = (Alarm::new(runtime), FOLLOW_AFTER);
+    let mut alarm = Alarm::new(runtime);
+    let mut pause = FOLLOW_AFTER;
     alarm.sleep(runtime.now().mono + pause).await;
-    let (mut view, mut rng) = (LeaverView::new(&shared.view.members()), Rng::new(runtime.seed()));
+    let mut view = LeaverView::new(&shared.view.members());
+    let mut rng = Rng::new(runtime.seed());
     loop {
         let mut has_followed = false;
         for member in candidates(shared, &mut rng) {
@@ -45,7 +48,8 @@ pub(super) async fn keep_current(shared: &Arc<Shared>) {
 
 /// Returns a few members, starting at a random one. Omits those whose dials have just failed.
 fn candidates(shared: &Shared, rng: &mut Rng) -> Vec<NodeId> {
-    let (view, now) = (shared.view.members(), shared.node.runtime.now());
+    let view = shared.view.members();
+    let now = shared.node.runtime.now();
     let all = view.members().iter().map(|it| (it.id, Destination::new(it.addr, Some(it.id))));
     let mut members: Vec<_> =
         all.filter(|(_, to)| !shared.links.is_backing_off(now, *to)).map(|(id, _)| id).collect();

@@ -49,9 +49,11 @@ impl MemberFile {
     /// rejoin.
     pub(super) fn keep(self, node: &Node) {
         lock(&node.shared().node.seeds).member_file = Some(self.name());
-        let (mut watch, weak) = (node.watch(), node.downgrade());
+        let mut watch = node.watch();
+        let weak = node.downgrade();
         node.spawn(async move {
-            let (mut written, mut warned) = (Vec::new(), Warned::default());
+            let mut written = Vec::new();
+            let mut warned = Warned::default();
             while watch.next().await.is_some() {
                 let Some(pause) = weak.upgrade().map(|node| node.sleep(WRITE_AFTER)) else {
                     return;
@@ -65,7 +67,8 @@ impl MemberFile {
                 if addrs.is_empty() || addrs == written {
                     continue;
                 }
-                let (path, text) = (self.0.clone(), text_of(&addrs));
+                let path = self.0.clone();
+                let text = text_of(&addrs);
                 match unblock(move || replace(&path, &text)).await {
                     Ok(()) => written = addrs,
                     Err(error) => {

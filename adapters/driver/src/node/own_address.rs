@@ -57,9 +57,12 @@ struct Routes {
 
 async fn routes(runtime: &dyn Runtime, listen: SocketAddr, seeds: &SeedList) -> Routes {
     let lookups = seeds.iter().map(|seed| Box::pin(sources_of(runtime, listen, seed)));
-    let (mut waiting, mut open) = (lookups.fuse(), Vec::new());
-    let (mut alarm, mut deadline) = (Alarm::new(runtime), runtime.now().mono + LOOKUP_TIMEOUT);
-    let (mut sources, mut routed) = (BTreeSet::new(), 0);
+    let mut waiting = lookups.fuse();
+    let mut open = Vec::new();
+    let mut alarm = Alarm::new(runtime);
+    let mut deadline = runtime.now().mono + LOOKUP_TIMEOUT;
+    let mut sources = BTreeSet::new();
+    let mut routed = 0;
     poll_fn(|cx| {
         loop {
             open.extend(waiting.by_ref().take(LOOKUPS_MAX - open.len()));

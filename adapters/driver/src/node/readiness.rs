@@ -86,7 +86,8 @@ impl Node {
         let shared = self.shared();
         shared.node.life.quick_results.extend().await;
         let deadline = self.now().mono + timeout;
-        let (mut alarm, mut watch) = (Alarm::new(&*shared.node.runtime), shared.view.watch());
+        let mut alarm = Alarm::new(&*shared.node.runtime);
+        let mut watch = shared.view.watch();
         let mut registration = shared.conditions.waiters.registration();
         poll_fn(|cx| {
             loop {

@@ -23,7 +23,8 @@ impl Node {
             return;
         }
         let every = every.max(INTERVAL_MIN);
-        let (node, mut facade) = (self.downgrade(), Facade::new(self.id()));
+        let node = self.downgrade();
+        let mut facade = Facade::new(self.id());
         facade.record(&self.stats());
         self.spawn(async move {
             while let Some(sleep) = node.upgrade().map(|node| node.sleep(every)) {

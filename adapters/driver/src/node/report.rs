@@ -106,7 +106,9 @@ pub(super) fn report(local: NodeId, cluster: &str, event: &Event) {
 
 /// Logs an event that changed one member. `member` is its record after the change.
 fn report_member(local: NodeId, event: &Event, member: &Member) {
-    let (id, epoch, addr) = (member.id, member.epoch, member.addr);
+    let id = member.id;
+    let epoch = member.epoch;
+    let addr = member.addr;
     let name = Some(member.name()).filter(|name| !name.is_empty());
     match event {
         Event::Joined(_) => {

@@ -276,7 +276,8 @@ impl Drop for Pending {
 
 fn spawn_lookup(node: &Arc<NodeState>, number: u64, name: &str, source: &Source, now: Instant) {
     let pending = Pending { node: node.clone(), number, answer: None };
-    let (name, source) = (name.to_owned(), source.clone());
+    let name = name.to_owned();
+    let source = source.clone();
     let mut alarm = Alarm::new(&*node.runtime);
     let ends = now + LOOKUP_TIMEOUT;
     OwnedTask::spawn(

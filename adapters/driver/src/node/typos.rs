@@ -48,7 +48,8 @@ mod tests {
     use crate::base::logged::logged;
 
     fn warnings(cluster: &str, seconds: u64) -> Vec<String> {
-        let (cluster, time) = (cluster.into(), Duration::from_secs(seconds));
+        let cluster = cluster.into();
+        let time = Duration::from_secs(seconds);
         let membership = membership::Config { cluster, pause_forgiven: time, ..Default::default() };
         let rpc = rpc::Config { drain_timeout: time, ..Default::default() };
         logged(|| warn_of(&membership, &rpc))

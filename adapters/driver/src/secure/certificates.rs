@@ -78,7 +78,9 @@ impl Certificates {
         key: impl Into<PathBuf>,
         roots: impl Into<PathBuf>,
     ) -> Self {
-        let (chain, key, roots) = (chain.into(), key.into(), roots.into());
+        let chain = chain.into();
+        let key = key.into();
+        let roots = roots.into();
         let domain = domain.into();
         Self {
             chain,
@@ -156,7 +158,9 @@ impl Certificates {
         let certified = Arc::new(self.with_key(chain, &roots, provider)?);
         let own = validity(&certified.cert, now_of(&**time).as_secs());
         let own = own.ok_or_else(|| malformed(&self.chain, "its dates cannot be read"))?;
-        let (prefix, provider, time) = (self.prefix(cluster), provider.clone(), time.clone());
+        let prefix = self.prefix(cluster);
+        let provider = provider.clone();
+        let time = time.clone();
         let checks = Arc::new(Checks { roots, lists, own, prefix, provider, time });
         Ok(Credentials { certified, checks, files })
     }
@@ -198,7 +202,8 @@ impl Certificates {
         Credentials { certified, checks, .. }: &Credentials,
         id: NodeId,
     ) -> Result<(), CertificateFault> {
-        let (own, now) = (&certified.cert[0], checks.now());
+        let own = &certified.cert[0];
+        let now = checks.now();
         if checks.node_of(own) != Some(id) {
             let prefix = &checks.prefix;
             return Err(CertificateFault::OtherName(match self.takes_any_id {

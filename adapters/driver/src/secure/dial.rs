@@ -85,9 +85,11 @@ impl Security {
         id: Option<NodeId>,
     ) -> BoxFuture<io::Result<Box<dyn Stream>>> {
         let bases = self.bases(id);
-        let (security, mut connecting) = (self.clone(), self.runtime.connect(addr));
+        let security = self.clone();
+        let mut connecting = self.runtime.connect(addr);
         Box::pin(async move {
-            let (mut basis, mut others) = (bases[0], &bases[1..]);
+            let mut basis = bases[0];
+            let mut others = &bases[1..];
             loop {
                 let stream = connecting.await?;
                 if basis == Basis::Plain {
@@ -103,7 +105,8 @@ impl Security {
                 };
                 let is_wanted = |other: &Basis| tls.session.wanted() == Some(*other);
                 let Some(at) = others.iter().position(is_wanted) else { return Err(error) };
-                (basis, others) = (others[at], &others[at + 1..]);
+                basis = others[at];
+                others = &others[at + 1..];
                 connecting = security.runtime.connect(addr);
             }
         })
@@ -139,8 +142,10 @@ impl Security {
     /// Wraps an accepted stream in server-side TLS. During a transition, the peer's first bytes
     /// decide which credentials are used, or whether the stream stays plaintext.
     pub(crate) fn accept(&self, stream: Box<dyn Stream>) -> Box<dyn Stream> {
-        let (set_up, refusals) = (self.set_up.load_full(), self.refusals.clone());
-        let (takes_plain, takes_secret) = (self.is_transitional(), set_up.of_secret.is_some());
+        let set_up = self.set_up.load_full();
+        let refusals = self.refusals.clone();
+        let takes_plain = self.is_transitional();
+        let takes_secret = set_up.of_secret.is_some();
         let over_tls = move |basis, stream| {
             Box::new(TlsStream::new(stream, set_up.of(basis).accept(), refusals)) as Box<dyn Stream>
         };

@@ -154,7 +154,8 @@ fn remember(known: &mut Vec<KeyId>, ids: impl IntoIterator<Item = KeyId>) {
 }
 
 fn parse(path: &Path, text: &str) -> Result<(Vec<Secret>, Vec<KeyId>), SecretError> {
-    let (mut secrets, mut known) = (Vec::new(), Vec::new());
+    let mut secrets = Vec::new();
+    let mut known = Vec::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if line.is_empty() || line.starts_with('#') {
             continue;

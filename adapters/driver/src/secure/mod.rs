@@ -14,7 +14,9 @@
 //!
 //! /// Stands for the network, in one direction. Returns what `to` has decrypted.
 //! fn carry(from: &mut Session, to: &mut Session) -> std::io::Result<Vec<u8>> {
-//!     let (mut wire, mut plain, mut buf) = (Vec::new(), Vec::new(), [0; 4_096]);
+//!     let mut wire = Vec::new();
+//!     let mut plain = Vec::new();
+//!     let mut buf = [0; 4_096];
 //!     from.write_tls(&mut wire)?;
 //!     let mut left = &wire[..];
 //!     loop {
@@ -29,7 +31,8 @@
 //! }
 //!
 //! let tls = Tls::new("demo", &Secret::generate()?, &[]);
-//! let (mut dialer, mut acceptor) = (tls.dial()?, tls.accept());
+//! let mut dialer = tls.dial()?;
+//! let mut acceptor = tls.accept();
 //! let message = b"hello".repeat(20_000);
 //! dialer.write(&[IoSlice::new(&message)])?;
 //! // The handshake takes one round trip.

@@ -63,8 +63,10 @@ mod tests {
 
     /// Reads all of `sent` in pieces of `piece_len`, and returns how often the socket was read.
     fn drain(ahead: &mut ReadAhead, sent: &[u8], piece_len: usize) -> usize {
-        let (mut socket, mut reads) = (sent, 0);
-        let (mut out, mut came) = (vec![0; piece_len], Vec::new());
+        let mut socket = sent;
+        let mut reads = 0;
+        let mut out = vec![0; piece_len];
+        let mut came = Vec::new();
         while let Ok(len) = ahead.read(&mut out, |buffer| {
             if socket.is_empty() {
                 return Err(io::ErrorKind::WouldBlock.into());
@@ -98,7 +100,9 @@ mod tests {
 
     #[test]
     fn unread_bytes_survive_the_reads_of_another_connection() {
-        let (mut one, mut other, mut out) = (ReadAhead::default(), ReadAhead::default(), [0]);
+        let mut one = ReadAhead::default();
+        let mut other = ReadAhead::default();
+        let mut out = [0];
         one.read(&mut out, |buffer| [1, 2].as_slice().read(buffer)).expect("it has bytes");
         drain(&mut other, &[9; 100], 7);
         one.read(&mut out, |_| unreachable!("a byte is unread")).expect("it has a byte");

@@ -54,7 +54,8 @@ fn started(
 fn s2_6_the_vector_is_what_it_was() {
     let wall = WallTime::from_nanos(1_800_000_000_000_000_000);
     let now = Now { mono: Instant::ZERO, wall };
-    let (id, secret) = (NodeId::new(1), [7; 32]);
+    let id = NodeId::new(1);
+    let secret = [7; 32];
     let mut seal = Seal::new(Ring, "demo", id, &secret, Timestamp::at(wall));
     seal.handle_random(now, Epoch::new(0), &[0; 32]);
     let mut payload = vec![1];
@@ -92,7 +93,8 @@ struct End {
 const ROOM: usize = 1_000;
 
 fn pipe() -> (End, End) {
-    let (there, back) = (Arc::<Mutex<Direction>>::default(), Arc::<Mutex<Direction>>::default());
+    let there = Arc::<Mutex<Direction>>::default();
+    let back = Arc::<Mutex<Direction>>::default();
     let near = End { from: back.clone(), to: there.clone(), piece: 7 };
     (near, End { from: there, to: back, piece: 3 })
 }
@@ -155,8 +157,12 @@ fn connect(dialer: &Security, acceptor: &Security) -> Ends {
 /// Sends `data` from the first end to the second. Returns the received bytes, or both ends' errors.
 fn send(ends: &mut Ends, data: &[u8]) -> Result<Vec<u8>, (Option<String>, Option<String>)> {
     let cx = &mut Context::from_waker(Waker::noop());
-    let (mut sent, mut is_closed, mut came) = (0, false, Vec::new());
-    let (mut near, mut far, mut buf) = (None, None, [0; 4_096]);
+    let mut sent = 0;
+    let mut is_closed = false;
+    let mut came = Vec::new();
+    let mut near = None;
+    let mut far = None;
+    let mut buf = [0; 4_096];
     for _ in 0..200_000 {
         if near.is_none() && !is_closed {
             let polled = match sent < data.len() {
@@ -195,7 +201,8 @@ fn send(ends: &mut Ends, data: &[u8]) -> Result<Vec<u8>, (Option<String>, Option
 
 #[test]
 fn s5_13_1_bytes_arrive_whole_through_a_narrow_pipe() {
-    let (one, two) = (security(1), security(1));
+    let one = security(1);
+    let two = security(1);
     for len in [1, 1_000, 16_384, 16_385, 300_000] {
         let data: Vec<u8> = (0..251).cycle().take(len).collect();
         assert_eq!(send(&mut connect(&one, &two), &data).as_deref(), Ok(&data[..]), "{len} bytes");
@@ -245,11 +252,13 @@ fn s5_13_3_a_peer_that_does_not_encrypt_is_named() {
 
 #[test]
 fn s5_13_4_an_end_without_notice_is_an_error() {
-    let (one, two) = (security(1), security(1));
+    let one = security(1);
+    let two = security(1);
     let (near, mut far) = connect(&one, &two);
     let cx = &mut Context::from_waker(Waker::noop());
     let mut near = Some(near);
-    let (mut came, mut buf) = (0, [0; 64]);
+    let mut came = 0;
+    let mut buf = [0; 64];
     let end = loop {
         if let Some(stream) = &mut near {
             let written = stream.poll_write_vectored(cx, &[IoSlice::new(b"half of a frame")]);
@@ -273,7 +282,8 @@ fn s5_13_4_an_end_without_notice_is_an_error() {
 /// Corrupts one byte per exchange, at every seventh offset. Each corrupted exchange must fail.
 #[test]
 fn s5_13_a_flipped_bit_gives_no_bytes() {
-    let (one, two) = (security(1), security(1));
+    let one = security(1);
+    let two = security(1);
     let mut flipped = 0;
     for at in (0..2_000).step_by(7) {
         let (near, far) = pipe();
@@ -300,7 +310,8 @@ fn s5_13_2_keys_change_in_any_order() {
     // Stage 0 installs the new key, stage 1 uses it, and stage 2 removes the old key.
     let stage = |stage: u8| {
         let security = security(1);
-        let (old, id) = (security.key_in_use(), security.install(&new).expect("installed"));
+        let old = security.key_in_use();
+        let id = security.install(&new).expect("installed");
         if stage >= 1 {
             security.use_key(id).expect("installed");
         }

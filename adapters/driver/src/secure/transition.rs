@@ -104,7 +104,8 @@ impl Opening {
         takes_secret: bool,
         open: Open,
     ) -> Self {
-        let (seen, hello) = (Vec::new(), Acceptor::default());
+        let seen = Vec::new();
+        let hello = Acceptor::default();
         let undecided = Undecided { inner, seen, hello, takes_plain, takes_secret, open };
         Self(State::Undecided(Some(Box::new(undecided))))
     }
@@ -194,7 +195,8 @@ impl Stream for Again {
         buf[..len].copy_from_slice(&left[..len]);
         self.given += len;
         if self.given == self.seen.len() {
-            (self.seen, self.given) = (Vec::new(), 0);
+            self.seen = Vec::new();
+            self.given = 0;
         }
         Poll::Ready(Ok(len))
     }

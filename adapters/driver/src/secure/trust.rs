@@ -63,8 +63,8 @@ impl Security {
             let tls = tls.map_err(|error| CertificateFault::Refused(error.to_string()))?;
             let is_renewed = *shown != credentials.certified.cert;
             let _no_other_change = lock(&self.identities);
-            let (of_secret, trust) =
-                (self.set_up.load().of_secret.clone(), Trust::new(credentials));
+            let of_secret = self.set_up.load().of_secret.clone();
+            let trust = Trust::new(credentials);
             self.set_up.store(Arc::new(SetUp { tls, of_secret, trust: Some(trust) }));
             self.trust_changes.fetch_add(1, Ordering::SeqCst);
             self.renewals.fetch_add(is_renewed.into(), Ordering::SeqCst);
@@ -80,10 +80,13 @@ impl Security {
     /// revocation lists of an issuer have expired. Returns the time for the next call, or `None`
     /// without certificates.
     pub(crate) fn review(&self, now: Now) -> Option<Instant> {
-        let (trust, local) = (self.trust()?, self.id);
-        let (checks, wall) = (&trust.credentials.checks, unix_time(now.wall.as_nanos()).as_secs());
+        let trust = self.trust()?;
+        let local = self.id;
+        let checks = &trust.credentials.checks;
+        let wall = unix_time(now.wall.as_nanos()).as_secs();
         if wall >= trust.warn_at.load(Ordering::Relaxed) {
-            let (left, at) = (checks.own.not_after.checked_sub(wall), date(checks.own.not_after));
+            let left = checks.own.not_after.checked_sub(wall);
+            let at = date(checks.own.not_after);
             let pause = (left.unwrap_or(0) / 4).clamp(REVIEW_INTERVAL.as_secs(), DAY);
             trust.warn_at.store(wall + pause, Ordering::Relaxed);
             match left.map(|left| humantime::format_duration(Duration::from_secs(left))) {

@@ -71,7 +71,8 @@ pub(crate) struct InboundRequest {
 impl Context {
     #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn new(shared: &SharedRef, caller: &Caller, request: InboundRequest) -> Self {
-        let (shared, caller) = (shared.clone(), *caller);
+        let shared = shared.clone();
+        let caller = *caller;
         Self { shared, caller, request, beside: OnceLock::new(), number: OnceLock::new() }
     }
 

@@ -261,7 +261,8 @@ impl InboundCalls {
         about.meter.arrived(body.len() + request.attachments.bytes_len());
         let end = shape.is_streaming().then(|| RemoteEnd::of_inbound(&self.link, id));
         let end = end.flatten().map(End::Remote);
-        let (at, entrant) = (now.mono, Entrant::new(request.deadline));
+        let at = now.mono;
+        let entrant = Entrant::new(request.deadline);
         let is_gated = self.link.gate.is_closed() && about.pace.answers_large();
         let in_task =
             (!self.is_short(now, about, body.len()) || is_gated).then(|| endpoint.clone());

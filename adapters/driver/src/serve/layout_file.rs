@@ -85,7 +85,8 @@ fn differences(recorded: &str, current: &str) -> Vec<String> {
             lines.filter(|line| !line.is_empty() && *line != "#" && !line.starts_with("# "));
         lines.map(|line| line.split_once(": ").unwrap_or((line, ""))).collect()
     }
-    let (recorded, current) = (entries(recorded), entries(current));
+    let recorded = entries(recorded);
+    let current = entries(current);
     let changed = recorded.iter().filter_map(|(path, was)| match current.get(path) {
         Some(now) if now == was => None,
         Some(now) => Some((path, format!("{path} was `{was}`, and is `{now}`"))),

@@ -120,8 +120,11 @@ impl Place {
     /// Waits like [`Place::decided`], and also runs the call's timer for the queue. If the node
     /// announces a leave, shortens the call's time to the leave's deadline.
     async fn decided_in_time(&self, node: &NodeState) {
-        let (limit, runtime, call) = (&self.limit, &*self.runtime, self.call);
-        let (mut alarm, mut decided) = (Alarm::new(runtime), self.decided());
+        let limit = &self.limit;
+        let runtime = &*self.runtime;
+        let call = self.call;
+        let mut alarm = Alarm::new(runtime);
+        let mut decided = self.decided();
         let mut leaving = Some(Leaving::new(&node.life, Phase::Announced));
         poll_fn(|cx| {
             if leaving.take_if(|it| Pin::new(it).poll(cx).is_ready()).is_some()
@@ -159,7 +162,8 @@ impl Limited {
         deadline: Option<Instant>,
         len: usize,
     ) -> Result<Place, Status> {
-        let (node, &About { service, method, .. }) = (&shared.node, self.about());
+        let node = &shared.node;
+        let &About { service, method, .. } = self.about();
         let refusal = |why| {
             let text =
                 format!("{service:?} runs as many handlers as it may (`handlers_max`), {why}");
@@ -170,7 +174,8 @@ impl Limited {
         };
         let place = self.limit.join(shared, peer, method, deadline);
         if place.is(Admission::Waiting) {
-            let (total, len) = (&self.limit.waiting_len, len.max(WAITING_LEN_MIN));
+            let total = &self.limit.waiting_len;
+            let len = len.max(WAITING_LEN_MIN);
             let _waiting = WaitingLen(total, len);
             if total.fetch_add(len, Relaxed) > node.budget.max() / 4 {
                 return Err(refusal("and its waiting calls fill a quarter of `held_max`"));
@@ -197,7 +202,8 @@ impl Endpoint for Limited {
             // A one-way message has already waited for the handler limit, while in its mailbox.
             return self.method.clone().begin(shared, caller, request, body, end);
         }
-        let (shared, caller) = (shared.clone(), *caller);
+        let shared = shared.clone();
+        let caller = *caller;
         Box::pin(async move {
             let len = body.len() + request.attachments.bytes_len();
             let place = match self.admit(&shared, caller.id, request.deadline, len).await {

@@ -309,7 +309,9 @@ impl Future for HandlerTask {
             false => home.poll_first(cx, begun),
         });
         let now = home.shared.node.runtime.now();
-        let (id, about, len) = (begun.id, begun.endpoint.about(), response.len());
+        let id = begun.id;
+        let about = begun.endpoint.about();
+        let len = response.len();
         about.meter.answered(1, len, now.mono.since(begun.at));
         response.error().into_iter().for_each(|code| about.meter.failed(code));
         about.pace.answered(len);

@@ -144,7 +144,8 @@ impl ExtensionMetrics {
             return Err(MetricError::Taken(name));
         }
         let mut all = lock(&self.0);
-        let (plain, series) = (labels.is_empty().then(Arc::default), BTreeMap::new());
+        let plain = labels.is_empty().then(Arc::default);
+        let series = BTreeMap::new();
         let known = all.entry(family(name)).or_insert(Added { metric, plain, series });
         if known.metric.name != name || known.plain.is_some() != labels.is_empty() {
             return Err(MetricError::Taken(name));

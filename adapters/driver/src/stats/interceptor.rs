@@ -172,7 +172,8 @@ pub(crate) struct Passed {
 
 impl Chain {
     pub(crate) fn new(role: Role, ids: Arc<TraceIds>, runtime: Arc<dyn Runtime>) -> Self {
-        let (has_any, list) = (AtomicBool::new(false), ArcSwapOption::default());
+        let has_any = AtomicBool::new(false);
+        let list = ArcSwapOption::default();
         Self { role, has_any, list, writer: Mutex::default(), ids, runtime }
     }
 
@@ -240,7 +241,8 @@ impl Chain {
                     None => trace::handler_span(&self.ids, &call.headers, names),
                 };
                 let entered = self.pass(begun, call, list, span).map_err(refused)?;
-                let (headers, deadline) = (entered.call.headers.clone(), entered.call.deadline);
+                let headers = entered.call.headers.clone();
+                let deadline = entered.call.deadline;
                 Ok((entered, Passed { headers, deadline, trace }))
             }
         }

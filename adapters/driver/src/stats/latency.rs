@@ -175,7 +175,8 @@ fn bucket(took: Duration) -> usize {
 
 /// Returns the exclusive upper bound of the bucket with this index.
 fn end_of(bucket: usize) -> Duration {
-    let (octave, step) = (bucket / STEPS, bucket % STEPS);
+    let octave = bucket / STEPS;
+    let step = bucket % STEPS;
     let first = 1_u64 << (SHORTEST_LOG2 - STEPS_LOG2);
     Duration::from_nanos(((STEPS + step) as u64 * first) << octave)
 }
@@ -222,7 +223,8 @@ mod tests {
         for (q, exact) in
             [(-1.0, 1), (0.0, 1), (0.01, 1), (0.5, 50), (0.99, 99), (1.0, 100), (7.0, 100)]
         {
-            let (exact, reported) = (Duration::from_millis(exact), latency.quantile(q));
+            let exact = Duration::from_millis(exact);
+            let reported = latency.quantile(q);
             assert!(
                 reported >= exact && reported <= exact * 9 / 8,
                 "{q}: {reported:?} for {exact:?}"

@@ -107,7 +107,8 @@ impl Metric {
             }
             Source::Conditions => {
                 for condition in &stats.conditions {
-                    let (label, value) = (Escaped(&condition.name), u8::from(condition.is_ready()));
+                    let label = Escaped(&condition.name);
+                    let value = u8::from(condition.is_ready());
                     writeln!(out, "{name}{{condition=\"{label}\"}} {value}")?;
                 }
             }
@@ -134,7 +135,8 @@ fn write_buckets(name: &str, method: &MethodStats, out: &mut String) -> fmt::Res
     for (end, count) in cumulative(&method.latency) {
         writeln!(out, "{name}_bucket{{{labels},le=\"{}\"}} {count}", end.as_secs_f64())?;
     }
-    let (count, sum) = (method.latency.count(), method.latency.sum().as_secs_f64());
+    let count = method.latency.count();
+    let sum = method.latency.sum().as_secs_f64();
     writeln!(out, "{name}_bucket{{{labels},le=\"+Inf\"}} {count}")?;
     writeln!(out, "{name}_count{{{labels}}} {count}")?;
     writeln!(out, "{name}_sum{{{labels}}} {sum}")
@@ -158,7 +160,8 @@ struct Labels<'a>(&'a MethodStats);
 impl fmt::Display for Labels<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let MethodStats { role, service, method, .. } = self.0;
-        let (service, method) = (Escaped(service), Escaped(method));
+        let service = Escaped(service);
+        let method = Escaped(method);
         write!(f, "role=\"{}\",service=\"{service}\",method=\"{method}\"", role.name())
     }
 }

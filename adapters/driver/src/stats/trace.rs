@@ -62,7 +62,8 @@ impl TraceContext {
         if version == 0xff || version == 0 && text.len() != TRACEPARENT_LEN {
             return None;
         }
-        let (trace_id, span_id) = (hex(trace_id?, 32)?, hex(span_id?, 16)?);
+        let trace_id = hex(trace_id?, 32)?;
+        let span_id = hex(span_id?, 16)?;
         let flags = hex(flags?, 2)?;
         let context = Self::new(trace_id, u64::try_from(span_id).ok()?, false)?;
         Some(Self { flags: u8::try_from(flags).ok()?, ..context })
@@ -320,7 +321,8 @@ mod tests {
     #[test]
     fn a_child_is_another_span_of_its_parents_trace() {
         let ids = TraceIds::new(7);
-        let (one, other) = (ids.child(None), ids.child(None));
+        let one = ids.child(None);
+        let other = ids.child(None);
         assert_ne!(one.trace_id(), other.trace_id());
         let child = ids.child(Some(one));
         assert_eq!((child.trace_id(), child.is_sampled()), (one.trace_id(), true));

@@ -84,13 +84,16 @@ impl Addresses {
     /// verified or `ADDRESSES_ASKED_MAX` are. The ping uses up the one reply to the current
     /// payload.
     pub(crate) fn ask(&mut self, cx: &mut Context<'_>, wait: Duration, speaker: &Speaker) {
-        let (seq, target, addr) = (cx.out.next_seq(), speaker.run, speaker.reply.addr);
+        let seq = cx.out.next_seq();
+        let target = speaker.run;
+        let addr = speaker.reply.addr;
         cx.pings.retain(|ping| !matches!(ping.purpose, Purpose::Address(_)) || ping.ends > cx.now);
         let is_known = cx.pings.addresses().any(|asked| asked == addr);
         if is_known || cx.pings.addresses().count() >= ADDRESSES_ASKED_MAX {
             return;
         }
-        let (messages, broadcasts) = (Vec::new(), Vec::new());
+        let messages = Vec::new();
+        let broadcasts = Vec::new();
         let question = Question { addr, messages, broadcasts, is_accuser: false };
         let purpose = Purpose::Address(question.into());
         cx.pings.insert(Ping { seq, target, purpose, sent: cx.now, ends: cx.now + wait });

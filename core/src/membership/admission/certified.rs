@@ -70,7 +70,8 @@ impl Certified {
 /// run, replace that run, or change its address.
 fn needs_proof(table: &Table, config: &Config, update: &Update<'_>) -> bool {
     let Some(slot) = table.find(update.id) else { return false };
-    let (known, claim) = (table.get(slot), rank(update));
+    let known = table.get(slot);
+    let claim = rank(update);
     let is_elsewhere = update.details.as_ref().is_some_and(|details| {
         let is_later_word = slot == LOCAL || details.incarnation > known.details;
         details.addr != table.addr(slot) && is_later_word

@@ -45,7 +45,8 @@ impl Reports {
     /// Handles a member's report that it cannot reach the local node at `addr`. Emits a
     /// rate-limited `Unreached` event if that is still the advertised address.
     pub(crate) fn hear_unreached(&mut self, cx: &mut Context<'_>, addr: SocketAddr) {
-        let (table, own) = (cx.table, cx.table.run(LOCAL));
+        let table = cx.table;
+        let own = cx.table.run(LOCAL);
         if addr == table.addr(LOCAL) && !table.has_left() && self.is_news(cx.now, own, addr, true) {
             cx.out.emit(Event::Unreached { addr });
         }

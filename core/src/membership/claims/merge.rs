@@ -30,7 +30,8 @@ impl Claims {
         via: Via,
         changed: &mut Changed,
     ) {
-        let (claim, known) = (rank(update), self.table.get(slot).rank());
+        let claim = rank(update);
+        let known = self.table.get(slot).rank();
         changed.outcome = ClaimOutcome::Stale;
         if via != Via::Decided
             && self.is_disputed(slot, update)
@@ -214,7 +215,8 @@ impl Claims {
         update: &Update<'_>,
     ) {
         let life = (update.epoch, update.incarnation);
-        let (members, config) = (self.cluster_size(), inputs.config);
+        let members = self.cluster_size();
+        let config = inputs.config;
         // A claim without accusers does not come from a failed probe. Another node began that
         // suspicion because it heard a report of the member's death (§4.5.1). Record this origin,
         // or the same report could reach this node too and count as confirmation.
@@ -324,7 +326,8 @@ impl Claims {
         let known = self.table.get(slot).rank();
         self.suspicions.cancel(slot);
         self.table.update(slot, inputs.rng, inputs.now, |record| {
-            (record.incarnation, record.state) = (dead.incarnation, dead.state);
+            record.incarnation = dead.incarnation;
+            record.state = dead.state;
         });
         self.table.set_death(slot, death);
         self.settle(inputs, slot, known, Via::Gossip, &mut changed);
@@ -377,7 +380,8 @@ impl Claims {
         claim: Rank,
         details: Option<(&Details<'_>, Metadata)>,
     ) {
-        let (epoch, said) = (self.table.get(slot).epoch, self.table.get(slot).details);
+        let epoch = self.table.get(slot).epoch;
+        let said = self.table.get(slot).details;
         let newer =
             details.filter(|(details, _)| claim.epoch != epoch || details.incarnation > said);
         if let Some((details, _)) = &newer {

@@ -364,7 +364,8 @@ impl Claims {
     /// member's id.
     fn forget(&mut self, slot: Slot) -> NodeId {
         let record = self.table.get(slot);
-        let (id, rumor) = (record.id, record.rumor);
+        let id = record.id;
+        let rumor = record.rumor;
         if rumor != crate::membership::table::NOWHERE {
             self.queues[OF_MEMBERS].remove(rumor);
         }

@@ -35,7 +35,8 @@ impl Claims {
         via: Via,
         changed: &mut Changed,
     ) {
-        let (claim, own) = (rank(update), self.table.local().rank());
+        let claim = rank(update);
+        let own = self.table.local().rank();
         if own.state == State::Left {
             changed.outcome = ClaimOutcome::Stale;
             return;
@@ -94,7 +95,9 @@ impl Claims {
         };
         match next {
             Some((epoch, incarnation)) => self.table.update(LOCAL, inputs.rng, inputs.now, |own| {
-                (own.epoch, own.incarnation, own.details) = (epoch, incarnation, incarnation);
+                own.epoch = epoch;
+                own.incarnation = incarnation;
+                own.details = incarnation;
             }),
             None => changed.outcome = ClaimOutcome::Refused,
         }

@@ -168,7 +168,8 @@ impl Neighbours {
                 &mut at_home
             } else {
                 let (count, next) = centers.entry(center).or_insert((0, (ahead[0], record.id)));
-                (*count, *next) = (*count + 1, (ahead[0], record.id).min(*next));
+                *count += 1;
+                *next = (ahead[0], record.id).min(*next);
                 &mut abroad
             };
             for ([before, after], ahead) in rings.iter_mut().zip(ahead) {
@@ -182,7 +183,8 @@ impl Neighbours {
         };
         let mut found = Self { hosts: count_hosts(table), ..Self::default() };
         for (ring, count) in OBSERVERS.into_iter().enumerate() {
-            let ([before, after], [before_abroad, after_abroad]) = (&at_home[ring], &abroad[ring]);
+            let [before, after] = &at_home[ring];
+            let [before_abroad, after_abroad] = &abroad[ring];
             // A large enough data centre observes itself. Members of a small one are observed from
             // the whole cluster.
             if home_count >= LOCAL_MIN {

@@ -203,7 +203,8 @@ fn s4_15_4_one_observer_kills_nobody() {
 /// §4.15.4: two observers accuse a member. A third one still reaches it, and vetoes the death.
 #[test]
 fn s4_15_4_whoever_hears_it_has_a_veto() {
-    let (mut vetoes, mut deaths_without) = (0, 0);
+    let mut vetoes = 0;
+    let mut deaths_without = 0;
     for victim in 0..6 {
         let mut net = settled(12 + victim as u64, Config::lan(), 6);
         let others: Vec<usize> = (0..6).filter(|&other| other != victim).collect();
@@ -405,7 +406,8 @@ fn s4_9_11_who_had_the_address_before_is_dead_at_once() {
         net.crash(4);
         net.run_for(millis(50));
         let epoch = Epoch::at(net.clock().wall);
-        (net.tap, net.tap_to) = (Some(Vec::new()), Some(Vec::new()));
+        net.tap = Some(Vec::new());
+        net.tap_to = Some(Vec::new());
         net.start_as(5, id(5), addr(4), epoch, &[0]);
         assert!(net.run_until(millis(700), |net| is_known_dead(net, 4)), "{seed}");
         let streams = net.tap.iter().flatten().filter(|(_, plane, _)| *plane == Plane::Stream);

@@ -177,7 +177,8 @@ mod tests {
     fn a_window_is_a_set_of_the_last_numbers() {
         let mut rng = crate::rng::Rng::new(11);
         let mut window = Window::new(Epoch::new(1));
-        let (mut all, mut newest) = (alloc::collections::BTreeSet::new(), 0u32);
+        let mut all = alloc::collections::BTreeSet::new();
+        let mut newest = 0u32;
         for _ in 0..20_000 {
             let number = (newest + 40).saturating_sub(u32::try_from(rng.below_u64(1_200)).unwrap());
             let expected = if number == 0 || newest.saturating_sub(number) >= BROADCAST_WINDOW {

@@ -48,13 +48,15 @@ impl Ticks {
     /// Stops the gossip timer, including urgent rounds, because there is nothing to send or no
     /// member to send it to.
     pub(crate) fn rest(&mut self) {
-        (self.at, self.left) = (None, 0);
+        self.at = None;
+        self.left = 0;
     }
 
     /// Runs the tick at `now`, and schedules the next one. Returns the number of members to gossip
     /// to.
     pub(crate) fn tick(&mut self, now: Instant, config: &Config) -> usize {
-        let (mut fanout, mut next) = (config.gossip_fanout, config.gossip_interval);
+        let mut fanout = config.gossip_fanout;
+        let mut next = config.gossip_interval;
         if self.left > 0 {
             self.left -= 1;
             self.not_before = now + next / 2;

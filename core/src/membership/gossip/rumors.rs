@@ -137,7 +137,8 @@ impl Rumors {
         entry.next = core::mem::replace(&mut self.free, at);
         self.len -= 1;
         if self.len == 0 && self.entries.capacity() > ENTRIES_KEPT {
-            (self.entries, self.free) = (Vec::new(), NIL);
+            self.entries = Vec::new();
+            self.free = NIL;
         }
         match what {
             RumorKey::Free => None,

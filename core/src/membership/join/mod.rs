@@ -141,7 +141,8 @@ impl Join {
     /// allow now.
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>, sync: &mut AntiEntropy) {
         if cx.table.has_left() {
-            (self.due, self.try_at) = (None, None);
+            self.due = None;
+            self.try_at = None;
             return;
         }
         if self.due.is_some_and(|due| due <= cx.now) {
@@ -156,7 +157,8 @@ impl Join {
     /// If the node has no other live member, backs off, and emits `Isolated` once per isolation,
     /// unless the user requested this round or the node is its own only seed.
     fn begin_round(&mut self, cx: &mut Context<'_>) {
-        let (config, is_early) = (cx.config, core::mem::take(&mut self.is_early));
+        let config = cx.config;
+        let is_early = core::mem::take(&mut self.is_early);
         let wait = if cx.table.live_count() > 0 {
             // §4.8.1: scale the wait, so that a cluster of any size makes about as many lookups.
             self.wait = config.join_retry_min;
@@ -193,12 +195,15 @@ impl Join {
                 self.try_at = later.or(Some(cx.now + SEED_TRY_INTERVAL));
                 return;
             }
-            let (round, tried) = (self.round, self.tries + 1);
+            let round = self.round;
+            let tried = self.tries + 1;
             if let Some(seed) = self.seeds.get_mut(&addr) {
-                (seed.round, seed.tried) = (round, tried);
+                seed.round = round;
+                seed.tried = tried;
             }
             if !is_in_view {
-                (self.tries, self.burst) = (tried, self.burst - 1);
+                self.tries = tried;
+                self.burst -= 1;
                 sync.begin(cx, Destination::new(addr, None));
             }
         }

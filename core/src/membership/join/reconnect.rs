@@ -94,7 +94,8 @@ fn may_be_split_off(cx: &Context<'_>, slot: Slot) -> bool {
 /// Decides at random whether to ping the dead member in `slot`. The chance falls with the square of
 /// the death's age, and with the number of nodes that may ping it too.
 fn is_tried(cx: &mut Context<'_>, slot: Slot) -> bool {
-    let (fresh, age) = (nanos(fresh_for(cx, slot)), nanos(age(cx, slot)));
+    let fresh = nanos(fresh_for(cx, slot));
+    let age = nanos(age(cx, slot));
     let pingers = cx.table.dead_count() * PINGERS_MAX;
     let members = cx.claims.cluster_size();
     (members <= pingers || cx.rng.index(members) < pingers)

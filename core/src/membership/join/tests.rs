@@ -233,7 +233,8 @@ fn a_round_that_is_cut_short_reports_no_isolation() {
 #[test]
 fn seeds_are_tried_a_few_at_once_and_then_one_by_one() {
     let mut bench = Bench::new(0);
-    let (mut join, mut sync) = (Join::new(&Config::lan()), AntiEntropy::default());
+    let mut join = Join::new(&Config::lan());
+    let mut sync = AntiEntropy::default();
     join.due = Some(Instant::ZERO);
     join.pass(&mut bench.at(0), &mut sync);
     assert!(join.is_lookup_wanted);

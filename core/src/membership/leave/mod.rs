@@ -154,7 +154,8 @@ impl Farewell {
     /// dialled (`docs/protocol.md` §4.11.1). A refused connection shows that the member has ended,
     /// and need not be awaited.
     fn dial(&mut self, cx: &mut Context<'_>) {
-        let (table, end) = (cx.table, cx.table.slots_end());
+        let table = cx.table;
+        let end = cx.table.slots_end();
         for _ in LOCAL..end {
             self.cursor = if self.cursor + 1 < end { self.cursor + 1 } else { LOCAL };
             let slot = self.cursor;
@@ -199,7 +200,8 @@ impl Leave {
     /// have admitted it (`docs/protocol.md` §4.11.3). A node that is cut off sends one round, and
     /// completes at once (§4.11.7).
     pub(crate) fn begin(&mut self, cx: &mut Context<'_>, sync: &mut AntiEntropy, is_cut_off: bool) {
-        let (config, is_joined) = (cx.config, cx.table.live_count() > 0);
+        let config = cx.config;
+        let is_joined = cx.table.live_count() > 0;
         let seq = cx.out.next_seq();
         let awaited = if is_joined { hand_over(cx) } else { sync.abandon().collect() };
         let part = |to: Destination| {

@@ -172,9 +172,11 @@ fn s4_11_8_a_member_that_has_missed_a_leave_is_told_when_it_probes() {
 #[test]
 fn a_farewell_ends_with_acks_and_refusals() {
     let mut bench = Bench::new(3);
-    let (mut leave, mut sync) = (Leave::default(), AntiEntropy::default());
+    let mut leave = Leave::default();
+    let mut sync = AntiEntropy::default();
     leave.begin(&mut bench.at(0), &mut sync, false);
-    let (seq, own) = (leave.running.as_ref().unwrap().seq, bench.claims.table().run(LOCAL));
+    let seq = leave.running.as_ref().unwrap().seq;
+    let own = bench.claims.table().run(LOCAL);
     assert!(leave.acked(&bench.at(1), Bench::node(1).0, seq, own));
     assert!(!leave.acked(&bench.at(1), Bench::node(2).0, seq + 1, own), "another ping");
     leave.refused(&mut bench.at(2), Bench::node(2).1);
@@ -225,12 +227,13 @@ fn a_leaving_node_counts_distinct_members_and_refutes_nothing() {
             _ => None,
         })
     });
-    let (seq, own) = (seq.unwrap(), net.hosts[0].machine.local());
+    let seq = seq.unwrap();
+    let own = net.hosts[0].machine.local();
     let accusation = Forge::of(&net, 1).accusation(own.id, own.epoch, own.incarnation, &[id(1)]);
     net.inject(0, addr(1), &accusation);
     assert_eq!(net.hosts[0].machine.local(), own);
-    let (now, earlier) =
-        (Run { id: own.id, epoch: own.epoch }, Run { id: own.id, epoch: Epoch::new(1) });
+    let now = Run { id: own.id, epoch: own.epoch };
+    let earlier = Run { id: own.id, epoch: Epoch::new(1) };
     let acks = [(1, now), (1, now), (1, now), (2, earlier), (3, earlier), (4, earlier), (2, now)];
     for (host, subject) in acks {
         let ack = Forge::of(&net, host).payload(|bytes| encode::ack_for(bytes, seq, subject));

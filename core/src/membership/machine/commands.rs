@@ -99,7 +99,8 @@ impl Membership {
         }
         self.broadcasts.sent += 1;
         let origin = self.claims.table().run(LOCAL);
-        let (seq, stamp) = (self.broadcasts.sent, self.clock.tick(now.wall));
+        let seq = self.broadcasts.sent;
+        let stamp = self.clock.tick(now.wall);
         let payload = Bytes::copy_from_slice(payload);
         self.spread(now, Broadcast { origin, seq, stamp, payload });
         Ok(())
@@ -180,7 +181,8 @@ impl Membership {
         // removed, if many members went at the same moment.
         let table = self.claims.table();
         if let Some(slot) = table.find(id) {
-            let (seq, plane) = (self.out.next_seq(), self.out.certified.plane());
+            let seq = self.out.next_seq();
+            let plane = self.out.certified.plane();
             self.out.warn(table, slot, seq, plane);
         }
         self.gossip_certified(now, id);
@@ -193,7 +195,8 @@ impl Membership {
     pub fn ask_for_proof(&mut self, now: Now, bytes: &[u8]) {
         self.notice_pause(now);
         let Ok(header) = Header::decode(&mut Reader::new(bytes)) else { return };
-        let (run, table) = (Run { id: header.sender, epoch: header.epoch }, self.claims.table());
+        let run = Run { id: header.sender, epoch: header.epoch };
+        let table = self.claims.table();
         let Some(slot) = table.find_live(run).filter(|&slot| slot != LOCAL && !self.is_done())
         else {
             return;

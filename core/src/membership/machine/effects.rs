@@ -300,7 +300,8 @@ impl Membership {
     /// claim must not be refuted: the node has withdrawn into quarantine for a bad link, or waits
     /// for the cause of its reported death.
     pub(super) fn hear_accusation(&mut self, now: Now, update: &Update<'_>, via: Via) -> bool {
-        let (own, claim) = (self.claims.table().local().rank(), rank(update));
+        let own = self.claims.table().local().rank();
+        let claim = rank(update);
         let is_of_this_run = claim.epoch == own.epoch
             && !claim.is_eviction()
             && matches!(claim.state, State::Suspect | State::Dead)
@@ -311,8 +312,8 @@ impl Membership {
         if self.is_waking() {
             self.fitness.excuse();
         }
-        let (inputs, is_news) =
-            (FitnessInputs::of(now.mono, &self.config, &self.claims), claim > own);
+        let inputs = FitnessInputs::of(now.mono, &self.config, &self.claims);
+        let is_news = claim > own;
         if claim.state == State::Dead
             && is_news
             && let Some(cause) = self.fitness.judge_death(inputs, update.cause, &update.accusers)

@@ -42,8 +42,10 @@ impl Membership {
         if self.out.certified.shuts_out(table, &speaker) {
             return false;
         }
-        (speaker.slot, speaker.is_proven) = (None, false);
-        let (sender, mut pinged) = (speaker.run, None);
+        speaker.slot = None;
+        speaker.is_proven = false;
+        let sender = speaker.run;
+        let mut pinged = None;
         // Only the ack of the node's own ping counts, not that of a relayed ping.
         let awaits =
             |seq, subject| !matches!(self.pings.find(seq, subject), None | Some(Purpose::Relay(_)));
@@ -220,7 +222,8 @@ impl Membership {
         if !self.forward_broadcasts() && !self.claims.has_news() {
             return self.gossip.rest();
         }
-        let (table, fanout) = (self.claims.table(), self.gossip.tick(now.mono, &self.config));
+        let table = self.claims.table();
+        let fanout = self.gossip.tick(now.mono, &self.config);
         for slot in table.draw_live(&mut self.rng, fanout, LOCAL) {
             self.out.send(Intent::to_member(table, slot, Plane::Datagram, Body::Gossip));
         }
@@ -292,7 +295,8 @@ impl Membership {
                     // Try the seeds: all members that this node knows may have been replaced.
                     self.join.hurry(now.mono);
                 }
-                let (starvation, run) = (&mut self.prober.starvation, cx.table.run(slot));
+                let starvation = &mut self.prober.starvation;
+                let run = cx.table.run(slot);
                 if starvation.handle_failed(now.mono, run, began, cx.config) && may_accuse {
                     self.accuse(now, slot, &witnesses);
                 }

@@ -55,7 +55,8 @@ impl Membership {
             self.out.stats.stamps_refused += 1;
         }
         // On a quiet network, every second datagram is an ack from the current probe's target.
-        let (table, guess) = (self.claims.table(), self.prober.probe.round().map(|it| it.slot));
+        let table = self.claims.table();
+        let guess = self.prober.probe.round().map(|it| it.slot);
         let speaker = self.addresses.speaker(table, guess, &header, reply, plane);
         if self.out.certified.shuts_out(table, &speaker) {
             return self.out.stats.misdirected += 1;
@@ -81,7 +82,8 @@ impl Membership {
     fn read_messages(&mut self, now: Now, speaker: &Speaker, reader: &mut Reader<'_>) {
         let mut via = speaker.via(self.claims.table());
         let lives = self.claims.table().local().rank().life();
-        let (mut is_accused, mut has_voted) = (false, false);
+        let mut is_accused = false;
+        let mut has_voted = false;
         let is_member = speaker.is_proven
             && self.claims.table().find_live_from(speaker.slot, speaker.run).is_some();
         if is_member {
@@ -231,7 +233,8 @@ impl Membership {
         match *message {
             Message::Ping { seq, target } => self.on_ping(speaker, seq, target),
             Message::PingReq { seq, target, budget_ms } => {
-                let (addresses, awareness) = (&mut self.addresses, self.prober.awareness);
+                let addresses = &mut self.addresses;
+                let awareness = self.prober.awareness;
                 relay::ask(&mut cx, addresses, awareness, speaker, seq, target, budget_ms);
             }
             Message::Ack { seq, incarnation } => {
@@ -534,7 +537,8 @@ impl Membership {
     /// address, reports the conflict and sends it a Conflict message.
     fn meet_rival(&mut self, now: Now, speaker: &Speaker, details: &Details<'_>) {
         let mut cx = context!(self, now);
-        let (rival, addr) = (cx.table.run(LOCAL), cx.table.addr(LOCAL));
+        let rival = cx.table.run(LOCAL);
+        let addr = cx.table.addr(LOCAL);
         if details.addr == addr {
             // The address is the node's own: it dialled itself, or an old packet arrived late.
             return self.out.stats.misdirected += 1;

@@ -169,7 +169,9 @@ impl Membership {
     ) -> (Connection, Receiver) {
         let local = self.local();
         let cluster = self.config.cluster.clone();
-        let (id, epoch, addr) = (local.id, local.epoch, local.addr);
+        let id = local.id;
+        let epoch = local.epoch;
+        let addr = local.addr;
         let hello = Hello { cluster, id, epoch, addr, is_guest: false };
         Connection::new(side, config, hello, self.clock.clone(), now)
     }

@@ -122,7 +122,8 @@ fn a_stamp_from_the_future_moves_nothing() {
     let mut net = Net::converged(4, Config::lan(), 2);
     let mut forge = Forge::of(&net, 1);
     forge.header.stamp = Timestamp::MAX;
-    let (seq, target) = (7, run(&net, 0));
+    let seq = 7;
+    let target = run(&net, 0);
     let ping = forge.payload(|bytes| encode::ping(bytes, seq, target));
     let sent = net.hosts[0].datagrams_sent;
     net.inject(0, addr(1), &ping);
@@ -168,7 +169,8 @@ fn untaken_events_are_shed_and_counted() {
     let newcomers = EVENTS_MAX + 10;
     let machine = &mut net.hosts[0].machine;
     for count in 0..newcomers {
-        let (id, epoch) = (NodeId::new(1_000 + count as u64), Epoch::new(5));
+        let id = NodeId::new(1_000 + count as u64);
+        let epoch = Epoch::new(5);
         let bytes = forge.alive(id, epoch, Incarnation::ZERO, addr(count));
         machine.handle_datagram(now, addr(1), &bytes);
     }
@@ -193,8 +195,9 @@ fn a_seed_is_a_run() {
         net.run_for(secs(20));
         net.tap.take().unwrap()
     };
-    let (one, same, other): (Vec<(usize, Plane, Vec<u8>)>, _, _) =
-        (trace(20), trace(20), trace(21));
+    let one: Vec<(usize, Plane, Vec<u8>)> = trace(20);
+    let same = trace(20);
+    let other = trace(21);
     assert!(one == same, "the same seed, the same bytes");
     assert!(one != other, "another seed, other bytes");
 }
@@ -208,7 +211,8 @@ fn timeouts_make_progress() {
         let now = net.clock();
         let machine = &mut net.hosts[0].machine;
         if let Some(due) = machine.poll_timeout().filter(|&due| due > now.mono) {
-            let (before, version) = (machine.stats(), machine.version());
+            let before = machine.stats();
+            let version = machine.version();
             machine.handle_timeout(now);
             assert_eq!(
                 (machine.poll_timeout(), machine.stats(), machine.version()),

@@ -71,7 +71,8 @@ fn quiet(config: &Config) -> Duration {
 }
 
 fn ping(cx: &mut Context<'_>, seq: u32, target: Run, to: Destination, plane: Plane) {
-    let (sent, ends) = (cx.now, cx.now + quiet(cx.config));
+    let sent = cx.now;
+    let ends = cx.now + quiet(cx.config);
     cx.pings.insert(Ping { seq, target, purpose: Purpose::Contact, sent, ends });
     cx.out.answer(to, plane, Body::Ping { seq, target });
 }
@@ -132,7 +133,8 @@ impl Contact {
         if self.is_cut_off() {
             cx.out.emit(Event::Reconnected);
         }
-        (self.last, self.is_refused) = (Some(speaker.run.id), false);
+        self.last = Some(speaker.run.id);
+        self.is_refused = false;
         self.restart(cx);
     }
 
@@ -163,7 +165,8 @@ impl Contact {
         if rounds_left == ROUNDS {
             self.seq = None;
         }
-        let (table, seq) = (cx.table, *self.seq.get_or_insert_with(|| cx.out.next_seq()));
+        let table = cx.table;
+        let seq = *self.seq.get_or_insert_with(|| cx.out.next_seq());
         let mut asked = table.draw_live(cx.rng, FANOUT, LOCAL);
         let last = self.last.and_then(|id| table.find(id));
         asked.extend(last.filter(|last| table.get(*last).state.is_live() && !asked.contains(last)));

@@ -55,8 +55,10 @@ struct Test {
 /// Sends the member in `slot` a test ping over `plane`, exempt from the fallback to connections.
 /// Returns its sequence number.
 fn ping(cx: &mut Context<'_>, slot: Slot, plane: Plane) -> u32 {
-    let (seq, target) = (cx.out.next_seq(), cx.table.run(slot));
-    let (sent, ends) = (cx.now, cx.now + cx.config.verdict_after());
+    let seq = cx.out.next_seq();
+    let target = cx.table.run(slot);
+    let sent = cx.now;
+    let ends = cx.now + cx.config.verdict_after();
     cx.pings.insert(Ping { seq, target, purpose: Purpose::Datagrams, sent, ends });
     cx.out.answer(cx.table.destination(slot), plane, Body::Ping { seq, target });
     seq

@@ -126,7 +126,9 @@ impl Prober {
     /// Starts a probe of the member in `next` by sending the first ping (`docs/protocol.md`
     /// §4.3.1). With `None`, waits one `probe_interval`.
     fn begin(&mut self, cx: &mut Context<'_>, next: Option<Slot>) {
-        let (now, config, table) = (cx.now, cx.config, cx.table);
+        let now = cx.now;
+        let config = cx.config;
+        let table = cx.table;
         cx.pings.sweep(now);
         let Some(slot) = next else { return self.probe.abandon(now + config.probe_interval) };
         let wait = self.ping_wait(config);
@@ -137,7 +139,8 @@ impl Prober {
             let max = self.answer_wait(config);
             wait * u32::try_from(max.as_nanos() / wait.as_nanos()).unwrap_or(1).max(1)
         };
-        let (target, ends) = (table.run(slot), now + self.awareness.scale(config.verdict_after()));
+        let target = table.run(slot);
+        let ends = now + self.awareness.scale(config.verdict_after());
         let seq = cx.expect_ack(target, Purpose::Probe { is_timed: true }, ends);
         self.probe = Probe::Running(Round {
             due: now + wait,
@@ -165,14 +168,16 @@ impl Prober {
     /// Returns how long to wait for an ack before a ping is repeated:
     /// [`ping_wait`](Self::ping_wait) without its scaling by the local health score.
     pub(crate) fn healthy_wait(&self, config: &Config) -> Duration {
-        let (min, max) = (config.probe_timeout_min, config.probe_timeout_max);
+        let min = config.probe_timeout_min;
+        let max = config.probe_timeout_max;
         let pings = u32::try_from(PINGS_MAX).expect("a few");
         self.round_trip.timeout(min, max).max(max / pings)
     }
 
     /// Pings the target again. One lost datagram is no reason to involve other members.
     fn repeat_ping(&mut self, cx: &mut Context<'_>) {
-        let (slot, wait) = (self.target(cx.table), self.ping_wait(cx.config));
+        let slot = self.target(cx.table);
+        let wait = self.ping_wait(cx.config);
         let Probe::Running(round) = &mut self.probe else { return };
         round.due = (round.due + wait).min(round.helped_at);
         let seq = cx.expect_ack(round.target, Purpose::Probe { is_timed: true }, round.ends);
@@ -185,7 +190,9 @@ impl Prober {
     /// Asks random other members to ping the target, and pings it over a connection too
     /// (`docs/protocol.md` §4.3.2).
     fn ask_helpers(&mut self, cx: &mut Context<'_>) {
-        let (config, table, slot) = (cx.config, cx.table, self.target(cx.table));
+        let config = cx.config;
+        let table = cx.table;
+        let slot = self.target(cx.table);
         let drawn = match slot {
             Some(slot) => table.draw_live(cx.rng, config.indirect_probes, slot),
             None => SmallVec::new(),
@@ -197,7 +204,9 @@ impl Prober {
             nacks: SmallVec::new(),
             witnesses: SmallVec::new(),
         };
-        let (seq, target, left) = (round.seq, round.target, round.ends.since(cx.now));
+        let seq = round.seq;
+        let target = round.target;
+        let left = round.ends.since(cx.now);
         let by_stream = cx.expect_ack(target, Purpose::Probe { is_timed: false }, round.ends);
         let Some(slot) = slot else { return };
         let budget_ms = if config.nacks { whole_millis(left) } else { 0 };
@@ -220,7 +229,8 @@ impl Prober {
     fn end(&mut self, cx: &mut Context<'_>) -> Option<ProbeStep> {
         let slot = self.target(cx.table);
         let Probe::Running(round) = &self.probe else { return None };
-        let (life, misses_nacks) = (round.life, cx.config.nacks && round.missing_nacks() > 0);
+        let life = round.life;
+        let misses_nacks = cx.config.nacks && round.missing_nacks() > 0;
         let began = round.began;
         let witnesses = match cx.config.probes_as_published {
             true => SmallVec::new(),

@@ -101,9 +101,12 @@ mod tests {
     fn s4_3_3_an_ack_after_the_nack_is_passed_on() {
         let mut bench = Bench::new(2);
         let table = bench.claims.table();
-        let (run, reply, target) = (table.run(1), table.destination(1), table.run(2));
+        let run = table.run(1);
+        let reply = table.destination(1);
+        let target = table.run(2);
         let asker = Speaker { run, reply, plane: Plane::Datagram, slot: Some(1), is_proven: true };
-        let (addresses, awareness) = (&mut Addresses::default(), Awareness::new(8));
+        let addresses = &mut Addresses::default();
+        let awareness = Awareness::new(8);
         ask(&mut bench.at(0), addresses, awareness, &asker, 7, target, 100);
         assert!(matches!(bench.out.next().unwrap().body, Body::Ping { seq: 1, .. }));
         pass(&mut bench.at(80));

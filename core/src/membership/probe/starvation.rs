@@ -99,12 +99,15 @@ mod tests {
 
     #[test]
     fn s4_4_2_a_late_node_of_a_large_cluster_accuses_only_after_a_long_silence() {
-        let (bench, config) = (Bench::new(1), Config::lan());
-        let (table, at) = (bench.claims.table(), |secs| Instant::ZERO + Duration::from_secs(secs));
+        let bench = Bench::new(1);
+        let config = Config::lan();
+        let table = bench.claims.table();
+        let at = |secs| Instant::ZERO + Duration::from_secs(secs);
         for (late_ms, others, heard_at, accused_at) in
             [(100, 17, 0, 1), (101, 16, 0, 1), (101, 17, 0, 8), (101, 17, 3, 11)]
         {
-            let (mut starvation, late) = (Starvation::default(), Duration::from_millis(late_ms));
+            let mut starvation = Starvation::default();
+            let late = Duration::from_millis(late_ms);
             for second in 1..=accused_at {
                 starvation.handle_timer(at(second), late, others, &config);
                 let accuses =

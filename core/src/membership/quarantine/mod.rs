@@ -137,7 +137,8 @@ impl Fitness {
             return false;
         }
         let heard_live = *self.heard_live.get_or_insert(inputs.now);
-        let (short, long) = (inputs.probe_interval * ANSWERS, inputs.probe_interval * SILENCE_MAX);
+        let short = inputs.probe_interval * ANSWERS;
+        let long = inputs.probe_interval * SILENCE_MAX;
         let silence = inputs.now.since(heard_live);
         if silence < short {
             self.missed_at = Some(heard_live + short);
@@ -195,7 +196,8 @@ impl Fitness {
     fn check_link(&mut self, inputs: FitnessInputs) {
         let is_wanted = inputs.members >= MEMBERS_MIN && !self.is_in_quarantine();
         if self.check.is_none() && is_wanted {
-            let (span, wait) = (inputs.suspicion_min, inputs.probe_timeout_min);
+            let span = inputs.suspicion_min;
+            let wait = inputs.probe_timeout_min;
             self.check = Some(Box::new(LinkCheck::new(inputs.now, span, wait)));
         }
     }
@@ -217,7 +219,10 @@ impl Fitness {
     /// Discards the link check and the record of silence after a pause of the local node, because
     /// they say nothing about its link.
     pub(crate) fn excuse(&mut self) {
-        (self.check, self.silent_until, self.heard, self.heard_live) = (None, None, None, None);
+        self.check = None;
+        self.silent_until = None;
+        self.heard = None;
+        self.heard_live = None;
     }
 
     /// Handles the news that `observers` have declared the local node dead. Returns the cause for
@@ -276,7 +281,9 @@ impl Fitness {
 
     /// Ends the quarantine, and records when.
     pub(crate) fn end(&mut self, now: Instant) {
-        (self.missing, self.missed_at, self.ended) = (None, None, Some(now));
+        self.missing = None;
+        self.missed_at = None;
+        self.ended = Some(now);
     }
 }
 

@@ -302,8 +302,10 @@ fn s4_16_1_a_check_ends_when_nobody_is_left_to_be_asked_and_after_a_pause() {
 /// §4.16.2: each death has its time, the seconds of silence before it, its cause and its observers.
 #[test]
 fn s4_16_2_whoever_dies_in_silence_again_is_flapping() {
-    let (two, one) = (ids(&[1, 2]), ids(&[1]));
-    let (silence, one_way) = (Some(Cause::Silence), Some(Cause::OneWay));
+    let two = ids(&[1, 2]);
+    let one = ids(&[1]);
+    let silence = Some(Cause::Silence);
+    let one_way = Some(Cause::OneWay);
     for (deaths, expected) in [
         (&[(20, 20, silence, &two)][..], None),
         (&[(20, 20, one_way, &two)][..], one_way),

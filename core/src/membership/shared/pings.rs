@@ -269,7 +269,9 @@ mod tests {
     /// target, by a second ack, and after a sweep at its deadline.
     fn purposes() -> [(Purpose, [bool; 4]); 8] {
         let relay = Relay { asker: speaker(TARGET), asker_seq: 0, nack_at: None };
-        let (addr, messages, broadcasts) = (Bench::node(1).1, Vec::new(), Vec::new());
+        let addr = Bench::node(1).1;
+        let messages = Vec::new();
+        let broadcasts = Vec::new();
         let question = Question { addr, messages, broadcasts, is_accuser: false };
         [
             (Purpose::Probe { is_timed: true }, [true, false, true, false]),
@@ -285,14 +287,15 @@ mod tests {
 
     #[test]
     fn each_purpose_takes_the_acks_that_its_row_says() {
-        let (third, later) =
-            (Run { id: NodeId::new(2), ..TARGET }, Run { epoch: Epoch::new(6), ..TARGET });
+        let third = Run { id: NodeId::new(2), ..TARGET };
+        let later = Run { epoch: Epoch::new(6), ..TARGET };
         for (purpose, expected) in purposes() {
             let fresh = || Pings { open: alloc::vec![ping(7, &purpose)], due: None };
             let takes = |pings: &mut Pings, from, subject| {
                 pings.answer(&speaker(from), 7, subject).is_some()
             };
-            let (mut answered, mut swept) = (fresh(), fresh());
+            let mut answered = fresh();
+            let mut swept = fresh();
             assert!(answered.answer(&speaker(TARGET), 8, TARGET).is_none(), "another number");
             assert!(!takes(&mut answered, third, third), "another member");
             assert!(takes(&mut answered, TARGET, TARGET));
@@ -309,7 +312,9 @@ mod tests {
 
     #[test]
     fn a_purpose_at_its_limit_gives_up_its_oldest_ping_and_no_other() {
-        let (mut pings, mut seqs, mut kept) = (Pings::default(), 0.., Vec::<u32>::new());
+        let mut pings = Pings::default();
+        let mut seqs = 0..;
+        let mut kept = Vec::<u32>::new();
         for (purpose, _) in purposes() {
             let sent: Vec<u32> = seqs.by_ref().take(purpose.count_max() + 1).collect();
             sent.iter().for_each(|&seq| pings.insert(ping(seq, &purpose)));

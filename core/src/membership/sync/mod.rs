@@ -77,7 +77,8 @@ fn interval_max(cx: &Context<'_>) -> Duration {
 
 impl AntiEntropy {
     pub(crate) fn new(config: &Config, now: Instant) -> Self {
-        let (interval, retry) = (config.sync_interval_min, config.sync_interval_min);
+        let interval = config.sync_interval_min;
+        let retry = config.sync_interval_min;
         let allowance = i64::from(config.sync_rate_max) * 2;
         Self { interval, retry, allowance, refilled: now, ..Self::default() }
     }
@@ -140,14 +141,16 @@ impl AntiEntropy {
     /// node has never completed one.
     pub(crate) fn handle_older_member(&mut self, cx: &Context<'_>, id: NodeId) {
         if self.tombstones.handle_member(cx.table, id) && self.tombstones.has_completed() {
-            (self.due, self.interval) = (Some(cx.now), cx.config.sync_interval_min);
+            self.due = Some(cx.now);
+            self.interval = cx.config.sync_interval_min;
         }
     }
 
     /// Fails the exchanges that have timed out, and begins the next regular one if it is due.
     /// Returns whether an exchange with a seed timed out unanswered.
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>) -> bool {
-        let (now, table) = (cx.now, cx.table);
+        let now = cx.now;
+        let table = cx.table;
         // Older releases ignore a short request, so repeat it in full before counting a failure.
         for unanswered in self.exchanges.iter_mut().filter(|it| it.is_short && it.ends <= now) {
             unanswered.is_short = false;
@@ -225,7 +228,8 @@ impl AntiEntropy {
     /// Removes the exchanges for which `has_failed` holds, and schedules a retry if the peer is a
     /// live member. Returns whether one was with a seed that never answered.
     fn fail(&mut self, cx: &mut Context<'_>, has_failed: impl Fn(&Exchange) -> bool) -> bool {
-        let (mut is_seed, table) = (false, cx.table);
+        let mut is_seed = false;
+        let table = cx.table;
         while let Some(at) = self.exchanges.iter().position(&has_failed) {
             let failed = self.exchanges.swap_remove(at);
             cx.out.stats.syncs_failed += 1;
@@ -299,7 +303,8 @@ impl AntiEntropy {
         // The local records are sent once, when the answer is complete.
         if !parts.is_empty() && !ours.is_joining {
             let to = Asker { to: speaker.reply, exchange: ours.number };
-            let (transfer, version_max) = (Transfer::reply(to, parts), ours.version);
+            let transfer = Transfer::reply(to, parts);
+            let version_max = ours.version;
             self.queue(Transfer { is_reply: false, version_max, ..transfer }, cx.table);
         }
     }

@@ -74,8 +74,10 @@ fn a_node_without_seeds_gets_the_tombstones_after_a_restart() {
 fn nodes_that_restart_together_get_the_tombstones() {
     for seed in 0..200 {
         let mut rng = Rng::new(seed);
-        let (restarted, leaver) = (2 + rng.index(3), 5 + rng.index(2));
-        let (hosts, seeds) = (Vec::from_iter(0..leaver), Vec::from_iter(0..=rng.index(leaver)));
+        let restarted = 2 + rng.index(3);
+        let leaver = 5 + rng.index(2);
+        let hosts = Vec::from_iter(0..leaver);
+        let seeds = Vec::from_iter(0..=rng.index(leaver));
         let mut net = Net::converged(seed, Config::lan(), leaver + 1);
         net.with(leaver, |machine, now| machine.leave(now));
         // A member that is 30 s older must first answer a ping (§4.9.13).
@@ -253,7 +255,8 @@ fn two_and_200_members(epoch: fn(Epoch) -> Epoch) -> Net {
 #[test]
 fn a_resync_asks_for_the_whole_of_a_large_table() {
     let net = two_and_200_members(|own| Epoch::new(own.get() - 1));
-    let (machine, table) = (&net.hosts[0].machine, net.hosts[0].machine.claims.table());
+    let machine = &net.hosts[0].machine;
+    let table = net.hosts[0].machine.claims.table();
     assert_eq!(machine.sync.digest(table, false), table.digest().map(|bucket| !bucket));
     assert_eq!(machine.sync.finer_digest(&machine.config, table), None);
 }

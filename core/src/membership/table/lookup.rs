@@ -125,12 +125,16 @@ mod tests {
 
     #[test]
     fn looking_ahead_finds_the_slots_of_single_look_ups() {
-        let (speaker, hearer, mut bytes) = (Bench::new(250), Bench::new(200), Vec::new());
+        let speaker = Bench::new(250);
+        let hearer = Bench::new(200);
+        let mut bytes = Vec::new();
         for slot in (1..=250).rev() {
             speaker.claims.write_record(slot, Instant::ZERO, true, &mut bytes);
         }
-        let (table, mut reader) = (hearer.claims.table(), Reader::new(&bytes));
-        let (mut ahead, mut right) = (Lookahead::default(), 0);
+        let table = hearer.claims.table();
+        let mut reader = Reader::new(&bytes);
+        let mut ahead = Lookahead::default();
+        let mut right = 0;
         while !reader.is_empty() {
             let guess = ahead.next(table, reader);
             let id = next_update(&mut reader).unwrap().id;

@@ -430,7 +430,9 @@ impl Table {
     /// `forgotten`, the latest epoch of any removed member.
     pub(crate) fn forget(&mut self, slot: Slot) {
         let Some(record) = self.try_get(slot) else { return };
-        let (id, epoch, state) = (record.id, record.epoch, record.state);
+        let id = record.id;
+        let epoch = record.epoch;
+        let state = record.state;
         debug_assert!(!state.is_live(), "only tombstones are forgotten");
         self.delist(slot, state);
         self.long_addrs.remove(&slot);
@@ -498,7 +500,8 @@ impl Table {
     fn toggle_digest(&mut self, slot: Slot) {
         let record = self.get(slot);
         if record.state.is_live() {
-            let (bucket, digest) = (bucket_of(record.id), record.digest());
+            let bucket = bucket_of(record.id);
+            let digest = record.digest();
             self.digest[bucket] ^= digest;
         }
     }

@@ -148,7 +148,8 @@ fn insert(table: &mut Table, model: &mut Model, rng: &mut Rng, now: Instant) {
 
 fn update(table: &mut Table, model: &mut Model, rng: &mut Rng, now: Instant) {
     let Some(known) = model.random_id(rng).and_then(|id| model.others.get_mut(&id)) else { return };
-    let (state, epoch) = (random_state(rng), Epoch::new(rng.below(50).into()));
+    let state = random_state(rng);
+    let epoch = Epoch::new(rng.below(50).into());
     let port = u16::try_from(1 + rng.below(65_535)).unwrap();
     let addr = SocketAddr::from(([rng.below(2); 8].map(|part| u16::try_from(part).unwrap()), port));
     let addr =
@@ -243,14 +244,17 @@ fn the_digest_is_of_what_is_known_and_not_of_its_history() {
     let base = *insert_all(&[1, 2, 3, 4]).digest();
     let mut table = insert_all(&[4, 2, 1, 3]);
     assert_eq!(table.digest(), &base);
-    let (slot, mut rng) = (table.find(NodeId::new(2)).unwrap(), Rng::new(3));
+    let slot = table.find(NodeId::new(2)).unwrap();
+    let mut rng = Rng::new(3);
     let mut digest_after = |change: &dyn Fn(&mut Record)| {
         let before = table.get(slot).clone();
         table.update(slot, &mut rng, Instant::ZERO, change);
         let digest = *table.digest();
         table.update(slot, &mut rng, Instant::ZERO, |record| {
-            (record.state, record.epoch) = (before.state, before.epoch);
-            (record.incarnation, record.details) = (before.incarnation, before.details);
+            record.state = before.state;
+            record.epoch = before.epoch;
+            record.incarnation = before.incarnation;
+            record.details = before.details;
         });
         assert_eq!(table.digest(), &base, "and back");
         digest

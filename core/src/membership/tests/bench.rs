@@ -33,8 +33,11 @@ impl Bench {
 
     /// A node that knows the nodes 1 to `others`.
     pub(crate) fn new(others: u8) -> Self {
-        let (config, mut rng) = (Config::lan(), Rng::new(7));
-        let (epoch, incarnation, state) = (Epoch::new(1), Incarnation::ZERO, State::Alive);
+        let config = Config::lan();
+        let mut rng = Rng::new(7);
+        let epoch = Epoch::new(1);
+        let incarnation = Incarnation::ZERO;
+        let state = State::Alive;
         let mut claims = Claims::new(Entry {
             id: Self::node(0).0,
             rank: Rank { epoch, incarnation, state },

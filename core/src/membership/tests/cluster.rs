@@ -171,8 +171,8 @@ fn connections_of_two_nodes_say_who_they_are() {
     let now = net.clock();
     let connection =
         |host: usize, side| net.hosts[host].machine.connection(side, Default::default(), now);
-    let ((mut one, _), (mut two, mut receiver)) =
-        (connection(0, Side::Dialer), connection(1, Side::Acceptor));
+    let (mut one, _) = connection(0, Side::Dialer);
+    let (mut two, mut receiver) = connection(1, Side::Acceptor);
     let mut out = Transmit::new();
     assert!(one.poll_transmit(now, &mut out) > 0);
     for bytes in out.slices() {

@@ -466,7 +466,8 @@ impl Net {
             *kind = u8::MAX;
         }
         let from = &self.hosts[payload.from];
-        let (from_addr, speaker) = (from.addr, from.machine.local());
+        let from_addr = from.addr;
+        let speaker = from.machine.local();
         let source = self.sources.get(&payload.from).copied().unwrap_or(from_addr);
         let now = self.clock();
         let machine = &mut self.hosts[host].machine;

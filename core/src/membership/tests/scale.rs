@@ -30,7 +30,8 @@ fn join(seed: u64, count: usize, limit: core::time::Duration) -> (core::time::Du
 fn join_256_within_about_two_seconds() {
     let mut runs: [_; 7] = core::array::from_fn(|seed| join(seed as u64, 256, secs(10)));
     runs.sort_unstable();
-    let (median, most) = (runs[3].0, runs.iter().map(|run| run.1).max().unwrap());
+    let median = runs[3].0;
+    let most = runs.iter().map(|run| run.1).max().unwrap();
     assert!(median <= millis(2_250) && most <= 2_000_000, "{median:?}, {most} bytes");
 }
 

@@ -56,7 +56,9 @@ impl Member {
     /// Creates an alive member in its first incarnation, without metadata, for use in tests. A
     /// running node's members come from [`Snapshot`](crate::membership::Snapshot)s and events.
     pub fn new(id: NodeId, epoch: Epoch, addr: SocketAddr) -> Self {
-        let (incarnation, state, metadata) = (Incarnation::new(0), State::Alive, Metadata::new());
+        let incarnation = Incarnation::new(0);
+        let state = State::Alive;
+        let metadata = Metadata::new();
         Self { id, epoch, incarnation, state, addr, metadata, rtt: None, death: None }
     }
 

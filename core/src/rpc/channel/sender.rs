@@ -506,7 +506,8 @@ impl Carrier<'_> {
     pub fn check(&mut self, message: &Message) -> Result<(), RequestError> {
         let Self::Connection(connection) = self else { return Ok(()) };
         let Some(peer) = connection.peer() else { return Ok(()) };
-        let (limits, methods_max) = (Limits::of(peer), peer.methods_max);
+        let limits = Limits::of(peer);
+        let methods_max = peer.methods_max;
         let Message { name, headers, attachments, .. } = message;
         let len = content_len(message.body.len(), attachments);
         if !limits.accept(len, attachments, headers) || !are_names_valid(name.service, name.method)

@@ -270,7 +270,8 @@ mod tests {
     /// The model is a list of (ticket, group, is called) in the order of arrival.
     #[test]
     fn s5_6_1_senders_that_leave_in_any_order_keep_the_others_in_line() {
-        let (mut queue, mut rng) = (SenderQueue::default(), Rng::new(1));
+        let mut queue = SenderQueue::default();
+        let mut rng = Rng::new(1);
         let mut model: Vec<(Ticket, Group, bool)> = Vec::new();
         let none = Load::default();
         for _ in 0..3000 {

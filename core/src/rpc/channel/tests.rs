@@ -68,7 +68,8 @@ fn s5_6_3_an_intake_takes_the_next_number_or_a_higher_one_that_is_the_oldest() {
 #[test]
 fn s5_6_1_the_windows_hold_a_megabyte_of_small_messages_and_eight_of_large_ones() {
     for (len, count) in [(0, MIB / 128), (8_064, 128), (MIB, 8), (16 * MIB, 1)] {
-        let (mut channel, message) = (Local::new().channel, message(len));
+        let mut channel = Local::new().channel;
+        let message = message(len);
         let mut accepted = 0;
         while channel.has_room(GROUP, &message, &mut Carrier::Local) {
             channel.accept(at(0).mono, message.clone());

@@ -70,7 +70,8 @@ mod tests {
 
     #[test]
     fn s5_6_1_the_window_is_twice_what_a_round_trip_settles_within_its_bounds() {
-        let (mut window, mut now) = (Window::default(), Instant::ZERO);
+        let mut window = Window::default();
+        let mut now = Instant::ZERO;
         // The milliseconds that a message takes, the MiB settled meanwhile, and the next window.
         let rows = [(100, 0, 1), (100, 1, 2), (100, 2, 4), (100, 4, 4), (400, 4, 2), (900, 2, 1)];
         for (number, (took, settled, expected)) in (0..).zip(rows) {

@@ -91,7 +91,8 @@ impl Connection {
             Kind::OneWay => self.reports.drop_one_way(header, &self.config, &mut self.stats),
             _ => {
                 let result = Err(Status::new(code, why));
-                let (held, headers) = (Held::NOTHING, Headers::new());
+                let held = Held::NOTHING;
+                let headers = Headers::new();
                 self.on_response(now, header.call, held, headers, Vec::new(), result);
             }
         }
@@ -190,7 +191,8 @@ impl Connection {
             return Ok(());
         }
         self.reports.deliver(label);
-        let (method_id, Extension { stamp, headers, .. }) = (header.method, extension);
+        let method_id = header.method;
+        let Extension { stamp, headers, .. } = extension;
         self.events.push_back(Event::OneWay {
             method_id,
             headers,

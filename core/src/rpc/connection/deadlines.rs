@@ -124,7 +124,8 @@ mod tests {
     fn what_is_due_comes_in_order() {
         for seed in 0..200 {
             let mut rng = Rng::new(seed);
-            let (mut deadlines, mut model) = (Deadlines::default(), BTreeSet::new());
+            let mut deadlines = Deadlines::default();
+            let mut model = BTreeSet::new();
             let mut now = 0;
             for number in 0..300 {
                 now += rng.below_u64(5);

@@ -41,14 +41,16 @@ impl Connection {
                     let body = receiver.take_plain(plain, &mut run);
                     self.stamps.observe(now, stamp);
                     let deadline = (timeout != NO_TIMEOUT).then(|| now.mono.after_micros(timeout));
-                    let (shape, chunk_len_max) = (Shape::UNARY, 0);
+                    let shape = Shape::UNARY;
+                    let chunk_len_max = 0;
                     let request = InboundRequest { stamp, deadline, shape, chunk_len_max };
                     self.open_request(now, header, request, Headers::new(), body, Vec::new());
                 }
                 _ => {
                     let body = receiver.take_plain(plain, &mut run);
                     self.stamps.observe(now, stamp);
-                    let (held, headers) = (Held::NOTHING, Headers::new());
+                    let held = Held::NOTHING;
+                    let headers = Headers::new();
                     self.on_response(now, header.call, held, headers, Vec::new(), Ok(body));
                 }
             }

@@ -179,15 +179,18 @@ pub enum Side {
 /// # }
 /// # let now = Now { mono: Instant::ZERO, wall: WallTime::from_nanos(1_800_000_000_000_000_000) };
 /// # let [mut a, mut b] = [(1, Side::Dialer), (2, Side::Acceptor)].map(|(id, side)| {
-/// #     let (id, addr) = (chinwag_core::id::NodeId::new(id), ([10, 0, 0, 1], 7_000).into());
+/// #     let id = chinwag_core::id::NodeId::new(id);
+/// #     let addr = ([10, 0, 0, 1], 7_000).into();
 /// #     let epoch = chinwag_core::id::Epoch::at(now.wall);
 /// #     let hello = Hello { cluster: "demo".into(), id, epoch, addr, is_guest: false };
 /// #     let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));
 /// #     let (machine, receiver) = Connection::new(side, Arc::default(), hello, clock, now);
 /// #     (machine, receiver, Transmit::new())
 /// # });
-/// # let (mut there, mut back) = (VecDeque::new(), VecDeque::new());
-/// # let (mut answers, mut chunks) = (Vec::new(), Vec::new());
+/// # let mut there = VecDeque::new();
+/// # let mut back = VecDeque::new();
+/// # let mut answers = Vec::new();
+/// # let mut chunks = Vec::new();
 /// # let mut run = |a: &mut _| for _ in 0..8 {
 /// #     turn(now, a, &mut Pipe(&mut back, &mut there), &mut answers);
 /// #     turn(now, &mut b, &mut Pipe(&mut there, &mut back), &mut chunks);
@@ -480,7 +483,8 @@ impl Connection {
     /// Returns whether to write the queued bytes now, or to yield first for a larger batch.
     pub fn flush(&self) -> Flush {
         let open = self.calls.begun_count() + self.inbound.open_count();
-        let (ready, len) = (self.scheduler.ready_count(), self.frame_buffer.len());
+        let ready = self.scheduler.ready_count();
+        let len = self.frame_buffer.len();
         let is_empty = len == 0 && !self.scheduler.is_ready();
         // Each large request that ends makes a report due, so a report shares the write of the
         // answers. A stream's sender may be idle until it gets its grant.

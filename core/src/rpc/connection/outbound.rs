@@ -180,7 +180,8 @@ impl Connection {
         result: Result<Body<'_>, Status>,
     ) {
         let owner = Owner::Inbound(call);
-        let (stamp, is_next) = (self.stamps.next(now), !self.scheduler.has(owner));
+        let stamp = self.stamps.next(now);
+        let is_next = !self.scheduler.has(owner);
         let answer = Outgoing {
             owner,
             header: FrameHeader::new(Kind::Response, call),
@@ -197,7 +198,8 @@ impl Connection {
                 self.scheduler.send(now.mono, &mut self.frame_buffer, answer, is_next)
             }
             Err(status) => {
-                let (header, message) = (failed(call, &status), status.wire_message());
+                let header = failed(call, &status);
+                let message = status.wire_message();
                 let answer = Outgoing { header, body: message.as_bytes().into(), ..answer };
                 self.scheduler.send(now.mono, &mut self.frame_buffer, answer, is_next)
             }

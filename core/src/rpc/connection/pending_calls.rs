@@ -294,7 +294,8 @@ impl PendingCalls {
             queues_left -= 1;
             let nth = self.turns[level] % queue_count;
             self.turns[level] = nth + 1;
-            let (set, kind) = (nth / QUEUES_OF_LEVEL, nth % QUEUES_OF_LEVEL);
+            let set = nth / QUEUES_OF_LEVEL;
+            let kind = nth % QUEUES_OF_LEVEL;
             let index = set * QUEUES_OF_SET + level * QUEUES_OF_LEVEL + kind;
             let Some(queue) = self.queues.get_mut(index) else { continue };
             let stalled_since = queue.stalled_since.take();
@@ -415,9 +416,11 @@ impl PendingCalls {
     /// and for its caller.
     pub(crate) fn leave(&mut self, waiting: &WaitingCall) {
         let len = waiting.len();
-        (self.count, self.len) = (self.count - 1, self.len - len);
+        self.count -= 1;
+        self.len -= len;
         if let Some(own) = self.usage.get_mut(&waiting.caller) {
-            (own.calls, own.len) = (own.calls - 1, own.len - len);
+            own.calls -= 1;
+            own.len -= len;
             if own.calls == 0 {
                 self.usage.remove(&waiting.caller);
             }

@@ -33,7 +33,9 @@ impl Pings {
 
     /// Restarts the keepalive timer, because bytes have arrived.
     pub(crate) fn received(&mut self, now: Instant) {
-        (self.last_received, self.asked, self.is_resting) = (now, None, false);
+        self.last_received = now;
+        self.asked = None;
+        self.is_resting = false;
     }
 
     /// Returns the time at which continued silence triggers a ping, or a close if a ping is

@@ -94,7 +94,9 @@ impl Connection {
             }
         };
         let len = content_len(request.body.len(), request.attachments);
-        let (deadline, shape, declared) = (request.deadline, request.shape, request.chunk_len_max);
+        let deadline = request.deadline;
+        let shape = request.shape;
+        let declared = request.chunk_len_max;
         let class = Class {
             is_streaming: shape.is_streaming(),
             is_endless: shape.is_streaming() && deadline.is_none(),
@@ -117,7 +119,8 @@ impl Connection {
                 begun.0
             }
             None => {
-                let (calls, trash) = (&mut self.calls, &mut self.frame_buffer.trash);
+                let calls = &mut self.calls;
+                let trash = &mut self.frame_buffer.trash;
                 self.pending.keep_call(now, class, request, calls, trash)?
             }
         };
@@ -390,7 +393,8 @@ impl Connection {
     /// Makes the memory that this connection holds for its peer also count against `node`, the
     /// budget of the whole node (`docs/protocol.md` §5.12.9). Call it before any other method.
     pub fn draw_on(&mut self, node: &Arc<Budget>) {
-        let (config, node) = (&self.config, Some(node));
+        let config = &self.config;
+        let node = Some(node);
         self.budgets = ReceiveBudgets::new(config, node);
         self.answers = Answers::new(config, node);
         self.streams = Streams::new(config, node);

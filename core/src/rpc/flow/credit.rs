@@ -35,7 +35,8 @@ pub(crate) struct Overdrawn;
 
 impl Inflow {
     pub(crate) fn new(window: u32, largest: u32, now: Instant) -> Self {
-        let (window, largest) = (u64::from(window), u64::from(largest));
+        let window = u64::from(window);
+        let largest = u64::from(largest);
         Self {
             window,
             largest,
@@ -72,7 +73,8 @@ impl Inflow {
         }
         let is_fast =
             round_trip.is_some_and(|round_trip| now.since(self.weighed_at) <= 2 * round_trip);
-        (self.weighed_at, self.weighed) = (now, self.released);
+        self.weighed_at = now;
+        self.weighed = self.released;
         is_fast
     }
 

@@ -132,7 +132,8 @@ impl DepthQuotas {
 
     #[inline(always)]
     fn change(&mut self, class: Class, change: impl Fn(Tally, Tally) -> Tally) {
-        let (level, one) = (class.level(), Tally::of(class));
+        let level = class.level();
+        let one = Tally::of(class);
         self.all = change(self.all, one);
         self.levels[level] = change(self.levels[level], one);
         if class.is_endless {
@@ -185,7 +186,8 @@ impl DepthQuotas {
     ) -> Option<BlockedBy> {
         let used = *self.isolated.get(&(service, class.level()))?;
         let reported = limits.reported.map(|it| Reported { held: it.held + used.charged, ..it });
-        let (own, limits) = (self.levels[class.level()], CallLimits { reported, ..limits });
+        let own = self.levels[class.level()];
+        let limits = CallLimits { reported, ..limits };
         self.all.plus(used).blocked_by(own, limits, class).and(Some(BlockedBy::ServiceShare))
     }
 
@@ -223,8 +225,10 @@ impl DepthQuotas {
 impl Tally {
     #[inline]
     fn of(class: Class) -> Self {
-        let (charged, reserved) = (class.charge.into(), class.reserve.into());
-        let (streams, patient_calls) = (class.is_streaming.into(), class.is_patient.into());
+        let charged = class.charge.into();
+        let reserved = class.reserve.into();
+        let streams = class.is_streaming.into();
+        let patient_calls = class.is_patient.into();
         let patient_streams = streams & patient_calls;
         Self { calls: 1, streams, patient_calls, patient_streams, charged, reserved }
     }
@@ -268,7 +272,8 @@ impl Tally {
     /// are open. `own` counts the open calls that are nested in as many handlers as the new one.
     #[inline(always)]
     fn blocked_by(self, own: Self, limits: CallLimits, class: Class) -> Option<BlockedBy> {
-        let (limit, level) = (limits.slots_of(class), class.level());
+        let limit = limits.slots_of(class);
+        let level = class.level();
         let (calls, streams) = self.rivals(limits, class);
         let (own_calls, own_streams) = own.rivals(limits, class);
         let is_first = if class.is_streaming { own_streams == 0 } else { own_calls == own_streams };
@@ -291,7 +296,8 @@ impl Tally {
     }
 
     fn fits_budget(self, is_first: bool, limits: CallLimits, class: Class) -> bool {
-        let (budget, charge) = (limits.request_budget, u64::from(class.charge));
+        let budget = limits.request_budget;
+        let charge = u64::from(class.charge);
         let share = share_of_budget(budget as usize, class.depth) as u64;
         match limits.reported {
             Some(Reported { held, charge_max, .. }) if is_first => {

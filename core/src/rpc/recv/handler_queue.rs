@@ -80,7 +80,8 @@ impl HandlerQueue {
         }
         self.waiting += 1;
         self.serial = self.serial.wrapping_add(1);
-        let (serial, wait) = (self.serial, Wait::at_server(method, now, timeout, round_trip));
+        let serial = self.serial;
+        let wait = Wait::at_server(method, now, timeout, round_trip);
         let refuse_at = timeout.map(|timeout| now + limited_wait_max(timeout));
         let entry = Entry { serial, peer, wait, refuse_at, admission: Admission::Waiting };
         let slot = self.entries.insert(entry);
@@ -217,8 +218,8 @@ mod tests {
             (Some(60), Some(30), 16),
             (None, Some(30), 16),
         ] {
-            let (mut queue, timeout) =
-                (HandlerQueue::new(NonZeroUsize::MIN), timeout.map(Duration::from_secs));
+            let mut queue = HandlerQueue::new(NonZeroUsize::MIN);
+            let timeout = timeout.map(Duration::from_secs);
             let calls = [(); 2]
                 .map(|()| queue.join(at(0), NodeId::new(1), "method", timeout, Duration::ZERO));
             assert_eq!(queue.poll_decided(at(0)), Some(calls[0]));
@@ -240,14 +241,16 @@ mod tests {
     #[test]
     fn s5_12_13_exactly_the_limit_runs_while_calls_wait_and_nothing_adds_up() {
         for seed in 0..12 {
-            let (mut rng, limit) = (Rng::new(seed), NonZeroUsize::new(3).unwrap());
-            let (mut queue, mut now, mut calls) =
-                (HandlerQueue::new(limit), Instant::ZERO, Vec::new());
+            let mut rng = Rng::new(seed);
+            let limit = NonZeroUsize::new(3).unwrap();
+            let mut queue = HandlerQueue::new(limit);
+            let mut now = Instant::ZERO;
+            let mut calls = Vec::new();
             let patience = Duration::from_millis(40);
             for _ in 0..1_000 {
                 now = now + Duration::from_millis(1);
-                let (peer, timeout) =
-                    (NodeId::new(rng.below_u64(4)), (seed % 2 == 0).then_some(patience));
+                let peer = NodeId::new(rng.below_u64(4));
+                let timeout = (seed % 2 == 0).then_some(patience);
                 calls.push((
                     queue.join(now, peer, "method", timeout, Duration::ZERO),
                     now + patience,

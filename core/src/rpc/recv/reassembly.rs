@@ -67,7 +67,8 @@ impl Reassembly {
     /// Validates the header of a fragment. Returns `true` and starts reading it if its message is
     /// wanted, or `false` if its bytes must be skipped.
     pub(crate) fn admit(&mut self, header: FrameHeader) -> Result<bool, CloseReason> {
-        let (at, len) = (header.lane(), header.body_len as usize);
+        let at = header.lane();
+        let len = header.body_len as usize;
         let rest = match &self.lanes[at] {
             Lane::Idle => return Err(Protocol("a fragment has a message")),
             Lane::Taking(large) => large.header.body_len as usize - large.filled,

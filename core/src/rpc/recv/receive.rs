@@ -180,8 +180,12 @@ impl Receiver {
     /// Discards all input and frees the buffers, after the connection has ended. `buffer` still
     /// works, for bytes that will be ignored.
     pub(crate) fn close(&mut self) {
-        (self.start, self.end, self.skip) = (0, 0, 0);
-        (self.large, self.has_greeted, self.is_short) = (None, false, false);
+        self.start = 0;
+        self.end = 0;
+        self.skip = 0;
+        self.large = None;
+        self.has_greeted = false;
+        self.is_short = false;
         self.reassembly = Reassembly::default();
         self.rest();
     }
@@ -190,7 +194,8 @@ impl Receiver {
     /// bytes, or a large body is arriving.
     pub(crate) fn rest(&mut self) {
         if self.start == self.end && self.large.is_none() {
-            (self.start, self.end) = (0, 0);
+            self.start = 0;
+            self.end = 0;
             self.slab = Vec::new();
         }
         self.arena.clear();
@@ -201,7 +206,8 @@ impl Receiver {
     /// read.
     fn make_room(&mut self) {
         if self.start == self.end {
-            (self.start, self.end) = (0, 0);
+            self.start = 0;
+            self.end = 0;
         }
         let waiting = self.end - self.start;
         let len_max = if self.has_greeted { self.slab_len_max } else { SLAB_LEN_MIN };
@@ -211,11 +217,13 @@ impl Receiver {
             let mut slab = vec![0; len];
             slab[..waiting].copy_from_slice(&self.slab[self.start..self.end]);
             self.slab = slab;
-            (self.start, self.end) = (0, waiting);
+            self.start = 0;
+            self.end = waiting;
         } else if self.slab.len() - self.end < COPY_LEN_MAX.min(self.slab.len() / 2) {
             // Only part of one frame is left unparsed, so this copies less than a frame.
             self.slab.copy_within(self.start..self.end, 0);
-            (self.start, self.end) = (0, waiting);
+            self.start = 0;
+            self.end = waiting;
         }
         self.is_short = false;
         debug_assert!(self.end < self.slab.len(), "a frame in the slab is smaller than the slab");
@@ -470,7 +478,8 @@ impl Receiver {
             && filled > target
         {
             // Move the surplus bytes to the slab, which was empty while the body was read.
-            (self.start, self.end) = (0, filled - target);
+            self.start = 0;
+            self.end = filled - target;
             self.slab[..self.end].copy_from_slice(&buffer[*target..*filled]);
         }
         let Large { header, extension, since, buffer, .. } =

@@ -139,7 +139,8 @@ impl Overload {
     /// Decides whether `call`, which has waited until `now`, can still finish in time. The caller
     /// must take the call out of its queue in any case.
     pub(crate) fn judge(&mut self, now: Instant, call: CallId, waiting: Wait) -> Verdict {
-        let (times, waited) = (CallTimes::of(waiting, now), now.since(waiting.since));
+        let times = CallTimes::of(waiting, now);
+        let waited = now.since(waiting.since);
         let method = self.methods.entry(times.method).or_default();
         let ends_at = now + method.needs.unwrap_or(waited);
         self.remembered_until = self.remembered_until.max(ends_at + REMEMBERED_FOR);
@@ -174,7 +175,8 @@ impl Overload {
         let begun = self.begun.remove(&call);
         let unbegun = waiting.map(|waiting| CallTimes::of(waiting, now));
         let Some(times) = unbegun.or(begun) else { return };
-        let (age, after_wait) = (now.since(times.made_at), now.since(times.begun_at));
+        let age = now.since(times.made_at);
+        let after_wait = now.since(times.begun_at);
         let method = self.methods.entry(times.method).or_default();
         match outcome {
             Outcome::Answered => method.handle_answer(age, after_wait),
@@ -315,7 +317,8 @@ impl Method {
             if age < self.cancel_age && is_recent {
                 return;
             }
-            (self.cancels, self.cancel_age) = (Streak::default(), age);
+            self.cancels = Streak::default();
+            self.cancel_age = age;
         }
         if self.cancels.add(now, 1) > age / 4 {
             self.outer_timeout = Some(age);

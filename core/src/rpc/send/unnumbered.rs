@@ -103,7 +103,8 @@ impl UnnumberedQueue {
         let &Self { accepted, lost, loss, moved_at, .. } = self;
         let sent = self.waiting.front().map_or(accepted, |queued| queued.number);
         let settled = self.in_flight.front().map_or(sent, |&(number, _)| number);
-        let (sent, has_detached) = (self.unsent.unwrap_or(sent), settled < self.detached_until);
+        let sent = self.unsent.unwrap_or(sent);
+        let has_detached = settled < self.detached_until;
         MailboxProgress { accepted, sent, settled, lost, loss, has_detached, moved_at }
     }
 
@@ -139,7 +140,8 @@ impl UnnumberedQueue {
             message.discard(trash);
             return false;
         }
-        (self.waiting_len, self.unawaited_len) = (waiting_len, unawaited_len);
+        self.waiting_len = waiting_len;
+        self.unawaited_len = unawaited_len;
         self.waiting.push_back(QueuedMessage { number: self.accepted, is_awaited, message });
         true
     }
@@ -213,7 +215,8 @@ impl UnnumberedQueue {
 
     fn lose(&mut self, count: u64, why: Loss) {
         if count > 0 {
-            (self.lost, self.loss) = (self.lost + count, Some(why));
+            self.lost += count;
+            self.loss = Some(why);
         }
     }
 
@@ -237,7 +240,9 @@ impl UnnumberedQueue {
         self.withdraw_awaited(trash);
         self.lose_unsent(self.waiting.len() as u64, Loss::Closed);
         core::mem::take(&mut self.waiting).into_iter().for_each(|it| it.message.discard(trash));
-        (self.waiting_len, self.unawaited_len, self.lacks_budget) = (0, 0, false);
+        self.waiting_len = 0;
+        self.unawaited_len = 0;
+        self.lacks_budget = false;
     }
 
     /// Discards all messages when the connection ends, into `trash` (dropped outside locks). Sent

@@ -49,7 +49,8 @@ impl WaitQueue {
     /// Appends a call behind the other calls of its caller. A new caller gets the last turn.
     pub(crate) fn push(&mut self, waiter: Waiter) {
         self.by_age.push_back(waiter);
-        let (turns, next_turn) = (&mut self.turns, &mut self.next_turn);
+        let turns = &mut self.turns;
+        let next_turn = &mut self.next_turn;
         let queue = self.callers.entry(waiter.caller).or_insert_with(|| {
             let turn = *next_turn;
             *next_turn += 1;

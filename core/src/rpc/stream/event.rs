@@ -111,7 +111,8 @@ pub enum Event {
 impl Event {
     /// Returns the `Response` event for a call that failed locally with `status`.
     pub(crate) fn failed(call: CallId, status: Status) -> Self {
-        let (headers, attachments) = (Headers::new(), Vec::new());
+        let headers = Headers::new();
+        let attachments = Vec::new();
         Self::Response { call, headers, result: Err(status), attachments, held: Held::NOTHING }
     }
 }

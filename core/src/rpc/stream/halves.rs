@@ -191,7 +191,8 @@ impl Stream {
             }
             Sending::Open(_) | Sending::Held { .. } => {}
         }
-        (self.is_blocked, self.blocked_charge) = (true, charge_of(len));
+        self.is_blocked = true;
+        self.blocked_charge = charge_of(len);
         Err(StreamError::Blocked)
     }
 

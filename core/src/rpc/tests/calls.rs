@@ -214,7 +214,8 @@ fn deadlines_of_answered_calls_are_not_kept() {
 /// Dropping a user's bytes runs user code, so the machine returns them for the driver to drop.
 #[test]
 fn what_a_cancelled_call_held_is_given_out() {
-    let (mut pair, bytes) = (Pair::new(), Bytes::from(vec![0; 20_000]));
+    let mut pair = Pair::new();
+    let bytes = Bytes::from(vec![0; 20_000]);
     let attachments = [bytes.clone()];
     let request = Request { attachments: &attachments, ..request(b"x") };
     let call = pair.a.request(pair.now, request).expect("taken");

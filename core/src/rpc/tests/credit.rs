@@ -83,7 +83,8 @@ fn s5_12_6_chunks_without_credit_end_the_connection() {
 #[test]
 fn s5_12_5_a_chunk_is_no_longer_than_its_call_declares() {
     let mut half = Half::open(false, Shape::BIDIRECTIONAL);
-    let (len, len_max) = (64 * 1024 + 1, 64 * 1024);
+    let len = 64 * 1024 + 1;
+    let len_max = 64 * 1024;
     let long = vec![0; len];
     let sent = half.end.send(start(), half.of, long[..].into(), &[]);
     assert_eq!(sent, Err(StreamError::TooLarge { len, len_max }));
@@ -228,7 +229,8 @@ fn s5_12_4_a_request_is_charged_until_the_last_view_is_dropped_also_after_the_co
     pair.pump();
     let at_b = events(&mut pair.b);
     let [Event::Request { id, body, attachments, .. }] = &at_b[..] else { panic!("{at_b:?}") };
-    let (body_view, attachment_view) = (body.slice(5..6), attachments[0].slice(1..2));
+    let body_view = body.slice(5..6);
+    let attachment_view = attachments[0].slice(1..2);
     pair.b.respond(pair.now, *id, Ok(Body::EMPTY)).expect("open");
     let budget = pair.b.budgets.requests.clone();
     drop(at_b);
@@ -441,7 +443,8 @@ fn s5_12_6_a_window_that_is_not_read_grows_into_half_of_the_pool() {
         let reader = pair.b.streams.reader(StreamRef::Inbound(id)).expect("open");
         windows.push(reader.inflow.window());
     }
-    let (large, small) = (64 * 1024, 16 * 1024);
+    let large = 64 * 1024;
+    let small = 16 * 1024;
     assert_eq!(windows, [large, large, small, small, small, small, small, small]);
 }
 
@@ -485,7 +488,8 @@ fn s5_12_7_answers_that_wait_draw_on_the_overflow_until_they_leave() {
         let answered = pair.b.respond(pair.now, id, Ok(vec![1; 100_000].into()));
         (answered.is_ok(), pair.b.are_answers_behind())
     });
-    let (kept, behind) = ((true, false), (true, true));
+    let kept = (true, false);
+    let behind = (true, true);
     assert_eq!(answered, [kept, kept, behind, behind, behind, (false, true)]);
     assert!(overflow.held() > 200_000);
     pair.pump();
@@ -729,17 +733,21 @@ fn s5_7_7_what_a_peer_can_make_a_node_hold_is_bounded() {
     for seed in 0..60 {
         let mut rng = crate::rng::Rng::new(seed);
         let mut connection = beside_a_hand_written_peer(config.clone());
-        let (mut kept, mut out) = (Vec::new(), Transmit::new());
+        let mut kept = Vec::new();
+        let mut out = Transmit::new();
         // The peer must obey the protocol, or the connection would close. It tracks the bytes left
         // on each lane and the chunks of each call. Calls in even slots are streams.
-        let (mut left, mut chunks) = ([0usize; 4], [0; 8]);
+        let mut left = [0usize; 4];
+        let mut chunks = [0; 8];
         for round in 0..600u32 {
-            let (call, lane) = (rng.below(8), u8::try_from(rng.below(4)).expect("small"));
+            let call = rng.below(8);
+            let lane = u8::try_from(rng.below(4)).expect("small");
             let at = usize::from(lane);
             let len = [0, 10, 8_000, 20_000, 60_000, 190_000][rng.index(6)];
-            let shape = if call % 2 == 0 { Shape::BIDIRECTIONAL } else { Shape::UNARY };
+            let shape = if call.is_multiple_of(2) { Shape::BIDIRECTIONAL } else { Shape::UNARY };
             let code = u16::try_from(rng.below(3)).expect("small");
-            let (flags, ext) = (shape.flags(), extension(0, NO_TIMEOUT));
+            let flags = shape.flags();
+            let ext = extension(0, NO_TIMEOUT);
             let bytes = match rng.below(6) {
                 0 | 1 => frame(
                     FrameHeader { flags, code, ..FrameHeader::new(Kind::Request, call) },
@@ -747,7 +755,7 @@ fn s5_7_7_what_a_peer_can_make_a_node_hold_is_bounded() {
                     &vec![0; len],
                 ),
                 2 => frame(FrameHeader::new(Kind::OneWay, 0), &ext, &vec![0; len]),
-                3 if call % 2 == 0 && chunks[call as usize] < 7 => {
+                3 if call.is_multiple_of(2) && chunks[call as usize] < 7 => {
                     chunks[call as usize] += 1;
                     data(call, 0, &[0; 8_000])
                 }

@@ -145,8 +145,10 @@ fn s5_12_2_whatever_callers_do_each_call_ends_once_and_in_the_order_of_its_calle
     for seed in 0..60 {
         let mut rng = crate::rng::Rng::new(seed);
         let mut pair = pair_with_slots(3);
-        let (mut open, mut last) = (BTreeMap::new(), BTreeMap::new());
-        let (mut numbers, mut ended) = (0_u32, 0);
+        let mut open = BTreeMap::new();
+        let mut last = BTreeMap::new();
+        let mut numbers = 0_u32;
+        let mut ended = 0;
         let mut handled = Vec::new();
         for _ in 0..2_000 {
             match rng.below(8) {
@@ -206,7 +208,8 @@ fn s5_12_2_calls_of_one_class_keep_no_other_class_out() {
         for _ in 0..500 {
             pair.a.request(pair.now, of(1, &vec![1; crowd])).expect("taken");
         }
-        let (other, shape) = (if crowd == 10 { 9_000 } else { 10 }, Shape::CLIENT_STREAMING);
+        let other = if crowd == 10 { 9_000 } else { 10 };
+        let shape = Shape::CLIENT_STREAMING;
         pair.a.request(pair.now, of(2, &vec![2; other])).expect("taken");
         let stream = Request { shape, chunk_len_max: 0, ..of(3, b"\x03") };
         pair.a.request(pair.now, stream).expect("taken");

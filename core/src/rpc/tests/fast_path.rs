@@ -16,7 +16,9 @@ fn story(seed: u64, is_short: bool) -> Vec<String> {
         ..Config::default()
     };
     let mut pair = Pair::with(limits.clone(), limits);
-    let (mut seen, mut calls, mut inbound) = (Vec::new(), Vec::new(), Vec::new());
+    let mut seen = Vec::new();
+    let mut calls = Vec::new();
+    let mut inbound = Vec::new();
     for step in 0..400_u32 {
         let body = vec![step.to_le_bytes()[0]; LENS[rng.index(LENS.len())]];
         let Pair { a, b, now, .. } = &mut pair;
@@ -44,7 +46,8 @@ fn story(seed: u64, is_short: bool) -> Vec<String> {
                 for _ in 0..rng.below(3) {
                     let _ = b.send(*now, StreamRef::Inbound(id), [7; 1_000][..].into(), &[]);
                 }
-                let (headers, body) = (Headers::new(), Ok(body[..].into()));
+                let headers = Headers::new();
+                let body = Ok(body[..].into());
                 let answered = match is_short {
                     true => b.respond_with(*now, id, &headers, &[], body),
                     false => b.respond_any(*now, id, &headers, &[], body),
@@ -89,7 +92,8 @@ fn requests_and_answers_are_written_alike_both_ways() {
 fn frames_that_come_together_are_read_alike_both_ways() {
     for seed in 0..40 {
         let read = |extension_len| {
-            let (mut rng, mut bytes) = (Rng::new(seed), Vec::new());
+            let mut rng = Rng::new(seed);
+            let mut bytes = Vec::new();
             let mut extension = extension(0, 1_000);
             extension.resize(extension_len, 0);
             let mut end = beside_a_hand_written_peer(Config::default());
@@ -110,7 +114,8 @@ fn frames_that_come_together_are_read_alike_both_ways() {
             drain(&mut end, start());
             deliver(&mut end, start(), &bytes, [usize::MAX, 1_000][rng.index(2)]);
             assert!(end.stats().calls_in > 50, "seed {seed}");
-            let (events, mut answers) = (events(&mut end), 0);
+            let events = events(&mut end);
+            let mut answers = 0;
             for event in &events {
                 if let Event::Request { body, .. } | Event::Response { result: Ok(body), .. } =
                     event

@@ -24,7 +24,9 @@ fn s5_3_5_attachments_of_every_size_arrive_beside_every_message() {
     for (lens, chunk) in cases.iter().flat_map(|lens| [(lens, usize::MAX), (lens, 1_001)]) {
         let mut pair = Pair::connected();
         pair.chunk = chunk;
-        let (given, body, shape) = (blobs(lens), bytes(lens[0] / 2 + 1, 9), Shape::BIDIRECTIONAL);
+        let given = blobs(lens);
+        let body = bytes(lens[0] / 2 + 1, 9);
+        let shape = Shape::BIDIRECTIONAL;
         let attachments = &given[..];
         let headers = Headers::new().with("k", b"v").expect("small");
         let with = |headers: &Headers| Request {
@@ -41,7 +43,8 @@ fn s5_3_5_attachments_of_every_size_arrive_beside_every_message() {
             .send(pair.now, StreamRef::Call(call), body.clone().into(), attachments)
             .expect("credit");
         pair.pump();
-        let (mut inbound, mut seen) = (None, 0);
+        let mut inbound = None;
+        let mut seen = 0;
         for event in events(&mut pair.b) {
             let (got, beside) = match event {
                 Event::Request { id, body, attachments, headers: got, .. } => {
@@ -351,7 +354,9 @@ fn s5_10_5_long_messages_are_under_way_at_once_on_all_lanes_but_one_in_order() {
             pair.a.request(pair.now, request(&vec![1; len])).expect("taken");
         }
         let frames = drain(&mut pair.a, pair.now);
-        let (mut under_way, mut most, mut begun) = (Vec::new(), 0, Vec::new());
+        let mut under_way = Vec::new();
+        let mut most = 0;
+        let mut begun = Vec::new();
         for (header, _, body) in parse(&frames) {
             match header.kind {
                 Kind::Request => {
@@ -387,7 +392,8 @@ fn s5_10_5_long_messages_are_under_way_at_once_on_all_lanes_but_one_in_order() {
 #[test]
 fn s5_10_5_turns_fill_a_write_while_only_very_long_messages_wait() {
     let longest_at_first = |lens: [usize; 2]| {
-        let (mut pair, mut out) = (Pair::connected(), Transmit::new());
+        let mut pair = Pair::connected();
+        let mut out = Transmit::new();
         for len in lens {
             pair.a.request(pair.now, request(&vec![1; len])).expect("taken");
         }
@@ -403,7 +409,8 @@ fn s5_10_5_turns_fill_a_write_while_only_very_long_messages_wait() {
 #[test]
 fn s5_10_5_a_longer_write_does_not_make_turns_longer() {
     let config = Config { transmit_len_max: 16 << 20, ..Config::default() };
-    let (mut pair, mut out) = (Pair::with(config.clone(), config), Transmit::new());
+    let mut pair = Pair::with(config.clone(), config);
+    let mut out = Transmit::new();
     pair.pump();
     for len in [2 << 20, 300 << 10] {
         pair.a.request(pair.now, request(&vec![1; len])).expect("taken");
@@ -419,7 +426,9 @@ fn s5_10_6_small_and_large_share() {
     let mut pair = Pair::connected();
     pair.a.request(pair.now, request(&[1; 900_000])).expect("taken");
     // Small messages are queued faster than they are written.
-    let (mut small, mut large, mut out) = (0, 0, Transmit::new());
+    let mut small = 0;
+    let mut large = 0;
+    let mut out = Transmit::new();
     while pair.a.scheduler.len() > 0 {
         for _ in 0..300 {
             pair.a.one_way(pair.now, request(&[2; 1_000])).expect("taken");

@@ -153,7 +153,9 @@ fn s5_11_4_each_cell_of_the_half_that_receives() {
                     other => panic!("no test for {other:?}"),
                 };
                 let mut half = receiving(state, is_ours);
-                let (call, flag, late) = (half.call, half.flag, half.end.stats().late_chunks);
+                let call = half.call;
+                let flag = half.flag;
+                let late = half.end.stats().late_chunks;
                 let bytes = match *input {
                     "chunk" => data(call, flag, b"x"),
                     "chunk with more" => first(Kind::Data, call, flag, 1, 100, &[]),

@@ -15,7 +15,8 @@ fn random_frames_and_random_bytes_are_survived() {
         let config = Config { in_flight_max: 8, events_max: 64, ..Config::default() };
         let mut connection = beside_a_hand_written_peer(config);
         let mut now = start();
-        let (mut begun, mut ended) = (0u64, 0u64);
+        let mut begun = 0u64;
+        let mut ended = 0u64;
         for _ in 0..200 {
             let kind = rng.below(12);
             let mut bytes = FrameHeader {

@@ -334,7 +334,8 @@ fn one_transmit_is_bounded_and_a_large_body_leaves_in_pieces() {
     );
     pair.a.one_way(pair.now, request(&[1; 100_000])).expect("taken");
     pair.a.one_way(pair.now, request(b"after")).expect("taken");
-    let (mut out, mut calls) = (Transmit::new(), 0);
+    let mut out = Transmit::new();
+    let mut calls = 0;
     loop {
         let before = out.len();
         let len = pair.a.poll_transmit(pair.now, &mut out);

@@ -185,7 +185,8 @@ impl Pair {
 }
 
 pub(super) fn drain(connection: &mut Connection, now: Now) -> Vec<u8> {
-    let (mut all, mut out) = (Vec::new(), Transmit::new());
+    let mut all = Vec::new();
+    let mut out = Transmit::new();
     loop {
         let len = connection.poll_transmit(now, &mut out);
         assert_eq!(len, out.len());

@@ -54,7 +54,8 @@ fn s5_9_8_waiting_calls_go_first_on_the_next_connection() {
         Connection::handle_peer_gone,
     ];
     for end in endings {
-        let (mut old, mut next) = (established(one_slot()), dialing(one_slot()));
+        let mut old = established(one_slot());
+        let mut next = dialing(one_slot());
         let (running, _) = old.call(b"running");
         let calls =
             [b"1", b"2", b"3"].map(|body| old.a.request(old.now, request(body)).expect("taken"));
@@ -72,7 +73,8 @@ fn s5_9_8_waiting_calls_go_first_on_the_next_connection() {
 
 #[test]
 fn s5_9_8_a_moved_call_keeps_its_deadline() {
-    let (mut old, mut next) = (established(one_slot()), dialing(one_slot()));
+    let mut old = established(one_slot());
+    let mut next = dialing(one_slot());
     old.call(b"running");
     old.a.request(old.now, within(2 * SECOND, b"")).expect("taken");
     old.a.give_way(old.now);
@@ -90,7 +92,8 @@ fn s5_9_8_only_calls_from_a_connection_that_worked_outlast_failed_dials() {
         (true, false, None, SECOND, false),
         (false, true, None, SECOND, false),
     ] {
-        let (mut old, mut dial) = (established(one_slot()), dialing(one_slot()));
+        let mut old = established(one_slot());
+        let mut dial = dialing(one_slot());
         old.call(b"running");
         let call = old.a.request(old.now, Request { deadline: timeout, ..request(b"") });
         if is_balanced {
@@ -116,7 +119,8 @@ fn s5_9_8_only_calls_from_a_connection_that_worked_outlast_failed_dials() {
 
 #[test]
 fn s5_9_8_the_calls_of_a_failed_dial_take_a_connection_that_is_there() {
-    let (mut dial, mut other) = (dialing(one_slot()), established(one_slot()));
+    let mut dial = dialing(one_slot());
+    let mut other = established(one_slot());
     dial.a.request(dial.now, request(b"crossed")).expect("taken");
     dial.a.handle_closed(dial.now);
     dial.a.move_unsent(dial.now, &mut other.a).expect("it takes calls");

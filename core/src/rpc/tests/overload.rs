@@ -15,7 +15,9 @@ fn batch() -> Load {
 
 /// 130 % of what a line of 1 MB/s carries, in requests and answers of these sizes.
 fn thin_line(request_len: usize, answer_len: usize) -> Load {
-    let (arrivals, takes, bandwidth) = (Arrivals::Open(13), MS * 10, Some(1_000_000));
+    let arrivals = Arrivals::Open(13);
+    let takes = MS * 10;
+    let bandwidth = Some(1_000_000);
     Load { arrivals, takes, bandwidth, request_len, answer_len, ..batch() }
 }
 
@@ -50,7 +52,8 @@ fn s5_12_12_successes_return_after_handlers_have_hung_or_become_slower() {
         let mut run = load.run(0, 8);
         run.load = Load { takes, hanging_per_mille: 0, ..load };
         run.go_on(42);
-        let (successes, most) = (run.successes(20..50), run.load.capacity(3_000));
+        let successes = run.successes(20..50);
+        let most = run.load.capacity(3_000);
         assert!(successes * 10 >= most * 9, "{successes} of {most} with {takes:?}");
     }
 }
@@ -59,7 +62,8 @@ fn s5_12_12_successes_return_after_handlers_have_hung_or_become_slower() {
 #[ignore = "slow"]
 fn s5_12_12_a_timeout_around_the_call_is_learned() {
     for outer in [2, 3, 5] {
-        let (timeout, outer_timeout) = (Some(SECOND * 10), Some(SECOND * outer));
+        let timeout = Some(SECOND * 10);
+        let outer_timeout = Some(SECOND * outer);
         let load = Load { arrivals: Arrivals::Open(1_000), timeout, outer_timeout, ..batch() };
         let successes = load.run(0, 40).successes_a_second(20..40);
         assert!(successes >= 768 * 9 / 10, "{successes} a second with {outer} s");
@@ -92,7 +96,8 @@ fn s5_12_12_successes_stay_near_capacity_under_overload() {
             let load = Load { takes, ..Load::default() };
             let arrivals = Arrivals::Open(load.capacity(per_cent));
             let run = Load { arrivals, ..load.clone() }.run(0, 48);
-            let (successes, most) = (run.successes(24..48), load.capacity(2_400));
+            let successes = run.successes(24..48);
+            let most = load.capacity(2_400);
             assert!(successes * 100 >= most * 95, "{successes} of {most}, {takes:?}, {per_cent} %");
             let refusal = run.refusal.expect("the excess is refused");
             assert!(refusal.never_sent() && refusal.message.contains("`in_flight_max`"));
@@ -125,7 +130,8 @@ fn s5_12_12_any_load_gets_the_capacity_and_a_load_that_fits_loses_nothing() {
         load.hanging_per_mille = [0, 0, 10, 40][rng.index(4)];
         let pause_at = MS * (2_000 + rng.below(15_000));
         load.pause = pause_at..pause_at + MS * [0, 1_000, 3_000][rng.index(3)];
-        let (capacity, fits) = (load.capacity(100), rng.below(2) == 0);
+        let capacity = load.capacity(100);
+        let fits = rng.below(2) == 0;
         // By Little's law, a closed loop's calls take this many per cent of their time limit.
         let closed = |per_cent: u32| Arrivals::Closed(load.capacity(per_cent * seconds));
         load.arrivals = match (fits, rng.below(2)) {
@@ -139,7 +145,8 @@ fn s5_12_12_any_load_gets_the_capacity_and_a_load_that_fits_loses_nothing() {
             let late = run.failed().find(|call| !call.hangs && call.made_at > SECOND * 30);
             assert_eq!(late, None, "seed {seed}: {load:?}");
         } else {
-            let (successes, most) = (run.successes(40..80), load.healthy_capacity(limit, 40));
+            let successes = run.successes(40..80);
+            let most = load.healthy_capacity(limit, 40);
             assert!(successes * 10 >= most * 8, "seed {seed}: {successes} of {most}, {load:?}");
         }
     }
@@ -223,7 +230,8 @@ fn s5_12_12_no_order_of_endings_leaves_a_record() {
 fn s5_12_2_cancelling_a_batch_starts_none_of_its_waiting_calls() {
     let mut pair = Pair::connected();
     let mut call = || pair.a.request(pair.now, within(TIMEOUT, b"")).expect("taken");
-    let (batch, _kept) = ((0..2_000).map(|_| call()).collect::<Vec<_>>(), call());
+    let batch = (0..2_000).map(|_| call()).collect::<Vec<_>>();
+    let _kept = call();
     pair.pump();
     assert_eq!(inbound_ids(&events(&mut pair.b)).len(), 768);
     for call in batch {

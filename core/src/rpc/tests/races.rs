@@ -19,7 +19,8 @@ fn s5_4_3_chunks_and_answers_of_a_cancelled_call_are_not_the_next_one_s() {
                 side.send(now, of, chunk[..].into(), &[]).expect("credit");
             }
             // Both ends have begun to write when the caller cancels and the handler answers.
-            let (mut to_b, mut to_a) = (Transmit::new(), Transmit::new());
+            let mut to_b = Transmit::new();
+            let mut to_a = Transmit::new();
             pair.a.poll_transmit(now, &mut to_b);
             pair.b.poll_transmit(now, &mut to_a);
             let StreamRef::Call(call) = last else { panic!("ours") };
@@ -57,7 +58,9 @@ fn s5_4_3_chunks_and_answers_of_a_cancelled_call_are_not_the_next_one_s() {
                 events(&mut pair.a).is_empty(),
                 "{round}: the new call hears nothing of the old one"
             );
-            (last, theirs, id) = (StreamRef::Call(next), StreamRef::Inbound(new[0]), new[0]);
+            last = StreamRef::Call(next);
+            theirs = StreamRef::Inbound(new[0]);
+            id = new[0];
         }
         let now = pair.now;
         pair.b.respond(now, id, Ok(b"in time"[..].into())).expect("open");
@@ -144,7 +147,8 @@ fn s5_12_2_a_deadline_passes_while_a_call_waits_for_room() {
     let at_b = events(&mut pair.b);
     let [Event::Request { id, body, .. }] = &at_b[..] else { panic!("{at_b:?}") };
     assert_eq!(body, &[2; 40_000][..]);
-    let (last, id) = (ids[1], *id);
+    let last = ids[1];
+    let id = *id;
     for id in [last, id] {
         pair.b.respond(pair.now, id, Ok(Body::EMPTY)).expect("open");
     }

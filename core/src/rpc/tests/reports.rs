@@ -104,7 +104,8 @@ fn s5_6_2_no_more_than_a_window_is_sent_until_messages_begin() {
 
 #[test]
 fn s5_6_2_the_queue_is_bounded_for_senders_that_do_not_wait() {
-    let (mut pair, body) = (reporting(), [0; 99_000]);
+    let mut pair = reporting();
+    let body = [0; 99_000];
     pair.a.pause_one_ways();
     let awaited: Vec<u64> =
         (0..20).map(|_| pair.a.await_one_way(pair.now, request(&body)).expect("waits")).collect();
@@ -159,7 +160,8 @@ fn s5_9_6_what_waits_for_a_peer_that_is_shut_out_is_not_sent() {
 
 #[test]
 fn s5_12_3_a_request_waits_until_the_peer_has_released_room_and_asks_for_it() {
-    let (mut pair, body) = (reporting(), [0; 100_000]);
+    let mut pair = reporting();
+    let body = [0; 100_000];
     let calls = [(); 3].map(|()| pair.a.request(pair.now, request(&body)).expect("taken"));
     pair.pump();
     let held = events(&mut pair.b);
@@ -231,7 +233,8 @@ fn s5_12_11_a_report_that_cannot_be_true_ends_the_connection() {
 
 #[test]
 fn s5_7_7_a_peer_that_ignores_the_reports_is_refused_at_the_bound() {
-    let (mut pair, body) = (reporting(), vec![0; 100_000]);
+    let mut pair = reporting();
+    let body = vec![0; 100_000];
     let (_, id) = pair.call(b"names the method");
     pair.b.respond(pair.now, id, Ok(Body::EMPTY)).expect("open");
     for call in 0..40 {

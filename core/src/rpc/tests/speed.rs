@@ -51,7 +51,8 @@ impl Path {
     /// The share of the link that 64 calls use, of which 32 are open at once.
     fn share_of_calls(mut self, request_len: usize, answer_len: usize) -> f64 {
         let [asked, answer] = [request_len, answer_len].map(|len| Bytes::from(vec![0; len]));
-        let (mut made, mut ended) = (0, 0);
+        let mut made = 0;
+        let mut ended = 0;
         while ended < 64 {
             let Pair { a, b, now, .. } = &mut self.pair;
             for id in inbound_ids(&events(b)) {
@@ -73,12 +74,14 @@ impl Path {
     /// Opens `count` streams at once that send so many chunks each, and are read at once. They stay
     /// open. Returns how long that takes.
     fn download(&mut self, count: usize, chunks: usize, len: usize) -> Duration {
-        let (began, chunk) = (self.pair.now, Bytes::from(vec![0; len]));
+        let began = self.pair.now;
+        let chunk = Bytes::from(vec![0; len]);
         for _ in 0..count {
             let open = Request { shape: Shape::SERVER_STREAMING, chunk_len_max: 0, ..request(b"") };
             self.pair.a.request(began, open).expect("taken");
         }
-        let (mut sending, mut read) = (Vec::new(), 0);
+        let mut sending = Vec::new();
+        let mut read = 0;
         while read < count * chunks {
             let Pair { a, b, now, .. } = &mut self.pair;
             sending.extend(inbound_ids(&events(b)).into_iter().map(|id| (id, chunks)));
@@ -113,8 +116,8 @@ fn responses_of(end: &mut End) -> usize {
 #[test]
 fn s5_12_7_large_answers_use_a_link_as_fully_as_requests() {
     let path = || Path::new(1_250_000_000, MS / 2);
-    let (requests, answers) =
-        (path().share_of_calls(1 << 20, 0), path().share_of_calls(0, 1 << 20));
+    let requests = path().share_of_calls(1 << 20, 0);
+    let answers = path().share_of_calls(0, 1 << 20);
     assert!(requests > 0.97 && answers > requests - 0.005, "{answers} and {requests}");
 }
 

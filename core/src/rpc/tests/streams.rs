@@ -29,7 +29,8 @@ fn s5_12_5_a_chunk_beyond_the_callers_message_limit_fails_at_its_sender() {
     let mut pair = Pair::connected_with(caller, Config::default());
     // The call declares chunks of 1 MiB.
     let (ours, theirs, _) = pair.open(Shape::BIDIRECTIONAL);
-    let (now, long) = (pair.now, vec![7; len_max + 1]);
+    let now = pair.now;
+    let long = vec![7; len_max + 1];
     let too_large = Err(StreamError::TooLarge { len: long.len(), len_max });
     assert_eq!(pair.b.send(now, theirs, long[..].into(), &[]), too_large);
     assert_eq!(pair.b.send(now, theirs, long[1..].into(), &[Bytes::from("x")]), too_large);
@@ -131,7 +132,8 @@ fn s5_11_1_a_stream_opened_before_the_hello_waits_for_it() {
 fn s5_11_3_chunks_of_a_call_whose_request_waits_do_not_go() {
     let narrow = Config { in_flight_max: 4, ..Config::default() };
     let mut pair = Pair::connected_with(Config::default(), narrow);
-    let (shape, now) = (Shape::CLIENT_STREAMING, pair.now);
+    let shape = Shape::CLIENT_STREAMING;
+    let now = pair.now;
     let (first, _, id) = pair.open(shape);
     let mut open = || {
         let call = pair.a.request(now, Request { shape, ..request(&[1; 70_000]) }).expect("taken");

@@ -305,7 +305,8 @@ impl Config {
     /// # Errors
     /// Names the first field that is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        let (clamped, default) = (self.clamped(), Self::default());
+        let clamped = self.clamped();
+        let default = Self::default();
         // A field that is left at its default is never an error. If other fields raise its minimum,
         // `clamped` raises the field too.
         let wrong = RANGES
@@ -506,7 +507,8 @@ impl fmt::Display for ConfigError {
         if let Some(range) = RANGES.iter().find(|range| range.field == self.field) {
             write!(f, ": it must be {}", range.text)?;
         } else if self.field.starts_with("version_") {
-            let (min, max) = (super::sizes::STREAM_VERSION_MIN, super::sizes::STREAM_VERSION_MAX);
+            let min = super::sizes::STREAM_VERSION_MIN;
+            let max = super::sizes::STREAM_VERSION_MAX;
             write!(f, ": this build speaks the versions {min} to {max}")?;
         }
         Ok(())

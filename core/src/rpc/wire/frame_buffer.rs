@@ -71,9 +71,13 @@ impl Unsent {
     /// bytes have been sent.
     fn len(&mut self, queued: u64, left: u64) -> usize {
         if left >= self.end {
-            (self.older, self.newer, self.mark) = (0, 0, queued);
+            self.older = 0;
+            self.newer = 0;
+            self.mark = queued;
         } else if left >= self.mark {
-            (self.older, self.newer, self.mark) = (self.newer, 0, queued);
+            self.older = self.newer;
+            self.newer = 0;
+            self.mark = queued;
         }
         self.older + self.newer
     }
@@ -116,8 +120,10 @@ impl FrameBuffer {
                 u16::try_from(extension_len).expect("header blocks have at most 32 KiB");
             let len =
                 u16::try_from(headers.encoded_len()).expect("header blocks have at most 32 KiB");
-            let (stamp, timeout) = (stamp.get().to_le_bytes(), timeout.to_le_bytes());
-            let (header, len) = (header.encode(), len.to_le_bytes());
+            let stamp = stamp.get().to_le_bytes();
+            let timeout = timeout.to_le_bytes();
+            let header = header.encode();
+            let len = len.to_le_bytes();
             self.queue.encode(&[&header, &stamp, &timeout, &len, headers.as_bytes()]);
             self.queue.encode(&[&body]);
             self.count(FrameHeader::LEN + padded(extension_len) + padded(body.len()));
@@ -181,7 +187,8 @@ impl FrameBuffer {
         let mut table = [0; TABLE_LEN_MAX];
         let table = content.encode_table(&mut table);
         let timeout = deadline.map_or(NO_TIMEOUT, |at| micros(at.since(now))).to_le_bytes();
-        let (stamp, headers_len) = (stamp.get().to_le_bytes(), headers.encoded_len());
+        let stamp = stamp.get().to_le_bytes();
+        let headers_len = headers.encoded_len();
         let headers_len =
             u16::try_from(headers_len).expect("header blocks have at most 32 KiB").to_le_bytes();
         let chunk_len = chunk_len_max.to_le_bytes();
@@ -254,7 +261,8 @@ impl FrameBuffer {
         stamp: Timestamp,
         status: &Status,
     ) -> Result<(), CloseReason> {
-        let (at, message) = (self.queued, status.wire_message());
+        let at = self.queued;
+        let message = status.wire_message();
         self.message(failed(call, status), stamp, None, &Headers::new(), message.as_bytes().into());
         self.owe_since(at)
     }
@@ -332,7 +340,8 @@ impl FrameBuffer {
     pub(crate) fn clear(&mut self) {
         let mut trash = core::mem::take(&mut self.trash);
         core::mem::take(&mut self.queue).discard(&mut trash);
-        let (left, frames) = (self.left, self.frames);
+        let left = self.left;
+        let frames = self.frames;
         *self = Self { queued: left, left, frames, trash, ..Self::default() };
     }
 

@@ -48,7 +48,8 @@ impl Limits {
         let len = content_len(request.body.len(), request.attachments);
         let headers_len = request.headers.encoded_len();
         let chunk_len = chunk_len_max(request.chunk_len_max);
-        let (len_max, headers_len_max) = (self.message_len_max, self.headers_len_max as usize);
+        let len_max = self.message_len_max;
+        let headers_len_max = self.headers_len_max as usize;
         if !are_names_valid(request.service, request.method) {
             Err(RequestError::Name)
         } else if request.attachments.len() > ATTACHMENTS_MAX || exceeds(len, len_max) {
@@ -56,7 +57,8 @@ impl Limits {
         } else if headers_len > headers_len_max {
             Err(RequestError::HeadersTooLarge { len: headers_len, len_max: headers_len_max })
         } else if request.shape.is_streaming() && chunk_len > len_max {
-            let (len, len_max) = (chunk_len as usize, len_max as usize);
+            let len = chunk_len as usize;
+            let len_max = len_max as usize;
             Err(RequestError::ChunkTooLarge { len, len_max })
         } else {
             Ok(())
@@ -65,7 +67,8 @@ impl Limits {
 
     /// Returns the error text for a received message with this header that exceeds the limits.
     pub(crate) fn exceeded_by(self, header: FrameHeader) -> String {
-        let (len, Self { message_len_max, headers_len_max }) = (header.body_len, self);
+        let len = header.body_len;
+        let Self { message_len_max, headers_len_max } = self;
         if len > message_len_max {
             format!("the message has {len} bytes, and its receiver accepts {message_len_max}")
         } else {
@@ -113,7 +116,8 @@ mod tests {
     fn s5_7_1_a_message_is_within_what_the_peer_accepts() {
         let limits = Limits { message_len_max: 100, headers_len_max: 10 };
         let headers = Headers::new().with("key", b"1234").expect("it is short");
-        let (short, many) = (vec![Bytes::new()], vec![Bytes::new(); ATTACHMENTS_MAX + 1]);
+        let short = vec![Bytes::new()];
+        let many = vec![Bytes::new(); ATTACHMENTS_MAX + 1];
         let request = |body| Request {
             service: "s",
             method: "m",
@@ -127,7 +131,8 @@ mod tests {
             depth: 0,
             caller: 0,
         };
-        let (fits, long) = ([0; 100], [0; 101]);
+        let fits = [0; 100];
+        let long = [0; 101];
         for (request, expected) in [
             (request((&fits).into()), Ok(())),
             (request((&long).into()), Err(RequestError::TooLarge { len: 101, len_max: 100 })),

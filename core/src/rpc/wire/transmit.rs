@@ -113,7 +113,8 @@ impl Transmit {
     pub fn clear(&mut self) {
         self.encoded.clear();
         self.splices.clear();
-        (self.at, self.len) = (0, 0);
+        self.at = 0;
+        self.len = 0;
         if self.encoded.capacity() > KEPT_CAPACITY {
             self.encoded = Vec::new();
         }

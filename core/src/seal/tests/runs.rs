@@ -19,14 +19,16 @@ fn key_of(datagram: &[u8]) -> KeyId {
 /// Node `id` with both keys, using the new one.
 fn switched(id: u64) -> (Seal<RustCrypto>, KeyId, KeyId) {
     let mut seal = node(id, 0);
-    let (old, new) = (seal.key_in_use(), seal.install(&OTHER).unwrap());
+    let old = seal.key_in_use();
+    let new = seal.install(&OTHER).unwrap();
     seal.use_key(new).unwrap();
     (seal, old, new)
 }
 
 #[test]
 fn s2_7_a_member_is_sealed_for_with_the_key_that_it_announces() {
-    let ((mut one, old, new), mut two) = (switched(1), node(2, 0));
+    let (mut one, old, new) = switched(1);
+    let mut two = node(2, 0);
     one.handle_member(TWO, Epoch::new(0), Some(old));
     assert!(open(&mut two, &of_run(&mut one, 1, 2, 1), 1).unwrap().is_proven());
     assert_eq!(key_of(&of_run(&mut one, 1, 3, 1)), new, "nothing is known of node 3");
@@ -38,7 +40,8 @@ fn s2_7_a_member_is_sealed_for_with_the_key_that_it_announces() {
 
 #[test]
 fn s2_7_a_datagram_under_the_key_in_use_outweighs_late_metadata() {
-    let ((mut one, old, new), (mut two, ..)) = (switched(1), switched(2));
+    let (mut one, old, new) = switched(1);
+    let (mut two, ..) = switched(2);
     one.handle_member(TWO, Epoch::new(0), Some(old));
     assert!(open(&mut one, &of_run(&mut two, 2, 1, 1), 1).is_ok());
     assert_eq!(key_of(&of_run(&mut one, 1, 2, 2)), new);
@@ -64,7 +67,8 @@ fn s2_9_a_later_stamp_of_a_proven_run_begins_a_session_whatever_the_clocks_say()
     // In the first case, the sender's clock is behind. In the second, the receiver's clock was
     // ahead when the receiver started.
     for (started, ahead) in [(0, 120), (5_000, 0)] {
-        let (mut one, mut two) = (node(1, 0), node(2, started));
+        let mut one = node(1, 0);
+        let mut two = node(2, started);
         let withheld = of_run(&mut one, 1, 2, 5);
         one.handle_random(at(9), Epoch::new(0), &[1; 32]);
         let proof = open(&mut two, &of_run(&mut one, 1, 2, 10), 10 + ahead).unwrap();

@@ -17,7 +17,8 @@ fn sent(from: &mut Seal<RustCrypto>, to: u64, secs: u64) -> Vec<u8> {
 
 #[test]
 fn s2_10_2_both_kinds_are_read_while_some_have_no_secret() {
-    let (mut required, mut open_minded) = (node(2, 0), transitional(2));
+    let mut required = node(2, 0);
+    let mut open_minded = transitional(2);
     let plain = payload(1, 1, 20);
     assert_eq!(open(&mut required, &plain, 1), Err(Refusal::Plain));
     let opened = open(&mut open_minded, &plain, 1).expect("it is read");
@@ -39,7 +40,8 @@ fn s2_10_2_both_kinds_are_read_while_some_have_no_secret() {
 #[test]
 fn s2_10_2_what_is_sent_is_sealed_for_those_that_encrypt() {
     let mut one = transitional(1);
-    let (two, key) = (NodeId::new(2), one.key_in_use());
+    let two = NodeId::new(2);
+    let key = one.key_in_use();
     assert_eq!(sent(&mut one, 2, 1)[0], 1, "nothing is known of it");
     one.handle_member(two, Epoch::new(5), None);
     assert_eq!(sent(&mut one, 2, 1)[0], 1, "it has no secret");
@@ -59,7 +61,8 @@ fn s2_10_2_what_is_sent_is_sealed_for_those_that_encrypt() {
 /// A peer that sends sealed datagrams gets sealed replies, even before its metadata is known.
 #[test]
 fn s2_10_1_who_has_been_heard_encrypts() {
-    let (mut one, mut two) = (node(1, 0), transitional(2));
+    let mut one = node(1, 0);
+    let mut two = transitional(2);
     let id = NodeId::new(1);
     two.handle_member(id, Epoch::new(0), None);
     assert_eq!(two.encrypts(id), Some(false));

@@ -118,7 +118,8 @@ fn random_message<'a>(rng: &mut Rng, store: &'a [u8]) -> Message<'a> {
             }
         }
         8 => {
-            let (is_reply, is_last) = (rng.below(2) == 0, rng.below(2) == 0);
+            let is_reply = rng.below(2) == 0;
+            let is_last = rng.below(2) == 0;
             Message::SyncChunk { exchange: seq, is_reply, is_last, mask: rng.next_u64() }
         }
         9 => Message::SyncBusy { exchange: seq },

@@ -195,7 +195,8 @@ fn a_death_with_its_cause_has_these_bytes() {
 
 #[test]
 fn claims_round_trip_and_leave_what_follows() {
-    let (mut rng, metadata) = (Rng::new(1), [0x5a; METADATA_LEN_MAX]);
+    let mut rng = Rng::new(1);
+    let metadata = [0x5a; METADATA_LEN_MAX];
     for _ in 0..5_000 {
         let update = random_update(&mut rng, &metadata);
         let mut bytes = encoded(&update);
@@ -208,7 +209,8 @@ fn claims_round_trip_and_leave_what_follows() {
 
 #[test]
 fn a_cut_claim_is_none() {
-    let (mut rng, metadata) = (Rng::new(2), [0x5a; 24]);
+    let mut rng = Rng::new(2);
+    let metadata = [0x5a; 24];
     for _ in 0..1_000 {
         let bytes = encoded(&random_update(&mut rng, &metadata));
         for len in 0..bytes.len() {
@@ -220,7 +222,8 @@ fn a_cut_claim_is_none() {
 #[test]
 #[ignore = "slow"]
 fn s2_5_1_a_flipped_bit_makes_a_claim_malformed() {
-    let (mut rng, metadata) = (Rng::new(3), [0x5a; 24]);
+    let mut rng = Rng::new(3);
+    let metadata = [0x5a; 24];
     for _ in 0..500 {
         let mut bytes = encoded(&random_update(&mut rng, &metadata));
         for bit in 0..bytes.len() * 8 {
@@ -235,7 +238,8 @@ fn s2_5_1_a_flipped_bit_makes_a_claim_malformed() {
 #[test]
 #[ignore = "slow"]
 fn a_changed_claim_with_a_right_check_is_sound() {
-    let (mut rng, metadata) = (Rng::new(3), [0x5a; 24]);
+    let mut rng = Rng::new(3);
+    let metadata = [0x5a; 24];
     let mut read = 0;
     for _ in 0..500 {
         let mut bytes = unchecked(&random_update(&mut rng, &metadata));

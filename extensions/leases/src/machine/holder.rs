@@ -64,7 +64,8 @@ impl Holder {
     /// Stops requesting slots. The next `handle_timeout` marks all held leases as ending.
     pub fn withdraw(&mut self) {
         self.compete(|_| false);
-        (self.common.is_competing, self.is_stalled) = (false, false);
+        self.common.is_competing = false;
+        self.is_stalled = false;
     }
 
     /// Returns the slots on which this node has a healthy lease, but is not the first owner.
@@ -97,7 +98,8 @@ impl Holder {
             return Takeover::Busy;
         }
         slot.undo(now, &mut self.common);
-        (slot.heir_of, slot.ask_at) = (Some((before, now + self.common.term.window() * 2)), now);
+        slot.heir_of = Some((before, now + self.common.term.window() * 2));
+        slot.ask_at = now;
         Takeover::Begun
     }
 

@@ -102,7 +102,8 @@ impl Record {
 
     /// Stores `grant` if its token is above `above` and within the voter's bounds.
     fn add(&mut self, grant: Grant, above: u64, given: Circumstances) -> Verdict {
-        let (token, above) = (grant.ticket.token, self.highest().max(self.floor).max(above));
+        let token = grant.ticket.token;
+        let above = self.highest().max(self.floor).max(above);
         if token <= above || token > given.token_max {
             // Rule 6: the asker can retry with this token.
             return Verdict::Token(above.saturating_add(1).max(given.now.wall.as_micros()));
@@ -129,7 +130,8 @@ impl Record {
             return Verdict::Refused; // rule 2
         }
         if confirms {
-            (self.is_confirmed, self.floor) = (true, self.floor.min(token - 1));
+            self.is_confirmed = true;
+            self.floor = self.floor.min(token - 1);
         }
         self.grants.retain(|other| other.ticket.token > token);
         self.push(grant);

@@ -170,7 +170,8 @@ impl Slot {
 /// token, or this node no longer competes. Returns `false` once it has been ending for too long:
 /// remove it then.
 fn advance_lease(lease: &mut Tenure, now: Now, quorum: &Quorum, common: &mut Common) -> bool {
-    let (ticket, lasts) = (lease.ticket, lease.lasts(now));
+    let ticket = lease.ticket;
+    let lasts = lease.lasts(now);
     let is_failing = now.mono + common.term.0 / 4 >= lease.until || lease.is_outranked(quorum);
     if lease.phase == Phase::Held && (is_failing || !common.is_competing) {
         common.end(now.mono, lease);

@@ -94,7 +94,8 @@ impl Tenure {
         let Some((mono, wall)) = quorum.agreed(|id| self.vote(id)?.granted) else { return };
         let length = shortened(term.0);
         if mono + length > self.until {
-            (self.until, self.wall_until) = (mono + length, wall + length);
+            self.until = mono + length;
+            self.wall_until = wall + length;
             if self.phase == Phase::Attempt {
                 self.phase = Phase::Held;
             }

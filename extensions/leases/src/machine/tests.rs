@@ -78,7 +78,8 @@ fn tell(steps: &[(u64, Ask, Ticket, Verdict)]) -> Story {
 
 #[test]
 fn a_new_voter_renews_after_a_stretched_window_and_grants_after_a_stretched_term() {
-    let (old, new) = (ticket(1, 1), ticket(2, 4_900));
+    let old = ticket(1, 1);
+    let new = ticket(2, 4_900);
     let refused = (5_399, Attempt, new, HeldBy(ASKER.id));
     tell(&[(599, Renew, old, Refused), (600, Renew, old, Granted), refused]);
     tell(&[(4_799, Attempt, new, Refused), (4_800, Attempt, new, Granted)]);
@@ -112,7 +113,9 @@ fn tokens_still_rise_after_the_wall_clock_was_set_back_and_the_voter_says_so() {
 
 #[test]
 fn only_an_heir_takes_a_granted_slot_and_its_failure_changes_nothing() {
-    let (first, heir, rival) = (ticket(1, 5_000), ticket(2, 5_100), ticket(3, 5_200));
+    let first = ticket(1, 5_000);
+    let heir = ticket(2, 5_100);
+    let rival = ticket(3, 5_200);
     tell(&[
         (5_000, Attempt, first, Granted),
         (5_100, inherit(ticket(7, 5_000)), heir, Refused),
@@ -127,7 +130,8 @@ fn only_an_heir_takes_a_granted_slot_and_its_failure_changes_nothing() {
 
 #[test]
 fn an_expired_grant_waits_for_an_heir_or_a_stable_node() {
-    let (first, next) = (ticket(1, 5_000), ticket(2, 60_000));
+    let first = ticket(1, 5_000);
+    let next = ticket(2, 60_000);
     let expired = || Story { is_stable: false, ..tell(&[(5_000, Attempt, first, Granted)]) };
     expired().tell(&[(60_000, Attempt, next, Refused), (60_000, inherit(first), next, Granted)]);
     expired().tell(&[(60_000, Release, first, Granted), (60_000, Attempt, next, Granted)]);
@@ -136,7 +140,9 @@ fn an_expired_grant_waits_for_an_heir_or_a_stable_node() {
 
 #[test]
 fn a_late_renewal_revives_no_lease_for_an_heir() {
-    let (first, second, heir) = (ticket(1, 5_000), ticket(2, 10_000), ticket(3, 15_000));
+    let first = ticket(1, 5_000);
+    let second = ticket(2, 10_000);
+    let heir = ticket(3, 15_000);
     let begin = || tell(&[(5_000, Attempt, first, Granted), (10_000, Attempt, second, Granted)]);
     begin().tell(&[(15_000, Renew, first, Outranked), (15_000, inherit(first), heir, Refused)]);
     begin().tell(&[
@@ -157,7 +163,8 @@ fn an_attempt_still_counts_after_many_later_ones_were_undone() {
 /// The voter has restarted at 10 s, so it cannot know whether a lease has followed `old`.
 #[test]
 fn a_restarted_voter_lets_only_a_confirmed_lease_be_inherited() {
-    let (old, heir) = (ticket(1, 5_000), ticket(2, 16_000));
+    let old = ticket(1, 5_000);
+    let heir = ticket(2, 16_000);
     let renewed =
         |run, ask| Story { run, ..Story::from(10_000) }.tell(&[(11_500, ask, old, Granted)]);
     renewed(Some(RUN), Reserve).tell(&[(16_000, inherit(old), heir, Refused)]);
@@ -174,7 +181,8 @@ fn a_restarted_voter_lets_only_a_confirmed_lease_be_inherited() {
 
 #[test]
 fn the_lease_of_an_old_node_is_inherited_while_its_grant_lasts() {
-    let (old, heir) = (ticket(1, 5_000), ticket(2, 16_000));
+    let old = ticket(1, 5_000);
+    let heir = ticket(2, 16_000);
     let from = Sender { is_legacy: true, ..ASKER };
     let renewed =
         || Story { from, run: None, ..Story::from(10_000) }.tell(&[(12_000, Renew, old, Granted)]);
@@ -210,7 +218,8 @@ fn hear(quorum: &mut Quorum, millis: u64, voter: u64, lists: &[&[u64]]) -> bool 
 
 #[test]
 fn a_quorum_is_a_majority_of_every_list_in_force() {
-    let (old, new): (&[u64], &[u64]) = (&[1, 2, 3], &[1, 2, 3, 4, 5]);
+    let old: &[u64] = &[1, 2, 3];
+    let new: &[u64] = &[1, 2, 3, 4, 5];
     let mut quorum = Quorum::new(TERM, list(new));
     let suffice = |quorum: &Quorum, ids: &[u64]| quorum.agreed(|id| ids.contains(&id.get()));
     assert!(suffice(&quorum, &[3, 4, 5]) && !suffice(&quorum, &[1, 2]));
@@ -243,7 +252,8 @@ fn an_eviction_retires_a_list_that_was_passed_on_or_replaced() {
 
 #[test]
 fn an_answer_with_invalid_lists_is_ignored() {
-    let (mut quorum, many) = (Quorum::new(TERM, list(&[1])), Vec::from_iter(0..16));
+    let mut quorum = Quorum::new(TERM, list(&[1]));
+    let many = Vec::from_iter(0..16);
     for lists in [&[][..], &[&[][..]], &[&[2, 1]], &[&many], &[&[1][..]; 32]] {
         assert!(!hear(&mut quorum, 0, 1, lists), "{lists:?}");
     }
@@ -265,13 +275,17 @@ fn a_node_is_stable_after_a_term_without_a_gap() {
 /// `Event::Superseded` names only the slot, so its reader would mistake it for the later offer's.
 #[test]
 fn a_holder_takes_no_offer_before_the_refusal_of_the_last_one_is_read() {
-    let (mut holder, mut quorum) = (Holder::new(TERM, 1, 0), Quorum::new(TERM, list(&[1])));
-    let (now, outdated, latest) = (at(9_000), ticket(1, 5_000), ticket(2, 6_000));
+    let mut holder = Holder::new(TERM, 1, 0);
+    let mut quorum = Quorum::new(TERM, list(&[1]));
+    let now = at(9_000);
+    let outdated = ticket(1, 5_000);
+    let latest = ticket(2, 6_000);
     holder.compete(|_| false);
     assert_eq!(holder.inherit(now.mono, outdated), Takeover::Begun);
     holder.handle_timeout(now, &quorum);
     let (voter, _) = holder.poll_request(now, &quorum).expect("it asks");
-    let (lists, verdicts) = (vec![list(&[1])], vec![Superseded]);
+    let lists = vec![list(&[1])];
+    let verdicts = vec![Superseded];
     let answer = Answer { run: None, state: VoterState::Ready, lists, verdicts };
     holder.handle_answer(now, &mut quorum, voter, Some(&answer));
     assert_eq!(holder.inherit(now.mono, latest), Takeover::Busy);

@@ -107,14 +107,16 @@ impl Voter {
         (name, count): (&str, u32),
         request: &Request,
     ) -> Vec<Verdict> {
-        let (can_renew, has_waited) = (self.can_renew(now.mono), self.has_waited(now.mono));
+        let can_renew = self.can_renew(now.mono);
+        let has_waited = self.has_waited(now.mono);
         self.wall_max = self.wall_max.max(now.wall);
         if has_waited {
             self.wall_max = self.wall_max.max(self.started.wall + self.term.0);
         }
         let token_max = (self.wall_max + self.term.0 / 2).as_micros();
         let given = Circumstances { now, has_waited, token_max, is_stable: request.is_stable };
-        let (until, names_run) = (now.mono + stretched(self.term.0), request.run == Some(self.run));
+        let until = now.mono + stretched(self.term.0);
+        let names_run = request.run == Some(self.run);
         let new = || Records { count, floor: self.floor, slots: BTreeMap::new() };
         let Records { floor, slots, .. } = self.names.entry(name.to_owned()).or_insert_with(new);
         let decide = |&(ask, ticket): &(Ask, Ticket)| {

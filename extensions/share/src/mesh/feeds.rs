@@ -56,7 +56,8 @@ impl<P: Protocol> Feeds<P> {
         member: &Member,
         effects: &mut Effects,
     ) -> Option<Ticket> {
-        let (run, is_live) = (Run::of(member), member.state.is_live());
+        let run = Run::of(member);
+        let is_live = member.state.is_live();
         let is_wanted = is_live && announces::<P>(member);
         effects.note_progress();
         if let Some(feed) = self.all.get_mut(&run.id) {

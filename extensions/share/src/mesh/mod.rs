@@ -70,7 +70,8 @@ impl<P: Protocol> Mesh<P> {
         sink: P::Sink,
         broken: Counter,
     ) -> Result<Arc<Self>, InitError> {
-        let (sessions, feeds) = (Sessions::new(source), Feeds::new(sink, broken));
+        let sessions = Sessions::new(source);
+        let feeds = Feeds::new(sink, broken);
         let (silent, is_closed, is_finished) = Default::default();
         let state = State { sessions, feeds, silent, is_closed, is_finished };
         let mesh = Arc::new(Self {

@@ -44,7 +44,8 @@ impl Table {
         // Most keys belong to one member.
         let values = self.values.entry(key.clone()).or_insert_with(|| Vec::with_capacity(1));
         let found = values.binary_search_by_key(&member.id, |(run, _)| run.id);
-        let (existed, exists) = (found.is_ok(), value.is_some());
+        let existed = found.is_ok();
+        let exists = value.is_some();
         let is_changed = found.ok().map(|at| &values[at].1) != value.as_ref();
         match (found, value) {
             (Ok(at), Some(value)) => values[at].1 = value,

@@ -34,7 +34,8 @@ fn the_messages_do_not_change() -> Result<(), chinwag::error::LayoutsError> {
 
 #[test]
 fn a_cut_of_many_chunks_is_applied_at_once_whatever_changes_meanwhile() {
-    let (mut journal, mut mirrors) = (Journal::new(1 << 20), mirrors(1 << 20));
+    let mut journal = Journal::new(1 << 20);
+    let mut mirrors = mirrors(1 << 20);
     journal.attach(RUN, TaskWaker::default());
     (0..1_000).for_each(|key| set(&mut journal, &key.to_string(), 0));
     (0..8).for_each(|key| set(&mut journal, &format!("big {key}"), 32 * 1024 - 5));
@@ -49,7 +50,8 @@ fn a_cut_of_many_chunks_is_applied_at_once_whatever_changes_meanwhile() {
 
 #[test]
 fn keys_that_come_and_go_cost_a_stalled_reader_and_a_stalled_watch_nothing() {
-    let (mut journal, mut table) = (Journal::new(100), Table::new(Gauges::default()));
+    let mut journal = Journal::new(100);
+    let mut table = Table::new(Gauges::default());
     let effects = &mut Effects::default();
     journal.attach(RUN, TaskWaker::default());
     journal.poll_update(RUN, effects).expect("the first cut");
@@ -67,9 +69,10 @@ fn keys_that_come_and_go_cost_a_stalled_reader_and_a_stalled_watch_nothing() {
 
 #[test]
 fn a_busy_key_starves_no_other_and_a_prefix_may_end_within_a_character() {
-    let (mut table, effects) = (Table::new(Gauges::default()), &mut Effects::default());
-    let (all, other) =
-        (table.watch("", TaskWaker::default()), table.watch("x", TaskWaker::default()));
+    let mut table = Table::new(Gauges::default());
+    let effects = &mut Effects::default();
+    let all = table.watch("", TaskWaker::default());
+    let other = table.watch("x", TaskWaker::default());
     table.put("é".into(), RUN, Some(Bytes::new()), effects);
     let mut keys = Vec::new();
     for value in 0..2 {

@@ -135,7 +135,9 @@ impl Absent {
 
     /// Records a dead or left publisher. Returns its run if its record is news.
     fn insert(&mut self, gone: &GoneMember, now: Now) -> Option<Run> {
-        let (member, run, age) = (&gone.member, Run::of(&gone.member), gone.age(now));
+        let member = &gone.member;
+        let run = Run::of(&gone.member);
+        let age = gone.age(now);
         let cause = member.death.as_ref().map(|death| death.cause);
         let announced = member.metadata.get(DRAIN_KEY).and_then(|it| it.parse().ok());
         let lasts = match member.state {

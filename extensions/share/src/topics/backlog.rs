@@ -76,7 +76,8 @@ impl Backlog {
 
     /// Removes as many of the oldest records as fit into one chunk, and returns that chunk.
     pub(super) fn pop_chunk(&mut self) -> Option<Bytes> {
-        let (mut records, mut len) = (Vec::<Record>::new(), 0);
+        let mut records = Vec::<Record>::new();
+        let mut len = 0;
         while let Some(next) = self.records.front() {
             len += next.len;
             let fits = len <= CHUNK_LEN_MAX && matches!(next.contents, Contents::Small(_));

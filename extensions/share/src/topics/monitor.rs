@@ -31,9 +31,11 @@ const SHORT_LEAVE: Duration = Duration::from_millis(500);
 /// Reviews the table after each event and at intervals, until this node has left or ended.
 pub(super) async fn run(mesh: Arc<Mesh<Messages>>, watch: Watch) {
     let poll = async {
-        let (mut version, mut quiet) = (0, 0);
+        let mut version = 0;
+        let mut quiet = 0;
         while let Some(latest) = review(&mesh).map(|view| view.version()) {
-            (version, quiet) = (latest, if version == latest { quiet + 1 } else { 0 });
+            quiet = if version == latest { quiet + 1 } else { 0 };
+            version = latest;
             mesh.runtime.sleep(INTERVAL).await;
             let asks_all = quiet < QUIET_INTERVALS || quiet % QUIET_INTERVALS == 0;
             ask(&mesh, |member| asks_all || member.state == State::Left).await;
@@ -49,7 +51,8 @@ async fn follow(mesh: &Mesh<Messages>, mut watch: Watch) {
     let is_recent = |at: WallTime| now() < at + JOIN_TIME;
     let start_of = |it: &Member| WallTime::UNIX_EPOCH + Duration::from_millis(it.epoch.get());
     let is_joining = || mesh.node.upgrade().is_some_and(|it| it.health() == Health::Joining);
-    let (started_at, mut alone_at) = (now(), None);
+    let started_at = now();
+    let mut alone_at = None;
     while review(mesh).is_some() {
         if !is_recent(started_at) && is_joining() {
             alone_at = Some(now());

@@ -160,7 +160,8 @@ impl Outlet {
     /// Ends the stream of `run`, whose send queue is full, if that queue has not moved for
     /// `stall_timeout`. Returns whether it did.
     fn end_if_stalled(&self, state: &mut State<Messages>, run: Run, effects: &mut Effects) -> bool {
-        let (now, timeout) = (self.mesh.runtime.now().mono, self.settings.stall_timeout);
+        let now = self.mesh.runtime.now().mono;
+        let timeout = self.settings.stall_timeout;
         let divisor = if state.sessions.is_parked(run) { MOVE_PATIENCE } else { 1 };
         let Some(waiters) = state.sessions.source.waiters(run) else { return true };
         if waiters.count_stall(now, self.check_interval(), divisor) < timeout {

@@ -133,7 +133,8 @@ impl Source<Messages> for Publisher {
             reader.topics.remove(topic.as_str());
             Self::forget(&mut self.by_topic, topic, run);
         }
-        let (mut number, mut published) = (0, Vec::new());
+        let mut number = 0;
+        let mut published = Vec::new();
         for added in request.added.iter() {
             if added.topic.len() > TOPIC_LEN_MAX || reader.topics.len() >= TOPICS_MAX {
                 let why = format!("the limit is {TOPICS_MAX} topics of {TOPIC_LEN_MAX} bytes");

@@ -176,7 +176,8 @@ impl Subscribers {
     ) {
         let number = self.numbers.get(message.topic);
         let Some(topic) = number.and_then(|number| self.topics.get_mut(number)) else { return };
-        let (lens, bytes) = (vec![message.len()], Bytes::copy_from_slice(message.bytes));
+        let lens = vec![message.len()];
+        let bytes = Bytes::copy_from_slice(message.bytes);
         topic.deliver(Batch { from, layout: message.layout, lens, bytes }, effects);
     }
 }
@@ -224,7 +225,8 @@ impl Sink<Messages> for Subscribers {
                     let lens: Vec<_> = lens.iter().map(|len| len.to_native()).collect();
                     check_lens(&lens, bytes.len())?;
                     // Copy the bytes, because a slice would keep the whole chunk in memory.
-                    let (layout, bytes) = (layout.to_native(), Bytes::copy_from_slice(bytes));
+                    let layout = layout.to_native();
+                    let bytes = Bytes::copy_from_slice(bytes);
                     topic.deliver(Batch { from: source.id, layout, lens, bytes }, effects);
                 }
                 ArchivedRecord::Confirmed { number, published } => {
@@ -250,7 +252,9 @@ impl Sink<Messages> for Subscribers {
         if stream.is_complete && stream.dropped.is_empty() && unsent.peek().is_none() {
             return None;
         }
-        let (mut dropped, mut added, mut len) = (Vec::new(), Vec::new(), 0);
+        let mut dropped = Vec::new();
+        let mut added = Vec::new();
+        let mut len = 0;
         while len < REQUEST_LEN {
             if let Some(name) = stream.dropped.pop() {
                 len += OVERHEAD_LEN + name.len();

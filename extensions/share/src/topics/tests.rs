@@ -31,10 +31,8 @@ struct Pair(Publisher, Subscribers, Effects);
 impl Pair {
     fn new() -> Self {
         let terms = Terms { len_max: QUEUE_LEN_DEFAULT, ..Terms::default() };
-        let (mut source, mut sink) = (
-            Publisher::new(LAG_LEN_DEFAULT),
-            Subscribers::new(terms, Absent::default(), Gauge::default()),
-        );
+        let mut source = Publisher::new(LAG_LEN_DEFAULT);
+        let mut sink = Subscribers::new(terms, Absent::default(), Gauge::default());
         source.attach(RUN, TaskWaker::default());
         sink.attach(RUN, TaskWaker::default());
         Self(source, sink, Effects::default())
@@ -72,7 +70,8 @@ fn every_mix_of_lengths_fits_its_chunks() {
     let longest = "n".repeat(TOPIC_LEN_MAX);
     for lens in [&[0][..], &[1], &[MESSAGE_LEN_MAX], &[3_000, MESSAGE_LEN_MAX, 1]] {
         for topics in [&[""][..], &["123456789", &longest]] {
-            let (mut backlog, mut count) = (Backlog::default(), 0);
+            let mut backlog = Backlog::default();
+            let mut count = 0;
             for (len, topic) in lens.iter().cycle().zip(topics.iter().cycle()) {
                 let message = Message { topic, layout: 0, bytes: &vec![0; *len] };
                 backlog.push(SharedRecord::new(message.into(), WhenFull::Wait));
@@ -90,7 +89,8 @@ fn every_mix_of_lengths_fits_its_chunks() {
 
 #[test]
 fn a_hundred_members_share_one_copy_of_a_burst() {
-    let (mut source, effects) = (Publisher::new(LAG_LEN_DEFAULT), &mut Effects::default());
+    let mut source = Publisher::new(LAG_LEN_DEFAULT);
+    let effects = &mut Effects::default();
     let runs: Vec<_> = (0..100).map(|id| Run { id: NodeId::new(id), ..RUN }).collect();
     let added = vec![Added { number: 1, topic: "t".into() }];
     let request = sent(&Request { dropped: Vec::new(), added, is_complete: true });
@@ -163,7 +163,8 @@ fn lengths_that_do_not_fit_their_bytes_are_refused() {
 async fn only_the_latest_forgotten_publishers_are_kept() {
     let node = chinwag_tokio::Node::builder(0, ([127, 0, 0, 1], 0).into()).start().await.unwrap();
     let run = |number| Run { id: NodeId::new(number), epoch: Epoch::new(number) };
-    let (mut table, last) = (Absent::default(), absent::FORGOTTEN_MAX as u64 + 1);
+    let mut table = Absent::default();
+    let last = absent::FORGOTTEN_MAX as u64 + 1;
     for gaps in [absent::FORGOTTEN_MAX + 1, 0] {
         (1..=last).for_each(|number| table.handle_detached(run(number), Detached::Gone));
         assert_eq!(table.review(&node.view(), node.now(), |_| false).len(), gaps);

@@ -51,6 +51,7 @@ impl Waiters {
     }
 
     pub(super) fn reset_stall(&mut self) {
-        (self.stalled_for, self.counted_at) = (Duration::ZERO, None);
+        self.stalled_for = Duration::ZERO;
+        self.counted_at = None;
     }
 }

@@ -118,7 +118,8 @@ impl Message<'_> {
 
 impl From<Message<'_>> for Record {
     fn from(message: Message<'_>) -> Self {
-        let (topic, layout) = (message.topic.to_owned(), message.layout);
+        let topic = message.topic.to_owned();
+        let layout = message.layout;
         Self::Messages { topic, layout, lens: vec![message.len()], bytes: message.bytes.to_vec() }
     }
 }

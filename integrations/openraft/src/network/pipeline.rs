@@ -102,7 +102,8 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
 
     /// Waits for the reply to the oldest request, or for a request that may be sent now.
     async fn next_event(&mut self) -> Event<C> {
-        let (runtime, count) = (&self.peer.runtime, self.in_flight.len());
+        let runtime = &self.peer.runtime;
+        let count = self.in_flight.len();
         let has_room = count < IN_FLIGHT_MAX && self.window.has_room(runtime.now().mono);
         let reply = async {
             let Some(reply) = self.calls.next().await else { return pending().await };
@@ -126,7 +127,8 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
     }
 
     async fn send(&mut self, request: AppendEntriesRequest<C>) {
-        let (peer, prev) = (self.peer, request.prev_log_id.clone());
+        let peer = self.peer;
+        let prev = request.prev_log_id.clone();
         let last = request.entries.last().map(RaftEntry::log_id).or_else(|| prev.clone());
         let encoded = peer.encoded(&request.entries).await;
         let len = encoded.iter().flatten().map(Bytes::len).sum();

@@ -180,7 +180,8 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
         let codec = self.codec;
         let copy = self.log.unblock(move || codec.decode_saved(bytes)).await?;
         caught("restore", || self.state.restore(copy))?;
-        (self.applied, self.due) = (meta.clone(), None);
+        self.applied = meta.clone();
+        self.due = None;
         if let Some(replica) = &self.replica {
             replica.snapshots.restored();
         }

@@ -86,7 +86,8 @@ fn the_answer_to_a_probe_is_read_whole() {
     assert!(standing.may_found && standing.leads);
     assert_eq!(standing.voters, [Ids::from([1, 2]), Ids::from([2, 3])]);
     assert_eq!(standing.waits_for, "its log to be read");
-    let (progress, leader) = (standing.progress.expect("admitted"), Ballot { term: 3, node: 1 });
+    let progress = standing.progress.expect("admitted");
+    let leader = Ballot { term: 3, node: 1 };
     let at = |index| Some(Position { leader, index });
     assert_eq!((progress.vote, progress.last, progress.floor), (leader, at(9), at(5)));
 }
@@ -247,7 +248,8 @@ async fn a_group_continues_on_an_unclosed_file() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_of_the_release_is_recovered_whole() {
     let folder = tempfile::tempdir().expect("a folder");
-    let (from, to) = (golden("c5a69bc1", "backup.redb"), folder.path().join("1.redb"));
+    let from = golden("c5a69bc1", "backup.redb");
+    let to = folder.path().join("1.redb");
     let end = Replicated::recover(from, to, 1, History::default()).await.expect("recovered");
     assert_eq!((end.term, end.index, end.was_catching_up), (GROUP, 21, false));
     assert_continues(&start_group(folder.path(), Settings::default()).await).await;
@@ -256,7 +258,8 @@ async fn a_backup_of_the_release_is_recovered_whole() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_starts_on_a_file_that_the_release_has_recovered() {
     let folder = tempfile::tempdir().expect("a folder");
-    let (from, to) = (golden("c5a69bc1", "recovered.redb"), folder.path().join("1.redb"));
+    let from = golden("c5a69bc1", "recovered.redb");
+    let to = folder.path().join("1.redb");
     std::fs::copy(from, to).expect("copied");
     assert_continues(&start_group(folder.path(), Settings::default()).await).await;
 }

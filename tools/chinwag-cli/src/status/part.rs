@@ -101,7 +101,8 @@ impl Part {
         silent: &Ids,
         cuts: &Cuts,
     ) -> Self {
-        let (reports, best) = (&evidence.reports, evidence.best_report());
+        let reports = &evidence.reports;
+        let best = evidence.best_report();
         let best = best.cloned().unwrap_or_default();
         let reached = best.voters.iter().flatten().filter(|id| !best.missing.contains(id));
         let reached: Ids = reached.copied().collect();

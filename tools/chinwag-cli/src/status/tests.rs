@@ -12,7 +12,8 @@ use super::*;
 
 /// The report of a Raft replica that has these voters, and hears node 1 as its leader.
 fn raft(sets: &[&[u64]]) -> PartReport {
-    let (name, voters) = ("raft kv".into(), sets.iter().map(|set| set.to_vec()).collect());
+    let name = "raft kv".into();
+    let voters = sets.iter().map(|set| set.to_vec()).collect();
     PartReport { name, voters, needs_leader: true, leader: Some(1), ..PartReport::default() }
 }
 
@@ -37,7 +38,8 @@ fn screen(members: impl IntoIterator<Item = MemberState>, names: &Names) -> Scre
 #[test]
 fn a_part_is_judged_from_all_reports() {
     let three = || raft(&[&[1, 2, 3]]);
-    let (up, old) = (|| reports([three()]), || fails(Code::UnknownMethod));
+    let up = || reports([three()]);
+    let old = || fails(Code::UnknownMethod);
     let silent = || fails(Code::DeadlineExceeded);
     let lacking = |id| reports([PartReport { missing: vec![id], ..three() }]);
     let leaderless = || reports([PartReport { leader: None, ..three() }]);
@@ -45,7 +47,8 @@ fn a_part_is_judged_from_all_reports() {
     let newer = || reports([PartReport { version: (1, 0), leader: Some(3), ..raft(&[&[3]]) }]);
     let too_few = || reports([PartReport { voters_min: 3, ..raft(&[&[1]]) }]);
     let broken = || {
-        let (name, reason) = ("raft kv".into(), Some("its disk is full".into()));
+        let name = "raft kv".into();
+        let reason = Some("its disk is full".into());
         let conditions = vec![ConditionReport { name, reason, has_failed: true }];
         MemberState::Reported(NodeStatus { conditions, ..NodeStatus::default() })
     };
@@ -100,7 +103,8 @@ fn hundreds_of_shards_with_long_names_take_a_few_short_rows() {
 
 #[test]
 fn absent_members_may_hide_a_part() {
-    let (client, dead) = (|| reports([]), || MemberState::Dead("refused".into()));
+    let client = || reports([]);
+    let dead = || MemberState::Dead("refused".into());
     let names = Names::default();
     let most = screen([dead(), dead(), fails(Code::DeadlineExceeded), client()], &names);
     assert!(most.failure.is_some_and(|why| why.starts_with("3 of 4 members")));
@@ -111,7 +115,8 @@ fn absent_members_may_hide_a_part() {
 
 #[test]
 fn a_departure_causes_a_warning_beside_voters_that_do_not_report() {
-    let (up, dead) = (|| reports([raft(&[&[1, 2, 3]])]), || MemberState::Dead("refused".into()));
+    let up = || reports([raft(&[&[1, 2, 3]])]);
+    let dead = || MemberState::Dead("refused".into());
     let silent = || fails(Code::DeadlineExceeded);
     for (members, text) in [
         ([up(), silent(), dead()], "there is no majority for raft kv"),

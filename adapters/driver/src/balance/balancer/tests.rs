@@ -56,7 +56,8 @@ impl Fixture {
 
 #[test]
 fn a_member_is_ejected_for_failure_or_silence_while_another_may_succeed() {
-    let (failing, silent) = (Verdict::Eject(Symptom::Failing), Verdict::Eject(Symptom::Silent));
+    let failing = Verdict::Eject(Symptom::Failing);
+    let silent = Verdict::Eject(Symptom::Silent);
     let verdict = |members: &[(&[Outcome], u32)], ms| Fixture::new(members).verdict_after(ms);
     assert_eq!(verdict(&[(&[Failure; 5], 0), (&[Success], 0)], 0), failing);
     assert_eq!(verdict(&[(&[Unanswered; 5], 0), (&[Failure; 5], 0), (&[], 0)], 0), failing);

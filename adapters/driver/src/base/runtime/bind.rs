@@ -57,8 +57,8 @@ mod tests {
             // The host has no IPv6.
             return;
         }
-        let (udp, tcp) =
-            (bind_std_udp(any).expect("bound"), bind_std_listener(any).expect("bound"));
+        let udp = bind_std_udp(any).expect("bound");
+        let tcp = bind_std_listener(any).expect("bound");
         let four = |addr: io::Result<SocketAddr>| {
             SocketAddr::from((Ipv4Addr::LOCALHOST, addr.expect("it is bound").port()))
         };

@@ -274,7 +274,8 @@ impl Gate {
 
 impl FakeStream {
     fn pair(progress: Arc<Progress>, peer: SocketAddr) -> (Self, Self) {
-        let (there, back) = (Arc::<Mutex<Direction>>::default(), Arc::default());
+        let there = Arc::<Mutex<Direction>>::default();
+        let back = Arc::default();
         let near = Self {
             incoming: Arc::clone(&back),
             outgoing: there.clone(),

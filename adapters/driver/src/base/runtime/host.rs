@@ -20,7 +20,8 @@ pub(super) fn source_ip(to: SocketAddr) -> io::Result<IpAddr> {
 /// Returns the addresses of the interfaces that are up. Each temporary IPv6 address is replaced by
 /// its stable counterpart.
 pub(super) fn ips() -> io::Result<Vec<IpAddr>> {
-    let (interfaces, table) = (if_addrs::get_if_addrs()?.into_iter(), Ipv6Table::of_host());
+    let interfaces = if_addrs::get_if_addrs()?.into_iter();
+    let table = Ipv6Table::of_host();
     let up = interfaces.filter(if_addrs::Interface::is_oper_up);
     Ok(BTreeSet::from_iter(up.map(|interface| table.stable(interface.ip()))).into_iter().collect())
 }

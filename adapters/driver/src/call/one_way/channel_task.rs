@@ -63,7 +63,8 @@ enum Want {
 
 impl ChannelTask {
     pub(super) fn spawn(shared: &SharedRef, shared_channel: &Arc<SharedChannel>) {
-        let (node, peer) = (&shared.node, shared_channel.address.peer);
+        let node = &shared.node;
+        let peer = shared_channel.address.peer;
         let mut task = Self {
             target: Target::new(shared.clone(), peer, 0),
             shared_channel: shared_channel.clone(),
@@ -199,10 +200,12 @@ impl ChannelTask {
                 }
             };
             starter.pace().await;
-            let (name, received) = (message.name, self.to_received(message));
+            let name = message.name;
+            let received = self.to_received(message);
             let report = |pause| {
                 if pause == Pause::Moving {
-                    let (now, receipt) = (shared.node.runtime.now(), intake.receipt().moving());
+                    let now = shared.node.runtime.now();
+                    let receipt = intake.receipt().moving();
                     shared_channel
                         .with(now, By::Task, |it, _| it.handle_receipt(now.mono, receipt));
                 }

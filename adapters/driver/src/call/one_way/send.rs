@@ -32,7 +32,8 @@ impl Target {
         let now = self.shared.node.runtime.now();
         let deadline = self.patience(now.mono).deadline;
         let (entered, deadline) = self.enter(now.mono, &mut request, deadline, true)?;
-        let (meter, len) = (self.meter(&request), request.len());
+        let meter = self.meter(&request);
+        let len = request.len();
         let queue = || counted(meter, len, self.queue(now, mailbox, request, deadline));
         let Some(mut entered) = entered else { return queue() };
         let result = entered.span().in_scope(queue);
@@ -53,7 +54,8 @@ impl Target {
         let now = self.shared.node.runtime.now();
         let result = match self.enter(now.mono, &mut request, None, true) {
             Ok((entered, deadline)) => {
-                let (meter, len) = (self.meter(&request), request.len());
+                let meter = self.meter(&request);
+                let len = request.len();
                 let sent = self.send_when_room(now, mailbox, request, deadline).await;
                 let result = counted(meter, len, sent);
                 if let Some(mut entered) = entered {
@@ -79,7 +81,8 @@ impl Target {
         node.quick_calls.extend().await;
         for (shared_channel, end) in channels.iter().zip(ends) {
             if !patience.reach(&*node.runtime, shared_channel, &shared_channel.settled, end).await {
-                let (peer, trouble) = (self.peer, self.trouble());
+                let peer = self.peer;
+                let trouble = self.trouble();
                 let why =
                     format!("one-way messages to node {peer} still wait for handlers{trouble}");
                 return Err(Status::new(Code::DeadlineExceeded, why));
@@ -210,7 +213,8 @@ impl Target {
             shaped(self.shared.registry.find(name)?, Shape::UNARY)?;
         }
         let OutboundRequest { headers, body, attachments, .. } = request;
-        let (body, attachments) = (body.into(), attachments.into());
+        let body = body.into();
+        let attachments = attachments.into();
         Ok(UnacceptedMessage::new(Message { name, headers, body, attachments, deadline }))
     }
 
@@ -280,6 +284,7 @@ fn counted(meter: &Meter, len: usize, result: Result<(), Status>) -> Result<(), 
 
 fn request_of(Message { name, headers, body, attachments, .. }: Message) -> OutboundRequest {
     let MethodName { service, method, fingerprint } = name;
-    let (body, attachments) = (body.into(), attachments.into());
+    let body = body.into();
+    let attachments = attachments.into();
     OutboundRequest { service, method, fingerprint, headers, body, attachments, is_isolated: false }
 }

@@ -195,7 +195,8 @@ impl Target {
     ) -> Result<Option<Offer>, Status> {
         let runtime = &*self.shared.node.runtime;
         let join = || {
-            let (now, group) = (runtime.now(), self.group());
+            let now = runtime.now();
+            let group = self.group();
             shared_channel
                 .with(now, By::Sender, |it, _| it.join(now.mono, group, unaccepted.message()))
         };
@@ -243,7 +244,8 @@ impl Target {
         unaccepted: &mut UnacceptedMessage,
         patience: Patience,
     ) -> Result<bool, Status> {
-        let (node, shared_channel) = (&self.shared.node, place.shared_channel);
+        let node = &self.shared.node;
+        let shared_channel = place.shared_channel;
         let still_max = Some(node.rpc.room_wait_max);
         let mut patience = Patience { still_max, since: Instant::ZERO, ..patience };
         let mut has_waited = false;
@@ -273,7 +275,8 @@ impl Target {
     }
 
     fn no_room(&self) -> Status {
-        let (peer, trouble) = (self.peer, self.trouble());
+        let peer = self.peer;
+        let trouble = self.trouble();
         let why = format!(
             "node {peer} had no room for the message in time: its mailbox is behind, or its \
              handlers hold the `request_budget`{trouble}"

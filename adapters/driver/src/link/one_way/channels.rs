@@ -39,7 +39,8 @@ impl SharedChannels {
     ) -> Option<R> {
         // The lower bound is checked separately, because a range with both bounds would search the
         // tree twice.
-        let (all, runs) = (self.by_address.load(), all_runs(peer, mailbox));
+        let all = self.by_address.load();
+        let runs = all_runs(peer, mailbox);
         work(all.range(..=runs.end()).next_back().filter(|(at, _)| *at >= runs.start())?.1)
     }
 

@@ -61,7 +61,8 @@ impl Calls {
             _ => self.find_entry(),
         };
         let free = &mut self.entries[entry as usize];
-        (free.call, free.waker) = (Some(call), waker);
+        free.call = Some(call);
+        free.waker = waker;
         if self.by_slot.len() <= call.slot() {
             self.by_slot.resize(call.slot() + 1, u32::MAX);
         }

@@ -49,7 +49,8 @@ impl Guarded {
         change: impl FnOnce(&mut State, &mut State) -> T,
     ) -> T {
         let (result, _trash) = {
-            let (mut own, mut next) = (lock(&self.0), lock(&next.0));
+            let mut own = lock(&self.0);
+            let mut next = lock(&next.0);
             (change(&mut own, &mut next), [own.machine.take_trash(), next.machine.take_trash()])
         };
         result

@@ -136,7 +136,8 @@ impl State {
                     self.answered(now, *call, response, replace(held, Held::NOTHING), wakers);
                 }
                 Event::Chunk { stream, body, attachments, held } => {
-                    let (body, attachments) = (take(body), take(attachments));
+                    let body = take(body);
+                    let attachments = take(attachments);
                     let arrival = Arrival { body, attachments, held: replace(held, Held::NOTHING) };
                     if let Err(held) = self.ports.push(now.mono, *stream, arrival, wakers) {
                         self.machine.release(now, held);

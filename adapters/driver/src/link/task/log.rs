@@ -34,7 +34,8 @@ pub(super) fn log_end(
             );
         }
     }
-    let (link, peer) = (link.key, link.peer().map(|peer| peer.id.get()));
+    let peer = link.peer().map(|peer| peer.id.get());
+    let link = link.key;
     match ended {
         // No warning for a foreign cluster: membership logs that once.
         Some(reason) => {

@@ -11,7 +11,8 @@ use crate::link::state::State;
 /// Runs the connection's timers. Watches for silence if they send a keepalive or end a call, whose
 /// reply may be stuck in the peer's backoff.
 pub(super) fn run_timers(State { machine, silence, .. }: &mut State, now: Now) {
-    let (queued, open) = (machine.queued_len(), machine.calls_open());
+    let queued = machine.queued_len();
+    let open = machine.calls_open();
     machine.handle_timeout(now);
     if machine.queued_len() > queued || machine.calls_open() < open {
         silence.expect_answer(now.mono);

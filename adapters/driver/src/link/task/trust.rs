@@ -39,7 +39,8 @@ impl TrustCheck {
     /// Creates the check for one connection. Call it before the handshake is set up, so that no
     /// change of trust is missed.
     pub(super) fn new(security: Arc<Security>) -> Self {
-        let (changes, renewals) = (security.trust_changes(), security.renewals());
+        let changes = security.trust_changes();
+        let renewals = security.renewals();
         Self {
             security,
             changes,
@@ -66,7 +67,8 @@ impl TrustCheck {
         if changes == self.changes && now.mono < due_at {
             return;
         }
-        (self.changes, self.due_at) = (changes, Some(now.mono + CHECK_INTERVAL));
+        self.changes = changes;
+        self.due_at = Some(now.mono + CHECK_INTERVAL);
         if let Err(why) = self.security.check_again(stream, link.target.is_some()) {
             self.is_shut_out = true;
             link.state.lock().machine.shut_out_for(now, why);
@@ -100,7 +102,8 @@ impl TrustCheck {
     fn renew(&mut self, now: Now, link: &Link) {
         let renewals = self.security.renewals();
         if renewals != self.renewals && link.peer().is_some() {
-            (self.renewals, self.is_outdated) = (renewals, true);
+            self.renewals = renewals;
+            self.is_outdated = true;
             link.give_way(now);
         }
     }

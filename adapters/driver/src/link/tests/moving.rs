@@ -53,7 +53,8 @@ fn calls_move_through_failed_dials_although_nobody_polls_them() {
 #[test]
 fn both_ends_of_a_moved_stream_follow_it() {
     let (pair, link, _running) = full();
-    let (port, request) = (Arc::<Port>::default(), request(b"", Shape::BIDIRECTIONAL));
+    let port = Arc::<Port>::default();
+    let request = request(b"", Shape::BIDIRECTIONAL);
     let begun = link
         .begin(pair.runtime.now(), |it| it.request(pair.runtime.now(), request), Some(&port), None)
         .expect("taken");

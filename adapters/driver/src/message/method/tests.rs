@@ -25,8 +25,8 @@ macro_rules! changes {
                 #[derive(rkyv::Archive, rkyv::Serialize)]
                 pub(super) struct Changed $after
             }
-            let (before, after) =
-                (half::<before::Changed>("name"), half::<after::Changed>("name"));
+            let before = half::<before::Changed>("name");
+            let after = half::<after::Changed>("name");
             assert_eq!(before != after, $is_seen, $why);
         }
     )*};

@@ -285,7 +285,8 @@ impl AsRef<[u8]> for Charged {
 #[test]
 fn a_copy_keeps_what_it_was_made_of() {
     let good = encoded(&Box::new(wide(7)));
-    let (mut shifted, charge) = (rkyv::util::AlignedVec::new(), Arc::new(()));
+    let mut shifted = rkyv::util::AlignedVec::new();
+    let charge = Arc::new(());
     shifted.resize(16, 0);
     shifted.extend_from_slice(&good);
     let bytes = Bytes::from_owner(Charged(shifted, charge.clone())).slice(16..);

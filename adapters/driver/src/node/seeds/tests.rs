@@ -23,7 +23,8 @@ fn round(seeds: &mut Seeds, answers: Vec<(&str, Answer)>) {
     seeds.begin_round(at(0), false, NodeId::new(1));
     for (number, (name, answer)) in (1..).zip(answers) {
         let seed = seeds.all.iter_mut().find(|seed| seed.name == name).expect("it is a seed");
-        (seed.is_due, seed.lookup) = (false, Some(number));
+        seed.is_due = false;
+        seed.lookup = Some(number);
         seeds.answered(number, answer);
     }
 }

@@ -360,7 +360,8 @@ fn a_group_is_made_once_for_each_view() {
 fn of_several_deadlines_the_earliest_counts() {
     let runtime = Arc::<FakeRuntime>::default();
     let node = node_with(&runtime, &[]);
-    let (mut target, now) = (Target::new(node.shared().clone(), 2.into(), 0), runtime.now().mono);
+    let mut target = Target::new(node.shared().clone(), 2.into(), 0);
+    let now = runtime.now().mono;
     for seconds in [3, 1, 2] {
         target.options = target.options.until(now + Duration::from_secs(seconds));
     }

@@ -147,7 +147,8 @@ fn s5_14_1_members_of_one_authority_let_each_other_in_by_name() {
     let authority = Authority::new("one");
     authority.issue_to(1);
     authority.issue_to(2);
-    let (one, two) = (authority.security(1), authority.security(2));
+    let one = authority.security(1);
+    let two = authority.security(2);
     let mut ends = connect(&one, &two);
     assert_eq!(send(&mut ends, b"hello").as_deref(), Ok(&b"hello"[..]));
     let (near, far) = ends;
@@ -159,7 +160,8 @@ fn s5_14_1_members_of_one_authority_let_each_other_in_by_name() {
 
 #[test]
 fn s5_14_2_who_is_not_let_in() {
-    let (authority, stranger) = (Authority::new("one"), Authority::new("two"));
+    let authority = Authority::new("one");
+    let stranger = Authority::new("two");
     for id in 1..=3 {
         authority.issue_to(id);
     }
@@ -197,7 +199,8 @@ fn is_revoked(careful: &Security, other: &Security) -> bool {
 fn s5_14_2_every_list_of_an_issuer_counts() {
     let authority = Authority::new("one");
     (1..=4).for_each(|id| authority.issue_to(id));
-    let (old, new) = (authority.list(&[3], 2_001), authority.list(&[2], 2_100));
+    let old = authority.list(&[3], 2_001);
+    let new = authority.list(&[2], 2_100);
     for lists in [[&*old, &*new], [&*new, &*old]] {
         authority.revoke(&[], 2_100);
         let careful = authority.careful(1);
@@ -212,7 +215,8 @@ fn s5_14_2_every_list_of_an_issuer_counts() {
 /// A new root certificate often has the same name as the root that it replaces.
 #[test]
 fn s5_14_2_roots_of_one_name_have_lists_of_their_own() {
-    let (old, new) = (Authority::new("one"), Authority::new("one"));
+    let old = Authority::new("one");
+    let new = Authority::new("one");
     let read = |of: &Authority| fs::read_to_string(of.path("roots.pem")).expect("read");
     let roots = read(&old) + &read(&new);
     for authority in [&old, &new] {
@@ -232,7 +236,8 @@ fn s5_14_2_roots_of_one_name_have_lists_of_their_own() {
 /// The refused end learns the reason and counts it, even if its part of the handshake was complete.
 #[test]
 fn s5_14_2_both_ends_name_the_reason() {
-    let (authority, stranger) = (Authority::new("one"), Authority::new("two"));
+    let authority = Authority::new("one");
+    let stranger = Authority::new("two");
     for id in 1..=3 {
         authority.issue_to(id);
     }
@@ -299,7 +304,8 @@ fn s5_14_4_files_are_read_again_and_what_is_not_good_changes_nothing() {
     authority.issue_to(1);
     authority.issue_to(2);
     authority.revoke(&[], 2_100);
-    let (one, two) = (authority.careful(1), authority.security(2));
+    let one = authority.careful(1);
+    let two = authority.security(2);
     let let_in = || send(&mut connect(&one, &two), b"hello").is_ok();
     assert!(let_in());
     // If the certificate and the key do not match, the node keeps the old pair.
@@ -330,7 +336,9 @@ fn s5_14_5_a_transitional_node_takes_certificates_and_secrets_until_certificates
         let certificates = authority.certificates(&id.to_string()).transitional();
         node(id, certificates).expect("its certificate is good")
     };
-    let (one, two, old) = (transitional(1), authority.security(2), security(1));
+    let one = transitional(1);
+    let two = authority.security(2);
+    let old = security(1);
     assert_eq!([one.certified(), two.certified()], [Certified::Partly, Certified::All]);
     for dialer in [&two, &old, &transitional(2)] {
         let mut ends = connect(dialer, &one);
@@ -390,7 +398,8 @@ fn s5_14_6_who_has_no_certificate_is_dialled_with_the_secret() {
     let dials = |id: Option<NodeId>| {
         let mut dial = pin!(one.connect(addr, id));
         let cx = &mut Context::from_waker(Waker::noop());
-        let (mut count, mut far): (usize, Option<Box<dyn Stream>>) = (0, None);
+        let mut count: usize = 0;
+        let mut far: Option<Box<dyn Stream>> = None;
         let mut near: Option<Box<dyn Stream>> = None;
         for _ in 0..20 {
             if near.is_none()
@@ -399,9 +408,11 @@ fn s5_14_6_who_has_no_certificate_is_dialled_with_the_secret() {
                 near = Some(dialled?);
             }
             if let Some(stream) = lock(&runtime.dialed).pop() {
-                (count, far) = (count + 1, Some(old.accept(Box::new(stream))));
+                count += 1;
+                far = Some(old.accept(Box::new(stream)));
             }
-            let (near, far) = (near.as_deref_mut(), far.as_deref_mut().expect("it dials"));
+            let near = near.as_deref_mut();
+            let far = far.as_deref_mut().expect("it dials");
             if let Some(near) = near {
                 let _sent = near.poll_write_vectored(cx, &[IoSlice::new(b"hello")])?;
                 let _answered = near.poll_read(cx, &mut [0; 8])?;

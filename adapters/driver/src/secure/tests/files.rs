@@ -57,7 +57,8 @@ fn assert_says(text: &str, parts: &[&str]) {
 #[test]
 fn a_secret_is_the_same_however_it_is_saved() {
     let folder = tempfile::tempdir().expect("a folder");
-    let (path, secret) = (folder.path().join("cluster.key"), Secret::from_bytes([0xab; 32]));
+    let path = folder.path().join("cluster.key");
+    let secret = Secret::from_bytes([0xab; 32]);
     secret.write_new(&path).expect("written");
     let line = read(&path);
     for text in [line.clone(), line.trim().into(), format!("\n {}\n", line.to_uppercase())] {
@@ -83,7 +84,8 @@ fn pem_files_are_the_same_however_they_are_saved() {
     let certificates = authority.certificates("1").revocation_lists(authority.path("revoked.pem"));
     let node = authority.careful(1);
     for name in ["1.pem", "1.key", "roots.pem", "revoked.pem"] {
-        let (path, clean) = (authority.path(name), read(&authority.path(name)));
+        let path = authority.path(name);
+        let clean = read(&authority.path(name));
         let indented: String = clean.lines().map(|line| format!("    {line} \n")).collect();
         for text in [&clean, &indented, &format!("Subject: a title\n{}", clean.trim())] {
             for (way, bytes) in as_saved(text) {
@@ -97,9 +99,11 @@ fn pem_files_are_the_same_however_they_are_saved() {
 
 #[test]
 fn no_root_of_a_bundle_goes_missing() {
-    let (old, new) = (Authority::new("old"), Authority::new("new"));
+    let old = Authority::new("old");
+    let new = Authority::new("new");
     new.issue_to(1);
-    let (first, second) = (read(&old.path("roots.pem")), read(&new.path("roots.pem")));
+    let first = read(&old.path("roots.pem"));
+    let second = read(&new.path("roots.pem"));
     let with = |roots: String| {
         write(&new.path("roots.pem"), roots);
         fault(new.certificates("1"))
@@ -119,7 +123,8 @@ fn a_list_that_is_appended_in_another_form_fails_the_reload() {
     authority.issue_to(1);
     authority.revoke(&[], 2_100);
     let node = authority.careful(1);
-    let (first, second) = (authority.list(&[], 2_100), authority.list(&[2], 2_100));
+    let first = authority.list(&[], 2_100);
+    let second = authority.list(&[2], 2_100);
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
     let der = CertificateRevocationListDer::from_pem_slice(second.as_bytes()).expect("a list");
     for (parts, why) in [
@@ -157,7 +162,8 @@ fn a_file_that_cannot_be_used_is_named_with_the_cause() {
         ("1.key", &legacy, "encrypted"),
         ("1.key", p521, "P-521, is not supported"),
     ] {
-        let (path, before) = (authority.path(name), read(&authority.path(name)));
+        let path = authority.path(name);
+        let before = read(&authority.path(name));
         write(&path, text);
         assert_says(&fault(authority.certificates("1")), &[name, why]);
         write(&path, before);
@@ -210,7 +216,8 @@ fn a_certificate_that_others_would_refuse_is_named_with_the_cause() {
 #[test]
 fn dates_of_damaged_certificates_cause_no_panic() {
     let mut params = CertificateParams::new(Vec::new()).expect("no names");
-    (params.not_before, params.not_after) = (date_time_ymd(1999, 1, 1), date_time_ymd(2050, 1, 1));
+    params.not_before = date_time_ymd(1999, 1, 1);
+    params.not_after = date_time_ymd(2050, 1, 1);
     let der =
         params.self_signed(&KeyPair::generate().expect("a key")).expect("signed").der().to_vec();
     let validity = Validity { not_before: 915_148_800, not_after: 2_524_608_000 };
@@ -273,7 +280,8 @@ fn a_node_knows_that_it_is_revoked_until_it_is_renewed() {
 
 #[test]
 fn the_log_warns_once_of_any_issuer_whose_lists_have_all_expired() {
-    let (own, other) = (Authority::new("one"), Authority::new("two"));
+    let own = Authority::new("one");
+    let other = Authority::new("two");
     own.issue_to(1);
     let [stale, fresh] = [2_001, 2_100].map(|year| own.list(&[], year));
     for (lists, at_start, later) in [
@@ -326,7 +334,8 @@ fn refusals_warn_once_a_minute_with_their_count() {
 
 #[test]
 fn a_secret_in_place_of_its_path_is_not_printed() {
-    let (hex, pem) = ("0a1b".repeat(16), KeyPair::generate().expect("a key").serialize_pem());
+    let hex = "0a1b".repeat(16);
+    let pem = KeyPair::generate().expect("a key").serialize_pem();
     let body: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
     let typed = [format!("\"{hex}\"\n"), format!("/etc/{hex}"), hex[..40].into(), pem, body];
     for text in typed.iter().chain([&hex]) {

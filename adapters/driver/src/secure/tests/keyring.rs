@@ -113,7 +113,8 @@ fn the_log_names_a_key_that_the_node_lacks() {
     assert!(logged(|| security(2).handle_member(&member)).is_empty());
     let announced = logged(|| security(1).handle_member(&member));
     let sealed = logged(|| {
-        let (one, now) = (security(1), FakeRuntime::default().now());
+        let one = security(1);
+        let now = FakeRuntime::default().now();
         for _ in 0..3 {
             let mut datagram = vec![1; 64];
             assert!(security(2).with_seal(|seal| {

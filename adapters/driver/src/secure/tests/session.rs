@@ -23,7 +23,8 @@ fn encrypted(from: &mut Session, plain: &[u8]) -> Vec<u8> {
 fn meet(dialer: &Tls, acceptor: &Tls) -> [Session; 2] {
     let mut ends = [dialer.dial().expect("random bytes"), acceptor.accept()];
     for (from, to) in [(0, 1), (1, 0), (0, 1), (1, 0)] {
-        let (_taken_or_not, mut wire) = (ends[from].write(&[IoSlice::new(b"hello")]), Vec::new());
+        let _taken_or_not = ends[from].write(&[IoSlice::new(b"hello")]);
+        let mut wire = Vec::new();
         ends[from].write_tls(&mut wire).expect("a vector takes all");
         let mut left = &wire[..];
         while !left.is_empty() && ends[to].read_tls(&mut left).is_ok() {}
@@ -60,7 +61,9 @@ fn s5_14_a_certificate_binds_the_peer_to_its_id() {
 
 /// Returns the length of each read of what `wire` holds, the bytes, and how the reads ended.
 fn read_all(to: &mut Session, mut wire: &[u8]) -> (Vec<usize>, Vec<u8>, ErrorKind) {
-    let (mut lens, mut came, mut buf) = (Vec::new(), Vec::new(), vec![0; 128 << 10]);
+    let mut lens = Vec::new();
+    let mut came = Vec::new();
+    let mut buf = vec![0; 128 << 10];
     loop {
         let read = match to.read(&mut buf) {
             Err(error) if error.kind() == ErrorKind::WouldBlock && !wire.is_empty() => {

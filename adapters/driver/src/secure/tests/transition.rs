@@ -71,7 +71,8 @@ fn member(id: u64, epoch: u64, metadata: Metadata) -> Member {
 /// A member's metadata decides whether dials to it are encrypted.
 #[test]
 fn s2_10_4_a_dial_is_encrypted_unless_the_peer_does_not() {
-    let (plain, sealed) = (Metadata::new(), security(1).own(&Metadata::new()).expect("fits"));
+    let plain = Metadata::new();
+    let sealed = security(1).own(&Metadata::new()).expect("fits");
     let other = security(2).own(&Metadata::new()).expect("fits");
     for (metadata, wanted) in [(plain, Some(false)), (sealed, Some(true)), (other, Some(false))] {
         let one = transitional(1);

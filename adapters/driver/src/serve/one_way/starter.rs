@@ -114,7 +114,8 @@ impl HandlerStarter {
         mut report: impl FnMut(Pause),
     ) -> Option<Code> {
         self.streak += 1;
-        let (mut permit, mut place) = (None, None);
+        let mut permit = None;
+        let mut place = None;
         // The service may be replaced during a wait, so look the method up again after each wait.
         let endpoint = loop {
             let found = self.method.find(&self.shared.registry, name);

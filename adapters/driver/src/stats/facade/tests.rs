@@ -114,7 +114,8 @@ fn the_recorder_gets_what_the_node_has_counted_and_each_duration_once() {
         bytes_out: 0,
         latency: durations.read(),
     }];
-    let (kept, mut facade) = (Kept::default(), Facade::new(1.into()));
+    let kept = Kept::default();
+    let mut facade = Facade::new(1.into());
     let of_method = "node_id=1 role=outbound service=shop method=buy";
     for expected in [0, 2, 3] {
         while usize::try_from(durations.read().count()).expect("few") < expected {
@@ -135,7 +136,8 @@ fn the_recorder_gets_what_the_node_has_counted_and_each_duration_once() {
 
 #[test]
 fn metrics_that_are_added_later_are_described_and_recorded() {
-    let (kept, mut facade) = (Kept::default(), Facade::new(1.into()));
+    let kept = Kept::default();
+    let mut facade = Facade::new(1.into());
     let added = crate::stats::extension::ExtensionMetrics::default();
     for _ in 0..3 {
         let stats = Stats { extensions: added.read(), ..Stats::default() };
@@ -148,7 +150,8 @@ fn metrics_that_are_added_later_are_described_and_recorded() {
 
 #[test]
 fn a_gauge_that_has_ended_does_not_keep_its_last_value() {
-    let (kept, mut facade) = (Kept::default(), Facade::new(1.into()));
+    let kept = Kept::default();
+    let mut facade = Facade::new(1.into());
     let added = crate::stats::extension::ExtensionMetrics::default();
     let gauge = added.gauge("queue", "Jobs.", &[("name", "a")]).expect("good names");
     let mut export = || {
@@ -177,7 +180,8 @@ fn counters_go_on_after_a_restart_and_nodes_of_one_process_stay_apart() {
 /// `Node::record_metrics` records immediately, and then periodically.
 #[test]
 fn a_node_records_for_as_long_as_it_runs() {
-    let (kept, runtime) = (Kept::default(), Arc::<FakeRuntime>::default());
+    let kept = Kept::default();
+    let runtime = Arc::<FakeRuntime>::default();
     let listen: SocketAddr = "10.0.0.1:1".parse().expect("an address");
     let start = Node::builder(1, listen).cluster("test").start_on(runtime.clone());
     let node = runtime.block_on(start).expect("it starts");

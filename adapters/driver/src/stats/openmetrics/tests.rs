@@ -21,7 +21,9 @@ fn stats() -> Stats {
         bytes_out: 20,
         latency: histogram.read(),
     };
-    let (name, state, reason) = ("store".into(), ConditionState::Ready, String::new());
+    let name = "store".into();
+    let state = ConditionState::Ready;
+    let reason = String::new();
     let conditions = vec![ConditionStatus { name, state, reason }];
     let needs = vec![NeedStatus { condition: "store".into(), is_refusing: true }];
     Stats { connections: 5, conditions, needs, methods: vec![method], ..Stats::default() }

@@ -73,8 +73,10 @@ fn messages_from_an_unknown_address_are_kept() {
 /// §4.9.6: an ack verifies an address only if its number, run and source all match the ping.
 #[test]
 fn an_address_is_proven_by_the_answer_to_its_question_alone() {
-    let (mut addresses, mut bench) = (Addresses::default(), Bench::new(1));
-    let (reply, run) = (Destination::new(addr(9), None), bench.claims.table().run(1));
+    let mut addresses = Addresses::default();
+    let mut bench = Bench::new(1);
+    let reply = Destination::new(addr(9), None);
+    let run = bench.claims.table().run(1);
     let plane = Plane::Datagram;
     let speaker = Speaker { run, reply, plane, slot: Some(1), is_proven: false };
     addresses.ask(&mut bench.at(0), secs(1), &speaker);
@@ -184,7 +186,8 @@ fn who_is_no_member_is_heard_about_one_other() {
     let later = Epoch::at(crate::time::WallTime::from_nanos(u64::MAX / 2));
     for is_rival in [true, false] {
         let mut net = Net::converged(8, Config::lan(), 20);
-        let (from, victim) = (addr(70), addr(71));
+        let from = addr(70);
+        let victim = addr(71);
         let mut forge = Forge::of(&net, 5);
         let mut payload = forge.payload(|_| {});
         for other in 6..20 {

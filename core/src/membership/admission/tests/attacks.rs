@@ -57,7 +57,8 @@ fn detection(net: &mut Net) -> Duration {
 fn phantom(net: &Net, number: usize) -> (SocketAddr, Vec<u8>) {
     let mut forge = Forge::of(net, 1);
     let phantom = NodeId::new(1_000 + number as u64);
-    (forge.header.sender, forge.header.epoch) = (phantom, Epoch::new(1));
+    forge.header.sender = phantom;
+    forge.header.epoch = Epoch::new(1);
     (addr(900), forge.alive(phantom, Epoch::new(1), Incarnation::ZERO, addr(901)))
 }
 
@@ -93,7 +94,8 @@ fn suspicion(net: &Net, _: usize) -> (SocketAddr, Vec<u8>) {
 fn attacks_by_datagram_cost_little_and_hide_nothing() {
     let (mut quiet, _) = run(None);
     let sent = |net: &Net| net.hosts.iter().map(|host| host.bytes_sent).sum::<u64>();
-    let (usual, known_after) = (sent(&quiet), detection(&mut quiet));
+    let usual = sent(&quiet);
+    let known_after = detection(&mut quiet);
     let rows: [(&str, Attack, f64); 4] = [
         ("phantom members", phantom, 5.0),
         ("rival runs", rival, 10.0),

@@ -24,9 +24,11 @@ fn an_address_that_answers_too_late_is_not_remembered() {
     let run = Run { id: subject.id, epoch: subject.epoch };
     let bytes = forge
         .payload(|bytes| encode::update(bytes, &departure(id(1), run.epoch, State::Suspect, 1, 0)));
-    let (now, machine) = (net.clock(), &mut net.hosts[0].machine);
+    let now = net.clock();
+    let machine = &mut net.hosts[0].machine;
     machine.handle_datagram(now, addr(90), &bytes);
-    let (mut buf, mut asked) = (Vec::new(), None);
+    let mut buf = Vec::new();
+    let mut asked = None;
     while let Some(sent) = machine.poll_transmit(now, &mut buf) {
         for message in messages(&buf) {
             if let Message::Ping { seq, target } = message
@@ -120,7 +122,8 @@ fn foreign_clusters_are_not_heard() {
     assert_eq!(reports.count(), 1);
     // A hello carries the foreign cluster's name, so the event has it too. Each dial comes from a
     // new port, so a cluster is reported once by its name, and not once for each address.
-    let (one, other) = (addr(50), addr(51));
+    let one = addr(50);
+    let other = addr(51);
     for from in [one, other] {
         net.with(0, |machine, now| machine.handle_foreign_hello(now, from, "another"));
     }
@@ -150,7 +153,8 @@ fn strangers_get_no_more_than_they_give() {
         machine.set_metadata(now, Metadata::new().with("k", "v").unwrap()).unwrap();
     });
     let mut forge = Forge::of(&net, 1);
-    let (stranger, spoofed) = (addr(200), addr(1));
+    let stranger = addr(200);
+    let spoofed = addr(1);
     let targets = [run(&net, 0), run(&net, 5)];
     for (sender, from) in
         [(NodeId::new(500), stranger), (id(1), stranger), (NodeId::new(500), spoofed)]

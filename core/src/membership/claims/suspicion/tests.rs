@@ -266,7 +266,8 @@ fn extending_moves_every_deadline_and_keeps_what_is_left_to_shrink() {
 #[test]
 fn suspicions_run_out_in_order() {
     let mut rng = Rng::new(4);
-    let (mut running, mut model) = (Suspicions::default(), Vec::<(Instant, Slot)>::new());
+    let mut running = Suspicions::default();
+    let mut model = Vec::<(Instant, Slot)>::new();
     let config = eight();
     let mut now = BEGAN;
     for step in 0..3_000 {

@@ -39,7 +39,8 @@ struct Bench {
 
 impl Bench {
     fn new() -> Self {
-        let (mut machine, now) = (Refusals::default(), Instant::from_nanos(1_000_000_000));
+        let mut machine = Refusals::default();
+        let now = Instant::from_nanos(1_000_000_000);
         machine.observe(now, PING_FIRST, &[(SUBJECT, home(9))]);
         machine.heard(now, SUBJECT, true, &mut Vec::new());
         Self { machine, now, said: Vec::new() }
@@ -339,7 +340,8 @@ fn whoever_takes_its_accusation_back_says_so_to_everybody() {
 fn no_order_of_events_leaves_a_deadline_behind() {
     let mut accused = 0;
     for seed in 0..5_000 {
-        let (mut rng, mut bench) = (Rng::new(seed), Bench::new());
+        let mut rng = Rng::new(seed);
+        let mut bench = Bench::new();
         bench.lost();
         for _ in 0..rng.below(16) {
             let dialed = [Dialed::Refused, Dialed::Refused, Dialed::Connected, Dialed::Failed];
@@ -363,7 +365,8 @@ fn no_order_of_events_leaves_a_deadline_behind() {
 /// §4.15.8: what was reported is remembered, for a bounded number of runs.
 #[test]
 fn s4_15_8_reports_are_remembered_for_so_many_runs_alone() {
-    let (mut machine, now) = (Refusals::default(), Instant::ZERO);
+    let mut machine = Refusals::default();
+    let now = Instant::ZERO;
     for id in 0..200 {
         let run = Run { id: NodeId::new(id), ..SUBJECT };
         assert!(machine.is_news(now, run) && !machine.is_news(now, run));

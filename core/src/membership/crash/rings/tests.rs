@@ -15,7 +15,8 @@ use crate::time::Instant;
 
 /// A table of up to 60 members in any state, on some hosts in up to 12 data centres.
 fn drawn(rng: &mut Rng) -> Table {
-    let (members, centers) = (rng.index(60), 1 + rng.index(12));
+    let members = rng.index(60);
+    let centers = 1 + rng.index(12);
     let entry = |rng: &mut Rng, state| {
         let mut metadata = Metadata::new().with("a", "dc").unwrap().with("name", "n").unwrap();
         if let center @ 1.. = rng.index(centers) {
@@ -64,7 +65,8 @@ fn is_alive(record: &&&Record) -> bool {
 }
 
 fn sorted_neighbours(table: &Table) -> Neighbours {
-    let (own, mut found) = (table.local(), Neighbours::default());
+    let own = table.local();
+    let mut found = Neighbours::default();
     let is_local = !is_in_small_center(table, own);
     for (ring, count) in OBSERVERS.into_iter().enumerate() {
         for is_home in [true, false] {

@@ -144,7 +144,8 @@ fn a_burst_does_not_keep_its_memory() {
 fn any_run_matches_the_model_and_drains() {
     for seed in 0..40 {
         let mut rng = Rng::new(seed);
-        let (mut rumors, mut model) = (Rumors::default(), Model::default());
+        let mut rumors = Rumors::default();
+        let mut model = Model::default();
         let mut high = 0;
         for step in 0..1_500 {
             let some = model.entries.get(rng.index(model.entries.len())).map(|entry| entry.2);

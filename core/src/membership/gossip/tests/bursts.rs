@@ -52,7 +52,8 @@ fn a_burst_of_broadcasts_holds_up_no_news() {
         assert!(net.run_until(secs(120), is_reported));
         net.now.since(begun)
     };
-    let (quiet, busy) = (time_of(0), time_of(256));
+    let quiet = time_of(0);
+    let busy = time_of(256);
     assert!(busy <= quiet + secs(2), "{busy:?}, and without broadcasts {quiet:?}");
 }
 

@@ -67,8 +67,8 @@ fn a_table_that_differs_ends_no_rumours() {
         let alive = forge.alive(id(host), Epoch::new(1), Incarnation::ZERO, addr(host));
         net.inject(0, addr(1), &alive);
     }
-    let (asker, rumours) =
-        (net.hosts[1].machine.local(), |net: &Net| net.hosts[0].machine.claims.rumors().len());
+    let asker = net.hosts[1].machine.local();
+    let rumours = |net: &Net| net.hosts[0].machine.claims.rumors().len();
     net.partition(&[0], &[1, 2]);
     assert!(rumours(&net) > RELAYED_RUMORS_MAX);
     for _ in 0..10 {

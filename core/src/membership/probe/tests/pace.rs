@@ -13,7 +13,8 @@ fn at(mono_ms: u64, wall_ms: u64) -> Now {
 
 #[test]
 fn a_member_has_its_moment_in_each_turn() {
-    let (probed, mut pace) = (NodeId::new(5), Pace::new());
+    let probed = NodeId::new(5);
+    let mut pace = Pace::new();
     let mut last = None;
     for turn in 100..110 {
         pace.wait_for(at(1_000, 100_000), INTERVAL, turn, probed);

@@ -193,7 +193,8 @@ fn meeting_somebody_after_a_long_time_alone_is_no_pause() {
     net.start(1, &[0]);
     net.run_for(secs(5));
     assert!(net.is_converged());
-    let (stats, awareness) = (net.hosts[0].machine.stats(), net.hosts[0].machine.awareness());
+    let stats = net.hosts[0].machine.stats();
+    let awareness = net.hosts[0].machine.awareness();
     assert_eq!((stats.pauses, awareness), (0, 0));
     // A node that was left alone while its probe was under way must not count a pause either.
     net.crash(1);

@@ -47,7 +47,8 @@ fn named(parts: &Parts) -> Vec<u64> {
 
 #[test]
 fn s4_7_1_a_finer_digest_finds_what_differs_and_little_else() {
-    let (one, other) = (table(1..1_000, &[5, 77, 800]), table(1..1_010, &[]));
+    let one = table(1..1_000, &[5, 77, 800]);
+    let other = table(1..1_010, &[]);
     let buckets = buckets(&one);
     let digest = Digest::of_bytes(&buckets).unwrap();
     let finer = finer_digest(&one).expect("the table is large");
@@ -80,7 +81,8 @@ fn s4_7_1_a_bucket_that_differs_is_sent_whole_if_none_of_its_parts_seems_to() {
 
 #[test]
 fn s4_7_1_digests_and_masks_of_other_lengths_are_as_none() {
-    let (one, other) = (table(1..300, &[]), table(1..301, &[]));
+    let one = table(1..300, &[]);
+    let other = table(1..301, &[]);
     let buckets = buckets(&one);
     let digest = Digest::of_bytes(&buckets).unwrap();
     let coarse = named(&Parts::differing(Theirs { digest, finer: &[] }, &other));

@@ -87,7 +87,8 @@ fn where_views_differ_most_members_are_probed_once_all_the_same() {
 #[test]
 fn what_is_kept_is_what_it_would_be_from_scratch() {
     let mut rng = Rng::new(1);
-    let (mut kept, mut members) = (Order::default(), Vec::new());
+    let mut kept = Order::default();
+    let mut members = Vec::new();
     assert_eq!(kept.probed(id_of(0), 7, id_of), None);
     for step in 0..2_000 {
         if members.is_empty() || rng.below(100) < if step < 1_000 { 60 } else { 45 } {

@@ -32,7 +32,8 @@ fn s5_12_7_an_answer_larger_than_the_window_goes_alone() {
 
 #[test]
 fn s5_12_6_a_chunk_begins_when_all_of_it_fits() {
-    let (mut out, mut into) = (Outflow::new(1_000), Inflow::new(1_000, 100, at(0)));
+    let mut out = Outflow::new(1_000);
+    let mut into = Inflow::new(1_000, 100, at(0));
     assert!(out.has_room(1_000) && !out.has_room(1_001));
     out.begin(900);
     assert!(out.has_room(100) && !out.has_room(101));

@@ -61,7 +61,9 @@ fn s5_12_3_the_largest_request_of_each_depth_finds_room() {
 #[test]
 fn s5_12_10_no_unary_call_above_the_last_level_can_stall() {
     for seed in 0..8 {
-        let (mut rng, mut quotas, mut open) = (Rng::new(seed), DepthQuotas::default(), Vec::new());
+        let mut rng = Rng::new(seed);
+        let mut quotas = DepthQuotas::default();
+        let mut open = Vec::new();
         let mut waited = 0;
         for _ in 0..5_000 {
             let charge = [0, 0, 0, 9_000, MIB, 16 * MIB][rng.index(6)];
@@ -91,8 +93,8 @@ fn s5_12_10_no_unary_call_above_the_last_level_can_stall() {
 #[test]
 fn s5_12_2_only_streams_with_a_deadline_are_certain_to_make_room() {
     for is_endless in [false, true] {
-        let (mut quotas, class) =
-            (DepthQuotas::default(), Class { is_streaming: true, is_endless, ..at(0) });
+        let mut quotas = DepthQuotas::default();
+        let class = Class { is_streaming: true, is_endless, ..at(0) };
         fill(&mut quotas, class);
         assert_eq!(quotas.blocked_by(limits(&quotas), class), Some(BlockedBy::StreamSlot));
         assert_eq!(quotas.may_stall(limits(&quotas), class, BlockedBy::StreamSlot), is_endless);

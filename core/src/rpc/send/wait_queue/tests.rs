@@ -46,7 +46,8 @@ fn waiter(serial: u32, caller: u64) -> Waiter {
 fn turns_are_those_of_a_plain_queue() {
     for seed in 0..200 {
         let mut rng = Rng::new(seed);
-        let (mut queue, mut plain) = (WaitQueue::default(), Plain::default());
+        let mut queue = WaitQueue::default();
+        let mut plain = Plain::default();
         let mut waiting = BTreeSet::new();
         let is_swept = seed % 2 == 0;
         for serial in 0..400 {

@@ -167,8 +167,8 @@ impl Run {
 
     /// Makes one call. The first byte of its request says whether its handler hangs.
     pub(super) fn call(&mut self, deadline: Option<Duration>) {
-        let (made_at, hangs) =
-            (STEP * self.steps, self.rng.below(1_000) < self.load.hanging_per_mille);
+        let made_at = STEP * self.steps;
+        let hangs = self.rng.below(1_000) < self.load.hanging_per_mille;
         let body = vec![u8::from(hangs); self.load.request_len.max(1)];
         let service = if hangs && self.load.hangs_in_other_service { "other" } else { "echo" };
         let call =
@@ -186,7 +186,8 @@ impl Run {
     fn step(&mut self) {
         self.steps += 1;
         self.pair.now = later(self.pair.now, STEP);
-        let (time, now) = (STEP * self.steps, self.pair.now);
+        let time = STEP * self.steps;
+        let now = self.pair.now;
         while let Some(&(_, call)) = self.cancels.front().filter(|(at, _)| *at <= time) {
             self.cancels.pop_front();
             if self.pair.a.cancel(now, call) {
@@ -202,7 +203,8 @@ impl Run {
                 // Ignore the error, because the caller may have cancelled the call.
                 _ = self.pair.b.respond(now, id, Ok(answer[..].into()));
             }
-            let (Pair { a, b, .. }, [there, back]) = (&mut self.pair, &mut self.lines);
+            let Pair { a, b, .. } = &mut self.pair;
+            let [there, back] = &mut self.lines;
             carry(now, b, back, self.load.bandwidth, a);
             carry(now, a, there, self.load.bandwidth, b);
             self.start_handlers(time);

@@ -9,7 +9,8 @@ fn read(out: &Transmit) -> Vec<u8> {
 
 /// A queue of frames and long bodies, and the same bytes in a row.
 fn filled(rng: &mut Rng) -> (Transmit, Vec<u8>) {
-    let (mut queue, mut plain) = (Transmit::new(), Vec::new());
+    let mut queue = Transmit::new();
+    let mut plain = Vec::new();
     for at in 0..rng.below(12) {
         let fill = u8::try_from(at).expect("small");
         let bytes: Vec<u8> = core::iter::repeat_n(fill, 16 * rng.index(5)).collect();
@@ -28,14 +29,16 @@ fn what_goes_in_comes_out_in_order_however_it_is_taken_and_written() {
     for seed in 0..500 {
         let mut rng = Rng::new(seed);
         let (mut queue, mut plain) = filled(&mut rng);
-        let (mut out, mut written) = (Transmit::new(), Vec::new());
+        let mut out = Transmit::new();
+        let mut written = Vec::new();
         while !(queue.is_empty() && out.is_empty()) {
             if plain.len() < 2_000 && rng.below(3) == 0 {
                 let (mut more, bytes) = filled(&mut rng);
                 queue.take(&mut more, usize::MAX);
                 plain.extend_from_slice(&bytes);
             }
-            let (len_max, before) = (1 + rng.index(150), out.len());
+            let len_max = 1 + rng.index(150);
+            let before = out.len();
             let taken = out.take(&mut queue, len_max);
             assert!(taken <= len_max && out.len() == before + taken, "seed {seed}");
             let len = rng.index(out.len() + 1);
@@ -49,7 +52,8 @@ fn what_goes_in_comes_out_in_order_however_it_is_taken_and_written() {
 #[test]
 fn long_bodies_are_neither_copied_in_nor_when_taken_nor_cut() {
     let body = Bytes::from(alloc::vec![7; 100_000]);
-    let (mut queue, mut out) = (Transmit::new(), Transmit::new());
+    let mut queue = Transmit::new();
+    let mut out = Transmit::new();
     queue.encode(&[b"header"]);
     queue.splice(body.clone());
     assert_eq!(out.take(&mut queue, 50_000), 50_000);

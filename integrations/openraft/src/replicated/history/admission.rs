@@ -115,7 +115,8 @@ fn join(
     let newest = answers.values().find(|it| it.progress.is_some_and(|it| it.last == floor));
     for voters in &newest.ok_or("an answer from a voter that has caught up")?.voters {
         let is_admitted = |id: &&u64| answers.get(id).is_some_and(|it| it.progress.is_some());
-        let (heard, needed) = (voters.iter().filter(is_admitted).count(), voters.len().div_ceil(2));
+        let heard = voters.iter().filter(is_admitted).count();
+        let needed = voters.len().div_ceil(2);
         if heard < needed {
             let awaited = voters.iter().filter(|id| **id != own_id && !is_admitted(id));
             let awaited: Ids = awaited.copied().collect();

@@ -114,7 +114,8 @@ impl Identity {
     /// Saves the id if the committed entry `applied` reveals it. Entry 1 does, and so does a later
     /// entry with a small term, because terms never fall along a log.
     pub(crate) async fn learn_from(&self, applied: Position) -> io::Result<()> {
-        let (index, id) = (applied.index, id_of(applied.leader.term));
+        let index = applied.index;
+        let id = id_of(applied.leader.term);
         if self.saved().is_none() && (index == 1 || (index > 1 && id == 0)) {
             self.save(id).await?;
         }

@@ -99,7 +99,8 @@ impl Rivals {
 
     /// Looks for leaders of other groups whenever this replica leads.
     pub(crate) async fn search(&self, member: &RaftMember, shared: &Shared) -> Infallible {
-        let (peers, role) = (Peers::of(member), member.raft.server_metrics());
+        let peers = Peers::of(member);
+        let role = member.raft.server_metrics();
         // For each run of a live member, the latest finding and its time.
         let mut found = BTreeMap::<(u64, Epoch), (Finding, Instant)>::new();
         loop {

@@ -69,7 +69,8 @@ impl Replica {
 
     /// Returns this replica's answer to a probe.
     pub(crate) fn answer(&self) -> Standing {
-        let (shared, standing) = (&self.shared, self.standing(|it| it.clone()));
+        let shared = &self.shared;
+        let standing = self.standing(|it| it.clone());
         let standing = Standing { is_learner: shared.is_learner, ..standing };
         let Some(member) = self.member.get() else { return standing };
         let leads = self.leader().is_some();
@@ -78,7 +79,8 @@ impl Replica {
         let vote = member.raft.server_metrics().borrow_watched().vote.leader_id.into();
         let last = member.raft.data_metrics().borrow_watched().last_log.map(Into::into);
         let voters = member.raft.server_metrics().borrow_watched().membership_config.clone();
-        let (floor, group) = (member.floor.map(Into::into), shared.identity.saved());
+        let floor = member.floor.map(Into::into);
+        let group = shared.identity.saved();
         Standing {
             leads,
             voters: voters.get_joint_config().clone(),

@@ -19,7 +19,8 @@ pub(crate) fn digest(mut bytes: &[u8]) -> Option<u64> {
 /// Removes one item from the front of `rest`, and returns its hash.
 fn item(rest: &mut &[u8]) -> Option<u64> {
     let initial = *rest.split_off_first()?;
-    let (major, info) = (initial >> 5, initial & 31);
+    let major = initial >> 5;
+    let info = initial & 31;
     // A number, a length or a tag. `None` stands for an indefinite length.
     let argument = match info {
         0..24 => Some(u64::from(info)),
@@ -54,9 +55,11 @@ fn sum(
     count: Option<u64>,
     element: fn(&mut &[u8]) -> Option<u64>,
 ) -> Option<u64> {
-    let (mut total, mut done) = (0_u64, 0);
+    let mut total = 0_u64;
+    let mut done = 0;
     while count.map_or(rest.first() != Some(&BREAK), |count| done < count) {
-        (total, done) = (total.wrapping_add(element(rest)?), done + 1);
+        total = total.wrapping_add(element(rest)?);
+        done += 1;
     }
     if count.is_none() {
         rest.split_off_first()?;

@@ -48,14 +48,16 @@ impl Schedule {
             Self::ByBytes(lens) => lens,
         };
         // Find the largest block that ends here, and add its bytes to the block around it.
-        let (mut entries, mut block_len) = (1, len as u64);
+        let mut entries = 1;
+        let mut block_len = len as u64;
         for outer_len in lens.iter_mut() {
             let outer = entries * if entries < 625 { 5 } else { 2 };
             *outer_len += block_len;
             if !index.is_multiple_of(outer) {
                 break;
             }
-            (entries, block_len) = (outer, std::mem::take(outer_len));
+            entries = outer;
+            block_len = std::mem::take(outer_len);
         }
         let is_due = block_len >= snapshot_len as u64 / 2
             && (entries >= USUAL_INTERVAL || block_len >= SHORT_BLOCK_LEN_MIN);

@@ -120,7 +120,8 @@ impl Snapshots {
             return;
         }
         drop(state);
-        let (leader, GroupName { machine: group, shard }) = (cx.caller().id.get(), name);
+        let leader = cx.caller().id.get();
+        let GroupName { machine: group, shard } = name;
         if differs {
             tracing::error!(
                 target: TARGET, group, shard, leader, index,
@@ -158,7 +159,8 @@ impl Snapshots {
         member: &RaftMember,
         log: &RedbLog,
     ) -> io::Result<Infallible> {
-        let (raft, runtime) = (&member.raft, member.node.runtime());
+        let raft = &member.raft;
+        let runtime = member.node.runtime();
         let mut requested = None;
         loop {
             self.has_copy.notified().await;

@@ -77,7 +77,8 @@ fn s5_9_5_a_connection_that_opens_during_a_leave_goes_away_too() {
     let to = Destination::new(nodes[1].local_addr(), None);
     let link = near.links.find_or_dial(runtime.now(), to).expect("a link");
     runtime.run();
-    let (cx, mut leave) = (&mut Context::from_waker(Waker::noop()), pin!(nodes[0].leave()));
+    let cx = &mut Context::from_waker(Waker::noop());
+    let mut leave = pin!(nodes[0].leave());
     assert!(leave.as_mut().poll(cx).is_pending());
     let stream = lock(&runtime.dialed).pop().expect("it was dialled");
     far.links.accept(runtime.now(), Box::new(stream));

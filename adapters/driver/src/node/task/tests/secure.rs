@@ -84,7 +84,8 @@ impl Change {
     /// Makes the change around the handshake of node `id`, which then sends a one-way message
     /// before it can know of the change. Returns whether node 2 accepts that.
     fn hears(self, id: u16, is_handshake_over: bool) -> bool {
-        let (runtime, authority) = (Arc::<FakeRuntime>::default(), Authority::new("one"));
+        let runtime = Arc::<FakeRuntime>::default();
+        let authority = Authority::new("one");
         authority.revoke(&[], 2_100);
         let [near, far] = [id, 2].map(|id| self.start(&runtime, &authority, id));
         let security = far.security().expect("it has a secret");
@@ -164,11 +165,13 @@ fn s5_13_6_a_message_in_the_same_write_as_the_hello_is_checked_too() {
 #[test]
 fn s2_10_4_a_connection_is_replaced_when_it_can_be_protected_better() {
     for change in [Change::RequireEncryption, Change::RequireCertificates] {
-        let (runtime, authority) = (Arc::<FakeRuntime>::default(), Authority::new("one"));
+        let runtime = Arc::<FakeRuntime>::default();
+        let authority = Authority::new("one");
         authority.revoke(&[], 2_100);
         let [near, far] = [3, 2].map(|id| change.start(&runtime, &authority, id));
         let hears_of = |member| {
-            let (shared, event) = (near.shared(), crate::Event::Updated(member));
+            let shared = near.shared();
+            let event = crate::Event::Updated(member);
             shared.node.security.iter().for_each(|it| it.with_seal(|it| it.handle_event(&event)));
             shared.links.table(|table| table.handle_event(&event));
             shared.publish(None, &[event]);
@@ -220,8 +223,11 @@ fn the_log_warns_while_others_are_heard_in_clear() {
 
 /// Makes the node known to the other member, by injecting a table request in the node's name.
 fn introduce(pair: &mut Pair) {
-    let (now, node) = (pair.runtime.now(), &pair.node);
-    let (id, epoch, addr) = (node.id(), node.epoch(), node.local_addr());
+    let now = pair.runtime.now();
+    let node = &pair.node;
+    let id = node.id();
+    let epoch = node.epoch();
+    let addr = node.local_addr();
     let local = Local { id, epoch, addr, metadata: Metadata::new() };
     let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));
     let mut twin =
