@@ -212,7 +212,7 @@ fn is_path(rest: &[TokenTree]) -> bool {
     matches!(rest, [one, other, ..] if is_punct(one, ':') && is_punct(other, ':'))
 }
 
-fn is_punct(token: &TokenTree, wanted: char) -> bool {
+pub(crate) fn is_punct(token: &TokenTree, wanted: char) -> bool {
     matches!(token, TokenTree::Punct(punct) if punct.as_char() == wanted)
 }
 

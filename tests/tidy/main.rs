@@ -1,5 +1,6 @@
 //! The repository keeps to its own rules: links resolve, imports run down the layers, copies equal
-//! their originals, log lines have targets, and every cited rule of a protocol exists.
+//! their originals, log lines have targets, every cited rule of a protocol exists, and each
+//! statement binds one value.
 //!
 //! Not checked here: what rustfmt, clippy, rustdoc and `cargo package` check. `.ci/run` runs those.
 
@@ -9,6 +10,7 @@ mod layouts;
 mod links;
 mod logs;
 mod protocol;
+mod tuples;
 mod tutorial;
 
 use std::fs;

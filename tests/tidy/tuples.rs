@@ -1,0 +1,154 @@
+//! One binding for each statement: the libraries have no `let (a, b) = (x, y);`, and no such
+//! assignment. A swap is allowed, and so is a tuple that a `match`, an `if let` or a `let … else`
+//! examines.
+
+use std::path::Path;
+
+use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
+
+use crate::layers::is_punct;
+use crate::{assert_none, read, root, walk};
+
+/// The folders of the libraries. The rule holds in each `src` below them.
+const LIBRARIES: [&str; 8] =
+    ["adapters", "core", "extensions", "integrations", "journal", "macros", "sim", "tools"];
+
+/// Returns the statements of `text` that build a tuple only to take it apart.
+fn joined_statements(text: &str) -> Vec<String> {
+    let tokens = text.parse().unwrap_or_else(|error| panic!("{error}: {text}"));
+    let mut found = Vec::new();
+    scan(tokens, &mut found);
+    found
+}
+
+fn scan(tokens: TokenStream, found: &mut Vec<String>) {
+    let tokens = Vec::from_iter(tokens);
+    for (at, token) in tokens.iter().enumerate() {
+        let TokenTree::Group(group) = token else { continue };
+
+        if is_tuple(group)
+            && may_precede_targets(&tokens[..at])
+            && let Some(values) = assigned_tuple(&tokens[at + 1..])
+            && !is_swap(group, values)
+        {
+            found.push(format!("{group} = {values}"));
+        }
+        scan(group.stream(), found);
+    }
+}
+
+fn is_tuple(group: &Group) -> bool {
+    group.delimiter() == Delimiter::Parenthesis && elements(group).len() > 1
+}
+
+/// Returns whether a tuple after these tokens is a pattern or a target, and not a type.
+fn may_precede_targets(before: &[TokenTree]) -> bool {
+    match before {
+        // The start of a block, or the end of a block or of an attribute.
+        [] | [.., TokenTree::Group(_)] => true,
+        [.., TokenTree::Ident(word)] => word == "let",
+        // The arrow of a `match` arm.
+        [.., equals, arrow] if is_punct(equals, '=') && is_punct(arrow, '>') => true,
+        // The end of a statement, or of a closure's arguments.
+        [.., last] => is_punct(last, ';') || is_punct(last, '|'),
+    }
+}
+
+/// Returns the tuple of `= (x, y)` at the start of `rest`, if the statement ends with it.
+fn assigned_tuple(rest: &[TokenTree]) -> Option<&Group> {
+    let after_type = match rest {
+        [colon, _type, after_type @ ..] if is_punct(colon, ':') => after_type,
+        _ => rest,
+    };
+    let [equals, TokenTree::Group(values), after @ ..] = after_type else { return None };
+
+    // A tuple that a pattern examines is followed by `else`, a block or `&&`.
+    let is_last = after.first().is_none_or(|next| is_punct(next, ';') || is_punct(next, ','));
+    (is_punct(equals, '=') && is_tuple(values) && is_last).then_some(values)
+}
+
+/// Returns whether the values are the targets in another order.
+fn is_swap(targets: &Group, values: &Group) -> bool {
+    let mut targets = elements(targets);
+    let mut values = elements(values);
+    if targets == values {
+        return false;
+    }
+
+    targets.sort();
+    values.sort();
+    targets == values
+}
+
+/// Returns the texts between the commas of `group`.
+fn elements(group: &Group) -> Vec<String> {
+    let tokens = Vec::from_iter(group.stream());
+    let parts = tokens.split(|token| is_punct(token, ',')).filter(|part| !part.is_empty());
+    parts.map(|part| part.iter().map(ToString::to_string).collect()).collect()
+}
+
+#[test]
+fn each_statement_of_the_libraries_binds_one_value() {
+    let mut files = Vec::new();
+    for library in LIBRARIES {
+        walk(&root().join(library), &mut files, &[".rs"]);
+    }
+    let names = files.iter().map(|path| path.strip_prefix(root()).expect("walked from the root"));
+    let mut sources: Vec<&Path> =
+        names.filter(|name| name.iter().any(|folder| folder == "src")).collect();
+    sources.sort();
+    assert!(sources.len() > 500, "the sources were found: {}", sources.len());
+
+    let mut complaints = Vec::new();
+    for name in sources {
+        // Splitting all files into tokens takes seconds. rustfmt leaves only these two spellings.
+        let text = read(&root().join(name));
+        if !text.contains(") = (") && !text.contains(") =\n") {
+            continue;
+        }
+
+        for statement in joined_statements(&text) {
+            let name = name.display();
+            complaints.push(format!("{name}: write one statement for each value of {statement}"));
+        }
+    }
+    assert_none(&complaints);
+}
+
+#[test]
+fn a_joined_statement_is_found_in_every_form() {
+    for text in [
+        "let (a, b) = (x, y);",
+        "let (mut a, b, _) = (f(x, y), |p, q| p + q, z,);",
+        "let (a, b): (u8, Map<K, V>) = (x, y);",
+        "let ((a, b), c) = (f(), z);",
+        "let (a, b) = (a, b);",
+        "f(); (self.a, self.b) = (x, y);",
+        "if c {} (a, b) = (b, a + b);",
+        "match c { None => (a, b) = (x, y), _ => {} }",
+        "with(|m| (m.a, m.b) = (x, y))",
+        "macro_rules! m { () => { let (a, b) = ($x, $y); } }",
+    ] {
+        assert_eq!(joined_statements(&format!("fn f() {{ {text} }}")).len(), 1, "{text}");
+    }
+}
+
+#[test]
+fn swaps_and_examined_tuples_are_allowed() {
+    for text in [
+        "(a, b) = (b, a);",
+        "(self.a, self.b) = (self.b, self.a);",
+        "match (x, y) { (0, b) => (b, 0), (a, b) => (a, b) }",
+        "let (Some(a), Some(b)) = (x, y) else { return };",
+        "if let (Some(a), 0) = (x, y) {}",
+        "while let (Some(a), 0) = (x, y) && a > 0 {}",
+        "let (a, b) = f(x, y);",
+        "let (a, b) = if c { (x, y) } else { (y, x) };",
+        "let pair: (u8, u8) = (x, y);",
+        "const PAIR: (u8, u8) = (1, 2);",
+        "(a, b) == (x, y)",
+        "// let (a, b) = (x, y);\n\"let (a, b) = (x, y);\"",
+    ] {
+        assert_eq!(joined_statements(&format!("fn f() {{ {text} }}")), [""; 0], "{text}");
+    }
+}
