@@ -565,7 +565,7 @@ impl Leadership {
             if self.loses_large_packets(facts) {
                 self.tenure.pause = Some(Pause::CannotCommit);
                 self.tenure.blocked_at = facts.committed;
-                // That rule ends the pause, once the others have had the time for an election.
+                // `Majority` ends the pause once the others have had the time for an election.
                 self.timers.set(Rule::Majority, facts.now + election_max);
             }
             return Next::Wait(stall_max.saturating_sub(elapsed));
