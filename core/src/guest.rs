@@ -296,7 +296,7 @@ impl View {
         if before == Some(&member) {
             return None;
         }
-        // A full view still follows the members that it has.
+        // A full view takes no new member, but still follows those that it has.
         if before.is_none() && self.members.len() >= MEMBERS_MAX {
             return None;
         }

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | the shared state, and the phase that the node is in | [`state`], [`lifecycle`], [`inbox`] |
 //! | joining, and the members that the node has found | [`seeds`], [`watch`] |
-//! | tasks and values that end with the node | [`scope`], [`owned_task`], [`node_runtime`], [`resident`] |
+//! | tasks that end with the node | [`scope`], [`owned_task`], [`node_runtime`] |
+//! | values that end with the node | [`resident`] |
 //! | the leave, and the work that delays it | [`leave`], [`guards`], [`unfinished`] |
 //! | one-way messages that may never have been handled | [`losses`] |
 

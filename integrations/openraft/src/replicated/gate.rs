@@ -89,7 +89,7 @@ impl Gate {
         {
             let begin = state.waiting.remove(&ticket).expect("each request has its sender");
             // If the request was cancelled meanwhile, its permit frees the room.
-            let _is_cancelled = begin.send(start);
+            let _fails_if_cancelled = begin.send(start);
         }
     }
 

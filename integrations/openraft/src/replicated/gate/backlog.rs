@@ -163,8 +163,8 @@ impl Backlog {
         self.apply_keeps_up(load, recent, demand, now) && self.may_grow(load, recent, demand)
     }
 
-    /// Returns whether callers give up too soon for the backlog to follow them. One that suited
-    /// them would leave the group idle between commits.
+    /// Returns whether callers give up too soon for the backlog to follow them. So short a
+    /// backlog would leave the group idle between commits.
     fn are_callers_too_hasty(&self, demand: Demand) -> bool {
         demand.patience.is_some_and(|patience| patience < self.steps_time() / 2)
     }

@@ -325,9 +325,9 @@ impl Leadership {
         }
     }
 
-    /// Returns the most telling reason for a voter that hears no leader.
+    /// Returns the most specific reason why a voter that hears no leader is not ready.
     fn why_voter_lacks_leader(&self, facts: &Facts) -> Unready {
-        // Only a replica that has joined an existing group has a floor.
+        // A replica has a floor if it has joined an existing group with an empty log.
         let has_joined = facts.own.progress.is_some_and(|progress| progress.floor.is_some());
 
         if has_joined && facts.awaits_founders {
@@ -350,7 +350,8 @@ impl Leadership {
     fn is_voter(&self, facts: &Facts) -> bool {
         let voters = facts.own.all_voters();
 
-        // The log of a replica that a shard was moved from usually ends in the midst of that move.
+        // The log of a removed voter usually ends within that change. A shard that has moved away
+        // must not make this node unready whenever it lacks a leader.
         let is_moved = facts.shard.is_some() && is_outgoing(facts.id, &facts.own.voters);
         if voters.contains(&facts.id) && !is_moved {
             return true;
@@ -408,7 +409,7 @@ impl Leadership {
     fn read_leader(&mut self, rule: Rule, facts: &Facts) -> Option<Position> {
         let answers = self.table.answers(rule, facts.own.group());
         let Some(leader) = answers.values().find(|answer| answer.leads) else {
-            // Only a leader's report excuses an old state.
+            // Without a leader's report of slow writes, the state may be no older than usual.
             self.contact.leader_lag = Duration::ZERO;
             return None;
         };
@@ -604,7 +605,7 @@ impl Leadership {
     fn pause_without_majority(&mut self, event: Event, facts: &Facts) -> Next {
         let Timing { silence_max, election_max, recheck_min, .. } = self.timing;
 
-        // No other leader was elected during the pause, so this one tries again.
+        // This leader has heard of no successor during its pause, so it tries again.
         if self.tenure.pause.take().is_some() {
             return Next::Wait(election_max);
         }

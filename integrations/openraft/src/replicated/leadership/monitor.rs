@@ -103,7 +103,7 @@ impl Monitor {
 
     fn set_condition(&self, unready: Option<Unready>) {
         match unready {
-            // These two need an operator. The others can pass by themselves.
+            // These two are faults, and so fail the node's health. The others are waits.
             Some(why @ (Unready::HungDisk(_) | Unready::Rival(_))) => {
                 self.condition.set_failed(why.to_string());
             }
