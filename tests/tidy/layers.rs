@@ -9,7 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
-const DRIVER: &[&str] = &["tcp", "base", "stats", "message", "link", "serve", "call", "node"];
+const DRIVER: &[&str] = &[
+    "tcp", "base", "secure", "life", "balance", "health", "stats", "message", "link", "serve",
+    "call", "node",
+];
 const STORE: &[&str] = &["model", "storage", "roster", "replica", "sync", "api", "fuzzing"];
 const SIM: &[&str] = &[
     "base", "fault", "network", "checker", "protocol", "node", "net", "disk", "history", "check",
@@ -209,7 +212,7 @@ fn is_path(rest: &[TokenTree]) -> bool {
     matches!(rest, [one, other, ..] if is_punct(one, ':') && is_punct(other, ':'))
 }
 
-fn is_punct(token: &TokenTree, wanted: char) -> bool {
+pub(crate) fn is_punct(token: &TokenTree, wanted: char) -> bool {
     matches!(token, TokenTree::Punct(punct) if punct.as_char() == wanted)
 }
 

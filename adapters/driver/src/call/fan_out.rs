@@ -12,12 +12,12 @@ use std::task::{Context, Poll};
 use chinwag_core::id::NodeId;
 use chinwag_core::rpc::Status;
 
-use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::BoxFuture;
 use crate::call::client::receive;
 use crate::call::options::call_options;
 use crate::call::request_body::RequestBody;
 use crate::call::target::{OutboundRequest, Target};
+use crate::life::owned_task::OwnedTask;
 use crate::link::call::Call;
 use crate::message::answer::ReplyParts;
 use crate::message::method::{Message, Method, Received};
@@ -180,7 +180,8 @@ impl<S: Service> FanOut<S> {
             target.end_all_at(Some(deadline));
         }
         let outbound = request.outbound::<S>(target.options.headers.clone())?;
-        let (open, is_detached) = (Vec::new(), Arc::default());
+        let open = Vec::new();
+        let is_detached = Arc::default();
         let mut calls = Calls { target, outbound, open, is_detached, method: PhantomData };
         self.members.iter().for_each(|&member| calls.add(member));
         Ok(calls)
@@ -211,7 +212,8 @@ impl<M: Method> Calls<M> {
     /// [`Calls::next`] is next awaited.
     pub fn add(&mut self, member: impl Into<NodeId>) {
         let member = member.into();
-        let (target, outbound) = (self.target.at(member), self.outbound.clone());
+        let target = self.target.at(member);
+        let outbound = self.outbound.clone();
         let is_detached = self.is_detached.clone();
         let mut waiting = move |call: &Call, _: &mut Context<'_>| {
             if is_detached.load(Ordering::Relaxed) {

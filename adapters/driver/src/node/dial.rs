@@ -10,9 +10,9 @@ use chinwag_core::membership::Dialed;
 use chinwag_core::time::Instant;
 
 use crate::base::limits::DIAL_TIMEOUT;
-use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
-use crate::base::state::NodeState;
+use crate::life::owned_task::OwnedTask;
+use crate::life::state::NodeState;
 
 /// Spawns a task that test-dials `addr`, and posts the outcome (connected, refused or failed) to
 /// the node task's inbox.
@@ -20,7 +20,8 @@ pub(super) fn spawn(node: &Arc<NodeState>, addr: SocketAddr, now: Instant) {
     // No TLS, even on an encrypted node: a host refuses a connection before any handshake.
     let connecting = node.runtime.connect(addr);
     let mut alarm = Alarm::new(&*node.runtime);
-    let (ends, owner) = (now + DIAL_TIMEOUT, node.clone());
+    let ends = now + DIAL_TIMEOUT;
+    let owner = node.clone();
     let dial = async move {
         let dialed = match alarm.race(ends, connecting).await {
             Some(Ok(_)) => Dialed::Connected,

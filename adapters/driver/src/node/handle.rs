@@ -13,14 +13,14 @@ use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
 use chinwag_core::time::{Instant, Now};
 
-use crate::base::life::Ending;
-use crate::base::node_runtime::NodeRuntime;
-use crate::base::owned_task::OwnedTask;
-use crate::base::scope::Scope;
 use crate::call::balanced::Balanced;
 use crate::call::client::Client;
 use crate::call::fan_out::FanOut;
 use crate::call::target::Target;
+use crate::life::lifecycle::Ending;
+use crate::life::node_runtime::NodeRuntime;
+use crate::life::owned_task::OwnedTask;
+use crate::life::scope::Scope;
 use crate::node::clock::Clock;
 use crate::node::extension::ClusterExtension;
 #[cfg(feature = "secure")]
@@ -373,7 +373,8 @@ impl Node {
         let security = shared.node.security.as_deref();
         let key_in_use = security.map(|security| security.key_in_use());
         let view = ViewStats::new(&shared.view.members(), awareness, key_in_use);
-        let (health, mut methods) = (self.health(), Vec::new());
+        let health = self.health();
+        let mut methods = Vec::new();
         shared.meters.read(Role::Outbound, &mut methods);
         shared.registry.read(&mut methods);
         let counters = &shared.links.counters;

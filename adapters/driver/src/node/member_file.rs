@@ -10,10 +10,10 @@ use std::time::Duration;
 use blocking::unblock;
 use chinwag_core::membership::SEEDS_MAX;
 
-use crate::base::seeds::Source;
 use crate::base::sync::lock;
 use crate::base::text;
 use crate::base::warned::Warned;
+use crate::life::seeds::Source;
 use crate::node::handle::Node;
 
 /// The delay between a change of the member list and the write of the file, to batch changes.
@@ -49,9 +49,11 @@ impl MemberFile {
     /// rejoin.
     pub(super) fn keep(self, node: &Node) {
         lock(&node.shared().node.seeds).member_file = Some(self.name());
-        let (mut watch, weak) = (node.watch(), node.downgrade());
+        let mut watch = node.watch();
+        let weak = node.downgrade();
         node.spawn(async move {
-            let (mut written, mut warned) = (Vec::new(), Warned::default());
+            let mut written = Vec::new();
+            let mut warned = Warned::default();
             while watch.next().await.is_some() {
                 let Some(pause) = weak.upgrade().map(|node| node.sleep(WRITE_AFTER)) else {
                     return;
@@ -65,7 +67,8 @@ impl MemberFile {
                 if addrs.is_empty() || addrs == written {
                     continue;
                 }
-                let (path, text) = (self.0.clone(), text_of(&addrs));
+                let path = self.0.clone();
+                let text = text_of(&addrs);
                 match unblock(move || replace(&path, &text)).await {
                     Ok(()) => written = addrs,
                     Err(error) => {

@@ -14,9 +14,9 @@ use std::task::{Context, Poll, Waker, ready};
 use chinwag_core::rpc::{Code, InboundId, Status};
 use chinwag_core::time::Instant;
 
-use crate::base::life::Alive;
 use crate::base::limits::{IDLE_TASKS_INTERVAL, IDLE_TASKS_MAX};
 use crate::base::sync::lock;
+use crate::life::lifecycle::Alive;
 use crate::link::gate::Entrant;
 use crate::link::handle::Link;
 use crate::message::answer::{Answer, HandlerFuture};
@@ -309,7 +309,9 @@ impl Future for HandlerTask {
             false => home.poll_first(cx, begun),
         });
         let now = home.shared.node.runtime.now();
-        let (id, about, len) = (begun.id, begun.endpoint.about(), response.len());
+        let id = begun.id;
+        let about = begun.endpoint.about();
+        let len = response.len();
         about.meter.answered(1, len, now.mono.since(begun.at));
         response.error().into_iter().for_each(|code| about.meter.failed(code));
         about.pace.answered(len);

@@ -13,8 +13,8 @@ use chinwag_core::rpc::channel::{Channel, Label, MailboxId, Origin, Receipt, Tok
 use chinwag_core::time::{Instant, Now};
 
 use super::shared_channel::{Address, SharedChannel};
-use crate::base::state::NodeState;
 use crate::base::sync::lock;
+use crate::life::state::NodeState;
 use crate::link::handle::Link;
 
 /// All shared channels (send queues for one-way messages) of a node, by destination. Senders look
@@ -39,7 +39,8 @@ impl SharedChannels {
     ) -> Option<R> {
         // The lower bound is checked separately, because a range with both bounds would search the
         // tree twice.
-        let (all, runs) = (self.by_address.load(), all_runs(peer, mailbox));
+        let all = self.by_address.load();
+        let runs = all_runs(peer, mailbox);
         work(all.range(..=runs.end()).next_back().filter(|(at, _)| *at >= runs.start())?.1)
     }
 

@@ -14,10 +14,10 @@ use chinwag_core::time::Instant;
 
 use super::handlers::{Handlers, Permit};
 use crate::base::limits::{MAILBOX_STALL_MAX, STREAK_MAX, UNTIMED_MAX};
-use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
 use crate::base::streak::yield_now;
 use crate::base::sync::lock;
+use crate::life::owned_task::OwnedTask;
 use crate::message::archive::Packed;
 use crate::serve::begin::begin;
 use crate::serve::context::{Caller, InboundRequest};
@@ -114,7 +114,8 @@ impl HandlerStarter {
         mut report: impl FnMut(Pause),
     ) -> Option<Code> {
         self.streak += 1;
-        let (mut permit, mut place) = (None, None);
+        let mut permit = None;
+        let mut place = None;
         // The service may be replaced during a wait, so look the method up again after each wait.
         let endpoint = loop {
             let found = self.method.find(&self.shared.registry, name);

@@ -6,9 +6,9 @@ use chinwag_core::drain::Drain;
 use chinwag_core::membership::TimeoutReason;
 
 use super::*;
-use crate::base::inbox::DialFailure;
 use crate::base::limits::{DATAGRAMS_PER_TURN_MAX, TURNS_MAX};
 use crate::base::logged::logged;
+use crate::life::inbox::DialFailure;
 use crate::node::drain;
 
 fn start(runtime: &Arc<FakeRuntime>, id: u16, seeds: &[&str]) -> Node {
@@ -77,7 +77,8 @@ fn s5_9_5_a_connection_that_opens_during_a_leave_goes_away_too() {
     let to = Destination::new(nodes[1].local_addr(), None);
     let link = near.links.find_or_dial(runtime.now(), to).expect("a link");
     runtime.run();
-    let (cx, mut leave) = (&mut Context::from_waker(Waker::noop()), pin!(nodes[0].leave()));
+    let cx = &mut Context::from_waker(Waker::noop());
+    let mut leave = pin!(nodes[0].leave());
     assert!(leave.as_mut().poll(cx).is_pending());
     let stream = lock(&runtime.dialed).pop().expect("it was dialled");
     far.links.accept(runtime.now(), Box::new(stream));

@@ -1,0 +1,320 @@
+//! [`Condition`]: a part of a node's readiness that an extension or the program reports.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::{Arc, Mutex};
+
+use chinwag_core::rpc::{Code, Status};
+use chinwag_core::time::Instant;
+
+use super::outage::Outage;
+use crate::base::runtime::Runtime;
+use crate::base::sync::{WaitList, lock};
+
+/// The name of the condition that waits during the set-up of [`Node::run`](crate::Node::run).
+const SET_UP: &str = "set-up";
+
+/// The state of a [`Condition`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
+#[non_exhaustive]
+pub enum ConditionState {
+    /// The part works.
+    Ready,
+    /// The part waits, usually for other nodes. This does not change the node's
+    /// [health](crate::Node::health).
+    Waiting,
+    /// The part is broken on this node, so the node's health is
+    /// [`Failed`](crate::Health::Failed).
+    Failed,
+}
+
+/// One [`Condition`] at the moment when it was read. Its `Display` is one line for people.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct ConditionStatus {
+    /// The name that [`Node::condition`](crate::Node::condition) was given.
+    pub name: String,
+    /// Whether the condition is met.
+    pub state: ConditionState,
+    /// The reason why the condition is not met. It is empty if the condition is ready.
+    pub reason: String,
+}
+
+impl ConditionStatus {
+    /// Returns whether the condition is met.
+    pub fn is_ready(&self) -> bool {
+        self.state == ConditionState::Ready
+    }
+}
+
+impl fmt::Display for ConditionStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name, state, reason } = self;
+        match state {
+            ConditionState::Ready => write!(f, "{name} is ready"),
+            ConditionState::Waiting => write!(f, "{name} is waiting: {reason}"),
+            ConditionState::Failed => write!(f, "{name} has failed: {reason}"),
+        }
+    }
+}
+
+/// A condition that a service [needs](crate::Service::NEEDS), or that
+/// [`Node::check_need`](crate::Node::check_need) has checked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct NeedStatus {
+    /// The name of the condition.
+    pub condition: String,
+    /// Whether the calls that need the condition are refused. They are also refused for 5 s after
+    /// it has recovered, and while the node lacks it.
+    pub is_refusing: bool,
+}
+
+/// The handle through which one part of a node reports whether it works; see
+/// [`Node::condition`](crate::Node::condition).
+///
+/// It is cheap to clone, and does not keep the node alive. The condition keeps its last state when
+/// the handle is dropped. A handle does nothing once its condition was removed or replaced.
+#[derive(Clone)]
+pub struct Condition {
+    all: Arc<Conditions>,
+    name: Arc<str>,
+    /// The number that distinguishes this condition from others that had or get the same name.
+    number: u64,
+}
+
+impl Condition {
+    /// Reports that the part works.
+    pub fn set_ready(&self) {
+        self.set(ConditionState::Ready, String::new());
+    }
+
+    /// Reports that the part waits. Use this whenever the cause may be on another node.
+    pub fn set_waiting(&self, reason: impl Into<String>) {
+        self.set(ConditionState::Waiting, reason.into());
+    }
+
+    /// Reports that the part is broken on this node, as after a failure of its disk.
+    pub fn set_failed(&self, reason: impl Into<String>) {
+        self.set(ConditionState::Failed, reason.into());
+    }
+
+    /// Reports a failure that only a restart repairs, which ends [`Node::run`](crate::Node::run).
+    #[doc(hidden)]
+    pub fn set_failed_fatally(&self, reason: String) {
+        self.set_failed(reason.clone());
+        let mut table = lock(&self.all.table);
+        if table.entries.get(&self.name).is_some_and(|entry| entry.number == self.number) {
+            let name = self.name.to_string();
+            let status = ConditionStatus { name, state: ConditionState::Failed, reason };
+            table.fatal_failure.get_or_insert(status);
+        }
+        drop(table);
+        self.all.waiters.wake_all();
+    }
+
+    /// Removes the condition, because the node no longer has the part.
+    pub fn remove(&self) {
+        let is_own = |entry: &Entry| entry.number == self.number;
+        lock(&self.all.table).entries.retain(|_, entry| !is_own(entry));
+        self.all.waiters.wake_all();
+    }
+
+    /// Removes the condition of a set-up that has succeeded. Work that needs it is accepted from
+    /// now on.
+    pub(crate) fn end_set_up(&self) {
+        lock(&self.all.table).has_set_up_ended = true;
+        self.remove();
+    }
+
+    fn set(&self, state: ConditionState, reason: String) {
+        let has_changed = {
+            let mut table = lock(&self.all.table);
+            let now = table.runtime.now().mono;
+            let own = table.entries.get_mut(&self.name).filter(|it| it.number == self.number);
+            let Some(Entry { status, outage, .. }) = own else { return };
+            outage.handle_state(now, state == ConditionState::Ready);
+            status.reason = reason;
+            std::mem::replace(&mut status.state, state) != state
+        };
+        if has_changed {
+            self.all.waiters.wake_all();
+        }
+    }
+}
+
+impl fmt::Debug for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Condition").field(&self.name).finish()
+    }
+}
+
+/// The conditions of one node.
+pub(crate) struct Conditions {
+    table: Mutex<Table>,
+    /// The futures that wait for a change of any state.
+    pub(crate) waiters: WaitList,
+}
+
+struct Table {
+    /// The clock. It is read under the lock, so that changes are recorded in the order of time.
+    runtime: Arc<dyn Runtime>,
+    entries: BTreeMap<Arc<str>, Entry>,
+    added: u64,
+    /// The number of the set-up's condition. A program's own condition may have the same name.
+    set_up: Option<u64>,
+    /// The first failure that only a restart repairs.
+    fatal_failure: Option<ConditionStatus>,
+    has_set_up_ended: bool,
+    /// The first failure of a critical task.
+    task_failure: Option<ConditionStatus>,
+    /// Whether `Node::run` has begun the node's leave. Otherwise a leave is an operator's.
+    is_run_leaving: bool,
+}
+
+impl Table {
+    /// Returns whether `name` is that of a set-up that has ended, and so has left the list.
+    fn is_ended_set_up(&self, name: &str) -> bool {
+        self.has_set_up_ended && name == SET_UP
+    }
+
+    /// Returns whether the work that needs the condition `name` is refused.
+    fn refuses(&self, now: Instant, name: &str) -> bool {
+        match self.entries.get(name) {
+            None => !self.is_ended_set_up(name),
+            // A set-up is no passing outage, so it has no grace period.
+            Some(entry) if Some(entry.number) == self.set_up => true,
+            Some(entry) => entry.outage.refuses_calls(now),
+        }
+    }
+}
+
+struct Entry {
+    number: u64,
+    status: ConditionStatus,
+    outage: Outage,
+    /// Whether work other than calls needs the condition.
+    is_needed: bool,
+}
+
+impl Conditions {
+    pub(crate) fn new(runtime: Arc<dyn Runtime>) -> Self {
+        let table = Table {
+            runtime,
+            entries: BTreeMap::new(),
+            added: 0,
+            set_up: None,
+            fatal_failure: None,
+            has_set_up_ended: false,
+            task_failure: None,
+            is_run_leaving: false,
+        };
+        Self { table: Mutex::new(table), waiters: WaitList::default() }
+    }
+
+    /// Adds a condition in the state `Waiting`. It replaces any earlier condition of this name.
+    pub(crate) fn add(self: &Arc<Self>, name: String) -> Condition {
+        let key = Arc::<str>::from(&*name);
+        let state = ConditionState::Waiting;
+        let reason = "it is starting".to_owned();
+        let mut table = lock(&self.table);
+        table.added += 1;
+        let number = table.added;
+        let status = ConditionStatus { name, state, reason };
+        let now = table.runtime.now().mono;
+        let mut outage = table.entries.remove(&key).map_or(Outage::new(now), |it| it.outage);
+        outage.handle_state(now, false);
+        table.entries.insert(key.clone(), Entry { number, status, outage, is_needed: false });
+        Condition { all: self.clone(), name: key, number }
+    }
+
+    pub(crate) fn add_set_up(self: &Arc<Self>) -> Condition {
+        let condition = self.add(SET_UP.to_owned());
+        lock(&self.table).set_up = Some(condition.number);
+        condition
+    }
+
+    /// Returns the unmet conditions other than the set-up's, in the order of their names.
+    pub(crate) fn unmet_beside_set_up(&self) -> Vec<ConditionStatus> {
+        let table = lock(&self.table);
+        let others = table.entries.values().filter(|entry| Some(entry.number) != table.set_up);
+        others.map(|entry| &entry.status).filter(|status| !status.is_ready()).cloned().collect()
+    }
+
+    pub(crate) fn fatal_failure(&self) -> Option<ConditionStatus> {
+        lock(&self.table).fatal_failure.clone()
+    }
+
+    /// Adds the condition of the critical task `name`, as one that has failed fatally.
+    pub(crate) fn fail_task(self: &Arc<Self>, name: &str, reason: String) {
+        let name = format!("task {name}");
+        self.add(name.clone()).set_failed_fatally(reason.clone());
+        let status = ConditionStatus { name, state: ConditionState::Failed, reason };
+        lock(&self.table).task_failure.get_or_insert(status);
+    }
+
+    pub(crate) fn task_failure(&self) -> Option<ConditionStatus> {
+        lock(&self.table).task_failure.clone()
+    }
+
+    pub(crate) fn begin_leave_of_run(&self) {
+        lock(&self.table).is_run_leaving = true;
+    }
+
+    pub(crate) fn is_run_leaving(&self) -> bool {
+        lock(&self.table).is_run_leaving
+    }
+
+    /// Returns all conditions, in the order of their names.
+    pub(crate) fn read(&self) -> Vec<ConditionStatus> {
+        lock(&self.table).entries.values().map(|entry| entry.status.clone()).collect()
+    }
+
+    /// Returns the conditions that are needed, by `services` or by other work, in the order of
+    /// their names.
+    pub(crate) fn read_needs(&self, services: &[&str]) -> Vec<NeedStatus> {
+        let table = lock(&self.table);
+        let now = table.runtime.now().mono;
+        let others = table.entries.iter().filter(|(_, it)| it.is_needed).map(|(name, _)| &**name);
+        let names: BTreeSet<&str> = others.chain(services.iter().copied()).collect();
+        let status = |name: &str| NeedStatus {
+            condition: name.to_owned(),
+            is_refusing: table.refuses(now, name),
+        };
+        names.into_iter().map(status).collect()
+    }
+
+    /// Records that work other than calls needs the condition `name`, if there is one.
+    pub(crate) fn mark_needed(&self, name: &str) {
+        if let Some(entry) = lock(&self.table).entries.get_mut(name) {
+            entry.is_needed = true;
+        }
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        let table = lock(&self.table);
+        table.entries.contains_key(name) || table.is_ended_set_up(name)
+    }
+
+    /// Checks a call that needs the condition `name`. Fails with `Unavailable` if there is no such
+    /// condition, or if it has been unmet for too long in its current outage.
+    pub(crate) fn check(&self, name: &str) -> Result<(), Status> {
+        let table = lock(&self.table);
+        if !table.refuses(table.runtime.now().mono, name) {
+            return Ok(());
+        }
+        let reason = match table.entries.get(name) {
+            None => format!("it has no condition {name:?}"),
+            Some(entry) if entry.status.is_ready() => format!("{name} has only just recovered"),
+            Some(entry) => entry.status.to_string(),
+        };
+        Err(Status::never_ran(Code::Unavailable, format!("the node is not ready: {reason}")))
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        lock(&self.table).entries.values().any(|it| it.status.state == ConditionState::Failed)
+    }
+}

@@ -1,0 +1,381 @@
+//! [`Certificates`]: X.509 certificates that prove a node's identity (`docs/protocol.md` §5.14).
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag_core::id::NodeId;
+use rustls::crypto::{CryptoProvider, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::sign::CertifiedKey;
+use rustls::time_provider::TimeProvider;
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
+};
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
+
+use super::dates::{Validity, date};
+use super::fault::{CertificateFault, malformed};
+use super::pem::PemFile;
+use super::refusal::RefusalReason;
+use super::revocation::{RevocationLists, Terms};
+use super::secret::mode_of;
+use super::verifier::{Verified, Verify};
+use super::words::{self, Flaw};
+
+/// The maximum number of intermediate certificates between a node's certificate and a root.
+const INTERMEDIATES_MAX: usize = 4;
+
+/// The paths of the PEM files with a node's certificate, its private key and its trusted roots. The
+/// files are read at the start, and at every
+/// [`reload_certificates`](crate::Security::reload_certificates).
+///
+/// The certificate names the node by its only URI, `spiffe://DOMAIN/CLUSTER/ID`, and may be used as
+/// a TLS server and client.
+///
+/// The files are read by [`text::read`](crate::text::read), and have at most 16 MiB each.
+///
+/// | not supported | instead |
+/// |---|---|
+/// | encrypted private keys | decrypt with `openssl pkey`, and protect the file |
+/// | P-521, secp256k1, Ed448, SHA-1 | Ed25519, P-256, P-384, or RSA of 2,048 to 4,096 bits |
+/// | name constraints on URIs, which SPIFFE allows | an authority without them |
+/// | revocation lists of version 1 | set `crlnumber` for `openssl ca -gencrl`, to get version 2 |
+/// | delta and indirect revocation lists | a full list of each issuer |
+/// | tolerance for clocks that differ | have the issuer backdate certificates |
+///
+/// These commands create a certificate for tests:
+///
+/// ```sh
+/// openssl req -x509 -newkey ed25519 -nodes -days 30 -subj /CN=test -keyout ca.key -out roots.pem
+/// openssl req -newkey ed25519 -nodes -subj / -keyout node-1.key -out node-1.csr
+/// printf 'subjectAltName=URI:spiffe://example.org/my-app/1
+/// extendedKeyUsage=serverAuth,clientAuth' > node-1.ext
+/// openssl x509 -req -in node-1.csr -CA roots.pem -CAkey ca.key -days 30 \
+///     -extfile node-1.ext -out node-1.pem
+/// ```
+#[derive(Clone, Debug)]
+pub struct Certificates {
+    chain: PathBuf,
+    key: PathBuf,
+    roots: PathBuf,
+    revoked: Option<PathBuf>,
+    domain: String,
+    pub(super) is_transitional: bool,
+    /// Whether a guest has tried to take its id from the certificate, and found none. The error
+    /// about the certificate's name then asks for any node id, not for a particular one.
+    pub(super) takes_any_id: bool,
+}
+
+impl Certificates {
+    /// Creates the settings from the paths of three PEM files. `chain` has the node's certificate
+    /// followed by its intermediates, `key` its private key, and `roots` the trusted roots.
+    /// `domain` is the trust domain in the certificates' URIs.
+    pub fn new(
+        domain: impl Into<String>,
+        chain: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+        roots: impl Into<PathBuf>,
+    ) -> Self {
+        let chain = chain.into();
+        let key = key.into();
+        let roots = roots.into();
+        let domain = domain.into();
+        Self {
+            chain,
+            key,
+            roots,
+            revoked: None,
+            domain,
+            is_transitional: false,
+            takes_any_id: false,
+        }
+    }
+
+    /// Also allows connections with nodes that have only the secret, until
+    /// [`require_certificates`](crate::Security::require_certificates) is called. Use this while a
+    /// running cluster adopts certificates.
+    #[must_use]
+    pub fn transitional(mut self) -> Self {
+        self.is_transitional = true;
+        self
+    }
+
+    /// Sets the PEM file of revocation lists. Every issuer must then have a list. An issuer may
+    /// have several, and a certificate on any of them is refused. An expired list stays in force,
+    /// and the log warns if it has no successor.
+    #[must_use]
+    pub fn revocation_lists(mut self, revoked: impl Into<PathBuf>) -> Self {
+        self.revoked = Some(revoked.into());
+        self
+    }
+
+    /// Logs a warning if all users can read or write the private key's file. That is not an error,
+    /// because the tools that mount such files often choose their mode.
+    pub(super) fn warn_of_open_key(&self) {
+        if let Some(mode) = mode_of(&self.key).ok().filter(|mode| mode & 0o006 != 0) {
+            tracing::warn!(
+                target: "chinwag::security",
+                "the private key in {} is open to others (mode {mode:03o}): chmod 600 it",
+                self.key.display()
+            );
+        }
+    }
+
+    /// Reads the certificate file, and returns the node id that it names in `cluster`. Returns
+    /// `None` if the file is unusable or names no such node.
+    pub(super) fn id(&self, cluster: &str) -> Option<NodeId> {
+        let chain: Vec<CertificateDer<'_>> =
+            PemFile::read(&self.chain).ok()?.all("certificate").ok()?;
+        node_of(&chain[0], &self.prefix(cluster))
+    }
+
+    fn prefix(&self, cluster: &str) -> String {
+        format!("spiffe://{}/{cluster}/", self.domain)
+    }
+
+    /// Reads and parses all files. Call [`Certificates::check_own`] before using the result.
+    pub(super) fn read(
+        &self,
+        cluster: &str,
+        time: &Arc<dyn TimeProvider>,
+        provider: &Arc<CryptoProvider>,
+    ) -> Result<Credentials, CertificateFault> {
+        let chain: Vec<CertificateDer<'static>> = PemFile::read(&self.chain)?.certificates()?;
+        let roots: Vec<CertificateDer<'static>> = PemFile::read(&self.roots)?.certificates()?;
+        for root in &roots {
+            anchor_from_trusted_cert(root).map_err(|error| malformed(&self.roots, Flaw(error)))?;
+        }
+        let mut files: Vec<Vec<u8>> = chain.iter().chain(&roots).map(|der| der.to_vec()).collect();
+        let mut lists = RevocationLists::default();
+        if let Some(path) = &self.revoked {
+            for der in PemFile::read(path)?.lists()? {
+                lists.push(&der).map_err(|error| malformed(path, Flaw(error)))?;
+                files.push(der.to_vec());
+            }
+        }
+        let certified = Arc::new(self.with_key(chain, &roots, provider)?);
+        let own = validity(&certified.cert, now_of(&**time).as_secs());
+        let own = own.ok_or_else(|| malformed(&self.chain, "its dates cannot be read"))?;
+        let prefix = self.prefix(cluster);
+        let provider = provider.clone();
+        let time = time.clone();
+        let checks = Arc::new(Checks { roots, lists, own, prefix, provider, time });
+        Ok(Credentials { certified, checks, files })
+    }
+
+    /// Reads the private key and pairs it with `chain`. Fails unless the key belongs to the first
+    /// certificate of `chain`.
+    fn with_key(
+        &self,
+        chain: Vec<CertificateDer<'static>>,
+        roots: &[CertificateDer<'static>],
+        provider: &CryptoProvider,
+    ) -> Result<CertifiedKey, CertificateFault> {
+        let key = PemFile::read(&self.key)?.private_key()?;
+        let why_not = words::of_key(key.secret_der());
+        let key = provider.key_provider.load_private_key(key);
+        let key = key.map_err(|_| malformed(&self.key, why_not))?;
+        let is_of_key = |certificate: &CertificateDer<'static>| {
+            CertifiedKey::new(vec![certificate.clone()], key.clone()).keys_match().is_ok()
+        };
+        let why = match chain.iter().position(is_of_key) {
+            Some(0) => return Ok(CertifiedKey::new(chain, key)),
+            Some(_) => {
+                "its order is wrong: the node's certificate comes first, then its issuers".into()
+            }
+            None if roots.iter().any(is_of_key) => {
+                format!("the key's certificate is in {}: are files swapped?", self.roots.display())
+            }
+            None => match EndEntityCert::try_from(&chain[0]) {
+                Ok(_) => return Err(CertificateFault::OtherKey),
+                Err(error) => Flaw(error).to_string(),
+            },
+        };
+        Err(malformed(&self.chain, why))
+    }
+
+    /// Checks this node's own certificate as a peer would, and that it names node `id`.
+    pub(super) fn check_own(
+        &self,
+        Credentials { certified, checks, .. }: &Credentials,
+        id: NodeId,
+    ) -> Result<(), CertificateFault> {
+        let own = &certified.cert[0];
+        let now = checks.now();
+        if checks.node_of(own) != Some(id) {
+            let prefix = &checks.prefix;
+            return Err(CertificateFault::OtherName(match self.takes_any_id {
+                false => format!("{prefix}{id}"),
+                true => format!(
+                    "{prefix}ID, but it has {:?}: check the trust domain and the cluster's name",
+                    uris(own)
+                ),
+            }));
+        }
+        for usage in [KeyUsage::server_auth(), KeyUsage::client_auth()] {
+            let Err(error) = checks.check(own, &certified.cert[1..], now, usage) else { continue };
+            let reason =
+                RefusalReason::of_certificate(&error).unwrap_or(RefusalReason::PeerInvalid);
+            let mut why = format!("{}: {}", self.chain.display(), reason.explain(&error));
+            if !checks.own.contains(now.as_secs()) {
+                let [from, to, now] =
+                    [checks.own.not_before, checks.own.not_after, now.as_secs()].map(date);
+                why +=
+                    &format!(": its time is from {from} to {to}, and this host's clock says {now}");
+            }
+            return Err(CertificateFault::Refused(why));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the validity period of `chain`: from the start of the node's certificate to the earliest
+/// expiry in the chain. Issuers that have expired before `now` are ignored, because they are either
+/// unneeded or make the chain's verification fail.
+fn validity(chain: &[CertificateDer<'_>], now: u64) -> Option<Validity> {
+    let own = Validity::of(&chain[0])?;
+    let ends = chain[1..].iter().filter_map(|issuer| Some(Validity::of(issuer)?.not_after));
+    Some(Validity {
+        not_after: ends.filter(|end| *end >= now).fold(own.not_after, u64::min),
+        ..own
+    })
+}
+
+/// The parsed contents of a node's certificate files: its chain and key, and its checks of peers.
+pub(super) struct Credentials {
+    pub(super) certified: Arc<CertifiedKey>,
+    pub(super) checks: Arc<Checks>,
+    /// The DER bytes of all certificates and revocation lists, to detect changes on reload. The
+    /// private key is left out, because it cannot change without the certificate.
+    pub(super) files: Vec<Vec<u8>>,
+}
+
+/// The verifier of peers' certificates: trusted roots, revocation lists and the required URI
+/// prefix.
+pub(super) struct Checks {
+    roots: Vec<CertificateDer<'static>>,
+    pub(super) lists: RevocationLists,
+    /// The validity period of this node's own certificate chain.
+    pub(super) own: Validity,
+    prefix: String,
+    provider: Arc<CryptoProvider>,
+    time: Arc<dyn TimeProvider>,
+}
+
+impl Checks {
+    /// Returns the current wall-clock time, for checking validity periods.
+    pub(super) fn now(&self) -> UnixTime {
+        now_of(&*self.time)
+    }
+
+    /// Returns the node id in the certificate's URI, or `None` if it names no node of this cluster.
+    pub(super) fn node_of(&self, certificate: &CertificateDer<'_>) -> Option<NodeId> {
+        node_of(certificate, &self.prefix)
+    }
+
+    /// Returns whether a revocation list names a certificate of `chain`, which must not be empty.
+    pub(super) fn is_revoked(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let checked =
+            self.verify_chain(&chain[0], &chain[1..], self.now(), KeyUsage::server_auth());
+        matches!(checked, Err(webpki::Error::CertRevoked))
+    }
+
+    fn verify_chain(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+        usage: KeyUsage,
+    ) -> Result<(), webpki::Error> {
+        let checked = EndEntityCert::try_from(certificate)?;
+        let anchors: Result<Vec<_>, _> = self.roots.iter().map(anchor_from_trusted_cert).collect();
+        let algorithms = self.provider.signature_verification_algorithms.all;
+        let anchors = anchors?;
+        let terms = Terms { algorithms, now, usage };
+        let lists = |path: &VerifiedPath<'_>| self.lists.check(path, terms);
+        checked
+            .verify_for_usage(algorithms, &anchors, intermediates, now, usage, None, Some(&lists))
+            .map(drop)
+    }
+}
+
+impl Verify for Checks {
+    // docs/protocol.md §5.14.2
+    fn check(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+        usage: KeyUsage,
+    ) -> Result<(), Error> {
+        if intermediates.len() > INTERMEDIATES_MAX {
+            return Err(Error::InvalidCertificate(CertificateError::BadEncoding));
+        }
+        self.verify_chain(certificate, intermediates, now, usage).map_err(refused)?;
+        match self.node_of(certificate) {
+            Some(_) => Ok(()),
+            None => Err(Error::InvalidCertificate(CertificateError::NotValidForName)),
+        }
+    }
+
+    fn verify(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Verified {
+        let algorithms = &self.provider.signature_verification_algorithms;
+        verify_tls13_signature(message, certificate, signature, algorithms)
+    }
+
+    fn schemes(&self) -> Vec<SignatureScheme> {
+        self.provider.signature_verification_algorithms.supported_schemes()
+    }
+
+    fn raw_key_names(&self) -> Option<&[DistinguishedName]> {
+        None
+    }
+}
+
+impl fmt::Debug for Checks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Checks").field("prefix", &self.prefix).finish_non_exhaustive()
+    }
+}
+
+/// Converts a webpki error to a rustls error, so that the peer gets a specific TLS alert where one
+/// exists.
+fn refused(error: webpki::Error) -> Error {
+    Error::InvalidCertificate(match error {
+        webpki::Error::CertRevoked => CertificateError::Revoked,
+        webpki::Error::CertExpired { .. } => CertificateError::Expired,
+        webpki::Error::CertNotValidYet { .. } => CertificateError::NotValidYet,
+        webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,
+        other => CertificateError::Other(OtherError(Arc::new(Flaw(other)))),
+    })
+}
+
+/// Converts nanoseconds since 1970 to the time type that certificate checks use.
+pub(super) fn unix_time(wall_nanos: u64) -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_nanos(wall_nanos))
+}
+
+fn now_of(time: &dyn TimeProvider) -> UnixTime {
+    time.current_time().expect("a runtime always has a wall clock")
+}
+
+/// Parses the node id that follows `prefix` in the certificate's URI. Returns `None` unless there
+/// is exactly one URI, and the id is plain decimal without leading zeros.
+fn node_of(certificate: &CertificateDer<'_>, prefix: &str) -> Option<NodeId> {
+    let [uri] = <[String; 1]>::try_from(uris(certificate)).ok()?;
+    let digits = uri.strip_prefix(prefix)?;
+    let id: u64 = digits.parse().ok()?;
+    (id.to_string() == digits).then(|| NodeId::new(id))
+}
+
+fn uris(certificate: &CertificateDer<'_>) -> Vec<String> {
+    let parsed = EndEntityCert::try_from(certificate);
+    parsed.map(|it| it.valid_uri_names().map(str::to_owned).collect()).unwrap_or_default()
+}

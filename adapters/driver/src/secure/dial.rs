@@ -1,0 +1,165 @@
+//! Chooses how dialled and accepted connections are protected: by certificate, by the secret, or
+//! not at all. There is a choice only while a cluster is in transition (`docs/protocol.md` §2.10,
+//! §5.14.5).
+
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use chinwag_core::id::NodeId;
+use chinwag_core::membership::Certified;
+use chinwag_core::rpc::Distrust;
+use chinwag_core::seal::Mode;
+use rustls::pki_types::CertificateDer;
+use webpki::KeyUsage;
+
+use super::Security;
+use super::certificates::unix_time;
+use super::identity::is_raw_key;
+use super::refusal::RefusalReason;
+use super::stream::TlsStream;
+use super::transition::{Basis, Opening};
+use crate::base::runtime::{BoxFuture, Stream};
+use crate::base::sync::lock;
+
+/// All ways to protect a connection, in the order in which a dial tries them.
+const ALL: [Basis; 3] = [Basis::Own, Basis::Secret, Basis::Plain];
+
+const OWN_OR_PLAIN: [Basis; 2] = [Basis::Own, Basis::Plain];
+
+impl Security {
+    /// Returns a number that rises after every change that can withdraw trust from a peer.
+    pub(crate) fn trust_changes(&self) -> u64 {
+        self.trust_changes.load(Ordering::SeqCst)
+    }
+
+    /// Returns a number that rises whenever the node starts to present another key or certificate.
+    pub(crate) fn renewals(&self) -> u64 {
+        self.renewals.load(Ordering::SeqCst)
+    }
+
+    /// Checks the credentials of the peer of `stream` against the current keys, roots and time
+    /// (docs/protocol.md §5.13.6). The handshake must be complete.
+    pub(crate) fn check_again(&self, stream: &dyn Stream, is_dialed: bool) -> Result<(), Distrust> {
+        let chain: Vec<_> = stream.peer_credentials().into_iter().map(Into::into).collect();
+        let [shown, intermediates @ ..]: &[CertificateDer<'_>] = &chain[..] else {
+            return if self.is_transitional() { Ok(()) } else { Err(Distrust::Other) };
+        };
+        let usage = if is_dialed { KeyUsage::server_auth() } else { KeyUsage::client_auth() };
+        let now = unix_time(self.runtime.now().wall.as_nanos());
+        let set_up = self.set_up.load();
+        let tls = set_up.of(if is_raw_key(shown) { Basis::Secret } else { Basis::Own });
+        let Err(error) = tls.verify.check(shown, intermediates, now, usage) else {
+            return Ok(());
+        };
+        let (reason, why) = match RefusalReason::of_certificate(&error) {
+            _ if tls.checks.is_none() => return Err(Distrust::KeyRemoved),
+            Some(reason @ RefusalReason::PeerRevoked) => (reason, Distrust::Revoked),
+            Some(reason @ RefusalReason::PeerExpired) => (reason, Distrust::Expired),
+            _ => return Err(Distrust::Other),
+        };
+        self.refusals.note(stream.peer_addr().ok(), reason, &reason.explain(&error));
+        Err(why)
+    }
+
+    /// Returns whether a new connection to `peer` would be better protected than `stream`, or
+    /// `None` if no upgrade will ever be possible (docs/protocol.md §2.10.4, §5.14.6). The
+    /// handshake must be complete.
+    pub(crate) fn can_upgrade(&self, stream: &dyn Stream, peer: NodeId) -> Option<bool> {
+        let Some(&shown) = stream.peer_credentials().first() else {
+            return Some(!self.bases(Some(peer)).contains(&Basis::Plain));
+        };
+        let by_secret = self.set_up.load().of_secret.as_ref()?.verify.clone();
+        // A raw key never expires, so any time will do.
+        by_secret.check(&shown.into(), &[], unix_time(0), KeyUsage::server_auth()).ok()?;
+        Some(self.bases(Some(peer)) == [Basis::Own])
+    }
+
+    /// Connects to `addr` with the best protection that node `id`, if known, supports. During a
+    /// transition, redials with weaker protection if the handshake shows that the peer needs it.
+    pub(crate) fn connect(
+        self: &Arc<Self>,
+        addr: SocketAddr,
+        id: Option<NodeId>,
+    ) -> BoxFuture<io::Result<Box<dyn Stream>>> {
+        let bases = self.bases(id);
+        let security = self.clone();
+        let mut connecting = self.runtime.connect(addr);
+        Box::pin(async move {
+            let mut basis = bases[0];
+            let mut others = &bases[1..];
+            loop {
+                let stream = connecting.await?;
+                if basis == Basis::Plain {
+                    security.plain.fetch_add(1, Ordering::Relaxed);
+                    return Ok(stream);
+                }
+                let mut tls = security.dial(stream, basis)?.before(others);
+                if others.is_empty() {
+                    return Ok(Box::new(tls) as _);
+                }
+                let Err(error) = poll_fn(|cx| tls.poll_handshake(cx)).await else {
+                    return Ok(Box::new(tls) as _);
+                };
+                let is_wanted = |other: &Basis| tls.session.wanted() == Some(*other);
+                let Some(at) = others.iter().position(is_wanted) else { return Err(error) };
+                basis = others[at];
+                others = &others[at + 1..];
+                connecting = security.runtime.connect(addr);
+            }
+        })
+    }
+
+    /// Returns the kinds of protection to try when dialling node `id`, best first. There are
+    /// several only if the peer's capabilities are unknown (docs/protocol.md §2.10.4, §5.14.6).
+    fn bases(&self, id: Option<NodeId>) -> &'static [Basis] {
+        let encrypts = match self.mode() {
+            Mode::Transitional => id.and_then(|id| lock(&self.seal).encrypts(id)),
+            _ => Some(true),
+        };
+        let is_own = match self.certified() {
+            Certified::Nobody | Certified::All => Some(true),
+            Certified::Partly => id.and_then(|id| lock(&self.has_certificate).get(&id).copied()),
+        };
+        match (encrypts, is_own) {
+            (Some(false), _) => &ALL[2..],
+            (Some(true), Some(true)) => &ALL[..1],
+            (Some(true), Some(false)) => &ALL[1..2],
+            (Some(true), None) => &ALL[..2],
+            (None, Some(true)) => &OWN_OR_PLAIN,
+            (None, Some(false)) => &ALL[1..],
+            (None, None) => &ALL,
+        }
+    }
+
+    /// Wraps a dialled stream in client-side TLS, with the credentials that `basis` selects.
+    pub(super) fn dial(&self, stream: Box<dyn Stream>, basis: Basis) -> io::Result<TlsStream> {
+        Ok(TlsStream::new(stream, self.set_up.load().of(basis).dial()?, self.refusals.clone()))
+    }
+
+    /// Wraps an accepted stream in server-side TLS. During a transition, the peer's first bytes
+    /// decide which credentials are used, or whether the stream stays plaintext.
+    pub(crate) fn accept(&self, stream: Box<dyn Stream>) -> Box<dyn Stream> {
+        let set_up = self.set_up.load_full();
+        let refusals = self.refusals.clone();
+        let takes_plain = self.is_transitional();
+        let takes_secret = set_up.of_secret.is_some();
+        let over_tls = move |basis, stream| {
+            Box::new(TlsStream::new(stream, set_up.of(basis).accept(), refusals)) as Box<dyn Stream>
+        };
+        if !takes_plain && !takes_secret {
+            return over_tls(Basis::Own, stream);
+        }
+        let plain = self.plain.clone();
+        let open = move |basis, stream| {
+            if basis != Basis::Plain {
+                return over_tls(basis, stream);
+            }
+            plain.fetch_add(1, Ordering::Relaxed);
+            stream
+        };
+        Box::new(Opening::new(stream, takes_plain, takes_secret, Box::new(open)))
+    }
+}

@@ -1,0 +1,47 @@
+//! The items of the public module [`fuzzing`](crate::fuzzing), which use encryption without a node.
+
+use std::io;
+use std::sync::Arc;
+
+use chinwag_core::clock::Timestamp;
+use chinwag_core::id::NodeId;
+use chinwag_core::seal::{Cryptography, Mode, Seal};
+
+use super::cipher::Ring;
+use super::transition::Basis;
+use super::{Secret, Security, Wanted};
+use crate::base::runtime::{Runtime, Stream};
+
+/// Returns the `Seal` that encrypts and decrypts the datagrams of node `id` in the cluster `demo`.
+pub fn seal(id: NodeId, secret: &Secret, started: Timestamp) -> Seal<impl Cryptography + use<>> {
+    Seal::new(Ring, "demo", id, secret.bytes(), started)
+}
+
+/// The stream encryption of a node in the cluster `demo`.
+#[derive(Debug)]
+pub struct Encryption(Security);
+
+impl Encryption {
+    /// Sets up encryption with `secret`, and with the algorithms and randomness of `runtime`.
+    ///
+    /// # Errors
+    /// The runtime's crypto provider lacks a required algorithm.
+    pub fn new(runtime: Arc<dyn Runtime>, secret: Secret, mode: Mode) -> io::Result<Self> {
+        let wanted = Wanted { secret: Some(secret), mode, ..Wanted::default() };
+        let made = Security::new(wanted, runtime, "demo", NodeId::new(1), Timestamp::default());
+        Ok(Self(made.map_err(io::Error::other)?.expect("it has a secret")))
+    }
+
+    /// Wraps a dialled stream in client-side TLS.
+    ///
+    /// # Errors
+    /// The crypto provider cannot start a handshake.
+    pub fn dial(&self, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
+        Ok(Box::new(self.0.dial(stream, Basis::Own)?))
+    }
+
+    /// Wraps an accepted stream in server-side TLS.
+    pub fn accept(&self, stream: Box<dyn Stream>) -> Box<dyn Stream> {
+        self.0.accept(stream)
+    }
+}
