@@ -488,7 +488,7 @@ impl<'a> StoryRun<'a> {
             match is_of_swarm {
                 true => self.cluster.schedule_drawn(timed),
                 false if self.input.token.version >= Version::V2 => {
-                    self.cluster.schedule_with_exact_loss(timed)
+                    self.cluster.schedule_with_exact_loss(timed);
                 }
                 false => self.cluster.schedule(timed),
             }

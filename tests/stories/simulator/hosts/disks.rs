@@ -217,17 +217,17 @@ fn a_slow_disk_delays_the_answer_and_blocks_the_process_unless_it_is_awaited() {
 fn a_sync_returns_when_its_own_faults_end() {
     let hang = Duration::MAX;
     // Each fault has the time of its syncs, its beginning and its end. The sync begins at 11 s.
-    let cases: [(&[(Duration, u64, u64)], u64); 5] = [
-        (&[(hang, 10, 15), (secs(1), 10, 99)], 15),
-        (&[(hang, 10, 15), (secs(6), 10, 99)], 17),
-        (&[(hang, 10, 15), (secs(9), 12, 99)], 15),
-        (&[(hang, 10, 15), (hang, 10, 18)], 18),
-        (&[(hang, 10, 15), (secs(1), 10, 13)], 15),
+    let cases = [
+        ([(hang, 10, 15), (secs(1), 10, 99)], 15),
+        ([(hang, 10, 15), (secs(6), 10, 99)], 17),
+        ([(hang, 10, 15), (secs(9), 12, 99)], 15),
+        ([(hang, 10, 15), (hang, 10, 18)], 18),
+        ([(hang, 10, 15), (secs(1), 10, 13)], 15),
     ];
     for (faults, returns_at) in cases {
         check(0..2, |world| async move {
             let nodes = world.cluster(1, nothing).await;
-            for &(time, at, until) in faults {
+            for (time, at, until) in faults {
                 world.at(secs(at)).lasting(secs(until - at)).disk(0, DiskFault::SlowSyncs(time));
             }
             world.run_for(secs(11) - world.now()).await;

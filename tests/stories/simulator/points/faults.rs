@@ -86,7 +86,7 @@ async fn effects_under(world: &World, chaos: Chaos) -> BTreeSet<(u32, Effect)> {
                 world.run_for(millis(500)).await;
                 let effects = probe(&world, &process).await;
                 seen.with(|seen| {
-                    seen.extend(effects.iter().map(|effect| (process.host(), *effect)))
+                    seen.extend(effects.iter().map(|effect| (process.host(), *effect)));
                 });
             }
         }
