@@ -61,6 +61,10 @@ use chinwag::runtime::Timer as _;
 use crate::node::files::{FileId, Files};
 use crate::node::{Access, Inner, VirtualTimer};
 
+/// The most operations that fail after a crash at a point, before the task is unwound. Unwinding
+/// sooner would poison the locks that ordinary code shares with its story.
+const ERRORS_AFTER_CRASH_MAX: u32 = 1_000;
+
 /// A handle through which one process uses its host's simulated disk. Get it from
 /// [`World::disk`](crate::World::disk). It is cheap to clone.
 ///
@@ -178,7 +182,28 @@ impl Disk {
         access: Access,
         act: impl FnOnce(&mut Files) -> io::Result<T>,
     ) -> io::Result<T> {
-        self.world.state().access_disk(self.host, self.process, access, act)
+        let result = self.world.state().access_disk(self.host, self.process, access, act);
+        if result.is_err() {
+            self.end_retries_after_crash();
+        }
+        result
+    }
+
+    /// Unwinds code that keeps using the disk after its crash at a point. A loop that retries
+    /// without an `await` would otherwise keep the crash from ever happening.
+    fn end_retries_after_crash(&self) {
+        let mut state = self.world.state();
+        let host_state = state.host_state(self.host);
+        if !host_state.has_crashed_at_point {
+            return;
+        }
+        host_state.errors_since_crash += 1;
+        let is_looping = host_state.errors_since_crash > ERRORS_AFTER_CRASH_MAX;
+        drop(state);
+
+        if is_looping && !std::thread::panicking() {
+            std::panic::resume_unwind(Box::new("the process has crashed"));
+        }
     }
 }
 

@@ -21,11 +21,9 @@ pub struct Tickets {
 impl Tickets {
     #[method(name = "draw", needs = ["raft counter"])]
     pub async fn draw(&self) -> Result<u64, Status> {
-        let drawn = self.counter.write(()).await;
-        if drawn.is_err() {
-            point("a write has failed").await;
-        }
-        drawn
+        let number = self.counter.write(()).await?;
+        point("drawn, but not answered").await;
+        Ok(number)
     }
 }
 

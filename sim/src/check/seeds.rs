@@ -13,7 +13,7 @@ use super::outcome::{Failed, StoryOutcome};
 use super::report::{Test, say};
 use super::shrink::shrink;
 use super::story::{BoxedStory, RunInput, run_story, run_story_here, run_story_with};
-use super::token::Token;
+use super::token::{Token, Version};
 use super::world::World;
 use crate::base::choices::Bytes;
 use crate::base::panics::{quietly, take_hidden};
@@ -106,10 +106,14 @@ fn replay(test: &Test, input: &RunInput, story: &BoxedStory<'_>) {
     let first = overrides::are_linked().then(|| isolated(silent));
     let outcome = isolated(|| run_story(input, story));
     test.warn(input.token.seed, &outcome);
+    let lacks_faults = outcome.is_strict && input.token.version < Version::V3;
     for outcome in [Some(outcome), first].iter().flatten() {
         if let Some(failed) = &outcome.failed {
             test.report(input, outcome, failed, None);
         }
+    }
+    if lacks_faults {
+        say("only a token that ends in `.v3` draws all faults of a strict world");
     }
     say(&format!(
         "{} did not fail. If the code is unchanged, look for state that differs between processes, \

@@ -128,7 +128,9 @@ pub(crate) struct HostState {
     pub(super) can_crash: bool,
     /// Whether a point has fired the crash of the process in the current poll. The task runs until
     /// it yields, but nothing that it sends or writes has an effect.
-    pub(super) has_crashed_at_point: bool,
+    pub(crate) has_crashed_at_point: bool,
+    /// The number of operations of the disk that have failed since then.
+    pub(crate) errors_since_crash: u32,
     /// Datagrams queued while the host's I/O is blocked, as `(source, destination, payload)`.
     /// `unsent_len` is the sum of their bytes.
     pub(crate) unsent: Vec<(SocketAddr, SocketAddr, Vec<u8>)>,
@@ -560,6 +562,7 @@ impl State {
         host_state.is_off = !sends_reset;
         host_state.can_crash = false;
         host_state.has_crashed_at_point = false;
+        host_state.errors_since_crash = 0;
         host_state.stalled_until = 0;
         host_state.unsent.clear();
         host_state.unsent_len = 0;

@@ -93,4 +93,4 @@ macro_rules! finds {
 finds!(finds_a_task_that_starts_late, LateSave, ["(StalledTask)"]);
 finds!(finds_an_overtaken_answer, OvertakenAnswer, ["a stale price", "(StalledTask)"]);
 finds!(finds_a_crash_in_a_rare_stream, PartialManual, ["a part of the manual", "(FaultAtPoint)"]);
-finds!(finds_a_trusted_second_sync, TrustedRetry, ["confirmed and lost", "(CrashAfterError)"]);
+finds!(finds_a_trusted_second_sync, TrustedRetry, ["confirmed and lost", "one error in a sync"]);

@@ -7,7 +7,7 @@ chinwag_sim::simulate_system!(); // also simulates `std::time` and randomness
 #[test]
 fn no_number_is_drawn_twice() {
     chinwag_sim::check(0..5, |world| {
-        world.must_reach("a write has failed");
+        world.must_reach("drawn, but not answered");
         unique::story(world)
     });
 }

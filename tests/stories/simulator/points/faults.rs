@@ -255,6 +255,61 @@ fn nothing_is_sent_or_saved_after_a_crash_at_a_plain_point() {
     assert!(crash_count.into_inner() >= 5);
 }
 
+#[test]
+fn a_loop_that_retries_a_write_ends_with_its_crash() {
+    let retry_count = Shared::<u32>::default();
+    check(0..20, async |world: World| {
+        world.strict();
+        world.chaos(only(10, FaultAtPoint).with([Kill]));
+        let shared = (world.clone(), retry_count.clone());
+        let main = move |process: Process<()>| {
+            let (world, retry_count) = shared.clone();
+            async move {
+                process.ready(());
+                loop {
+                    world.run_for(millis(200)).await;
+                    plain_point("before a write");
+                    while process.disk().write("file", "data").is_err() {
+                        retry_count.with(|count| *count += 1);
+                    }
+                }
+            }
+        };
+        world.processes::<_, io::Error, _>(1, supervisor(), main).await;
+        world.run_for(secs(10)).await;
+    });
+    assert!(retry_count.with(|count| *count > 0), "no seed has crashed at the point");
+}
+
+#[test]
+fn a_host_crashes_soon_after_an_error_of_its_disk() {
+    let text = report(0..20, async |world: World| {
+        world.strict();
+        world.chaos(only(20, CrashAfterError).with([PowerOff, DiskError]));
+        let shared = (world.clone(), Shared::<Option<Duration>>::default());
+        let (own_world, failed_at) = shared.clone();
+        let main = move |process: Process<()>| {
+            let (world, failed_at) = shared.clone();
+            async move {
+                process.ready(());
+                loop {
+                    world.run_for(millis(100)).await;
+                    if process.disk().sync_dir(".").is_err() {
+                        failed_at.with(|at| *at = Some(world.now()));
+                    }
+                }
+            }
+        };
+        world.processes::<_, io::Error, _>(1, supervisor(), main).await;
+        world.on_crash(move |_| {
+            let failed_at = failed_at.with(|at| *at);
+            assert!(failed_at.is_none_or(|at| own_world.now() - at > millis(20)), "too soon");
+        });
+        world.run_for(secs(20)).await;
+    });
+    assert_says(&text, &["too soon", "loses power soon after an error of its disk"]);
+}
+
 /// The rare point is reached once, after 500 passes through the hot one.
 #[test]
 #[ignore = "slow"]
