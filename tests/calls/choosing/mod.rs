@@ -74,3 +74,17 @@ fn a_new_group_for_each_call_gives_even_shares() {
         }
     });
 }
+
+/// Each call of `check` has new threads.
+#[test]
+fn the_picks_of_new_groups_do_not_depend_on_the_thread() {
+    let all_picks = std::sync::Mutex::new(std::collections::BTreeSet::new());
+    for _ in 0..4 {
+        check(0..1, async |world: chinwag_sim::World| {
+            let (nodes, _) = cluster_with(&world, 4, |builder| builder.data_center("one")).await;
+            let pick = |_| nodes[0].group(|_| true).select(chinwag::Consistency::One).unwrap()[0];
+            all_picks.lock().unwrap().insert(Vec::from_iter((0..20).map(pick)));
+        });
+    }
+    assert_eq!(all_picks.into_inner().unwrap().len(), 1);
+}

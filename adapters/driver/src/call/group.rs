@@ -47,7 +47,7 @@ impl Group {
             let part = all.part(before, |id| members.get(id).is_some_and(&self.parts.is_in));
             // With the node's own seed, a new group for each call would always pick one member.
             match before {
-                None => part.seeded(self.shared.node.nonce ^ self.shared.next_caller()),
+                None => part.seeded(self.shared.next_group_seed()),
                 Some(_) => part,
             }
         })

@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
@@ -86,6 +86,8 @@ pub(crate) struct Shared {
     /// client for each call, so a budget per client would limit nothing.
     pub(crate) nested_retries: Arc<RetryBudget>,
     callers: Numbers,
+    /// The number of groups that have got a seed.
+    seeded_groups: AtomicU64,
     handle: OnceLock<Weak<Handle>>,
 }
 
@@ -189,6 +191,7 @@ impl Shared {
                 call_timeout,
                 nested_retries: Arc::default(),
                 callers: Numbers::default(),
+                seeded_groups: AtomicU64::new(0),
                 handle: OnceLock::new(),
                 node,
             }
@@ -226,6 +229,12 @@ impl Shared {
     /// calls wait for a peer's capacity are served in rotation (docs/protocol.md §5.12.2).
     pub(crate) fn next_caller(&self) -> u64 {
         self.callers.next()
+    }
+
+    /// Returns a seed for the choices of a new group. A caller's id would not do, because it
+    /// depends on the thread, and a simulated run must not.
+    pub(crate) fn next_group_seed(&self) -> u64 {
+        self.node.nonce ^ self.seeded_groups.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Returns the node's handle, or `None` once the user has dropped all its clones.
