@@ -109,8 +109,9 @@ impl Test {
         ));
     }
 
-    /// Prints that the run of `token` has failed, before the reruns and the shrinking, which may take long. It
-    /// bypasses the harness's output capture, which would delay the lines until the test ends.
+    /// Prints that the run of `token` has failed, before the reruns and the shrinking, which may
+    /// take long. It bypasses the harness's output capture, which would delay the lines until the
+    /// test ends.
     pub(super) fn announce(&self, token: &Token, failed: &Failed) {
         let what = failed.violation.to_string();
         // Print no full command here: scripts read the first `SIM_REPLAY=` as the shrunk run's
