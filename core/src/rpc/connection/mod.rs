@@ -50,6 +50,7 @@ use crate::rpc::send::channels::OutboundChannels;
 use crate::rpc::send::scheduler::SendScheduler;
 use crate::rpc::send::unnumbered::UnnumberedQueue;
 use crate::rpc::send::unsent::Unsent;
+use crate::rpc::send::write_size::WriteSize;
 use crate::rpc::stream::Streams;
 use crate::rpc::stream::event::{Event, Flush};
 use crate::rpc::types::config::Config;
@@ -229,6 +230,7 @@ pub struct Connection {
     /// The queues of chunks and large bodies, which must not delay the small messages in
     /// `frame_buffer`.
     pub(crate) scheduler: SendScheduler,
+    write_size: WriteSize,
     /// The open outbound calls. Those that wait for capacity are also queued in `pending`.
     pub(crate) calls: Calls,
     pub(crate) pending: PendingCalls,
@@ -299,6 +301,7 @@ impl Connection {
             events: VecDeque::new(),
             frame_buffer,
             scheduler: SendScheduler::new(&config),
+            write_size: WriteSize::new(),
             calls: Calls::default(),
             pending: PendingCalls::new(&config, None),
             unsent: Unsent::default(),
@@ -421,10 +424,7 @@ impl Connection {
             }
         }
         if self.scheduler.is_ready() {
-            let len_max = self.config.transmit_len_max;
-            while let Some(left) = len_max.checked_sub(self.frame_buffer.len() + COMPOSE_RESERVE)
-                && self.turn(now, left)
-            {}
+            self.fill_write_from_flows(now);
         }
         let moved = self.frame_buffer.transmit(out, self.config.transmit_len_max);
         if moved > 0 {
@@ -435,6 +435,18 @@ impl Connection {
         }
         self.close_if_drained();
         moved
+    }
+
+    /// Lets the flows take turns until the next write is full (§5.10.5).
+    fn fill_write_from_flows(&mut self, now: Now) {
+        let position = self.frame_buffer.position();
+        let flows_len = self.write_size.next(now.mono, position, self.config.fragment_len);
+        let wanted_len = (self.frame_buffer.len() + COMPOSE_RESERVE).saturating_add(flows_len);
+        let len_max = wanted_len.min(self.config.transmit_len_max);
+
+        while let Some(left) = len_max.checked_sub(self.frame_buffer.len() + COMPOSE_RESERVE)
+            && self.turn(now, left)
+        {}
     }
 
     /// Returns whether a flow-control frame has to be sent: a report of freed capacity, or a grant

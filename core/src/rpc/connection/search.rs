@@ -21,12 +21,13 @@ impl Connection {
     }
 
     /// Returns the state that can affect later behaviour, for comparing states. It leaves out the
-    /// side, the limits, the counters, the clock, the heartbeat and the calls set aside.
+    /// side, the limits, the counters, the clock, the heartbeat, the calls set aside and the size
+    /// of writes.
     #[doc(hidden)]
     pub fn state(&self) -> impl core::fmt::Debug {
         #[rustfmt::skip]
         let Self {
-            side: _, config: _, stamps: _, stats: _, heartbeat: _, unsent: _,
+            side: _, config: _, stamps: _, stats: _, heartbeat: _, unsent: _, write_size: _,
             phase, frame_buffer, scheduler, streams, answers, budgets, unnumbered, reports,
             events, pending, calls, inbound, deadlines, methods, pings, away, channels,
         } = self;

@@ -9,3 +9,4 @@ pub(super) mod unnumbered;
 pub(super) mod unsent;
 pub(super) mod wait_queue;
 pub(super) mod waiting_call;
+pub(super) mod write_size;

@@ -227,10 +227,8 @@ fn long_streams_split_around_every_frame_give_the_same_events() {
     }
     pair.a.finish(pair.now, of).expect("open");
     let cancelled = pair.a.request(pair.now, request(&[5; 40_000])).expect("taken");
-    let mut out = Transmit::new();
-    pair.a.poll_transmit(pair.now, &mut out);
+    let mut stream = drain(&mut pair.a, pair.now);
     assert!(pair.a.cancel(pair.now, cancelled));
-    let mut stream = write(&mut out);
     stream.extend(drain(&mut pair.a, pair.now));
     assert_eq!(from, pair.sent_by_a.len());
 
@@ -394,6 +392,7 @@ fn s5_10_5_turns_fill_a_write_while_only_very_long_messages_wait() {
     let longest_at_first = |lens: [usize; 2]| {
         let mut pair = Pair::connected();
         let mut out = Transmit::new();
+        pair.show_fast_link();
         for len in lens {
             pair.a.request(pair.now, request(&vec![1; len])).expect("taken");
         }
@@ -412,6 +411,8 @@ fn s5_10_5_a_longer_write_does_not_make_turns_longer() {
     let mut pair = Pair::with(config.clone(), config);
     let mut out = Transmit::new();
     pair.pump();
+    drop((events(&mut pair.a), events(&mut pair.b)));
+    pair.show_fast_link();
     for len in [2 << 20, 300 << 10] {
         pair.a.request(pair.now, request(&vec![1; len])).expect("taken");
     }
@@ -516,4 +517,30 @@ fn an_abort_ends_the_trust_in_announced_lengths() {
         held
     });
     assert!(held[0] > 6 << 20 && held[1] < 2 << 20, "{held:?}");
+}
+
+/// Returns the lengths of the writes of a long message, if the socket takes `rate` bytes a second.
+fn write_lens(rate: u32) -> Vec<usize> {
+    let mut pair = Pair::connected();
+    pair.a.request(pair.now, request(&vec![0; 3_000_000])).expect("taken");
+
+    let mut lens = Vec::new();
+    let mut out = Transmit::new();
+    while pair.a.poll_transmit(pair.now, &mut out) > 0 {
+        let len = write(&mut out).len();
+        pair.now = later(pair.now, Duration::from_secs(len as u64) / rate);
+        lens.push(len);
+    }
+    lens
+}
+
+#[test]
+fn s5_10_5_writes_are_one_fragment_on_a_thin_link_and_grow_on_a_fast_one() {
+    let Config { fragment_len, transmit_len_max, .. } = Config::default();
+    for (rate, expected) in
+        [(200_000, fragment_len), (2_000_000, fragment_len), (125_000_000, transmit_len_max)]
+    {
+        let longest = write_lens(rate).into_iter().max().expect("a write");
+        assert!(longest.abs_diff(expected) < 2_048, "{longest} bytes at {rate} a second");
+    }
 }

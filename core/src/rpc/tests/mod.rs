@@ -174,6 +174,15 @@ impl Pair {
         self.b.handle_timeout(self.now);
     }
 
+    /// Exchanges 2 MiB in no time, so that both ends fill their next writes (§5.10.5).
+    pub(super) fn show_fast_link(&mut self) {
+        let body = vec![0; 2 << 20];
+        let (_, inbound) = self.call(&body);
+        self.b.respond(self.now, inbound, Ok(body[..].into())).expect("open");
+        self.pump();
+        assert!(response(&mut self.a).1.is_ok());
+    }
+
     /// Makes a call from A to B, and returns its ids at both ends.
     pub(super) fn call(&mut self, body: &[u8]) -> (CallId, InboundId) {
         let call = self.a.request(self.now, request(body)).expect("the call is taken");

@@ -8,9 +8,12 @@ use super::*;
 fn s5_4_3_chunks_and_answers_of_a_cancelled_call_are_not_the_next_one_s() {
     let narrow = Config { in_flight_max: 1, ..Config::default() };
     let shape = Shape::BIDIRECTIONAL;
-    // Short chunks, and long ones, which are cut off in the middle.
-    for len in [10, 200_000] {
+    // Short chunks, and long ones. On a slow link, those are cut off in the middle.
+    for (len, is_fast) in [(10, false), (200_000, true), (200_000, false)] {
         let mut pair = Pair::connected_with(narrow.clone(), narrow.clone());
+        if is_fast {
+            pair.show_fast_link();
+        }
         let (mut last, mut theirs, mut id) = pair.open(shape);
         for round in 0..20_u8 {
             let now = pair.now;
@@ -66,7 +69,10 @@ fn s5_4_3_chunks_and_answers_of_a_cancelled_call_are_not_the_next_one_s() {
         pair.b.respond(now, id, Ok(b"in time"[..].into())).expect("open");
         pair.pump();
         assert_eq!(response(&mut pair.a).1, Ok("in time".into()));
-        assert!(pair.a.stats().late_replies >= 20 && !pair.b.is_closed());
+        // An answer that waits behind the rest of a chunk is dropped with it.
+        let is_cut_off = len > 10 && !is_fast;
+        assert!(is_cut_off || pair.a.stats().late_replies >= 20);
+        assert!(!pair.b.is_closed());
         nothing_is_held(&mut pair.a);
         nothing_is_held(&mut pair.b);
     }

@@ -37,6 +37,17 @@ fn s4_18_5_the_last_survivor_knows_within_eleven_seconds_of_the_last_death() {
 }
 
 #[test]
+fn s4_20_the_last_survivor_of_a_larger_cluster_needs_minutes() {
+    for (count, time_max) in [(18, secs(60)), (30, secs(180))] {
+        let mut net = settled(0, count);
+        (1..count).for_each(|host| vanish(&mut net, host));
+
+        assert!(!net.run_until(time_max / 2, Net::is_converged), "{count} nodes");
+        assert!(net.run_until(time_max / 2, Net::is_converged), "{count} nodes");
+    }
+}
+
+#[test]
 fn s4_18_5_replacements_at_new_addresses_are_admitted_within_twelve_seconds() {
     for seed in 0..5 {
         let mut net = settled(seed, 3);
