@@ -26,7 +26,10 @@ use super::{Answer, BoxFuture, Peer, Sender, unreachable};
 use crate::group::RaftGroup;
 use crate::member::Machine;
 
-/// The time for which new entries wait for the answer to the previous batch. A near follower
+/// The bytes of entries in one request, unless it has a single entry. Only whole requests commit,
+/// so longer ones would leave a group on a thin link without progress for seconds.
+pub(crate) const REQUEST_LEN_MAX: usize = 256 << 10;
+/// The time for which new entries wait for the answer to a short previous batch. A near follower
 /// answers sooner, and so gets few large batches, which cost less CPU and fewer syncs.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 /// The time for which a new commit index waits for entries to travel with. That halves the calls
@@ -49,7 +52,7 @@ pub(super) struct Pipeline<'a, C: RaftGroup, M: Machine<C>> {
     window: Window,
     /// The index of the first entry that was not sent.
     next_index: u64,
-    /// The time at which the latest request was sent, if it had entries.
+    /// The time at which the latest request was sent, if it was a short batch of entries.
     batch_sent_at: Option<Instant>,
 }
 
@@ -134,7 +137,8 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         let len = encoded.iter().flatten().map(Bytes::len).sum();
         self.next_index = last.next_index();
         let now = peer.runtime.now().mono;
-        self.batch_sent_at = (last != prev).then_some(now);
+        let is_short_batch = last != prev && len < REQUEST_LEN_MAX / 2;
+        self.batch_sent_at = is_short_batch.then_some(now);
         let may_overtake = !self.in_flight.is_empty();
         let flight = self.window.handle_send(len, now);
         self.in_flight.push_back(Sent { prev, last, flight, may_overtake });
