@@ -103,7 +103,10 @@ impl Watcher {
             let read = ready!(running.as_mut().poll(cx));
             *step = None;
             if let Some(read) = read {
-                delivery.take_if(|_| read.is_ok());
+                // After a failure, the next poll reads the same key again.
+                if read.is_ok() {
+                    *delivery = None;
+                }
                 return Poll::Ready(read);
             }
         }
