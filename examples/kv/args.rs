@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use chinwag_agent::agent::args::{Args, parsed};
+use chinwag_agent::agent::generate_secret;
 use clap::Parser;
 
 /// The two ways to run the program.
@@ -33,7 +34,7 @@ pub(super) struct NodeArgs {
     pub(super) replicas_at_least: NonZeroUsize,
 }
 
-/// Parses the command line. After an error or `--help`, returns the exit code.
+/// Parses the command line. After an error, `--help` or `--generate-secret`, returns the exit code.
 pub(super) fn parse() -> Result<Mode, ExitCode> {
     let mut args = Vec::from_iter(std::env::args_os());
     // The demo starts its nodes as `kv node ..`.
@@ -42,6 +43,10 @@ pub(super) fn parse() -> Result<Mode, ExitCode> {
     } else if args.iter().any(|arg| arg == "--demo") {
         args.retain(|arg| arg != "--demo");
         return Ok(Mode::Demo(args));
+    }
+
+    if let Some(exit) = generate_secret(&args) {
+        return Err(exit);
     }
     parsed(NodeArgs::try_parse_from(args)).map(|args| Mode::Node(Box::new(args)))
 }

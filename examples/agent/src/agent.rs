@@ -102,20 +102,27 @@ pub fn main(
     start: impl AsyncFnOnce(Args, Arc<dyn Runtime>) -> Started,
 ) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
-    match Generate::parse(&args) {
-        Some(Ok(Generate { generate_secret })) => {
-            let written = Secret::generate().and_then(|secret| secret.write_new(generate_secret));
-            return written.map_or_else(|error| failed(&error.to_string()), |()| ExitCode::SUCCESS);
-        }
-        Some(Err(exit)) => return exit,
-        None => {}
+    if let Some(exit) = generate_secret(&args) {
+        return exit;
     }
+
     let args = match Args::parse(args) {
         Ok(args) => args,
         Err(exit) => return exit,
     };
     // The plain agent has no extra commands.
     run(args, start, async |_, _| Ok(async |_: &str| None))
+}
+
+/// Writes a new secret if `args` contain `--generate-secret`, and then returns the exit code.
+pub fn generate_secret(args: &[OsString]) -> Option<ExitCode> {
+    let path = match Generate::parse(args)? {
+        Ok(generate) => generate.generate_secret,
+        Err(exit) => return Some(exit),
+    };
+
+    let written = Secret::generate().and_then(|secret| secret.write_new(path));
+    Some(written.map_or_else(|error| failed(&error.to_string()), |()| ExitCode::SUCCESS))
 }
 
 /// Runs an agent with extra commands. `begin` is called once the node has started, and returns the

@@ -1,7 +1,10 @@
 //! Tests that the `kv` demo passes on each runtime, and that it can fail.
 
+use std::process::Command;
+
 use chinwag_agent::process::{Agent, Program};
 use chinwag_agent::runtime::Kind;
+use chinwag_tokio::Secret;
 
 use super::common::{AGENT, ANY_PORT, ask, within};
 use crate::examples::kv;
@@ -14,6 +17,17 @@ async fn the_kv_demo_ends_well_on_each_runtime() {
     for kind in Kind::EVERY {
         let outcome = kv::run_story(&Program::at(KV), kind).await;
         outcome.unwrap_or_else(|shortfall| panic!("on {}: {shortfall}", kind.name()));
+    }
+}
+
+#[test]
+fn each_program_that_offers_to_generate_a_secret_writes_one() {
+    for program in [AGENT, KV] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("cluster.key");
+        let status = Command::new(program).arg("--generate-secret").arg(&path).status();
+        assert!(status.expect("it starts").success(), "{program}");
+        Secret::from_file(&path).expect("a secret");
     }
 }
 
