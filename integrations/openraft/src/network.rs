@@ -34,7 +34,6 @@ use serde::de::DeserializeOwned;
 
 use self::confirmed::Confirmed;
 use self::pipeline::Pipeline;
-pub(crate) use self::pipeline::REQUEST_LEN_MAX;
 pub(crate) use self::window::Borrowed;
 use crate::group::RaftGroup;
 use crate::member::Machine;

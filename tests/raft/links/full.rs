@@ -84,15 +84,16 @@ fn streams_that_fill_the_links_of_the_leader_cost_no_election() {
 #[test]
 #[ignore = "slow"]
 fn the_limits_in_the_guide_hold_on_links_that_are_full_in_both_directions() {
-    let patient = Settings::default().election_timeout(secs(3));
+    let patient = |timeout| Settings::default().election_timeout(secs(timeout));
     for (bandwidth, round_trip, settings) in [
         (4 * MBIT, millis(40), Settings::default()),
         (10 * MBIT, millis(300), Settings::default()),
-        (2 * MBIT, millis(40), patient),
+        (2 * MBIT, millis(40), patient(3)),
+        (MBIT, millis(40), patient(10)),
     ] {
         check(0..1, move |world| async move {
             let group = Group::start(&world, 3, settings).await;
-            world.run_for(secs(10)).await;
+            world.run_for(secs(30)).await;
             set_links(&world, Some(bandwidth), round_trip).await;
             assert_streams_do_no_harm(&world, &group, true).await;
         });

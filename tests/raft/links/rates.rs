@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
 use futures_util::future::join_all;
 
@@ -21,13 +22,19 @@ struct Load {
 }
 
 impl Load {
-    /// Returns the megabytes a second that the workers write through the leader.
+    /// Returns the megabytes a second that the workers write to a new group.
     async fn rate(self, world: &World) -> f64 {
-        let (group, [leader, ..]) = Group::formed(world).await;
+        let (group, _) = Group::formed(world).await;
+        self.rate_of(world, &group, MEASURED).await
+    }
+
+    /// Returns the megabytes a second that the workers write through the leader, over `time`.
+    async fn rate_of(self, world: &World, group: &Group, time: Duration) -> f64 {
+        let [leader, ..] = group.hosts().await;
         set_links(world, self.bandwidth, self.round_trip).await;
         let handle = group.on(leader);
         let command = put("a", &"x".repeat(self.command_len as usize));
-        let measured = world.now() + WARM_UP..world.now() + WARM_UP + MEASURED;
+        let measured = world.now() + WARM_UP..world.now() + WARM_UP + time;
         let worker = async |_| {
             let mut count = 0;
             while world.now() < measured.end {
@@ -37,7 +44,7 @@ impl Load {
             count
         };
         let count: u32 = join_all((0..self.workers).map(worker)).await.into_iter().sum();
-        f64::from(count) * f64::from(self.command_len) / 1e6 / MEASURED.as_secs_f64()
+        f64::from(count) * f64::from(self.command_len) / 1e6 / time.as_secs_f64()
     }
 }
 
@@ -64,6 +71,25 @@ fn large_commands_reach_20_mb_a_second_at_a_round_trip_of_150_ms() {
             assert!(rate >= 20.0, "{rate:.1} MB/s");
         });
     }
+}
+
+/// A slow disk takes a long batch in the same time as a short one, unlike a thin link.
+/// Batches of 256 KiB would reach 0.5 MB a second.
+#[test]
+#[ignore = "slow"]
+fn disks_that_sync_in_200_ms_get_long_batches() {
+    check(0..1, |world| async move {
+        let (group, hosts) = Group::formed(&world).await;
+        for host in hosts {
+            world.now_goes_wrong().disk(host, DiskFault::SlowSyncs(millis(200)));
+        }
+
+        let load =
+            Load { bandwidth: None, round_trip: millis(1), workers: 40, command_len: 100_000 };
+        let rate = load.rate_of(&world, &group, secs(12)).await;
+        println!("{rate:.1} MB/s");
+        assert!(rate >= 1.8, "{rate:.1} MB/s");
+    });
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! Each request is an ordinary call, so followers of every release take part. openraft builds a
 //! request when it is asked for one, from all entries up to then. So the time of asking decides the
-//! size of the batches.
+//! size of the batches. On a thin link a request is sent in parts, each with its own answer.
 
 use std::collections::VecDeque;
 use std::future::pending;
@@ -22,14 +22,11 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::type_config::alias::LogIdOf;
 
 use super::window::{Flight, Window};
-use super::{Answer, BoxFuture, Peer, Sender, unreachable};
+use super::{Answer, BoxFuture, Peer, Sender, first_batch, unreachable};
 use crate::group::RaftGroup;
 use crate::member::Machine;
 
-/// The bytes of entries in one request, unless it has a single entry. Only whole requests commit,
-/// so longer ones would leave a group on a thin link without progress for seconds.
-pub(crate) const REQUEST_LEN_MAX: usize = 256 << 10;
-/// The time for which new entries wait for the answer to a short previous batch. A near follower
+/// The time for which new entries wait for the answer to the previous batch. A near follower
 /// answers sooner, and so gets few large batches, which cost less CPU and fewer syncs.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 /// The time for which a new commit index waits for entries to travel with. That halves the calls
@@ -46,14 +43,40 @@ pub(super) struct Pipeline<'a, C: RaftGroup, M: Machine<C>> {
     sender: Arc<dyn Sender<C>>,
     /// The source of the requests, until it ends or a request fails.
     requests: Option<BoxStream<'static, AppendEntriesRequest<C>>>,
+    /// The rest of a request, which is sent before any other.
+    rest: Option<Batch<C>>,
     /// The unanswered requests, in the same order as their `calls`.
     in_flight: VecDeque<Sent<C>>,
     calls: FuturesOrdered<BoxFuture<'a, Reply<C>>>,
     window: Window,
     /// The index of the first entry that was not sent.
     next_index: u64,
-    /// The time at which the latest request was sent, if it was a short batch of entries.
+    /// The time at which the latest request was sent, if it had entries.
     batch_sent_at: Option<Instant>,
+}
+
+/// A request, and the bytes of its entries.
+struct Batch<C: RaftGroup> {
+    request: AppendEntriesRequest<C>,
+    encoded: Vec<Bytes>,
+}
+
+impl<C: RaftGroup> Batch<C> {
+    /// Keeps the entries that fit into `len_max` bytes, or the first one, and returns any others.
+    fn split_off(&mut self, len_max: usize) -> Option<Self> {
+        let count = first_batch(&self.encoded, len_max);
+        if count == self.encoded.len() {
+            return None;
+        }
+
+        let request = AppendEntriesRequest {
+            vote: self.request.vote.clone(),
+            prev_log_id: Some(self.request.entries[count - 1].log_id()),
+            entries: self.request.entries.split_off(count),
+            leader_commit: self.request.leader_commit.clone(),
+        };
+        Some(Self { request, encoded: self.encoded.split_off(count) })
+    }
 }
 
 /// A request in flight.
@@ -70,6 +93,7 @@ struct Sent<C: RaftGroup> {
 enum Event<C: RaftGroup> {
     Reply(Reply<C>),
     Request(Option<AppendEntriesRequest<C>>),
+    Rest(Batch<C>),
 }
 
 impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
@@ -80,19 +104,34 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         sender: Arc<dyn Sender<C>>,
         requests: BoxStream<'static, AppendEntriesRequest<C>>,
     ) -> BoxStream<'a, Answer<C>> {
-        let (in_flight, calls, next_index, batch_sent_at) = Default::default();
-        let requests = Some(requests);
-        let window = Window::new(sender.borrowed(), peer.id);
-        let pipeline =
-            Self { peer, sender, requests, in_flight, calls, window, next_index, batch_sent_at };
-        Box::pin(stream::unfold(pipeline, |mut it| async { Some((it.next_answer().await?, it)) }))
+        let pipeline = Self {
+            peer,
+            window: Window::new(sender.borrowed(), peer.id),
+            sender,
+            requests: Some(requests),
+            rest: None,
+            in_flight: VecDeque::new(),
+            calls: FuturesOrdered::new(),
+            next_index: 0,
+            batch_sent_at: None,
+        };
+        Box::pin(stream::unfold(pipeline, |mut pipeline| async {
+            Some((pipeline.next_answer().await?, pipeline))
+        }))
     }
 
     async fn next_answer(&mut self) -> Option<Answer<C>> {
         while self.requests.is_some() || !self.in_flight.is_empty() {
             match self.next_event().await {
-                Event::Request(Some(request)) => self.send(request).await,
+                Event::Request(Some(request)) => match self.peer.encoded(&request.entries).await {
+                    Ok(encoded) => self.send(Batch { request, encoded }),
+                    Err(status) => {
+                        self.end();
+                        return Some(Err(unreachable(status).into()));
+                    }
+                },
                 Event::Request(None) => self.requests = None,
+                Event::Rest(rest) => self.send(rest),
                 Event::Reply(reply) => {
                     if let Some(answer) = self.answer(reply) {
                         return Some(answer);
@@ -116,6 +155,10 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
             let Some(requests) = self.requests.as_mut().filter(|_| has_room) else {
                 return pending().await;
             };
+            if let Some(rest) = self.rest.take() {
+                return Event::Rest(rest);
+            }
+
             if count > 0 {
                 self.sender.appended(self.next_index).await;
                 if let Some(at) = self.batch_sent_at {
@@ -129,23 +172,32 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         or(reply, request).await
     }
 
-    async fn send(&mut self, request: AppendEntriesRequest<C>) {
+    /// Sends as much of `batch` as the follower can confirm in half of the longest silence. Only
+    /// confirmed entries commit, so a group on a thin link would otherwise stand still for seconds.
+    fn send(&mut self, mut batch: Batch<C>) {
         let peer = self.peer;
+        let now = peer.runtime.now().mono;
+        self.rest = batch.split_off(self.window.len_within(self.sender.silence_max() / 2, now));
+        let Batch { request, encoded } = batch;
+
         let prev = request.prev_log_id.clone();
         let last = request.entries.last().map(RaftEntry::log_id).or_else(|| prev.clone());
-        let encoded = peer.encoded(&request.entries).await;
-        let len = encoded.iter().flatten().map(Bytes::len).sum();
         self.next_index = last.next_index();
-        let now = peer.runtime.now().mono;
-        let is_short_batch = last != prev && len < REQUEST_LEN_MAX / 2;
-        self.batch_sent_at = is_short_batch.then_some(now);
+        self.batch_sent_at = (last != prev).then_some(now);
+
         let may_overtake = !self.in_flight.is_empty();
-        let flight = self.window.handle_send(len, now);
+        let flight = self.window.handle_send(encoded.iter().map(Bytes::len).sum(), now);
         self.in_flight.push_back(Sent { prev, last, flight, may_overtake });
-        let call = async move {
-            peer.append_all(request, encoded.map_err(unreachable)?, flight.len_ahead).await
-        };
-        self.calls.push_back(Box::pin(call));
+        self.calls.push_back(Box::pin(peer.append_all(request, encoded, flight.len_ahead)));
+    }
+
+    /// Gives up all requests.
+    fn end(&mut self) {
+        self.requests = None;
+        self.rest = None;
+        self.in_flight.clear();
+        self.calls = FuturesOrdered::new();
+        self.window.clear();
     }
 
     /// Takes the reply to the oldest request, and returns the answer for openraft, if it gets one.
@@ -158,8 +210,8 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
             let is_repeated = self.in_flight.front().is_some_and(|next| next.last == sent.last);
             return (!is_repeated).then_some(Ok(Ok(sent.last)));
         }
-        (self.requests, self.in_flight, self.calls) = Default::default();
-        self.window.clear();
+
+        self.end();
         match reply {
             // openraft would conclude that the follower has lost its log.
             Ok(AppendEntriesResponse::Conflict) if sent.may_overtake => None,

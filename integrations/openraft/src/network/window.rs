@@ -90,6 +90,13 @@ impl Window {
         (self.in_flight_len as f64) < wanted_len && self.borrowed.has_room(self.peer)
     }
 
+    /// Returns the bytes that the follower confirms in `time`, or the shard's own window if that is
+    /// more.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "an estimate")]
+    pub(super) fn len_within(&self, time: Duration, now: Instant) -> usize {
+        OWN_LEN.max((self.recent_rate(now) * time.as_secs_f64()) as usize)
+    }
+
     pub(super) fn handle_send(&mut self, len: usize, now: Instant) -> Flight {
         let len_ahead = self.in_flight_len;
         self.set_in_flight_len(len_ahead + len);

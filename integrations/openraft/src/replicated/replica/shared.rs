@@ -13,14 +13,14 @@ use openraft::raft::AppendEntriesRequest;
 use tokio::sync::Notify;
 
 use crate::log::{EntryLog, Mark};
-use crate::network::{Borrowed, BoxFuture, Header, REQUEST_LEN_MAX, Sender};
+use crate::network::{Borrowed, BoxFuture, Header, Sender};
 use crate::replicated::gate::{Gate, Limit};
 use crate::replicated::history::{Claim, Founders, Identity, Rivals};
 use crate::replicated::leadership::{Leadership, Metrics, Pause, Timing};
 use crate::replicated::name::GroupName;
 use crate::replicated::state::{AnyTypes, Shell, Snapshots};
 use crate::replicated::wire::{LogId, Position};
-use crate::{RedbLog, Settings, lock};
+use crate::{RaftGroup, RedbLog, Settings, lock};
 
 /// The state that one replica keeps beside openraft's.
 pub(crate) struct Shared {
@@ -78,7 +78,7 @@ impl Shared {
 
     /// Returns the log in openraft's traits.
     pub(crate) fn entry_log(&self) -> EntryLog<AnyTypes> {
-        EntryLog::new(self.log.clone(), self.shell.entries).in_batches_of(REQUEST_LEN_MAX)
+        EntryLog::new(self.log.clone(), self.shell.entries).in_batches_of(AnyTypes::BATCH_LEN_MAX)
     }
 
     /// Returns the last entry that this replica knows as committed. The log learns of it before the
