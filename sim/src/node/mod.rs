@@ -54,8 +54,8 @@
 //! | `start`, `panic` | nodes start, and never panic |
 //! | `shutdown`, `leaks` | nodes end within 2 s, without leaking tasks or sockets |
 
-// This module belongs to the `search` layer. It is declared here only for its public path.
 mod activity;
+// This module belongs to the `search` layer. It is declared here only for its public path.
 #[cfg(feature = "lab")]
 #[path = "../search/at_node_level.rs"]
 mod at_node_level;

@@ -437,10 +437,9 @@ impl Connection {
         moved
     }
 
-    /// Lets the flows take turns until the next write is full (§5.10.5).
+    /// Lets the flows take turns until the next write has the size that suits the link (§5.10.5).
     fn fill_write_from_flows(&mut self, now: Now) {
-        let position = self.frame_buffer.position();
-        let flows_len = self.write_size.next(now.mono, position, self.config.fragment_len);
+        let flows_len = self.write_size.next(now.mono, self.frame_buffer.position());
         let wanted_len = (self.frame_buffer.len() + COMPOSE_RESERVE).saturating_add(flows_len);
         let len_max = wanted_len.min(self.config.transmit_len_max);
 

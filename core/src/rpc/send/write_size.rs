@@ -3,12 +3,14 @@
 //!
 //! No message overtakes a write that has begun. On a link of 200 kB/s, a write of 256 KiB would
 //! delay a heartbeat by 1.3 s. On a fast link, short writes would cost more system calls. So writes
-//! begin with one fragment, and grow only while the socket takes them quickly.
+//! begin short, and grow only while the socket takes them quickly.
 
 use core::time::Duration;
 
 use crate::time::Instant;
 
+/// The bytes that a write may take on any link. They last a third of a second at 200 kB/s.
+const LEN_MIN: usize = 64 * 1024;
 /// The time for which written bytes count as a sign of a fast link.
 const PERIOD: Duration = Duration::from_millis(100);
 /// A write holds at most this fraction of the period's bytes. It is small, because an empty socket
@@ -28,14 +30,14 @@ impl WriteSize {
         Self { began_at: Instant::ZERO, position: 0 }
     }
 
-    /// Returns the bytes that the next write may take from the flows, which is at least
-    /// `fragment_len`. `position` is the current offset in the outgoing byte stream.
-    pub(crate) fn next(&mut self, now: Instant, position: u64, fragment_len: usize) -> usize {
+    /// Returns the bytes that the next write may take from the flows. `position` is the current
+    /// offset in the outgoing byte stream.
+    pub(crate) fn next(&mut self, now: Instant, position: u64) -> usize {
         if now.since(self.began_at) >= PERIOD {
             *self = Self { began_at: now, position };
         }
 
         let share = position.saturating_sub(self.position) / SHARE;
-        usize::try_from(share).unwrap_or(usize::MAX).max(fragment_len)
+        usize::try_from(share).unwrap_or(usize::MAX).max(LEN_MIN)
     }
 }

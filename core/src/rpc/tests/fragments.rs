@@ -535,11 +535,8 @@ fn write_lens(rate: u32) -> Vec<usize> {
 }
 
 #[test]
-fn s5_10_5_writes_are_one_fragment_on_a_thin_link_and_grow_on_a_fast_one() {
-    let Config { fragment_len, transmit_len_max, .. } = Config::default();
-    for (rate, expected) in
-        [(200_000, fragment_len), (2_000_000, fragment_len), (125_000_000, transmit_len_max)]
-    {
+fn s5_10_5_writes_are_short_on_a_thin_link_and_grow_on_a_fast_one() {
+    for (rate, expected) in [(200_000, 64 << 10), (2_000_000, 64 << 10), (125_000_000, 256 << 10)] {
         let longest = write_lens(rate).into_iter().max().expect("a write");
         assert!(longest.abs_diff(expected) < 2_048, "{longest} bytes at {rate} a second");
     }

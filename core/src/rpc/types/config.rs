@@ -207,12 +207,13 @@ pub struct Config {
     /// keepalives arrive.
     pub recv_len: usize,
     /// The maximum bytes that one `poll_transmit` adds: 4 KiB..=16 MiB. Default 256 KiB: larger
-    /// writes gain nothing, and smaller ones let a peer on another core start earlier.
+    /// writes gain nothing, and smaller ones let a peer on another core start earlier. On a thin
+    /// link, a write takes only about 64 KiB of chunks and large bodies.
     pub transmit_len_max: usize,
 
     /// Bytes of a fragment: 16 KiB..=1 MiB, a multiple of 16. Default 64 KiB: 50 µs at 10 Gbit/s. A
-    /// body over 1.25 times this length is fragmented. Fragments are longer while only one message,
-    /// or only messages over 256 KiB, are being sent.
+    /// body over 1.25 times this length is fragmented. On a fast link, fragments are longer while
+    /// only one message, or only messages over 256 KiB, are being sent.
     pub fragment_len: usize,
     /// The number of fragmented messages that may be partly sent at once: 1..=4. Default 3, with
     /// one place kept for messages of at most 256 KiB. So one long message does not block all
