@@ -1,5 +1,6 @@
 //! [`Network`] and [`Peer`]: openraft's calls to other members.
 
+mod batch;
 mod confirmed;
 mod heartbeat;
 mod pipeline;
@@ -32,6 +33,8 @@ use openraft::{LogIdOptionExt, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::batch::Batch;
+pub(crate) use self::batch::first_batch;
 use self::confirmed::Confirmed;
 use self::pipeline::Pipeline;
 pub(crate) use self::window::Borrowed;
@@ -175,7 +178,7 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
         let encoded = self.encoded(&request.entries).await.map_err(unreachable)?;
-        self.append_all(request, encoded, 0).await
+        self.append_all(Batch { request, encoded }, 0).await
     }
 
     fn stream_append<'s, S>(
@@ -277,42 +280,33 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         }))
     }
 
-    /// Sends `request`, whose entries have the bytes `encoded`. It can take several calls, because
-    /// openraft limits a request by its number of entries and chinwag by its bytes. Its timeout
-    /// also covers the `len_ahead` bytes of earlier requests that are in flight.
+    /// Sends `batch`. It can take several calls, because openraft limits a request by its number of
+    /// entries and chinwag by its bytes. Its timeout also covers the `len_ahead` bytes of earlier
+    /// requests that are in flight.
     async fn append_all(
         &self,
-        request: AppendEntriesRequest<C>,
-        encoded: Vec<Bytes>,
+        mut batch: Batch<C>,
         len_ahead: usize,
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
-        check_commit(&request).map_err(unreachable)?;
-        let AppendEntriesRequest { vote, mut prev_log_id, mut entries, leader_commit } = request;
-        let mut encoded = &encoded[..];
+        check_commit(&batch.request).map_err(unreachable)?;
+
         let mut is_first = true;
         loop {
-            let count = first_batch(encoded, C::BATCH_LEN_MAX);
-            let rest = entries.split_off(count);
-            let last = entries.last().map(RaftEntry::log_id);
-            let batch = AppendEntriesRequest {
-                vote: vote.clone(),
-                prev_log_id: prev_log_id.clone(),
-                entries,
-                leader_commit: leader_commit.clone(),
-            };
-            let too_late = self.fail_when_overdue(batch.entries.first().map(RaftEntry::index));
-            match or(too_late, self.append(batch, &encoded[..count], len_ahead)).await {
-                Ok(AppendEntriesResponse::Success) if !rest.is_empty() => {}
-                // Earlier batches have succeeded, and openraft would take this answer for that of
+            let rest = batch.split_off(C::BATCH_LEN_MAX);
+            let Batch { request, encoded } = batch;
+            let prev_log_id = request.prev_log_id.clone();
+            let too_late = self.fail_when_overdue(request.entries.first().map(RaftEntry::index));
+            let result = or(too_late, self.append(request, &encoded, len_ahead)).await;
+
+            batch = match (result, rest) {
+                (Ok(AppendEntriesResponse::Success), Some(rest)) => rest,
+                // Earlier parts have succeeded, and openraft would take this answer for that of
                 // the whole request.
-                Ok(AppendEntriesResponse::Conflict) | Err(_) if !is_first => {
+                (Ok(AppendEntriesResponse::Conflict) | Err(_), _) if !is_first => {
                     return Ok(AppendEntriesResponse::PartialSuccess(prev_log_id));
                 }
-                result => return Ok(result.map_err(unreachable)?),
-            }
-            prev_log_id = last;
-            entries = rest;
-            encoded = &encoded[count..];
+                (result, _) => return Ok(result.map_err(unreachable)?),
+            };
             is_first = false;
         }
     }
@@ -451,17 +445,6 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             call.send(&Raw(chunk)).await?;
         }
     }
-}
-
-/// Returns the number of entries for one request: as many as fit into `len_max` bytes, and at least
-/// one if there is any.
-pub(crate) fn first_batch(entries: &[Bytes], len_max: usize) -> usize {
-    let mut len = 0;
-    let fits = |entry: &&Bytes| {
-        len += entry.len();
-        len <= len_max
-    };
-    entries.iter().take_while(fits).count().max(1).min(entries.len())
 }
 
 /// Wraps `status` as `Unreachable`, the only error after which openraft waits before it retries.

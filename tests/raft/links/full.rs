@@ -243,3 +243,23 @@ fn a_burst_of_large_writes_at_200_kb_a_second_costs_no_election() {
         assert!(errors.is_empty() && elections == 0, "{elections} elections, {errors:?}");
     });
 }
+
+/// A new leader sends the end of its log to find out what each follower has, and commits nothing
+/// until then. That is 1.7 MB here, if it sends no entry twice.
+#[test]
+#[ignore = "slow"]
+fn a_new_leader_on_a_thin_link_sends_the_end_of_its_log_once() {
+    check(0..1, |world| async move {
+        let (group, [leader, follower, _]) = Group::formed(&world).await;
+        let handle = group.on(follower).timeout(secs(30));
+        for _ in 0..30 {
+            handle.write(large_put()).await.expect("written");
+        }
+        set_links(&world, Some(4 * MBIT), millis(40)).await;
+
+        world.now_goes_wrong().kill(leader);
+        let took = keep_writing(&world, &handle, put("a", "1"), millis(200), secs(1)).await;
+        println!("the first write took {took:?}");
+        assert!(took < secs(6), "{took:?}");
+    });
+}

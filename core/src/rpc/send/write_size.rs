@@ -11,11 +11,11 @@ use crate::time::Instant;
 
 /// The bytes that a write may take on any link. They last a third of a second at 200 kB/s.
 const LEN_MIN: usize = 64 * 1024;
-/// The time for which written bytes count as a sign of a fast link.
+/// The time for which sent bytes count as a sign of a fast link.
 const PERIOD: Duration = Duration::from_millis(100);
-/// A write holds at most this fraction of the period's bytes. It is small, because an empty socket
-/// takes its first 128 KiB at once on any link.
-const SHARE: u64 = 4;
+/// A longer write holds at most a quarter of the period's bytes. More would be too much, because an
+/// empty socket takes its first 128 KiB at once on any link.
+const DIVISOR: u64 = 4;
 
 /// The start of the current period.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl WriteSize {
             *self = Self { began_at: now, position };
         }
 
-        let share = position.saturating_sub(self.position) / SHARE;
+        let share = position.saturating_sub(self.position) / DIVISOR;
         usize::try_from(share).unwrap_or(usize::MAX).max(LEN_MIN)
     }
 }

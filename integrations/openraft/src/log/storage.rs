@@ -30,7 +30,8 @@ impl<C: RaftTypeConfig> EntryLog<C> {
         Self { log, codec, batch_len_max: None }
     }
 
-    /// Limits each request to one batch, because only whole requests can be in flight together.
+    /// Limits each request to one batch. openraft counts only entries, and so would read and probe
+    /// with far more bytes.
     pub(crate) fn in_batches_of(self, len_max: usize) -> Self {
         Self { batch_len_max: Some(len_max), ..self }
     }

@@ -10,6 +10,7 @@ use futures_lite::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::raft::AppendEntriesRequest;
 
+use super::batch::Batch;
 use super::{Answer, Peer, Sender};
 use crate::group::RaftGroup;
 use crate::member::Machine;
@@ -27,13 +28,13 @@ pub(super) async fn send<C: RaftGroup, M: Machine<C>>(
 
     let AppendEntriesRequest { vote, prev_log_id: last, leader_commit, .. } = heartbeat;
     let call = || {
-        let copy = AppendEntriesRequest {
+        let request = AppendEntriesRequest {
             vote: vote.clone(),
             prev_log_id: last.clone(),
             entries: Vec::new(),
             leader_commit: leader_commit.clone(),
         };
-        peer.append_all(copy, Vec::new(), 0)
+        peer.append_all(Batch { request, encoded: Vec::new() }, 0)
     };
     let mut calls = FuturesUnordered::from_iter([call()]);
     loop {

@@ -2,7 +2,11 @@
 //!
 //! Each request is an ordinary call, so followers of every release take part. openraft builds a
 //! request when it is asked for one, from all entries up to then. So the time of asking decides the
-//! size of the batches. On a thin link a request is sent in parts, each with its own answer.
+//! size of the batches.
+//!
+//! While the follower's measured rate is low or unknown, a request is sent in parts, and openraft
+//! gets an answer for each. openraft accepts such partial answers but does not document it, so run
+//! `tests/raft/links` after each upgrade.
 
 use std::collections::VecDeque;
 use std::future::pending;
@@ -21,8 +25,9 @@ use openraft::errors::RPCError;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::type_config::alias::LogIdOf;
 
+use super::batch::Batch;
 use super::window::{Flight, Window};
-use super::{Answer, BoxFuture, Peer, Sender, first_batch, unreachable};
+use super::{Answer, BoxFuture, Peer, Sender, unreachable};
 use crate::group::RaftGroup;
 use crate::member::Machine;
 
@@ -49,34 +54,11 @@ pub(super) struct Pipeline<'a, C: RaftGroup, M: Machine<C>> {
     in_flight: VecDeque<Sent<C>>,
     calls: FuturesOrdered<BoxFuture<'a, Reply<C>>>,
     window: Window,
+    has_sent: bool,
     /// The index of the first entry that was not sent.
     next_index: u64,
     /// The time at which the latest request was sent, if it had entries.
     batch_sent_at: Option<Instant>,
-}
-
-/// A request, and the bytes of its entries.
-struct Batch<C: RaftGroup> {
-    request: AppendEntriesRequest<C>,
-    encoded: Vec<Bytes>,
-}
-
-impl<C: RaftGroup> Batch<C> {
-    /// Keeps the entries that fit into `len_max` bytes, or the first one, and returns any others.
-    fn split_off(&mut self, len_max: usize) -> Option<Self> {
-        let count = first_batch(&self.encoded, len_max);
-        if count == self.encoded.len() {
-            return None;
-        }
-
-        let request = AppendEntriesRequest {
-            vote: self.request.vote.clone(),
-            prev_log_id: Some(self.request.entries[count - 1].log_id()),
-            entries: self.request.entries.split_off(count),
-            leader_commit: self.request.leader_commit.clone(),
-        };
-        Some(Self { request, encoded: self.encoded.split_off(count) })
-    }
 }
 
 /// A request in flight.
@@ -112,6 +94,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
             rest: None,
             in_flight: VecDeque::new(),
             calls: FuturesOrdered::new(),
+            has_sent: false,
             next_index: 0,
             batch_sent_at: None,
         };
@@ -172,23 +155,35 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         or(reply, request).await
     }
 
-    /// Sends as much of `batch` as the follower can confirm in half of the longest silence. Only
-    /// confirmed entries commit, so a group on a thin link would otherwise stand still for seconds.
+    /// Sends `batch` or its first part, and keeps the rest.
     fn send(&mut self, mut batch: Batch<C>) {
         let peer = self.peer;
         let now = peer.runtime.now().mono;
-        self.rest = batch.split_off(self.window.len_within(self.sender.silence_max() / 2, now));
-        let Batch { request, encoded } = batch;
+        self.rest = batch.split_off(self.part_len_max(now));
+        self.has_sent = true;
 
-        let prev = request.prev_log_id.clone();
-        let last = request.entries.last().map(RaftEntry::log_id).or_else(|| prev.clone());
+        let prev = batch.request.prev_log_id.clone();
+        let last = batch.request.entries.last().map(RaftEntry::log_id).or_else(|| prev.clone());
         self.next_index = last.next_index();
         self.batch_sent_at = (last != prev).then_some(now);
 
         let may_overtake = !self.in_flight.is_empty();
-        let flight = self.window.handle_send(encoded.iter().map(Bytes::len).sum(), now);
+        let flight = self.window.handle_send(batch.encoded.iter().map(Bytes::len).sum(), now);
         self.in_flight.push_back(Sent { prev, last, flight, may_overtake });
-        self.calls.push_back(Box::pin(peer.append_all(request, encoded, flight.len_ahead)));
+        self.calls.push_back(Box::pin(peer.append_all(batch, flight.len_ahead)));
+    }
+
+    /// Returns the bytes that the follower can confirm within an election timeout. Only confirmed
+    /// entries commit, so longer parts would stop a group on a thin link for seconds.
+    fn part_len_max(&self, now: Instant) -> usize {
+        // The first request may be a new leader's search for the end of the follower's log. There
+        // openraft takes only one answer, and would send all later parts again.
+        if !self.has_sent {
+            return usize::MAX;
+        }
+
+        let election_timeout = self.sender.silence_max() / 2;
+        self.window.len_within(election_timeout, now)
     }
 
     /// Gives up all requests.

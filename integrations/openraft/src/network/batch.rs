@@ -1,0 +1,42 @@
+//! [`Batch`]: entries for a follower, which can be split by their size in bytes.
+
+use chinwag::Bytes;
+use openraft::entry::RaftEntry;
+use openraft::raft::AppendEntriesRequest;
+
+use crate::group::RaftGroup;
+
+/// A request, and the bytes of its entries.
+pub(super) struct Batch<C: RaftGroup> {
+    pub(super) request: AppendEntriesRequest<C>,
+    pub(super) encoded: Vec<Bytes>,
+}
+
+impl<C: RaftGroup> Batch<C> {
+    /// Keeps the entries that fit into `len_max` bytes, or the first one, and returns any others.
+    pub(super) fn split_off(&mut self, len_max: usize) -> Option<Self> {
+        let count = first_batch(&self.encoded, len_max);
+        if count == self.encoded.len() {
+            return None;
+        }
+
+        let request = AppendEntriesRequest {
+            vote: self.request.vote.clone(),
+            prev_log_id: Some(self.request.entries[count - 1].log_id()),
+            entries: self.request.entries.split_off(count),
+            leader_commit: self.request.leader_commit.clone(),
+        };
+        Some(Self { request, encoded: self.encoded.split_off(count) })
+    }
+}
+
+/// Returns the number of entries for one request: as many as fit into `len_max` bytes, and at least
+/// one if there is any.
+pub(crate) fn first_batch(entries: &[Bytes], len_max: usize) -> usize {
+    let mut len = 0;
+    let fits = |entry: &&Bytes| {
+        len += entry.len();
+        len <= len_max
+    };
+    entries.iter().take_while(fits).count().max(1).min(entries.len())
+}
