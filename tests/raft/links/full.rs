@@ -19,7 +19,7 @@ fn large_put() -> Command {
     put("large", &"x".repeat(100_000))
 }
 
-/// Starts streams for each pair of hosts in `flows`.
+/// Starts four streams for each pair of hosts in `flows`.
 fn fill(world: &World, flows: &[(u32, u32)]) {
     for host in 0..3 {
         world.node(host).expect("it runs").add_service(Sink).expect("added");
@@ -53,13 +53,32 @@ fn assert_healthy(seen: &Seen) {
     assert!(seen.unready.is_zero() && seen.failed_reads == 0, "{seen:?}");
 }
 
-/// Fills the leader's links, in both directions if `is_duplex`. The group writes every 6 s.
-async fn assert_streams_do_no_harm(world: &World, group: &Group, is_duplex: bool) {
-    let [leader, one, other] = group.hosts().await;
-    let handles = [leader, one, other].map(|host| group.on(host));
+/// The streams on each link of the leader.
+#[derive(Clone, Copy)]
+enum Streams {
+    FourOutwards,
+    FourEachWay,
+    /// These also fill the queue of a far link, which four do not.
+    EightEachWay,
+}
+
+impl Streams {
+    fn start(self, world: &World, [leader, one, other]: [u32; 3]) {
+        let flows = [(leader, one), (leader, other), (one, leader), (other, leader)];
+        match self {
+            Self::FourOutwards => fill(world, &flows[..2]),
+            Self::FourEachWay => fill(world, &flows),
+            Self::EightEachWay => fill(world, &flows.repeat(2)),
+        }
+    }
+}
+
+/// Fills the leader's links with `streams`. The group writes every 6 s.
+async fn assert_streams_do_no_harm(world: &World, group: &Group, streams: Streams) {
+    let hosts = group.hosts().await;
+    let handles = hosts.map(|host| group.on(host));
     let before = terms(&handles[..1]).await;
-    let flows = [(leader, one), (leader, other), (one, leader), (other, leader)];
-    fill(world, &flows[..if is_duplex { 4 } else { 2 }]);
+    streams.start(world, hosts);
 
     let writes = keep_writing(world, &handles[1], put("a", "1"), secs(6), secs(20));
     let (_, seen) = zip(writes, watch(world, &handles, secs(20))).await;
@@ -71,11 +90,11 @@ async fn assert_streams_do_no_harm(world: &World, group: &Group, is_duplex: bool
 #[ignore = "slow"]
 fn streams_that_fill_the_links_of_the_leader_cost_no_election() {
     for (bandwidth, round_trip) in [(20 * MBIT, millis(150)), (100 * MBIT, millis(160))] {
-        for is_duplex in [false, true] {
+        for streams in [Streams::FourOutwards, Streams::FourEachWay] {
             check(0..1, move |world| async move {
                 let (group, _) = Group::formed(&world).await;
                 set_links(&world, Some(bandwidth), round_trip).await;
-                assert_streams_do_no_harm(&world, &group, is_duplex).await;
+                assert_streams_do_no_harm(&world, &group, streams).await;
             });
         }
     }
@@ -87,7 +106,8 @@ fn the_limits_in_the_guide_hold_on_links_that_are_full_in_both_directions() {
     let patient = |timeout| Settings::default().election_timeout(secs(timeout));
     for (bandwidth, round_trip, settings) in [
         (4 * MBIT, millis(40), Settings::default()),
-        (10 * MBIT, millis(300), Settings::default()),
+        (20 * MBIT, millis(150), Settings::default()),
+        (10 * MBIT, millis(300), patient(3)),
         (2 * MBIT, millis(40), patient(3)),
         (MBIT, millis(40), patient(10)),
     ] {
@@ -95,9 +115,25 @@ fn the_limits_in_the_guide_hold_on_links_that_are_full_in_both_directions() {
             let group = Group::start(&world, 3, settings).await;
             world.run_for(secs(30)).await;
             set_links(&world, Some(bandwidth), round_trip).await;
-            assert_streams_do_no_harm(&world, &group, true).await;
+            assert_streams_do_no_harm(&world, &group, Streams::EightEachWay).await;
         });
     }
+}
+
+/// The round trip under load outlasts openraft's lease here, so the test attempts no write.
+#[test]
+#[ignore = "slow"]
+fn the_leader_stays_just_beyond_those_limits() {
+    check(0..1, |world| async move {
+        let (group, hosts) = Group::formed(&world).await;
+        let handles = [group.on(hosts[0])];
+        let before = terms(&handles).await;
+        set_links(&world, Some(10 * MBIT), millis(200)).await;
+
+        Streams::EightEachWay.start(&world, hosts);
+        world.run_for(secs(20)).await;
+        assert_eq!(terms(&handles).await, before, "an election");
+    });
 }
 
 #[test]
