@@ -106,6 +106,9 @@ impl Dialer {
                 out.advance(len);
             }
         }
+
+        // The peer's copied bodies would otherwise count as memory of the node.
+        drop(self.machine.take_trash());
     }
 
     /// Writes the queued frames, and reads the available bytes without waiting for more.
