@@ -304,7 +304,7 @@ async fn with_a_slow_copy(world: &World) -> Replicated<Map> {
     }
     group.write(Command::Fill(800_000)).await.expect("written");
     world.run_for(secs(1)).await;
-    throttle(world, 0, 1, 50_000);
+    throttle(world, 0, 1, 35_000);
     start(world, 1, 0, &[]).await;
     group
 }

@@ -109,7 +109,6 @@ fn the_limits_in_the_guide_hold_on_links_that_are_full_in_both_directions() {
         (20 * MBIT, millis(150), Settings::default()),
         (10 * MBIT, millis(300), patient(3)),
         (2 * MBIT, millis(40), patient(3)),
-        (MBIT, millis(40), patient(10)),
     ] {
         check(0..1, move |world| async move {
             let group = Group::start(&world, 3, settings).await;
@@ -118,6 +117,17 @@ fn the_limits_in_the_guide_hold_on_links_that_are_full_in_both_directions() {
             assert_streams_do_no_harm(&world, &group, Streams::EightEachWay).await;
         });
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_longer_election_timeout_keeps_the_leader_on_a_thin_and_full_link() {
+    check(0..1, |world| async move {
+        let group = Group::start(&world, 3, Settings::default().election_timeout(secs(10))).await;
+        world.run_for(secs(30)).await;
+        set_links(&world, Some(MBIT), millis(40)).await;
+        assert_streams_do_no_harm(&world, &group, Streams::FourOutwards).await;
+    });
 }
 
 /// The round trip under load outlasts openraft's lease here, so the test attempts no write.

@@ -300,6 +300,12 @@ pub trait Stream: Send {
     /// nothing.
     fn lift_unsent_limit(&self) {}
 
+    /// Returns whether bytes have arrived that cannot be read yet, such as the start of an
+    /// encrypted record. The default is `false`.
+    fn has_partial_record(&self) -> bool {
+        false
+    }
+
     /// Returns the address of the other end.
     fn peer_addr(&self) -> io::Result<SocketAddr>;
 

@@ -41,6 +41,8 @@ pub struct Session {
     /// Whether decrypted data has arrived from the peer. Until then the peer may still refuse this
     /// end's certificate, because in TLS 1.3 it checks that after the dialler's handshake is done.
     has_heard: bool,
+    /// Whether the latest bytes from the peer have completed no record of data.
+    pub(super) has_partial_record: bool,
 }
 
 impl Session {
@@ -58,6 +60,7 @@ impl Session {
             is_other_kind: false,
             is_closing: false,
             has_heard: false,
+            has_partial_record: false,
         }
     }
 
@@ -75,8 +78,9 @@ impl Session {
         self.tls.read_tls(&mut input)?;
         let taken = input.taken;
         let is_beginning = self.tls.is_handshaking() || !self.has_heard;
-        if let Err(error) = self.tls.process_new_packets() {
-            self.fail(&error, is_beginning);
+        match self.tls.process_new_packets() {
+            Ok(state) => self.has_partial_record = state.plaintext_bytes_to_read() == 0,
+            Err(error) => self.fail(&error, is_beginning),
         }
         if self.is_closing {
             self.close();

@@ -90,6 +90,10 @@ impl Stream for TlsStream {
         self.inner.lift_unsent_limit();
     }
 
+    fn has_partial_record(&self) -> bool {
+        self.session.has_partial_record
+    }
+
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.inner.peer_addr()
     }

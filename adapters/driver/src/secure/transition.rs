@@ -165,6 +165,10 @@ impl Stream for Opening {
         }
     }
 
+    fn has_partial_record(&self) -> bool {
+        self.current().is_some_and(Stream::has_partial_record)
+    }
+
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.current().map_or(Err(io::ErrorKind::NotConnected.into()), Stream::peer_addr)
     }

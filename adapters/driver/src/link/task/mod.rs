@@ -448,6 +448,11 @@ impl LinkTask {
     /// without counting as progress.
     #[cold]
     fn notify_leave(&mut self, has_changed: bool) {
+        // The receiver sees nothing of a message until its first record is complete.
+        if matches!(&self.io, Io::Open(stream) if stream.has_partial_record()) {
+            self.link.state.lock().has_partial_message = true;
+        }
+
         let activity = if self.link.is_busy(false) { Activity::Busy } else { Activity::Quiet };
         if std::mem::replace(&mut self.activity, activity) != activity || has_changed {
             self.node.life.leave.notice_work();
