@@ -109,6 +109,8 @@ struct Story {
     is_closing: bool,
     /// Whether a side may have too little memory for a single stream.
     lacks_memory: bool,
+    /// Whether a caller has given up a call. The connection may take its age for a timeout.
+    has_cancelled: bool,
 }
 
 impl Story {
@@ -142,6 +144,7 @@ impl Story {
             next: 0,
             is_closing: false,
             lacks_memory,
+            has_cancelled: false,
         };
         for _ in 0..STEPS_MAX {
             if input.is_empty() {
@@ -179,6 +182,7 @@ impl Story {
                 if let Some(call) = side.ledger.pick_call(input.u8()) {
                     let was_open = side.end.act(|machine| machine.cancel(now, call));
                     side.ledger.cancelled(call, was_open);
+                    self.has_cancelled |= was_open;
                 }
             }
             14 | 15 => self.release(at, usize::from(input.u8())),

@@ -19,9 +19,7 @@ impl Story {
             self.close(0, Connection::go_away);
         }
         self.run_until_idle(answers);
-        // A timer asks for a report of capacity (§5.12.11), and another ends a call for which there
-        // will never be memory (§5.12.2). All other calls must end without a timer.
-        if answers && (self.lacks_memory || self.sides[0].end.machine.has_reports()) {
+        if answers && self.may_need_timers() {
             self.wait_while_calls_end();
         }
         self.check_idle(answers);
@@ -43,6 +41,13 @@ impl Story {
             ledger.agrees(&peer.ledger);
             ledger.mail_agrees(&peer.ledger, end.machine.mailbox().lost, end.machine.has_reports());
         }
+    }
+
+    /// Timers ask for a report of capacity (§5.12.11), end a call for which there will never be
+    /// memory (§5.12.2), and queue a call again that seemed too late after cancels (§5.12.12). All
+    /// other calls must end without a timer.
+    fn may_need_timers(&self) -> bool {
+        self.sides[0].end.machine.has_reports() || self.lacks_memory || self.has_cancelled
     }
 
     /// Answers calls until none has ended for longer than a stall may last. A queue can stall again
