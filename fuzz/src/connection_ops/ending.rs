@@ -44,8 +44,8 @@ impl Story {
     }
 
     /// Timers ask for a report of capacity (§5.12.11), end a call for which there will never be
-    /// memory (§5.12.2), and queue a call again that seemed too late after cancels (§5.12.12). All
-    /// other calls must end without a timer.
+    /// memory (§5.12.2), and queue a call again that seemed too late after cancels (§5.12.12).
+    /// All other calls must end without a timer.
     fn may_need_timers(&self) -> bool {
         self.sides[0].end.machine.has_reports() || self.lacks_memory || self.has_cancelled
     }

@@ -90,7 +90,7 @@ async fn assert_streams_do_no_harm(world: &World, group: &Group, streams: Stream
 #[ignore = "slow"]
 fn streams_that_fill_the_links_of_the_leader_cost_no_election() {
     for (bandwidth, round_trip) in [(20 * MBIT, millis(150)), (100 * MBIT, millis(160))] {
-        for streams in [Streams::FourOutwards, Streams::FourEachWay] {
+        for streams in [Streams::FourOutwards, Streams::FourEachWay, Streams::EightEachWay] {
             check(0..1, move |world| async move {
                 let (group, _) = Group::formed(&world).await;
                 set_links(&world, Some(bandwidth), round_trip).await;
@@ -106,7 +106,6 @@ fn the_limits_in_the_guide_hold_on_links_that_are_full_in_both_directions() {
     let patient = |timeout| Settings::default().election_timeout(secs(timeout));
     for (bandwidth, round_trip, settings) in [
         (4 * MBIT, millis(40), Settings::default()),
-        (20 * MBIT, millis(150), Settings::default()),
         (10 * MBIT, millis(300), patient(3)),
         (2 * MBIT, millis(40), patient(3)),
     ] {
@@ -133,7 +132,7 @@ fn a_longer_election_timeout_keeps_the_leader_on_a_thin_and_full_link() {
 /// The round trip under load outlasts openraft's lease here, so the test attempts no write.
 #[test]
 #[ignore = "slow"]
-fn the_leader_stays_just_beyond_those_limits() {
+fn full_links_of_10_mbit_at_200_ms_cost_no_election() {
     check(0..1, |world| async move {
         let (group, hosts) = Group::formed(&world).await;
         let handles = [group.on(hosts[0])];
