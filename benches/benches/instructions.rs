@@ -128,8 +128,7 @@ const CORE: &str = "Counted by callgrind. A frame is counted without its socket,
 
 const REMOTE: &str = "An echo of 32 bytes over loopback TCP: both sides and tokio on one thread, \
     without the kernel. The rows are those of the tables of calls above. The nodes' clock is \
-    stepped, so that short handlers count as short under callgrind. The count of one-way messages \
-    varies between runs, which do not wait until all are handled.";
+    stepped, so that short handlers count as short under callgrind.";
 
 const BALANCED: &str = "The same echo with the selector `Nearest`. The 30 members are in three \
     data centres. Calls that are spread over more connections share fewer writes.";
@@ -137,7 +136,9 @@ const BALANCED: &str = "The same echo with the selector `Nearest`. The 30 member
 /// Instructions of an iteration.
 fn count(case: usize) -> f64 {
     let [few, many] = COUNTS.map(|count| total(case, count));
-    (many - few) as f64 / (COUNTS[1] - COUNTS[0]) as f64
+    let added = many.checked_sub(few).expect("more iterations take more instructions");
+
+    added as f64 / (COUNTS[1] - COUNTS[0]) as f64
 }
 
 /// Instructions of a whole run.
@@ -207,7 +208,7 @@ fn cases() -> Vec<Case> {
 }
 
 fn remote() -> impl Iterator<Item = Case> {
-    let kinds = [Kind::Floor, Kind::Raw, Kind::Typed, Kind::Waiting, Kind::NewClient, Kind::OneWay];
+    let kinds = [Kind::Floor, Kind::Raw, Kind::Typed, Kind::Waiting, Kind::NewClient];
     kinds.into_iter().flat_map(|kind| {
         CALLERS.map(|(group, callers)| Case {
             group: group.into(),
