@@ -36,7 +36,7 @@ impl Kinship {
         while let Some(transmit) = self.machine.poll_transmit() {
             match transmit {
                 Transmit::Datagram { to, payload } => {
-                    net.send(to, payload.len(), Parcel::Datagram(payload))
+                    net.send(to, payload.len(), Parcel::Datagram(payload));
                 }
                 Transmit::Connect { conn, to } => {
                     // The dialler's number and its own counter make the id unique at the receiver.
