@@ -15,7 +15,7 @@ use chinwag_tokio::Tokio;
 
 use super::contender::{Caller, Kind, Setup};
 use super::floor::Floor;
-use super::node::{NewClient, RawBytes, Typed, Waiting};
+use super::node::{NewClient, OneWay, RawBytes, Typed, Waiting};
 
 /// The calls before the count begins. After them, each member runs short handlers in the
 /// connection's task, and sick members are ejected.
@@ -32,6 +32,7 @@ pub fn remote_calls(kind: Kind, callers: usize, size: usize, count: u64) {
         Kind::Typed => calls::<Typed>,
         Kind::Waiting => calls::<Waiting>,
         Kind::NewClient => calls::<NewClient>,
+        Kind::OneWay => calls::<OneWay>,
         _ => panic!("{} is not counted", kind.name()),
     };
     calls(callers, size, count);
