@@ -4,7 +4,9 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use chinwag::{Code, Node, Status, service};
+use chinwag::protocol::id::fnv1a;
+use chinwag::protocol::rpc::Fingerprint;
+use chinwag::{Bytes, Code, Context, Handler, Method, Node, Raw, Status, service};
 use chinwag_leases::Leases;
 use chinwag_share::{RegistryExtension, TopicsExtension};
 use chinwag_sim::fault::DiskFault;
@@ -112,5 +114,46 @@ fn a_leaving_node_refuses_calls_as_in_932c2604() {
             Ok(())
         };
         in_last_handler(&world, &nodes[1], job).await;
+    });
+}
+
+/// The request with which a balanced client asks whether a member has a method.
+struct Check<const IS_KNOWN: bool>;
+
+impl<const IS_KNOWN: bool> Method for Check<IS_KNOWN> {
+    type Request = Raw;
+    type Reply = Raw;
+    const NAME: &'static str = if IS_KNOWN { "write" } else { "read" };
+    const FINGERPRINT: Fingerprint = Fingerprint::new(fnv1a(b"chinwag.method-check"));
+}
+
+impl<const IS_KNOWN: bool> Handler<Check<IS_KNOWN>> for Broken {
+    async fn handle(&self, _: &Context, _: Bytes) -> Result<Raw, Status> {
+        unreachable!("the service does not list this method")
+    }
+}
+
+#[test]
+fn a_check_for_a_method_is_answered_as_in_999ba6f9() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(2, |_: &Node| Ok::<(), Infallible>(())).await;
+        let _unmet = nodes[1].condition("store");
+        let client = nodes[0].client::<Broken>(nodes[1].id());
+        let empty = Raw::default();
+        let line = |case: &str, status: Status| {
+            format!("{case}: {:?}, may have run: {}\n", status.code, status.may_have_run())
+        };
+
+        let mut text = format!("fingerprint: {:#018x}\n", Check::<true>::FINGERPRINT.get());
+        let answer = client.request::<Check<true>>(&empty).send().await;
+        text += &line("no service", answer.expect_err("no handler has the fingerprint"));
+
+        nodes[1].add_service(Broken).expect("added");
+        let answer = client.request::<Check<false>>(&empty).send().await;
+        text += &line("no method", answer.expect_err("no handler has the fingerprint"));
+        let answer = client.request::<Check<true>>(&empty).send().await;
+        text += &line("the method", answer.expect_err("no handler has the fingerprint"));
+
+        assert_eq!(text, include_str!("../golden/999ba6f9/checks.txt"));
     });
 }

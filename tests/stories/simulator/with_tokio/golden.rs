@@ -10,7 +10,7 @@ use chinwag_sim::fault::DiskFault;
 use chinwag_sim::net::{TcpListener, TcpStream};
 use chinwag_sim::span::span;
 use chinwag_sim::{Chaos, FaultKind, Process, Supervisor, World, millis, secs};
-use chinwag_tokio::Node;
+use chinwag_tokio::{Node, plain_point, point};
 use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Mutex;
@@ -118,6 +118,36 @@ async fn strict_story(world: World) {
     panic!("the story has ended");
 }
 
+/// Runs processes that reach points, and whose tasks can stall, under the chaos of a strict world.
+/// Always fails, as [`story`].
+async fn story_with_points(world: World) {
+    async fn save(disk: Disk) -> io::Result<()> {
+        let mut log = disk.append("log")?;
+        log.write_all(b"order")?;
+        point("written").await;
+        disk.unblock(|| log.sync_data()).await?;
+        plain_point("synced");
+        Ok(())
+    }
+
+    async fn main(process: Process<()>) -> io::Result<()> {
+        process.ready(());
+        let mut terminated = process.terminated();
+        while timeout(millis(500), &mut terminated).await.is_err() {
+            _ = timeout(secs(1), tokio::spawn(save(process.disk()))).await;
+        }
+        Ok(())
+    }
+    world.strict();
+    world.use_tokio().await;
+    world.chaos(Chaos::lasting(secs(30)));
+    world.processes(3, Supervisor::restarting_after(secs(1)), main).await;
+    world.run_for(secs(60) - world.now()).await;
+    world.chaos(Chaos::lasting(secs(10)).with(FaultKind::all()));
+    sleep(secs(10)).await;
+    panic!("the story has ended");
+}
+
 /// Fails with the order in which twelve tasks have taken a lock. They are the story's tasks, so
 /// the order does not depend on the tasks of the node.
 async fn race(world: World) {
@@ -213,4 +243,10 @@ fn tokens_with_chaos_give_the_same_faults() {
 fn strict_tokens_give_the_same_faults() {
     let recorded = include_str!("../../../golden/932c2604/tokens.txt");
     assert_replays(recorded, " it has: ", strict_story);
+}
+
+#[test]
+fn tokens_that_end_in_v3_give_the_same_faults() {
+    let recorded = include_str!("../../../golden/999ba6f9/tokens.txt");
+    assert_replays(recorded, " it has: ", story_with_points);
 }
