@@ -308,3 +308,18 @@ fn a_new_leader_on_a_thin_link_sends_the_end_of_its_log_once() {
         assert!(took < secs(6), "{took:?}");
     });
 }
+
+/// A batch of 1 MiB would take four seconds here, and nothing would be committed meanwhile.
+#[test]
+#[ignore = "slow"]
+fn requests_are_split_so_that_large_writes_on_a_thin_link_leave_all_nodes_ready() {
+    check(0..1, |world| async move {
+        let (group, hosts) = Group::formed(&world).await;
+        let handles = hosts.map(|host| group.on(host).timeout(secs(60)));
+        set_links(&world, Some(2 * MBIT), millis(40)).await;
+
+        let write = |_| keep_writing(&world, &handles[0], large_put(), Duration::ZERO, secs(20));
+        let (_, seen) = zip(join_all((0..16).map(write)), watch(&world, &handles, secs(20))).await;
+        assert_healthy(&seen);
+    });
+}

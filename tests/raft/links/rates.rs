@@ -103,3 +103,50 @@ fn small_commands_of_4_000_workers_reach_10_mb_a_second() {
         assert!(rate >= 10.0, "{rate:.1} MB/s");
     });
 }
+
+/// Returns the time of the slowest of several bursts of 100 writes of 10 kB, each after an idle
+/// second. The first two bursts do not count, because the leader learns the rate from them.
+async fn slowest_burst(world: &World, group: &Group, leader: u32) -> Duration {
+    let handle = group.on(leader);
+    let command = put("a", &"x".repeat(10_000));
+    let mut times = Vec::new();
+    for _ in 0..6 {
+        world.run_for(secs(1)).await;
+        handle.write(put("small", "1")).await.expect("written");
+        world.run_for(secs(1)).await;
+
+        let began = world.now();
+        for written in join_all((0..100).map(|_| handle.write(command.clone()))).await {
+            written.expect("written");
+        }
+        times.push(world.now() - began);
+    }
+    println!("{times:?}");
+    times.into_iter().skip(2).max().expect("four count")
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_burst_after_an_idle_second_takes_one_round_trip() {
+    check(0..1, |world| async move {
+        let (group, [leader, ..]) = Group::formed(&world).await;
+        set_links(&world, None, millis(150)).await;
+
+        let time = slowest_burst(&world, &group, leader).await;
+        assert!(time <= millis(166), "{time:?}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_burst_after_an_idle_second_takes_two_syncs() {
+    check(0..1, |world| async move {
+        let (group, hosts) = Group::formed(&world).await;
+        for host in hosts {
+            world.now_goes_wrong().disk(host, DiskFault::SlowSyncs(millis(50)));
+        }
+
+        let time = slowest_burst(&world, &group, hosts[0]).await;
+        assert!(time <= millis(116), "{time:?}");
+    });
+}

@@ -129,7 +129,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
     async fn next_event(&mut self) -> Event<C> {
         let runtime = &self.peer.runtime;
         let count = self.in_flight.len();
-        let has_room = count < IN_FLIGHT_MAX && self.window.has_room(runtime.now().mono);
+        let has_room = count < IN_FLIGHT_MAX && self.window.has_room();
         let reply = async {
             let Some(reply) = self.calls.next().await else { return pending().await };
             Event::Reply(reply)
@@ -159,7 +159,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
     fn send(&mut self, mut batch: Batch<C>) {
         let peer = self.peer;
         let now = peer.runtime.now().mono;
-        self.rest = batch.split_off(self.part_len_max(now));
+        self.rest = batch.split_off(self.part_len_max());
         self.has_sent = true;
 
         let prev = batch.request.prev_log_id.clone();
@@ -175,7 +175,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
 
     /// Returns the bytes that the follower can confirm within an election timeout. Only confirmed
     /// entries commit, so longer parts would stop a group on a thin link for seconds.
-    fn part_len_max(&self, now: Instant) -> usize {
+    fn part_len_max(&self) -> usize {
         // The first request may be a new leader's search for the end of the follower's log. There
         // openraft takes only one answer, and would send all later parts again.
         if !self.has_sent {
@@ -183,7 +183,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         }
 
         let election_timeout = self.sender.silence_max() / 2;
-        self.window.len_within(election_timeout, now)
+        self.window.len_within(election_timeout)
     }
 
     /// Gives up all requests.

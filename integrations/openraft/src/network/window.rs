@@ -22,7 +22,9 @@ const LATENCY_MAX: Duration = Duration::from_millis(300);
 /// surplus lets the rate grow, and keeps the link busy between two batches.
 const SURPLUS_MAX: Duration = Duration::from_millis(150);
 const SURPLUS_LATENCIES: u32 = 3;
-/// The time for which a measured rate counts, unless a higher one replaces it.
+/// The fewest bytes in flight that measure a rate. The time of fewer is mostly the latency.
+const MEASURED_LEN_MIN: usize = OWN_LEN / 2;
+/// The time for which only a higher rate can replace a measured one.
 const RATE_LIFETIME: Duration = Duration::from_secs(1);
 
 /// For each peer, the bytes that all shards have in flight beyond their own windows.
@@ -54,7 +56,8 @@ pub(super) struct Window {
     in_flight_len: usize,
     /// The shortest time to an answer, since a batch has last been sent alone.
     latency: Duration,
-    /// The highest recent rate in bytes a second, and the time of its measurement.
+    /// The follower's rate in bytes a second, and the time of its measurement. It outlasts idle
+    /// times, so that a burst of writes need not find it again.
     rate: f64,
     measured_at: Instant,
 }
@@ -81,20 +84,19 @@ impl Window {
     }
 
     /// Returns whether another batch, of any size, may be sent.
-    pub(super) fn has_room(&self, now: Instant) -> bool {
+    pub(super) fn has_room(&self) -> bool {
         if self.in_flight_len < OWN_LEN {
             return true;
         }
-        let surplus = SURPLUS_MAX.min(SURPLUS_LATENCIES * self.latency);
-        let wanted_len = self.recent_rate(now) * (self.latency + surplus).as_secs_f64();
+        let wanted_len = self.rate * self.wanted_time().as_secs_f64();
         (self.in_flight_len as f64) < wanted_len && self.borrowed.has_room(self.peer)
     }
 
     /// Returns the bytes that the follower confirms in `time`, or the shard's own window if that is
     /// more.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "an estimate")]
-    pub(super) fn len_within(&self, time: Duration, now: Instant) -> usize {
-        OWN_LEN.max((self.recent_rate(now) * time.as_secs_f64()) as usize)
+    pub(super) fn len_within(&self, time: Duration) -> usize {
+        OWN_LEN.max((self.rate * time.as_secs_f64()) as usize)
     }
 
     pub(super) fn handle_send(&mut self, len: usize, now: Instant) -> Flight {
@@ -114,9 +116,22 @@ impl Window {
         if flight.len_ahead == 0 || took < self.latency {
             self.latency = took.min(LATENCY_MAX);
         }
+
         // Answers count in order, so the follower has saved all these bytes meanwhile.
-        let rate = (flight.len_ahead + flight.len) as f64 / took.as_secs_f64();
-        if rate >= self.recent_rate(now) {
+        self.measure_rate(flight.len_ahead + flight.len, took, now);
+    }
+
+    /// Updates the rate after the follower has confirmed `len` bytes in the time `took`.
+    fn measure_rate(&mut self, len: usize, took: Duration, now: Instant) {
+        if len < MEASURED_LEN_MIN {
+            return;
+        }
+
+        // A lower rate with a timely answer shows only that there was little to send.
+        let rate = len as f64 / took.as_secs_f64();
+        let is_old = now.since(self.measured_at) >= RATE_LIFETIME;
+        let has_fallen = is_old && took > self.wanted_time();
+        if rate >= self.rate || has_fallen {
             self.rate = rate;
             self.measured_at = now;
         }
@@ -127,8 +142,9 @@ impl Window {
         self.set_in_flight_len(0);
     }
 
-    fn recent_rate(&self, now: Instant) -> f64 {
-        if now.since(self.measured_at) < RATE_LIFETIME { self.rate } else { 0.0 }
+    /// Returns the time in which a full window should be confirmed.
+    fn wanted_time(&self) -> Duration {
+        self.latency + SURPLUS_MAX.min(SURPLUS_LATENCIES * self.latency)
     }
 
     fn set_in_flight_len(&mut self, len: usize) {

@@ -15,7 +15,7 @@ fn peak_len(shards: usize, bandwidth: u32, round_trip_ms: u64) -> usize {
     let mut peak = 0;
     while now < Instant::ZERO + Duration::from_secs(60) {
         for (shard, window) in windows.iter_mut().enumerate() {
-            while window.has_room(now) {
+            while window.has_room() {
                 link_free_at =
                     link_free_at.max(now) + Duration::from_secs(1) * BATCH_LEN / bandwidth;
                 let answered_at = link_free_at + Duration::from_millis(round_trip_ms);
