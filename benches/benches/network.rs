@@ -234,6 +234,7 @@ fn far_peer(table: &mut Table, time: Duration) -> io::Result<()> {
     let megabytes = |len: usize, count: f64| len as f64 * count / 1e6;
     for (column, buffers, traffic, len) in [
         ("a stream", Buffers::Default, Traffic::Stream, CHUNK_LEN),
+        ("a stream, 64 KiB", Buffers::Default, Traffic::Stream, 64 << 10),
         ("a stream, tuned", Buffers::Tuned, Traffic::Stream, CHUNK_LEN),
         ("a topic", Buffers::Default, Traffic::Topic, CHUNK_LEN),
         ("one-way", Buffers::Default, Traffic::OneWay, CHUNK_LEN),
@@ -242,7 +243,9 @@ fn far_peer(table: &mut Table, time: Duration) -> io::Result<()> {
         let path = Path { buffers, ..FAR };
         let count = path.run(|ends| on_chinwag::far(ends, traffic, len, time))?;
         table.cell(Role::Main, "chinwag", column).push(megabytes(len, count));
-        let Traffic::Stream = traffic else { continue };
+
+        // The other transports stream only chunks of the usual length.
+        let (Traffic::Stream, CHUNK_LEN) = (traffic, len) else { continue };
         let count = path.run(|ends| on_tcp::far(ends, time))?;
         table.cell(Role::Floor, "bare TCP", column).push(megabytes(len, count));
         #[cfg(feature = "peers")]

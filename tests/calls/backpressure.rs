@@ -214,21 +214,21 @@ fn s5_12_2_a_chain_that_needs_more_slots_than_there_are_is_refused() {
 }
 
 #[test]
-fn s5_12_3_requests_that_handlers_keep_are_waited_for_only_so_long() {
+fn s5_12_11_a_message_that_waits_for_the_budget_goes_soon_after_a_handler_has_ended() {
     check(0..1, |world| async move {
-        let (nodes, worker) = cluster_with(&world, 2, |it| it.rpc(small_limits())).await;
+        let (nodes, _) = cluster_with(&world, 2, |it| it.rpc(small_limits())).await;
         let client = nodes[0].client::<Worker>(2).without_timeout();
-        let kept = || Plan { is_kept: true, ..Plan::default().padded(250 * KIB) };
-        let mut ended = at_once(&client, 5, kept()).await;
-        assert_refused(&ended.remove(4).expect_err("four fill it"), "`request_budget`");
-        assert_all_ok(ended);
-        // Dropping the kept requests does not wake the connection, but the waiting call must still
-        // begin.
-        let release = async {
-            world.run_for(secs(1)).await;
-            worker.seen().kept.clear();
+        let note = Note(waiting(3_000).padded(250 * KIB));
+        let send_four = async {
+            for _ in 0..4 {
+                client.send(&note).await?;
+            }
+            client.flush().await
         };
-        assert_all_ok(join(at_once(&client, 1, kept()), release).await.0);
+
+        // The end of a one-way handler does not wake the connection, so the sender has to ask.
+        let time = timed(&world, send_four).await;
+        assert!((secs(3)..millis(3_200)).contains(&time), "{time:?}");
     });
 }
 

@@ -142,3 +142,24 @@ fn a_node_in_the_only_data_center_needs_no_selector() {
         assert_eq!(log.of(1, "`Nearest`"), [""; 0]);
     });
 }
+
+#[test]
+fn s5_12_6_the_window_of_a_slow_reader_does_not_grow() {
+    // Each reader takes at most half of a window of 256 KiB in a round trip.
+    for (len, wait_ms) in [(1_000, 10), (64 * KIB, 200), (256 * KIB, 500)] {
+        check(0..1, move |world| async move {
+            let (nodes, worker) = far_pair(&world).await;
+            let client = nodes[0].client::<Worker>(2).without_timeout();
+            let mut call = client.open(&Upload(waiting(wait_ms))).await.expect("it opens");
+
+            let end = world.now() + secs(10);
+            let mut sent = 0;
+            while world.now() < end {
+                call.send(&zeros(len)).await.expect("sent");
+                sent += 1;
+                let unread = len * (sent - worker.seen().waits.len());
+                assert!(unread <= 256 * KIB, "{unread} bytes are unread, in chunks of {len}");
+            }
+        });
+    }
+}

@@ -10,6 +10,8 @@ mod delivery;
 mod distance;
 mod failures;
 mod head_of_line;
+mod healthy;
+mod keeping;
 mod leave;
 mod limited;
 mod mailbox;

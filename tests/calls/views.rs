@@ -286,13 +286,14 @@ fn a_cache_of_100_000_detached_views_stalls_no_connection() {
 }
 
 #[test]
-fn a_cache_of_received_views_uses_up_the_request_budget() {
+fn a_cache_of_received_views_stalls_no_connection() {
     check(0..1, |world| async move {
         let (nodes, post) = Post::start(&world, tight).await;
         let client = PostClient(nodes[0].client(2));
 
-        while client.hoard(&entry(0)).await.is_ok() {
-            assert!(post.arrived.lock().expect("no panic").len() < 200, "nothing is charged");
+        for _ in 0..300 {
+            client.hoard(&entry(0)).await.expect("kept");
         }
+        assert_eq!(post.take().len(), 300);
     });
 }

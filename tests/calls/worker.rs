@@ -38,8 +38,6 @@ pub(crate) struct Plan {
     pub(crate) len: usize,
     pub(crate) chunks: u64,
     pub(crate) via: Via,
-    /// Whether the worker keeps the request after the handler has ended.
-    pub(crate) is_kept: bool,
     /// Padding, in large words because those are quick to validate.
     pub(crate) payload: Vec<u128>,
 }
@@ -106,7 +104,6 @@ pub(crate) struct Seen {
     /// The number of handlers that wait now, and its highest value.
     pub(crate) waiting: usize,
     pub(crate) waiting_max: usize,
-    pub(crate) kept: Vec<View<Job>>,
     /// The errors of forwarding one-way messages.
     pub(crate) failures: Vec<Status>,
 }
@@ -123,9 +120,6 @@ pub(crate) struct Worker {
 #[service(name = "worker")]
 impl Worker {
     pub(crate) async fn job(&self, cx: &Context, job: View<Job>) -> Result<Raw, Status> {
-        if job.0.is_kept {
-            self.seen().kept.push(job.clone());
-        }
         let Some((next, plan)) = forwarded(&job.0) else { return Ok(self.work(cx, &job.0).await) };
         let (job, node) = (Job(plan), || cx.node().expect("it runs"));
         let client = match job.0.via {

@@ -38,6 +38,7 @@ mod wire;
 
 pub use connection::{Connection, Side};
 pub use flow::budget::Budget;
+pub use flow::receive_budgets::RequestCharge;
 pub use recv::handler_queue::{Admission, HandlerQueue};
 pub use recv::receive::Receiver;
 pub use send::unnumbered::MailboxProgress;

@@ -64,6 +64,8 @@ enum End {
     Finished,
     /// The call has ended: successfully (`None`), or with an error that the reader gets once.
     Over(Option<Status>),
+    /// The handler has returned before its caller finished. The reader gets an error once.
+    Answered { is_reported: bool },
 }
 
 impl Pipe {
@@ -124,7 +126,11 @@ impl Pipe {
         let Some(arrival) = state.chunks.pop_front() else {
             return match &mut state.end {
                 Some(End::Over(status)) => Poll::Ready(status.take().map(Err)),
-                Some(End::Finished) => Poll::Ready(None),
+                Some(End::Answered { is_reported: is_reported @ false }) => {
+                    *is_reported = true;
+                    Poll::Ready(Some(Err(answered())))
+                }
+                Some(End::Finished | End::Answered { .. }) => Poll::Ready(None),
                 None => {
                     let replaced = state.reader.replace(waker);
                     drop(state);
@@ -168,6 +174,15 @@ impl Pipe {
         wakers.extend(state.writer.take());
     }
 
+    /// Ends the pipe from a caller to its handler, like [`Pipe::end`]. Even a successful call cuts
+    /// an unfinished upload short, so the reader must not take that end for the caller's.
+    pub(crate) fn end_upload(&self, status: Option<&Status>, wakers: &mut Vec<Waker>) {
+        if status.is_none() {
+            lock(&self.state).end.get_or_insert(End::Answered { is_reported: false });
+        }
+        self.end(status, wakers);
+    }
+
     /// Records that the reader has gone, and discards queued and future chunks. Returns the receive
     /// credit of the queued chunks, which the caller must release.
     pub(crate) fn abandon(&self) -> Vec<Held> {
@@ -186,7 +201,7 @@ impl End {
     fn to_writer(&self) -> Status {
         match self {
             Self::Over(Some(status)) => status.clone(),
-            Self::Over(None) | Self::Finished => over(),
+            Self::Over(None) | Self::Finished | Self::Answered { .. } => over(),
         }
     }
 }
@@ -200,6 +215,13 @@ pub(crate) fn too_large(len: usize, len_max: usize) -> Status {
 /// Returns the error for a chunk that is sent after its call has ended successfully.
 pub(crate) fn over() -> Status {
     Status::new(Code::Cancelled, "the call is over, and takes no more chunks")
+}
+
+/// Returns the error for reading an upload whose handler has returned before it was complete.
+fn answered() -> Status {
+    let why = "the handler has returned before the caller finished, so later chunks are lost: \
+               await the task that reads them in the handler";
+    Status::new(Code::Cancelled, why)
 }
 
 #[cfg(test)]

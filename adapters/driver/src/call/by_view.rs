@@ -44,10 +44,6 @@ use crate::serve::service::{Handler, Service, StreamHandler};
 /// It is implemented for [`Client`], [`Balanced`], [`FanOut`], the client of a slot, and the
 /// clients that [`#[service]`](crate::service) generates. For chunks, it is implemented for
 /// [`Outgoing`] and [`StreamCall`].
-///
-/// A one-way message, a fan-out and the request of a stream can stay queued after the handler that
-/// sent them has ended. So they copy the bytes once, unless the view is from [`View::of`] or
-/// [`View::detach`]. A queued request thus never holds the budget of the node that it came from.
 pub trait ByView {
     /// The type with the same methods, which take views.
     type Sender;

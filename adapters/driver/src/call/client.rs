@@ -10,7 +10,7 @@ use chinwag_core::rpc::{Code, Headers, HeadersError, Status};
 
 use crate::call::options::call_options;
 use crate::call::request_body::RequestBody;
-use crate::call::source::{self, Encode, Source};
+use crate::call::source::{self, Source};
 use crate::call::stream_call::{self, StreamCall};
 use crate::call::target::{OutboundRequest, Target};
 use crate::message::answer::ReplyParts;
@@ -432,15 +432,14 @@ impl<M: Method> fmt::Debug for Reply<M> {
 }
 
 /// Encodes `body` into a request for the method `M` of the service `S`. Unlike the result of
-/// `packed`, the request holds neither the encoder's scratch buffer nor a received message, so it
-/// can be stored.
+/// `packed`, the request does not hold the encoder's scratch buffer, so it can be stored.
 #[inline(always)]
 pub(crate) fn outbound<S: Service, M: Method>(
     body: &M::Request,
     headers: Headers,
 ) -> Result<OutboundRequest, Status> {
     let mut request = packed::<S, M>(body, headers)?;
-    body.prepare_to_store(&mut request.body);
+    request.body.prepare_to_store();
     Ok(request)
 }
 

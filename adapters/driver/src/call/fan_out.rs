@@ -179,7 +179,8 @@ impl<S: Service> FanOut<S> {
             // All calls share one deadline, including calls that are added later.
             target.end_all_at(Some(deadline));
         }
-        let outbound = request.outbound::<S>(target.options.headers.clone())?;
+        let mut outbound = request.outbound::<S>(target.options.headers.clone())?;
+        outbound.prepare_for_queue(&target.shared);
         let open = Vec::new();
         let is_detached = Arc::default();
         let mut calls = Calls { target, outbound, open, is_detached, method: PhantomData };

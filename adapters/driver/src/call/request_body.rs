@@ -2,7 +2,7 @@
 
 use chinwag_core::rpc::{Headers, Status};
 
-use crate::call::client::{addressed, outbound, packed};
+use crate::call::client::{addressed, packed};
 use crate::call::source::Encode;
 use crate::call::target::OutboundRequest;
 use crate::message::method::{Method, Payload};
@@ -36,14 +36,9 @@ impl<'a, M: Method> RequestBody<'a, M> {
     /// Returns a request that can be stored beyond the borrow.
     #[inline]
     pub(super) fn outbound<S: Service>(&self, headers: Headers) -> Result<OutboundRequest, Status> {
-        match self {
-            Self::Value(value) => outbound::<S, M>(value, headers),
-            Self::View(view) => {
-                let mut request = self.packed::<S>(headers)?;
-                view.prepare_to_store(&mut request.body);
-                Ok(request)
-            }
-        }
+        let mut request = self.packed::<S>(headers)?;
+        request.body.prepare_to_store();
+        Ok(request)
     }
 
     /// Returns the request in the form that a retry encodes again.

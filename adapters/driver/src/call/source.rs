@@ -1,6 +1,5 @@
 //! [`Source`]: holds a call's request, so that it can be sent again on another connection.
 
-use bytes::Bytes;
 use chinwag_core::rpc::{Code, Status};
 
 use crate::call::target::OutboundRequest;
@@ -19,26 +18,12 @@ pub(crate) enum Source<'a> {
 /// A type-erased request body that can be encoded again for a retry.
 pub(crate) trait Encode: Sync {
     fn encode_request(&self) -> Result<Packed, Status>;
-
-    /// Makes `encoded`, the bytes of this body, hold neither the encoder's scratch buffer nor a
-    /// received message. Otherwise two relays could each queue the requests for whose release the
-    /// other waits (`docs/protocol.md` §5.12.10).
-    fn prepare_to_store(&self, encoded: &mut Packed);
 }
 
 impl<B: Body> Encode for B {
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn encode_request(&self) -> Result<Packed, Status> {
         self.__pack().map_err(not_encoded)
-    }
-
-    #[inline(always)]
-    fn prepare_to_store(&self, encoded: &mut Packed) {
-        if self.__may_be_charged() {
-            *encoded = Bytes::copy_from_slice(encoded).into();
-        } else {
-            encoded.share();
-        }
     }
 }
 

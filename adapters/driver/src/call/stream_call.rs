@@ -318,6 +318,7 @@ fn begin(
     chunk_len_max: u32,
 ) -> Result<(Pending, End, DeadlineOrigin), Status> {
     let shared = &target.shared;
+    request.prepare_for_queue(shared);
     let begun = shared.node.runtime.now();
     let deadline = target.deadline(begun.mono);
     let meter = target.meter(&request).clone();

@@ -92,6 +92,14 @@ impl Streams<'_> {
 }
 
 impl OutboundRequest {
+    /// Copies the parts that would keep a much larger buffer alive in a queue. Call it for a
+    /// request that can stay queued after its sender has gone on (`docs/protocol.md` §5.12.4).
+    pub(super) fn prepare_for_queue(&mut self, shared: &SharedRef) {
+        let buffers = &shared.node.request_buffers;
+        self.body.prepare_for_queue(buffers);
+        buffers.prepare_for_queue(&mut self.attachments);
+    }
+
     #[inline]
     pub(crate) fn len(&self) -> usize {
         self.body.len() + self.attachments.bytes_len()
@@ -457,11 +465,11 @@ impl Target {
         deadline: Option<Instant>,
         (shape, end): (Shape, Option<End>),
     ) -> Result<LocalHandler, Status> {
-        let (endpoint, ReceivedRequest { caller, request, body }) =
+        let (endpoint, ReceivedRequest { caller, request, body, charge }) =
             self.arrive_locally(now, request, deadline, shape)?;
         let meter = endpoint.about().meter.clone();
         let is_long = endpoint.about().is_long(body.len());
-        let future = begin::begin(&self.shared, endpoint, &caller, request, body, end);
+        let future = begin::begin(&self.shared, endpoint, &caller, request, body, end, charge);
         Ok(LocalHandler { future, meter, is_long })
     }
 
@@ -506,6 +514,7 @@ impl Target {
             depth,
             trace: None,
         };
-        Ok((endpoint, ReceivedRequest { caller, request: inbound, body: request.body.to_bytes() }))
+        let body = request.body.to_bytes();
+        Ok((endpoint, ReceivedRequest { caller, request: inbound, body, charge: None }))
     }
 }

@@ -8,11 +8,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::Waker;
 
+use bytes::Bytes;
 use chinwag_core::endpoint::ConnectionId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::{
     CallId, Connection, Fingerprint, GossipError, InboundId, MethodName, PeerHello, Receiver,
-    RequestError, RespondError, Side, Stats, StreamRef,
+    RequestCharge, RequestError, RespondError, Side, Stats, StreamRef,
 };
 use chinwag_core::time::{Instant, Now};
 
@@ -21,6 +22,7 @@ use super::state::State;
 use super::state::forward::Forward;
 use super::state::guarded::Guarded;
 use super::state::ports::Port;
+use crate::base::request_buffers::RequestBuffers;
 use crate::base::runtime::Runtime;
 use crate::base::streak::Streak;
 use crate::base::sync::{TaskWaker, WaitList, lock};
@@ -42,6 +44,7 @@ pub(crate) struct Link {
     retired: Retired,
     pub(crate) task_waker: TaskWaker,
     pub(super) runtime: Arc<dyn Runtime>,
+    pub(super) request_buffers: RequestBuffers,
     pub(super) peer: OnceLock<PeerHello>,
     /// Whether new calls may use the link. Cleared once it is replaced, going away, or closed.
     is_usable: AtomicBool,
@@ -76,12 +79,14 @@ impl Link {
         machine.draw_on(&node.budget);
         machine.offer_channels(node.nonce);
         machine.keep_unsent();
+        machine.hand_over_charges();
         let link = Arc::new(Self {
             key,
             target,
             retired,
             task_waker: TaskWaker::default(),
             runtime: node.runtime.clone(),
+            request_buffers: node.request_buffers.clone(),
             peer: OnceLock::new(),
             is_usable: AtomicBool::new(true),
             is_silent: AtomicBool::new(false),
@@ -320,6 +325,11 @@ impl Link {
         let MethodName { service, method, fingerprint } = state.machine.method(method_id)?;
         let fingerprint = fingerprint.with_layouts(state.machine.method_layouts(method_id));
         Some(PeerMethod { service: service.into(), method: method.into(), fingerprint })
+    }
+
+    /// Takes the charge of the next received request, as [`Connection::take_charge`].
+    pub(crate) fn take_charge(&self, body: &[u8], attachments: &[Bytes]) -> Option<RequestCharge> {
+        self.state.lock().machine.take_charge(body, attachments)
     }
 
     /// Returns the text of the latest dial or socket error, if any. The peer's hello clears it.

@@ -14,6 +14,7 @@ use chinwag_core::time::Instant;
 
 use crate::base::limits::NESTED_IN_PLACE_MAX;
 use crate::base::pipe::{Arrival, Pipe, too_large};
+use crate::base::request_buffers::RequestBuffers;
 use crate::base::runtime::Alarm;
 use crate::base::sync::{TaskWaker, lock};
 use crate::life::owned_task::OwnedTask;
@@ -55,6 +56,10 @@ impl LocalCall {
             task_waker: TaskWaker::default(),
             ending: Mutex::default(),
         })
+    }
+
+    pub(super) fn request_buffers(&self) -> &RequestBuffers {
+        &self.node.request_buffers
     }
 
     /// Counts the call in `meter`, and runs the handler `answer` in a new task until it finishes,
@@ -122,7 +127,7 @@ impl LocalCall {
             ending.ended = ended.take();
             wakers.extend(ending.waker.take());
         }
-        self.to_callee.end(status.as_ref(), &mut wakers);
+        self.to_callee.end_upload(status.as_ref(), &mut wakers);
         self.to_caller.end(status.as_ref(), &mut wakers);
         wakers.into_iter().for_each(Waker::wake);
     }

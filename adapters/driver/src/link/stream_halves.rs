@@ -8,10 +8,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use chinwag_core::rpc::config::COPY_LEN_MAX;
 use chinwag_core::rpc::{Code, Status};
 use futures_core::Stream;
 
 use crate::base::pipe::{Arrival, Pipe};
+use crate::base::request_buffers::RequestBuffers;
 use crate::link::local::LocalEnd;
 use crate::link::replaced::Replaced;
 use crate::link::streams::RemoteEnd;
@@ -39,6 +41,35 @@ impl End {
             Self::Remote(end) => &end.port.incoming,
             Self::Local(end) => end.incoming(),
         }
+    }
+
+    fn request_buffers(&self) -> &RequestBuffers {
+        match self {
+            Self::Remote(end) => &end.link.request_buffers,
+            Self::Local(end) => end.call.request_buffers(),
+        }
+    }
+
+    /// Returns a copy of a chunk's `body` if it would keep a much larger buffer alive in the queue.
+    #[inline]
+    fn copy_for_queue(&self, body: &[u8]) -> Option<Bytes> {
+        let is_copied_by_connection = matches!(self, Self::Remote(_)) && body.len() <= COPY_LEN_MAX;
+        if is_copied_by_connection {
+            return None;
+        }
+        self.request_buffers().copy_for_queue(body)
+    }
+
+    /// Does the same for each of a chunk's `attachments`. Returns `None` if there are none.
+    #[inline]
+    fn attachments_for_queue(&self, attachments: &[Bytes]) -> Option<Vec<Bytes>> {
+        if attachments.is_empty() {
+            return None;
+        }
+
+        let mut attachments = attachments.to_vec();
+        self.request_buffers().prepare_for_queue(&mut attachments);
+        Some(attachments)
     }
 
     fn poll_send(
@@ -100,6 +131,9 @@ impl DeadlineOrigin {
 ///
 /// The stream ends when the other end has finished, or at once if the chunk type is
 /// [`Never`](crate::Never). If the call fails earlier, the stream yields that error once and ends.
+/// A handler that returns ends its call too. So a task that reads on after that gets the chunks
+/// that have arrived, and then the error `Cancelled`, unless the caller had already finished.
+///
 /// After this value is dropped, further chunks are discarded as they arrive.
 pub struct Incoming<B> {
     end: End,
@@ -248,6 +282,11 @@ impl<B: Body> Outgoing<B> {
         body: &Bytes,
         attachments: &[Bytes],
     ) -> Result<(), Status> {
+        let copy = self.end.copy_for_queue(body);
+        let body = copy.as_ref().unwrap_or(body);
+        let copies = self.end.attachments_for_queue(attachments);
+        let attachments = copies.as_deref().unwrap_or(attachments);
+
         let sent = poll_fn(|cx| self.end.poll_send(cx, body, attachments)).await;
         sent.map_err(|status| self.deadline.explain(status))?;
         self.meter.sent(body.len() + attachments.iter().map(Bytes::len).sum::<usize>());

@@ -17,6 +17,7 @@ use rkyv::api::high::to_bytes_in_with_alloc;
 use rkyv::rancor::Error;
 use rkyv::ser::allocator::Arena;
 
+use crate::base::request_buffers::RequestBuffers;
 use crate::message::buffers::{self, Buffer};
 use crate::message::cause;
 use crate::message::method::Payload;
@@ -80,6 +81,29 @@ impl Packed {
     pub(crate) fn share(&mut self) {
         if let Place::Scratch(guard) = &mut self.0 {
             self.0 = Place::Shared(guard.copy());
+        }
+    }
+
+    /// Makes the message fit to be stored. A short one is copied, so that it holds neither the
+    /// scratch buffer nor the buffer of a received message.
+    #[inline]
+    pub(crate) fn prepare_to_store(&mut self) {
+        match &self.0 {
+            Place::Scratch(_) => self.share(),
+            Place::Shared(bytes) if bytes.len() <= COPY_LEN_MAX => {
+                *self = Bytes::copy_from_slice(bytes).into();
+            }
+            Place::Shared(_) => {}
+        }
+    }
+
+    /// Copies a long message if it is a small part of a received request.
+    #[inline]
+    pub(crate) fn prepare_for_queue(&mut self, buffers: &RequestBuffers) {
+        if self.len() > COPY_LEN_MAX
+            && let Some(copy) = buffers.copy_for_queue(self)
+        {
+            *self = copy.into();
         }
     }
 

@@ -72,8 +72,8 @@ pub trait Codec<T>: 'static {
 /// A `T` that is sent in the format `C`. Senders and receivers both use this type, and read the
 /// value through [`Deref`]. Cloning only increments a reference count.
 ///
-/// Like a [`View`](crate::View), a received value holds its encoded bytes, which count against the
-/// node's memory budgets. Use [`Encoded::into_inner`] to keep the value for long.
+/// Like a [`View`](crate::View), a received value holds its encoded bytes. [`Encoded::into_inner`]
+/// frees them.
 pub struct Encoded<T, C> {
     value: Arc<T>,
     _charged: Bytes,

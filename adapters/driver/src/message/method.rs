@@ -66,7 +66,7 @@ pub trait Body: Send + Sync + Sized + sealed::Sealed + 'static {
         self.encode().map(Packed::from)
     }
 
-    /// Returns whether the body is a view whose bytes may count against a sender's budget.
+    /// Returns whether the body is a view that may hold a receive buffer.
     #[doc(hidden)]
     #[inline]
     fn __may_be_charged(&self) -> bool {

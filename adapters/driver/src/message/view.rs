@@ -40,14 +40,14 @@ const WIDE_ALIGN: usize = 4096;
 /// reply or a chunk, publish it to a topic, or send it as a request with [`ByView`](crate::ByView).
 ///
 /// Cloning only increments a reference count. The bytes live as long as any clone does. So a
-/// received view may keep a whole receive buffer alive, and a large request counts against its
-/// sender's budget. To keep one beyond its call, use [`View::detach`] or [`View::into_owned`].
+/// received view may keep a whole receive buffer alive: 16 KiB for a small message, or the message
+/// with its attachments. [`View::detach`] and [`View::into_owned`] keep only the value.
 ///
 /// A view is compared, hashed and displayed as its archived value is. `#[message(derive(..))]`
 /// gives an archived type those traits. To print the value with `{:?}`, write `*view`.
 pub struct View<T: Archive> {
     bytes: Bytes,
-    /// Whether `bytes` are known to be the view's own allocation, which counts against no budget.
+    /// Whether `bytes` are known to be the view's own allocation.
     is_detached: bool,
     /// Makes the view `Send` and `Sync` exactly when an `Arc` of the archived value is.
     archived: PhantomData<Arc<T::Archived>>,
@@ -110,9 +110,9 @@ impl<T: Payload> View<T> {
         Self::copied(&packed, 0).map_err(|error| EncodeError(error.into()))
     }
 
-    /// Returns a view that can be kept for long: one flat copy of the bytes, which holds no receive
-    /// buffer and counts against no sender's budget. The copy is validated again. A view from here
-    /// or from [`View::of`] is only cloned.
+    /// Returns one flat copy of the view, which holds no receive buffer. That saves memory if many
+    /// small views are kept. The copy is validated again. A view from here or from [`View::of`] is
+    /// only cloned.
     ///
     /// Write `View::detach(&view)`. A method would hide one of that name on the archived type.
     #[must_use]
@@ -325,8 +325,8 @@ impl<T: Archive> fmt::Debug for View<T> {
     }
 }
 
-/// An aligned copy of a message. It holds the original bytes, so that the message counts against
-/// the receiver's memory budget for as long as the copy lives (docs/protocol.md §5.12.4).
+/// An aligned copy of a message. It holds the original bytes, so that a request stays charged
+/// while its handler uses the copy (docs/protocol.md §5.12.4).
 struct Copied<const ALIGN_OF: usize> {
     copy: rkyv::util::AlignedVec<ALIGN_OF>,
     _charged: Bytes,

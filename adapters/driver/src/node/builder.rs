@@ -320,9 +320,8 @@ impl<R> Builder<R> {
     /// calls. So calls made outside handlers may use 768 slots of the first pool, 11,520 of the
     /// second, and half of `request_budget`.
     ///
-    /// A wait may never end if the capacity is held by streams without a deadline, or by requests
-    /// that handlers have kept beyond their calls, or if the call is nested seven deep. More than
-    /// about 17,000 subscriptions need a smaller `CHUNK_LEN_MAX`.
+    /// A wait may never end if the capacity is held by streams without a deadline, or if the call
+    /// is nested seven deep. More than about 17,000 subscriptions need a smaller `CHUNK_LEN_MAX`.
     ///
     /// # Who can slow whom
     ///

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use chinwag_core::time::Instant;
 use tracing::Instrument;
 
+use crate::base::request_buffers::HandlerCharge;
 use crate::base::runtime::{Alarm, BoxFuture};
 use crate::link::stream_halves::End;
 use crate::message::answer::{Answer, HandlerFuture};
@@ -19,6 +20,7 @@ use crate::stats::interceptor::CallInfo;
 
 /// Returns the handler future for a call or a one-way message, without polling it. It includes the
 /// interceptors, and the deadline of a one-way message. `end` is the stream of a streaming call.
+/// `charge` is that of a peer's large request.
 #[inline(always)]
 pub(crate) fn begin(
     shared: &SharedRef,
@@ -27,6 +29,7 @@ pub(crate) fn begin(
     request: InboundRequest,
     body: Bytes,
     end: Option<End>,
+    charge: Option<HandlerCharge>,
 ) -> HandlerFuture {
     // The code that awaits a call's answer enforces its deadline. A one-way message has no such
     // code, so it needs its own timer.
@@ -41,7 +44,34 @@ pub(crate) fn begin(
         Some(deadline) => Box::pin(until(shared.clone(), deadline, handling)),
         None => handling,
     };
+    let handling = match charge {
+        Some(charge) => charged(shared.clone(), charge, handling),
+        None => handling,
+    };
     HandlerFuture::new(handling, depth)
+}
+
+/// Wraps the handler of a large request, so that the request stays charged until the handler has
+/// ended or is dropped (docs/protocol.md §5.12.4).
+#[inline(never)]
+fn charged(
+    shared: SharedRef,
+    charge: HandlerCharge,
+    handling: BoxFuture<Answer>,
+) -> BoxFuture<Answer> {
+    Box::pin(async move {
+        let mut answer = handling.await;
+
+        // The answer may be a small part of the request, and may have to wait for the socket.
+        let buffers = &shared.node.request_buffers;
+        if let Ok(body) = &mut answer.result {
+            body.prepare_for_queue(buffers);
+        }
+        buffers.prepare_for_queue(&mut answer.attachments);
+
+        drop(charge);
+        answer
+    })
 }
 
 /// Wraps the handler of a one-way message, so that it ends with a timeout at `deadline`

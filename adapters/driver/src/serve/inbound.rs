@@ -23,6 +23,7 @@ use super::one_way::arrivals::{Arrivals, Delivery};
 use super::one_way::starter::ReceivedRequest;
 use super::tasks::{Begun, Tasks};
 use crate::base::limits::{LONG_BATCH, UNTIMED_MAX};
+use crate::base::request_buffers::HandlerCharge;
 use crate::link::gate::Entrant;
 use crate::link::handle::Link;
 use crate::link::serve::{Inbound, Serve};
@@ -83,11 +84,12 @@ impl Inbound for InboundCalls {
                     headers,
                     deadline,
                     stamp,
-                    body,
-                    attachments,
+                    mut body,
+                    mut attachments,
                     shape,
                     depth,
                 } => {
+                    let charge = self.take_charge(&mut body, &mut attachments);
                     let request = InboundRequest {
                         deadline,
                         headers,
@@ -97,9 +99,18 @@ impl Inbound for InboundCalls {
                         depth,
                         trace: None,
                     };
-                    self.dispatch(now, (id, shape), method_id, request, body);
+                    self.dispatch(now, (id, shape), method_id, request, body, charge);
                 }
-                Event::OneWay { method_id, headers, deadline, stamp, body, attachments, depth } => {
+                Event::OneWay {
+                    method_id,
+                    headers,
+                    deadline,
+                    stamp,
+                    mut body,
+                    mut attachments,
+                    depth,
+                } => {
+                    let charge = self.take_charge(&mut body, &mut attachments);
                     let request = InboundRequest {
                         deadline,
                         headers,
@@ -109,7 +120,7 @@ impl Inbound for InboundCalls {
                         depth,
                         trace: None,
                     };
-                    self.deliver(now, method_id, request, body);
+                    self.deliver(now, method_id, request, body, charge);
                 }
                 Event::Cancelled(id) => self.tasks.cancel(id),
                 Event::Connected(_) if self.link.peer().is_some() => self.arrivals.connect(),
@@ -184,6 +195,17 @@ impl InboundCalls {
         took
     }
 
+    /// Takes the charge of a large request from the connection, and ties it to the request's bytes.
+    #[inline(always)]
+    fn take_charge(&self, body: &mut Bytes, attachments: &mut [Bytes]) -> Option<HandlerCharge> {
+        if body.len() <= COPY_LEN_MAX && attachments.is_empty() {
+            return None;
+        }
+
+        let charge = self.link.take_charge(body, attachments)?;
+        Some(self.shared.node.request_buffers.adopt(charge, body, attachments))
+    }
+
     /// Returns the code and message with which to refuse a call before its method is looked up: the
     /// node is leaving, or runs too many handlers for the nesting `depth`. `None` admits the call.
     #[inline]
@@ -245,6 +267,7 @@ impl InboundCalls {
         method_id: u16,
         request: InboundRequest,
         body: Bytes,
+        charge: Option<HandlerCharge>,
     ) {
         if self.caller.is_none() {
             return;
@@ -267,7 +290,7 @@ impl InboundCalls {
         let in_task =
             (!self.is_short(now, about, body.len()) || is_gated).then(|| endpoint.clone());
         let Some(caller) = &self.caller else { return };
-        let mut future = begin::begin(&self.shared, endpoint, caller, request, body, end);
+        let mut future = begin::begin(&self.shared, endpoint, caller, request, body, end, charge);
         if let Some(endpoint) = in_task {
             return self.keep_running(Begun {
                 future,
@@ -303,13 +326,24 @@ impl InboundCalls {
     }
 
     /// Starts a one-way message's handler inline, or queues the message in its sender's mailbox.
-    fn deliver(&mut self, now: Now, method_id: u16, request: InboundRequest, body: Bytes) {
+    fn deliver(
+        &mut self,
+        now: Now,
+        method_id: u16,
+        request: InboundRequest,
+        body: Bytes,
+        charge: Option<HandlerCharge>,
+    ) {
         let Some(caller) = self.caller else { return };
         let endpoint = self.endpoint(method_id, Shape::UNARY).ok();
         let is_short = |it: &About| !it.is_serial && self.is_short(now, it, body.len());
         let short = endpoint.as_ref().filter(|it| it.limit().is_none() && is_short(it.about()));
-        let delivery =
-            self.arrivals.deliver(now, method_id, short, ReceivedRequest { caller, request, body });
+        let delivery = self.arrivals.deliver(
+            now,
+            method_id,
+            short,
+            ReceivedRequest { caller, request, body, charge },
+        );
         self.calls_in += u64::from(delivery != Delivery::NotTaken);
         if delivery == Delivery::InPlace {
             self.note_in_place(method_id);

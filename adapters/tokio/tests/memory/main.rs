@@ -7,6 +7,7 @@ mod churn;
 mod common;
 mod dialer;
 mod idle;
+mod relay;
 mod unread;
 mod views;
 mod worst;

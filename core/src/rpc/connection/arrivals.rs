@@ -9,7 +9,6 @@ use bytes::Bytes;
 use super::Connection;
 use crate::clock::Timestamp;
 use crate::rpc::flow::answers::ANSWERS;
-use crate::rpc::flow::budget::charged;
 use crate::rpc::flow::receive_budgets::{charge_of_message, depth_of};
 use crate::rpc::recv::inbound::Ends;
 use crate::rpc::recv::receive::Frame;
@@ -114,18 +113,20 @@ impl Connection {
             return self.reject(now, header, Code::DeadlineExceeded, why);
         }
         let shape = Shape::of(header.flags);
-        let (body, attachments) = split(charged(body, charge), &parts).ok_or(BAD_PARTS)?;
+        let (body, charge) = self.budgets.tie(body, charge);
+        let (body, attachments) = split(body, &parts).ok_or(BAD_PARTS)?;
         let request = InboundRequest { stamp, deadline, shape, chunk_len_max };
         if chunk_len_max > self.config.message_len_max {
             let len_max = self.config.message_len_max;
             let why = format!("chunks may have {chunk_len_max} bytes, and {len_max} are accepted");
             return self.reject(now, header, Code::TooLarge, &why);
         }
-        if !self.open_request(now, header, request, headers, body, attachments) {
+        if !self.open_request(header, request, headers, body, attachments) {
             let why =
                 "the called node keeps no more for streams (`stream_reserve_max`, `held_max`)";
             return self.reject(now, header, Code::Overloaded, why);
         }
+        self.budgets.hand_over(charge);
         Ok(())
     }
 
@@ -135,7 +136,6 @@ impl Connection {
     #[inline(always)]
     pub(crate) fn open_request(
         &mut self,
-        now: Now,
         header: FrameHeader,
         request: InboundRequest,
         headers: Headers,
@@ -149,7 +149,7 @@ impl Connection {
         );
         let ends = Ends { has_deadline: deadline.is_some(), is_streaming: shape.is_streaming() };
         let id = self.inbound.open(header.call, ends);
-        if ends.is_streaming && !self.streams.accept(id, shape, chunk_len_max, now.mono) {
+        if ends.is_streaming && !self.streams.accept(id, shape, chunk_len_max) {
             self.inbound.end(id);
             return false;
         }
@@ -177,8 +177,8 @@ impl Connection {
         self.stamps.observe(now, extension.stamp);
         let deadline = extension.timeout.map(|micros| since.after_micros(micros));
         let is_late = deadline.is_some_and(|at| at <= now.mono);
-        let (body, attachments) =
-            split(charged(body, charge), &extension.parts).ok_or(BAD_PARTS)?;
+        let (body, charge) = self.budgets.tie(body, charge);
+        let (body, attachments) = split(body, &extension.parts).ok_or(BAD_PARTS)?;
         // An expired message with a sequence number still goes to the driver, which must refuse it
         // in order with the other messages of its channel.
         let label = self.reports.label_of(header, extension.number);
@@ -191,6 +191,7 @@ impl Connection {
             return Ok(());
         }
         self.reports.deliver(label);
+        self.budgets.hand_over(charge);
         let method_id = header.method;
         let Extension { stamp, headers, .. } = extension;
         self.events.push_back(Event::OneWay {
@@ -311,11 +312,11 @@ impl Connection {
             && !header.is_fragmented()
             && header.body_len as usize <= COPY_LEN_MAX
         {
-            self.streams.begin_chunk(of, header).map_err(CloseReason::Protocol)?;
+            self.streams.begin_chunk(now.mono, of, header).map_err(CloseReason::Protocol)?;
         }
         let (body, attachments) = split(body, &extension.parts).ok_or(BAD_PARTS)?;
         let Some(stream) = of else { return Ok(()) };
-        let Some(held) = self.streams.hold(stream, charge_of_message(header)) else {
+        let Some(held) = self.streams.hold(now.mono, stream, charge_of_message(header)) else {
             return Ok(());
         };
         if let StreamRef::Call(call) = stream

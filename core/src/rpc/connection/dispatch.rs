@@ -141,7 +141,9 @@ impl Connection {
                 self.stats.unknown_frames += 1;
                 return Ok(Verdict::Skip);
             }
-            Kind::Data => return self.judge_data(receiver, header).map_err(CloseReason::Protocol),
+            Kind::Data => {
+                return self.judge_data(now, receiver, header).map_err(CloseReason::Protocol);
+            }
             Kind::Fragment if header.flags & FLAG_ABORT != 0 => return Ok(Verdict::Abort),
             Kind::Fragment => return Ok(Verdict::Piece),
             Kind::Credit if body_len != 8 || !receiver.is_extension_fitting(header) => {
@@ -240,6 +242,7 @@ impl Connection {
     /// complete (§5.11.2).
     fn judge_data(
         &mut self,
+        now: Now,
         receiver: &Receiver,
         header: FrameHeader,
     ) -> Result<Verdict, &'static str> {
@@ -270,7 +273,7 @@ impl Connection {
         let Some(of) = self.stream_of(header)? else {
             return Ok(Verdict::Skip);
         };
-        self.streams.begin_chunk(of, header)?;
+        self.streams.begin_chunk(now.mono, of, header)?;
         Ok(Verdict::Take)
     }
 

@@ -44,7 +44,7 @@ impl Connection {
                     let shape = Shape::UNARY;
                     let chunk_len_max = 0;
                     let request = InboundRequest { stamp, deadline, shape, chunk_len_max };
-                    self.open_request(now, header, request, Headers::new(), body, Vec::new());
+                    self.open_request(header, request, Headers::new(), body, Vec::new());
                 }
                 _ => {
                     let body = receiver.take_plain(plain, &mut run);

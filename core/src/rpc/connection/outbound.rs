@@ -67,7 +67,7 @@ impl Connection {
                     Ok(()) if is_streaming => {
                         // The peer's chunks may arrive from now on. Ours may be sent once the
                         // request has reached the frame buffer.
-                        self.streams.begin(StreamRef::Call(call), number, now.mono);
+                        self.streams.begin(StreamRef::Call(call), number);
                         self.open_sender(now, call);
                     }
                     Ok(()) => {}

@@ -11,7 +11,7 @@ use super::{Connection, Phase};
 use crate::rpc::flow::answers::Answers;
 use crate::rpc::flow::budget::Budget;
 use crate::rpc::flow::depth_quotas::{Class, ServiceHash};
-use crate::rpc::flow::receive_budgets::{ReceiveBudgets, charge_of_request};
+use crate::rpc::flow::receive_budgets::{ReceiveBudgets, RequestCharge, charge_of_request};
 use crate::rpc::send::overload::Outcome;
 use crate::rpc::send::scheduler::Owner;
 use crate::rpc::stream::{Held, HeldKind, Streams, reserve_of};
@@ -395,10 +395,34 @@ impl Connection {
     pub fn draw_on(&mut self, node: &Arc<Budget>) {
         let config = &self.config;
         let node = Some(node);
+        let handed_over = self.budgets.handed_over.take();
         self.budgets = ReceiveBudgets::new(config, node);
+        self.budgets.handed_over = handed_over;
         self.answers = Answers::new(config, node);
         self.streams = Streams::new(config, node);
         self.pending = PendingCalls::new(config, node);
+    }
+
+    /// Lets the driver decide when a large request stops counting against the request budget
+    /// (`docs/protocol.md` §5.12.4). Without this call, it counts until the last view of its bytes
+    /// is dropped, so a program that keeps requests stops its peer.
+    ///
+    /// The driver must then [take the charge](Self::take_charge) of each large request and one-way
+    /// message, and should drop it when the handler has ended. Call this before the first read.
+    pub fn hand_over_charges(&mut self) {
+        self.budgets.handed_over.get_or_insert_default();
+    }
+
+    /// Returns the charge of the [`Event::Request`] or [`Event::OneWay`] with this `body` and these
+    /// `attachments`. Call it once for each such event, in their order. It may be left out if
+    /// the body has at most [`COPY_LEN_MAX`] bytes and there are no attachments.
+    ///
+    /// Returns `None` for a small message, and without [`Connection::hand_over_charges`].
+    pub fn take_charge(&mut self, body: &[u8], attachments: &[Bytes]) -> Option<RequestCharge> {
+        if content_len(body.len(), attachments) <= COPY_LEN_MAX {
+            return None;
+        }
+        self.budgets.handed_over.as_mut()?.pop_front()
     }
 
     /// Offers the peer reports of this side's free capacity (`docs/protocol.md` §5.12.11). If the

@@ -6,8 +6,7 @@
 //! overhead) fits. A response may be sent while any credit is left, so that a response larger than
 //! the window can still go, alone.
 
-use core::time::Duration;
-
+use super::window_probe::{Delays, WindowProbe};
 use crate::time::Instant;
 
 /// The number of consumed bytes at which a receiver grants new credit at the latest. Until the
@@ -23,10 +22,7 @@ pub(crate) struct Inflow {
     received: u64,
     released: u64,
     granted: u64,
-    /// The start of the current measurement of the reader's speed, which decides whether the window
-    /// grows. `weighed` is the value of `released` at that time.
-    weighed_at: Instant,
-    weighed: u64,
+    probe: WindowProbe,
 }
 
 /// The error that the peer sent a message without enough credit (§5.12.6).
@@ -34,48 +30,36 @@ pub(crate) struct Inflow {
 pub(crate) struct Overdrawn;
 
 impl Inflow {
-    pub(crate) fn new(window: u32, largest: u32, now: Instant) -> Self {
+    pub(crate) fn new(window: u32, largest: u32) -> Self {
         let window = u64::from(window);
         let largest = u64::from(largest);
-        Self {
-            window,
-            largest,
-            received: 0,
-            released: 0,
-            granted: window,
-            weighed_at: now,
-            weighed: 0,
-        }
+        let probe = WindowProbe::Idle;
+        Self { window, largest, received: 0, released: 0, granted: window, probe }
     }
 
     /// Counts `charge` bytes for a message that begins to arrive. Fails if they exceed the granted
     /// credit.
-    pub(crate) fn begin_within(&mut self, charge: u32) -> Result<(), Overdrawn> {
+    pub(crate) fn begin_within(&mut self, now: Instant, charge: u32) -> Result<(), Overdrawn> {
         if self.received + u64::from(charge) > self.granted {
             return Err(Overdrawn);
         }
+
         self.received += u64::from(charge);
+        self.probe.handle_chunk_begun(now, self.received);
         Ok(())
     }
 
-    /// Frees the `charge` bytes of a consumed message. Returns whether the window should grow,
-    /// because a whole window was released within two round trips (§5.12.6).
-    pub(crate) fn release(
-        &mut self,
-        now: Instant,
-        charge: u32,
-        round_trip: Option<Duration>,
-    ) -> bool {
+    /// Records that the message that began last has arrived whole.
+    pub(crate) fn complete(&mut self, now: Instant) {
+        self.probe.handle_chunk_complete(now);
+    }
+
+    /// Frees the `charge` bytes of a consumed message. About once in a round trip, returns the
+    /// delays that tell whether the window should grow (§5.12.6).
+    pub(crate) fn release(&mut self, now: Instant, charge: u32) -> Option<Delays> {
         self.released += u64::from(charge);
         debug_assert!(self.released <= self.received, "nothing is released twice");
-        if self.released - self.weighed < self.window {
-            return false;
-        }
-        let is_fast =
-            round_trip.is_some_and(|round_trip| now.since(self.weighed_at) <= 2 * round_trip);
-        self.weighed_at = now;
-        self.weighed = self.released;
-        is_fast
+        self.probe.handle_taken(now, self.released)
     }
 
     /// Grows the window to at least `window` bytes.
@@ -102,7 +86,8 @@ impl Inflow {
     }
 
     /// Raises the sender's cumulative credit to the consumed bytes plus the window, and returns it.
-    pub(crate) fn grant(&mut self) -> u64 {
+    pub(crate) fn grant(&mut self, now: Instant) -> u64 {
+        self.probe.handle_grant(now, self.granted);
         self.granted = self.released + self.window;
         self.granted
     }

@@ -8,3 +8,4 @@ pub(super) mod depth_quotas;
 pub(super) mod receipts;
 pub(super) mod receive_budgets;
 pub(super) mod reports;
+pub(super) mod window_probe;

@@ -1,9 +1,12 @@
 //! [`ReceiveBudgets`]: memory accounting for large messages received from the peer
 //! (`docs/protocol.md` §5.12.3, §5.12.7).
 
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 
-use super::budget::{ALL_OF_IT, Allowance, Budget, Charge, share};
+use bytes::Bytes;
+
+use super::budget::{ALL_OF_IT, Allowance, Budget, Charge, charged, share};
 use crate::rpc::types::config::{COPY_LEN_MAX, Config};
 use crate::rpc::types::sizes::{LANES, charge_of};
 use crate::rpc::wire::frame::{FrameHeader, Kind};
@@ -13,19 +16,31 @@ use crate::rpc::wire::frame::{FrameHeader, Kind};
 #[derive(Debug)]
 pub(crate) struct ReceiveBudgets {
     /// The budget for received requests and one-way messages. They count until their bytes are
-    /// dropped, also while the application holds them.
+    /// dropped, or their [`RequestCharge`] if the driver takes those.
     pub(crate) requests: Arc<Budget>,
     /// The budget for received responses that the application has not taken yet.
     pub(crate) untaken: Allowance,
     whole: Option<Charge>,
     lanes: [Option<Charge>; LANES as usize],
+    /// The charges of the emitted events that the driver has not taken yet, oldest first. `None`
+    /// unless the driver has asked for them.
+    pub(crate) handed_over: Option<VecDeque<RequestCharge>>,
+}
+
+/// The part of the request budget that one received request or one-way message uses. Dropping it
+/// lets the peer send more. It takes no lock and wakes no task, so it can be dropped anywhere.
+///
+/// See [`Connection::hand_over_charges`](crate::rpc::Connection::hand_over_charges).
+#[derive(Debug)]
+pub struct RequestCharge {
+    _reserved: Charge,
 }
 
 impl ReceiveBudgets {
     pub(crate) fn new(config: &Config, node: Option<&Arc<Budget>>) -> Self {
         let requests = Budget::within(config.request_budget as usize, node.cloned());
         let untaken = Allowance::new(config.untaken_max(), node);
-        Self { requests, untaken, whole: None, lanes: Default::default() }
+        Self { requests, untaken, whole: None, lanes: Default::default(), handed_over: None }
     }
 
     /// Replaces the limits on requests per depth (the number of handlers that a call is nested in)
@@ -70,6 +85,22 @@ impl ReceiveBudgets {
             return None;
         }
         self.of(header).take()
+    }
+
+    /// Ties `charge` to the `bytes` of its request, unless the driver takes the charges. Then it
+    /// returns the charge, for `hand_over` (§5.12.4).
+    pub(crate) fn tie(&self, bytes: Bytes, charge: Option<Charge>) -> (Bytes, Option<Charge>) {
+        match self.handed_over {
+            Some(_) => (bytes, charge),
+            None => (charged(bytes, charge), None),
+        }
+    }
+
+    /// Keeps the `charge` of a request whose event is emitted, until the driver takes it.
+    pub(crate) fn hand_over(&mut self, charge: Option<Charge>) {
+        if let Some(charges) = &mut self.handed_over {
+            charges.extend(charge.map(|reserved| RequestCharge { _reserved: reserved }));
+        }
     }
 
     /// Releases the reservations of all partly received messages.

@@ -15,6 +15,7 @@ use super::held::{Held, HeldKind};
 use crate::rpc::flow::budget::{ALL_OF_IT, Allowance, Budget};
 use crate::rpc::flow::credit::{Inflow, Outflow, Overdrawn};
 use crate::rpc::flow::receive_budgets::charge_of_message;
+use crate::rpc::flow::window_probe::Delays;
 use crate::rpc::send::scheduler::SendScheduler;
 use crate::rpc::send::waiting_call::WaitingCall;
 use crate::rpc::types::config::{Config, STREAM_RESERVE_DEFAULT};
@@ -64,10 +65,28 @@ pub(crate) struct Streams {
     /// `overflow`, a budget that all connections of the node share.
     pub(crate) pool: Arc<Budget>,
     overflow: Option<Arc<Budget>>,
-    /// The size in bytes to which a busy stream's window grows. `window_max` is the limit for a
-    /// stream that is read fast (§5.12.6).
-    window: u32,
-    window_max: u32,
+    sizes: WindowSizes,
+}
+
+/// The sizes in bytes to which receive windows grow (§5.12.6).
+#[derive(Debug)]
+struct WindowSizes {
+    /// The window of a busy stream.
+    busy: u64,
+    /// The largest window of a stream that is read fast.
+    max: u64,
+}
+
+impl WindowSizes {
+    /// Returns the size to which `window` should grow after a grant with these `delays`, if any.
+    /// `round_trip` is `None` until it has been measured.
+    fn after(&self, window: u64, delays: Delays, round_trip: Option<Duration>) -> Option<u64> {
+        if window < self.busy {
+            let round_trip = round_trip.unwrap_or_default().max(FIRST_TRIP_MIN);
+            return delays.show_limit(round_trip).then_some(self.busy);
+        }
+        delays.show_limit(round_trip?).then_some(self.max.min(2 * window))
+    }
 }
 
 impl Table {
@@ -103,8 +122,10 @@ impl Streams {
             own_reserves: Allowance::new(config.stream_reserve_max as usize, beyond),
             pool: budget(config.stream_pool_max),
             overflow: node.and_then(|node| node.overflow().cloned()),
-            window: config.stream_window.min(most),
-            window_max: config.stream_window_max.min(most),
+            sizes: WindowSizes {
+                busy: config.stream_window.min(most).into(),
+                max: config.stream_window_max.min(most).into(),
+            },
         }
     }
 
@@ -118,13 +139,7 @@ impl Streams {
 
     /// Opens the stream of a call from the peer. Returns `false`, and opens nothing, if there is no
     /// memory for its initial receive window.
-    pub(crate) fn accept(
-        &mut self,
-        id: InboundId,
-        shape: Shape,
-        declared: u32,
-        now: Instant,
-    ) -> bool {
+    pub(crate) fn accept(&mut self, id: InboundId, shape: Shape, declared: u32) -> bool {
         let of = StreamRef::Inbound(id);
         let mut stream = Stream::new(of, declared, Sending::None, shape.streams_in);
         if shape.streams_out {
@@ -133,7 +148,7 @@ impl Streams {
         self.table.put(stream);
         let is_open = self.reserve(of);
         if is_open {
-            self.begin(of, id.call, now);
+            self.begin(of, id.call);
         } else {
             self.end(of);
         }
@@ -156,13 +171,12 @@ impl Streams {
 
     /// Records `number` as the call's id on the wire, and opens the receiving half with the memory
     /// from `reserve`.
-    pub(crate) fn begin(&mut self, of: StreamRef, number: u32, now: Instant) {
+    pub(crate) fn begin(&mut self, of: StreamRef, number: u32) {
         let Some(stream) = self.table.get(of) else { return };
         stream.number = number;
         let Some(reserve) = stream.reserved.take() else { return };
         let Some(pool) = self.pool.try_reserve(0, ALL_OF_IT) else { return };
-        let inflow =
-            Inflow::new(stream.first_window(), charge_of(stream.chunk_len_max as usize), now);
+        let inflow = Inflow::new(stream.first_window(), charge_of(stream.chunk_len_max as usize));
         let overflow =
             self.overflow.as_ref().and_then(|overflow| overflow.try_reserve(0, ALL_OF_IT));
         let window = Arc::new(WindowCharge { _reserve: reserve, pool, overflow });
@@ -296,6 +310,7 @@ impl Streams {
     /// protocol rule.
     pub(crate) fn begin_chunk(
         &mut self,
+        now: Instant,
         of: StreamRef,
         header: FrameHeader,
     ) -> Result<(), &'static str> {
@@ -307,13 +322,13 @@ impl Streams {
             return Err("a chunk is no longer than its call declares");
         }
         let overdrawn = |_: Overdrawn| "a chunk begins with credit";
-        reader.inflow.begin_within(charge_of_message(header)).map_err(overdrawn)?;
+        reader.inflow.begin_within(now, charge_of_message(header)).map_err(overdrawn)?;
         if header.is_fragmented() {
             reader.state = Reading::Arriving;
             self.arriving[header.lane()] = Some(of);
         }
         if 2 * reader.inflow.held() >= reader.inflow.window() {
-            reader.widen_to(self.window.into());
+            reader.widen_to(self.sizes.busy);
             if reader.owes_grant() {
                 self.due.push(of);
             }
@@ -346,15 +361,16 @@ impl Streams {
         Ok(())
     }
 
-    /// Returns the token through which the application later releases a received chunk's `charge`
-    /// bytes. Returns `None` if the stream has no receiving half.
-    pub(crate) fn hold(&mut self, stream: StreamRef, charge: u32) -> Option<Held> {
-        let window = self.reader(stream)?.window.clone();
-        Some(Held(HeldKind::Chunk { stream, charge, _window: window }))
+    /// Records that a chunk has arrived whole. Returns the token through which the application
+    /// later releases its `charge` bytes, or `None` if the stream has no receiving half.
+    pub(crate) fn hold(&mut self, now: Instant, stream: StreamRef, charge: u32) -> Option<Held> {
+        let reader = self.reader(stream)?;
+        reader.inflow.complete(now);
+        Some(Held(HeldKind::Chunk { stream, charge, _window: reader.window.clone() }))
     }
 
     /// Frees `charge` bytes of the window after the application has taken a chunk, and schedules a
-    /// grant if one is due. Grows a window that is consumed fast, within its limits (§5.12.6).
+    /// grant if one is due. Grows a window that limits its stream's speed (§5.12.6).
     pub(crate) fn release(
         &mut self,
         of: StreamRef,
@@ -365,18 +381,11 @@ impl Streams {
         let Some(reader) = self.table.get(of).and_then(|stream| stream.reader.as_mut()) else {
             return;
         };
-        let window = reader.inflow.window();
-        // While the window is below the configured size, a reader counts as fast even if it needs
-        // twice the usual time. A window of one or two chunks takes at least two round trips to
-        // consume.
-        let (wanted, trip) = match window < self.window.into() {
-            true => {
-                (self.window.into(), Some(FIRST_TRIP_MIN.max(2 * round_trip.unwrap_or_default())))
-            }
-            false => ((2 * window).min(self.window_max.into()), round_trip),
-        };
-        if reader.inflow.release(now, charge, trip) {
-            reader.speed_up_to(wanted);
+
+        if let Some(delays) = reader.inflow.release(now, charge)
+            && let Some(window) = self.sizes.after(reader.inflow.window(), delays, round_trip)
+        {
+            reader.speed_up_to(window);
         }
         if reader.owes_grant() {
             self.due.push(of);
@@ -388,14 +397,14 @@ impl Streams {
     }
 
     /// Queues a `Credit` frame for each stream whose grant is due. Returns whether any was due.
-    pub(crate) fn send_grants(&mut self, frame_buffer: &mut FrameBuffer) -> bool {
+    pub(crate) fn send_grants(&mut self, now: Instant, frame_buffer: &mut FrameBuffer) -> bool {
         let was_due = self.is_grant_due();
         while let Some(of) = self.due.pop() {
             if let Some(stream) = self.table.get(of)
                 && let Some(reader) = &mut stream.reader
             {
                 reader.is_due = false;
-                let total = reader.inflow.grant();
+                let total = reader.inflow.grant(now);
                 frame_buffer.plain(stream.header(Kind::Credit), &total.to_le_bytes());
             }
         }
@@ -416,8 +425,10 @@ mod tests {
         let header = FrameHeader { body_len: 40_000, ..FrameHeader::new(Kind::Data, 1) };
         for serial in 0..1_000 {
             let id = InboundId { call: 1, serial };
-            assert!(streams.accept(id, Shape::CLIENT_STREAMING, 0, Instant::ZERO));
-            streams.begin_chunk(StreamRef::Inbound(id), header).expect("there is credit");
+            assert!(streams.accept(id, Shape::CLIENT_STREAMING, 0));
+            streams
+                .begin_chunk(Instant::ZERO, StreamRef::Inbound(id), header)
+                .expect("there is credit");
             assert_eq!(streams.due.last(), Some(&StreamRef::Inbound(id)), "its window has grown");
             streams.end(StreamRef::Inbound(id));
         }

@@ -243,6 +243,37 @@ fn s5_12_4_a_request_is_charged_until_the_last_view_is_dropped_also_after_the_co
 }
 
 #[test]
+fn s5_12_4_a_driver_that_takes_the_charges_decides_when_they_end() {
+    let mut pair = Pair::connected();
+    pair.b.hand_over_charges();
+    pair.a.request(pair.now, request(&[1; 60_000])).expect("taken");
+    pair.pump();
+    pair.a.request(pair.now, request(b"small")).expect("taken");
+    pair.pump();
+    pair.a.one_way(pair.now, request(&[1; 30_000])).expect("taken");
+    pair.pump();
+
+    let at_b = events(&mut pair.b);
+    let charges = Vec::from_iter(at_b.iter().map(|event| match event {
+        Event::Request { body, attachments, .. } | Event::OneWay { body, attachments, .. } => {
+            pair.b.take_charge(body, attachments)
+        }
+        other => panic!("{other:?}"),
+    }));
+    let [call, small, message] = charges.try_into().expect("three have arrived");
+    assert!(small.is_none());
+
+    let budget = pair.b.budgets.requests.clone();
+    drop(call);
+    assert_eq!(budget.held(), charge_of(30_000) as usize, "although the bytes are kept");
+    pair.b.handle_closed(pair.now);
+    drop(at_b);
+    assert_eq!(budget.held(), charge_of(30_000) as usize, "although the bytes are dropped");
+    drop(message);
+    assert_eq!(budget.held(), 0);
+}
+
+#[test]
 fn s5_12_3_a_refusal_aborts_the_fragments_that_are_left() {
     let slow = Config { transmit_len_max: 20_000, ..Config::default() };
     let mut pair = Pair::connected_with(slow, Config { request_budget: 2 << 20, ..tight() });

@@ -126,11 +126,11 @@ pub struct Config {
     /// Bytes of the largest message body that is accepted: 1,024..=128 MiB. Default 16 MiB, because
     /// each connection may hold such a message in memory whole.
     pub message_len_max: u32,
-    /// Bytes of the peer's requests and one-way messages over 8 KiB that may be in memory,
-    /// including those that handlers keep: ..=1 GiB, and at least twice the sum of
-    /// `message_len_max` (rounded up to a multiple of 16) and 128. Default 64 MiB: four of the
-    /// largest messages, or thousands of 10 KB. The default is raised to that minimum if
-    /// necessary. Any other value below the minimum is an error.
+    /// Bytes of the peer's requests and one-way messages over 8 KiB that may be in memory until
+    /// their handlers end: ..=1 GiB, and at least twice the sum of `message_len_max` (rounded up to
+    /// a multiple of 16) and 128. Default 64 MiB: four of the largest messages, or thousands of 10
+    /// KB. The default is raised to that minimum if necessary. Any other value below the minimum is
+    /// an error.
     ///
     /// Nested calls may exceed it by one message for each depth up to 7, so that they cannot
     /// deadlock. The same number of bytes limits the one-way messages queued for the peer.
@@ -158,9 +158,9 @@ pub struct Config {
     /// Default 256 KiB, which allows 25 MB/s at a round trip of 10 ms.
     ///
     /// A window grows to this size once half of it is outstanding, from the first half of
-    /// `stream_pool_max`. A window that is read fast grows from the whole pool, and then from half
-    /// of the node's overflow budget: to this size if it is taken within four round trips or
-    /// 100 ms, and from there to twice its size whenever it is taken within two round trips.
+    /// `stream_pool_max`. While a window limits its stream's speed, it grows from the whole pool,
+    /// and then from half of the node's overflow budget: to this size, and then to twice its size
+    /// in each round trip. A window does not limit a stream whose reader, sender or link is slower.
     pub stream_window: u32,
     /// Bytes to which the window of a stream that is read fast may grow: `stream_window`..=1 GiB.
     /// A quarter of `stream_pool_max` caps it too. Default 4 MiB.

@@ -70,7 +70,7 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Written, WriteError> {
         let key = key.into_key().map_err(LimitError::from)?;
-        self.write_one_boxed((key, Some(value.into())), level).await
+        self.write_one_boxed((key, Some(copy_of(&value.into()))), level).await
     }
 
     /// Writes several values. The local replica stores them atomically; on other replicas some may
@@ -83,8 +83,9 @@ impl Keyspace {
         values: impl IntoIterator<Item = (K, V)>,
         level: Consistency,
     ) -> Result<Written, WriteError> {
-        let values =
-            values.into_iter().map(|(key, value)| Ok((key.into_key()?, Some(value.into()))));
+        let values = values
+            .into_iter()
+            .map(|(key, value)| Ok((key.into_key()?, Some(copy_of(&value.into())))));
         self.write_boxed(limited(values)?, level).await
     }
 
@@ -184,6 +185,12 @@ impl Keyspace {
     ) -> BoxFuture<'_, Result<Vec<Option<Document>>, ReadError>> {
         Box::pin(self.read(keys, level, timeout))
     }
+}
+
+/// Returns a copy of a value that is written. The value may be a slice of a large buffer, which
+/// the queue of writes or a storage in memory would keep alive.
+fn copy_of(value: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(value)
 }
 
 impl fmt::Debug for Keyspace {

@@ -251,7 +251,7 @@ impl ChannelTask {
             depth: 0,
             trace: None,
         };
-        ReceivedRequest { caller, request, body }
+        ReceivedRequest { caller, request, body, charge: None }
     }
 }
 

@@ -199,7 +199,7 @@ impl Target {
     #[inline]
     fn to_unaccepted(
         &self,
-        request: OutboundRequest,
+        mut request: OutboundRequest,
         deadline: Option<Instant>,
     ) -> Result<UnacceptedMessage, Status> {
         let node = &self.shared.node;
@@ -212,6 +212,8 @@ impl Target {
             self.check_local(&request)?;
             shaped(self.shared.registry.find(name)?, Shape::UNARY)?;
         }
+
+        request.prepare_for_queue(&self.shared);
         let OutboundRequest { headers, body, attachments, .. } = request;
         let body = body.into();
         let attachments = attachments.into();

@@ -57,9 +57,12 @@ impl Port {
         wakers.extend(lock(&self.writer).take());
     }
 
-    fn end(&self, status: Option<&Status>, wakers: &mut Vec<Waker>) {
+    fn end(&self, of: StreamRef, status: Option<&Status>, wakers: &mut Vec<Waker>) {
         *lock(&self.failure) = status.cloned();
-        self.incoming.end(status, wakers);
+        match of {
+            StreamRef::Call(_) => self.incoming.end(status, wakers),
+            StreamRef::Inbound(_) => self.incoming.end_upload(status, wakers),
+        }
         wakers.extend(lock(&self.writer).take());
     }
 }
@@ -134,7 +137,7 @@ impl Ports {
         wakers: &mut Vec<Waker>,
     ) -> Vec<Held> {
         let Some(port) = self.remove(of) else { return Vec::new() };
-        port.end(status, wakers);
+        port.end(of, status, wakers);
         // The chunks of an outbound call are kept, because its `RemoteEnd` may not have been
         // created yet. Dropping that `RemoteEnd` releases them.
         let is_unclaimed =
@@ -146,11 +149,11 @@ impl Ports {
     /// closed.
     pub(in crate::link) fn end_theirs(&mut self, wakers: &mut Vec<Waker>) {
         let lost = Status::new(Code::ConnectionLost, "the connection ended");
-        self.theirs.drain(..).flatten().for_each(|(_, port)| port.end(Some(&lost), wakers));
+        self.theirs.drain(..).flatten().for_each(|(of, port)| port.end(of, Some(&lost), wakers));
         self.displaced.retain(|of, port| {
             let is_theirs = matches!(of, StreamRef::Inbound(_));
             if is_theirs {
-                port.end(Some(&lost), wakers);
+                port.end(*of, Some(&lost), wakers);
             }
             !is_theirs
         });

@@ -14,6 +14,7 @@ use chinwag_core::time::Instant;
 
 use super::handlers::{Handlers, Permit};
 use crate::base::limits::{MAILBOX_STALL_MAX, STREAK_MAX, UNTIMED_MAX};
+use crate::base::request_buffers::HandlerCharge;
 use crate::base::runtime::Alarm;
 use crate::base::streak::yield_now;
 use crate::base::sync::lock;
@@ -39,6 +40,8 @@ pub(crate) struct ReceivedRequest {
     pub(crate) caller: Caller,
     pub(crate) request: InboundRequest,
     pub(crate) body: Bytes,
+    /// The message's part of the request budget, if it is large and from a peer.
+    pub(crate) charge: Option<HandlerCharge>,
 }
 
 /// The reason to send the sender a receipt while its next one-way message cannot start.
@@ -275,8 +278,8 @@ pub(super) fn start(
 ) -> Option<Code> {
     let about = endpoint.about();
     let len = count(&about.meter, &received);
-    let ReceivedRequest { caller, request, body } = received;
-    let mut future = begin(shared, endpoint.clone(), &caller, request, body, None);
+    let ReceivedRequest { caller, request, body, charge } = received;
+    let mut future = begin(shared, endpoint.clone(), &caller, request, body, None, charge);
     // A no-op waker is enough: a pending handler is spawned, and its task polls it again at once.
     let polled = Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()));
     if let Poll::Ready(response) = polled {

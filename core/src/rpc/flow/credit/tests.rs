@@ -1,5 +1,7 @@
 //! §5.12.
 
+use core::time::Duration;
+
 use super::*;
 use crate::rpc::types::sizes::{MESSAGE_CHARGE, charge_of};
 
@@ -33,13 +35,13 @@ fn s5_12_7_an_answer_larger_than_the_window_goes_alone() {
 #[test]
 fn s5_12_6_a_chunk_begins_when_all_of_it_fits() {
     let mut out = Outflow::new(1_000);
-    let mut into = Inflow::new(1_000, 100, at(0));
+    let mut into = Inflow::new(1_000, 100);
     assert!(out.has_room(1_000) && !out.has_room(1_001));
     out.begin(900);
     assert!(out.has_room(100) && !out.has_room(101));
-    into.begin_within(900).expect("it fits");
-    assert_eq!(into.begin_within(101), Err(Overdrawn));
-    assert_eq!((into.begin_within(100), into.held()), (Ok(()), 1_000));
+    into.begin_within(at(0), 900).expect("it fits");
+    assert_eq!(into.begin_within(at(0), 101), Err(Overdrawn));
+    assert_eq!((into.begin_within(at(0), 100), into.held()), (Ok(()), 1_000));
 }
 
 #[test]
@@ -56,13 +58,13 @@ fn s5_12_8_totals_never_go_back_and_the_largest_is_no_overflow() {
 
 #[test]
 fn s5_12_8_grants_come_in_halves_of_the_window() {
-    let mut into = Inflow::new(1_000, 100, at(0));
+    let mut into = Inflow::new(1_000, 100);
     let mut grants = 0;
     for _ in 0..100 {
-        into.begin_within(100).expect("what is released is granted in time");
-        into.release(at(0), 100, None);
+        into.begin_within(at(0), 100).expect("what is released is granted in time");
+        into.release(at(0), 100);
         if into.is_grant_due() {
-            into.grant();
+            into.grant(at(0));
             grants += 1;
         }
     }
@@ -72,30 +74,47 @@ fn s5_12_8_grants_come_in_halves_of_the_window() {
 #[test]
 fn s5_12_8_the_largest_chunk_fits_once_all_earlier_ones_are_taken() {
     for (largest, small) in [(1_000, 1), (1_000, 499), (900, 101), (600, 450)] {
-        let mut into = Inflow::new(1_000, largest, at(0));
-        into.begin_within(small).expect("it is the first");
-        into.release(at(0), small, None);
+        let mut into = Inflow::new(1_000, largest);
+        into.begin_within(at(0), small).expect("it is the first");
+        into.release(at(0), small);
         assert!(into.is_grant_due(), "{largest} after {small}");
-        into.grant();
+        into.grant(at(0));
         assert!(!into.is_grant_due());
-        assert_eq!(into.begin_within(largest), Ok(()));
+        assert_eq!(into.begin_within(at(0), largest), Ok(()));
+    }
+}
+
+/// Returns whether a window of one chunk is the limit at a round trip of 20 ms, if the chunk after
+/// a grant at 0 ms begins, is complete, and is taken at these times.
+fn is_limit([begun, complete, taken]: [u32; 3]) -> bool {
+    let mut into = Inflow::new(1_000, 1_000);
+    into.begin_within(at(0), 1_000).expect("credit");
+    into.complete(at(0));
+    assert_eq!(into.release(at(0), 1_000), None, "the first chunk has needed no grant");
+    into.grant(at(0));
+
+    into.begin_within(at(begun), 1_000).expect("credit");
+    into.complete(at(complete));
+    into.release(at(taken), 1_000).expect("it has needed the grant").show_limit(20 * MS)
+}
+
+#[test]
+fn s5_12_6_a_window_is_the_limit_if_both_ends_wait_for_its_grant() {
+    for (case, times, expected) in [
+        ("both wait", [20, 20, 20], true),
+        ("the chunk takes long to arrive", [20, 900, 900], true),
+        ("both are a little late", [40, 41, 46], true),
+        ("the link is full, or the sender slow", [41, 41, 41], false),
+        ("the reader is busy", [20, 21, 27], false),
+    ] {
+        assert_eq!(is_limit(times), expected, "{case}");
     }
 }
 
 #[test]
-fn s5_12_6_a_window_that_is_used_up_fast_would_double() {
-    let fast = |ms: u32, round_trip: Option<Duration>| {
-        let mut into = Inflow::new(1_000, 100, at(0));
-        into.begin_within(1_000).expect("credit");
-        assert!(!into.release(at(ms), 999, round_trip), "less than a window");
-        into.release(at(ms), 1, round_trip)
-    };
-    assert!(fast(20, Some(10 * MS)));
-    assert!(!fast(21, Some(10 * MS)), "slower than two round trips");
-    assert!(!fast(0, None), "before the first answer no window grows");
-
-    let mut into = Inflow::new(1_000, 100, at(0));
+fn s5_12_6_a_window_never_shrinks() {
+    let mut into = Inflow::new(1_000, 100);
     into.widen(2_000);
     into.widen(500);
-    assert_eq!((into.window(), into.grant()), (2_000, 2_000));
+    assert_eq!((into.window(), into.grant(at(0))), (2_000, 2_000));
 }

@@ -1,0 +1,87 @@
+//! [`WindowProbe`]: finds out whether a stream's window limits its speed (`docs/protocol.md`
+//! §5.12.6).
+//!
+//! The probe follows one grant at a time, to the first chunk that could not have been sent without
+//! it. The window is the limit if both ends have waited for that grant:
+//!
+//! - The sender has, if the chunk begins to arrive about one round trip after the grant. A full
+//!   link or a slow sender brings it later.
+//! - The reader has, if it takes the chunk as soon as that is complete. A slow reader is still busy
+//!   with earlier chunks.
+//!
+//! Neither time depends on how many chunks fit into the window, nor on how long one takes to
+//! arrive. A measured rate would: three chunks of 64 KiB fill a window of 256 KiB.
+
+use core::time::Duration;
+
+use crate::time::Instant;
+
+/// The progress of the grant that is being followed. Totals are bytes of credit since the stream
+/// began.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum WindowProbe {
+    #[default]
+    Idle,
+    /// The grant was sent. A chunk needs it if it ends beyond `previous_total`.
+    Granted { at: Instant, previous_total: u64 },
+    /// The first such chunk began to arrive `sender_delay` after the grant. It ends at `end`.
+    Arriving { sender_delay: Duration, end: u64 },
+    /// That chunk has been complete since `at`.
+    Arrived { sender_delay: Duration, end: u64, at: Instant },
+}
+
+/// The times by which the two ends of a stream have responded to one grant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Delays {
+    /// The time from the grant until the first chunk that needed it began to arrive.
+    sender: Duration,
+    /// The time for which that chunk was complete and not taken.
+    reader: Duration,
+}
+
+impl WindowProbe {
+    /// Follows a grant that raises the credit from `previous_total`, unless one is being followed.
+    pub(super) fn handle_grant(&mut self, now: Instant, previous_total: u64) {
+        if matches!(self, Self::Idle) {
+            *self = Self::Granted { at: now, previous_total };
+        }
+    }
+
+    /// Records that a chunk begins to arrive, whose credit ends at the total `end`.
+    pub(super) fn handle_chunk_begun(&mut self, now: Instant, end: u64) {
+        if let Self::Granted { at, previous_total } = *self
+            && end > previous_total
+        {
+            *self = Self::Arriving { sender_delay: now.since(at), end };
+        }
+    }
+
+    /// Records that the latest chunk is complete.
+    pub(super) fn handle_chunk_complete(&mut self, now: Instant) {
+        if let Self::Arriving { sender_delay, end } = *self {
+            *self = Self::Arrived { sender_delay, end, at: now };
+        }
+    }
+
+    /// Records that the reader has taken chunks up to the total `taken`. Returns the delays if the
+    /// followed chunk is among them.
+    pub(super) fn handle_taken(&mut self, now: Instant, taken: u64) -> Option<Delays> {
+        let Self::Arrived { sender_delay, end, at } = *self else { return None };
+        if taken < end {
+            return None;
+        }
+
+        *self = Self::Idle;
+        Some(Delays { sender: sender_delay, reader: now.since(at) })
+    }
+}
+
+impl Delays {
+    /// Returns whether both ends have waited for the grant. The sender cannot respond in less than
+    /// `round_trip`, and gets as much again for queues on the way.
+    pub(crate) fn show_limit(self, round_trip: Duration) -> bool {
+        let has_sender_waited = self.sender <= 2 * round_trip;
+        let has_reader_waited = self.reader <= round_trip / 4;
+        has_sender_waited && has_reader_waited
+    }
+}

@@ -1,0 +1,302 @@
+//! A cluster without faults does ordinary work about as fast as its links allow.
+//!
+//! A seed draws a [`Plan`]: a link, and bursts of one kind of work from node 1. Nothing may fail,
+//! and each burst must end within 1.5 times its [ideal time](Plan::ideal).
+
+mod plan;
+mod raft;
+mod sink;
+
+use std::time::Duration;
+
+use chinwag::{Code, Config, Consistency, Node, Raw, Status};
+use chinwag_share::{Item, TopicsExtension};
+use chinwag_sim::fault::Quality;
+use chinwag_sim::{World, check, millis, secs};
+use chinwag_store::{MemoryStorage, StoreExtension};
+use chinwag_tests::seeds;
+use futures_util::future::join;
+use futures_util::{Stream, StreamExt};
+
+use self::plan::{Handling, MBIT, Plan, Work};
+use self::sink::{Sink, SinkClient};
+use crate::worker::{KIB, MIB, zeros};
+use crate::{FAR, spawn_all};
+
+/// Three nodes, and the service that they share.
+struct Run {
+    world: World,
+    plan: Plan,
+    nodes: Vec<Node>,
+    sink: Sink,
+}
+
+impl Run {
+    async fn start(world: World, plan: Plan) -> Self {
+        let sink = Sink::new(plan);
+        let served = sink.clone();
+        let boot = move |node: &Node| node.add_service(served.clone());
+        let nodes = world.cluster_with(3, Config::lan(), |builder, _| builder, boot).await;
+
+        let bandwidth = Some(u32::try_from(plan.rate).expect("1 Gbit/s at most"));
+        let delay = plan.round_trip / 2;
+        world.now_goes_wrong().links(Quality { bandwidth, delay, ..Quality::default() });
+        Self { world, plan, nodes, sink }
+    }
+
+    async fn work(&self) {
+        match self.plan.work {
+            Work::Calls => self.calls().await,
+            Work::Messages => self.messages().await,
+            Work::Upload => self.uploads().await,
+            Work::Download => self.downloads().await,
+            Work::Topic => self.topic().await,
+            Work::Puts => self.puts().await,
+            Work::Writes => self.writes().await,
+            Work::Snapshot => self.snapshots().await,
+        }
+    }
+
+    /// Runs the plan's bursts. In each, every caller runs one future of `caller` as a task of
+    /// `node`. A burst ends when they have ended, and all their bodies have reached the sink.
+    async fn bursts<F>(&self, node: &Node, caller: impl Fn(Sink) -> F)
+    where
+        F: Future<Output = Result<(), Status>> + Send + 'static,
+    {
+        for burst in 0..self.plan.bursts {
+            self.world.run_for(self.plan.gap).await;
+
+            let began = self.world.now();
+            let callers = (0..self.plan.callers).map(|_| caller(self.sink.clone()));
+            for result in spawn_all(node, callers).await {
+                result.unwrap_or_else(|status| panic!("{status}, in {:?}", self.plan));
+            }
+            let arrived = node.runtime().timeout(FAR, self.sink.burst_arrived()).await;
+            assert!(arrived.is_ok(), "bodies are missing, in {:?}", self.plan);
+
+            self.assert_in_time(burst, self.world.now() - began);
+        }
+    }
+
+    fn assert_in_time(&self, burst: u32, took: Duration) {
+        let ratio = took.div_duration_f64(self.plan.ideal());
+        println!("RATIO {ratio:.2} burst {burst} {took:?} {:?}", self.plan);
+        let plan = self.plan;
+        assert!(
+            ratio <= 1.5 || std::env::var_os("SURVEY").is_some(),
+            "burst {burst} took {took:?}, {ratio:.2} times the ideal, in {plan:?}"
+        );
+    }
+
+    fn client(&self) -> SinkClient<chinwag::Client<Sink>> {
+        SinkClient(self.nodes[0].client(2).timeout(FAR))
+    }
+
+    async fn calls(&self) {
+        let plan = self.plan;
+        let caller = |_| {
+            let client = self.client();
+            async move {
+                for _ in 0..plan.rounds() {
+                    client.call(&zeros(plan.len)).await?;
+                }
+                Ok(())
+            }
+        };
+        self.bursts(&self.nodes[0], caller).await;
+    }
+
+    async fn messages(&self) {
+        let plan = self.plan;
+        let caller = |_| {
+            let client = self.client();
+            async move {
+                for _ in 0..plan.rounds() {
+                    client.message(&zeros(plan.len)).await?;
+                }
+                client.0.flush().await
+            }
+        };
+        self.bursts(&self.nodes[0], caller).await;
+    }
+
+    async fn uploads(&self) {
+        let returns_early = self.plan.handling == Handling::SpawnStream;
+        let caller = |sink: Sink| {
+            let client = self.client();
+            async move {
+                let send = async |chunks: &mut _| sink.send_chunks(chunks).await;
+                match sink.upload_with(&client, send).await {
+                    Err(status) if returns_early && status.code == Code::Cancelled => Ok(()),
+                    result => result,
+                }
+            }
+        };
+        self.bursts(&self.nodes[0], caller).await;
+    }
+
+    async fn downloads(&self) {
+        let caller = |sink: Sink| {
+            let client = self.client();
+            async move {
+                match sink.has_large_chunks() {
+                    true => read_all(&sink, client.download_large().await?).await,
+                    false => read_all(&sink, client.download().await?).await,
+                }
+            }
+        };
+        self.bursts(&self.nodes[0], caller).await;
+    }
+
+    async fn topic(&self) {
+        let publisher = self.nodes[0].add_extension(TopicsExtension::new()).await.expect("added");
+        let subscriber = self.nodes[1].add_extension(TopicsExtension::new()).await.expect("added");
+        let mut news = subscriber.subscribe::<Raw>("news").await.expect("subscribed");
+        publisher.ready().await.expect("it knows the subscription");
+
+        let sink = self.sink.clone();
+        self.nodes[1].spawn(async move {
+            while let Some(item) = news.next().await {
+                match item {
+                    Item::Message { body, .. } => sink.take(body),
+                    Item::Gap { reason, .. } => panic!("a gap: {reason}"),
+                }
+            }
+        });
+
+        let plan = self.plan;
+        let caller = |_| {
+            let publisher = publisher.clone();
+            async move {
+                for _ in 0..plan.rounds() {
+                    publisher.publish("news", &zeros(plan.len)).await.expect("published");
+                }
+                Ok(())
+            }
+        };
+        self.bursts(&self.nodes[0], caller).await;
+    }
+
+    async fn puts(&self) {
+        let store = || StoreExtension::new(MemoryStorage::new()).timeout(secs(60));
+        let adding = self.nodes[..2].iter().map(|node| node.add_extension(store()));
+        let stores = futures_util::future::try_join_all(adding).await.expect("added");
+        let (ready, other) = join(self.nodes[0].ready(FAR), self.nodes[1].ready(FAR)).await;
+        ready.and(other).expect("the replicas have met");
+
+        let plan = self.plan;
+        let callers = std::cell::Cell::new(0);
+        let caller = |sink: Sink| {
+            let keyspace = stores[0].keyspace("values").expect("a name");
+            let number = callers.replace(callers.get() + 1);
+            async move {
+                for round in 0..plan.rounds() {
+                    let value = zeros(plan.len).0;
+                    let key = format!("{number}/{round}");
+                    keyspace.put(key, value.clone(), Consistency::All).await?;
+                    sink.take(value);
+                }
+                Ok(())
+            }
+        };
+        self.bursts(&self.nodes[0], caller).await;
+    }
+}
+
+async fn read_all(
+    sink: &Sink,
+    mut chunks: impl Stream<Item = Result<chinwag::Bytes, Status>> + Unpin,
+) -> Result<(), Status> {
+    while let Some(chunk) = chunks.next().await {
+        sink.take(chunk?);
+    }
+    Ok(())
+}
+
+fn check_drawn(work: Work) {
+    check(seeds!(quick: 3, whole: 40), move |world| async move {
+        let plan = Plan::draw(work, world.seed());
+        Run::start(world, plan).await.work().await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn drawn_calls_fill_the_link() {
+    check_drawn(Work::Calls);
+}
+
+#[test]
+#[ignore = "slow"]
+fn drawn_messages_fill_the_link() {
+    check_drawn(Work::Messages);
+}
+
+#[test]
+#[ignore = "slow"]
+fn drawn_uploads_fill_the_link() {
+    check_drawn(Work::Upload);
+}
+
+#[test]
+#[ignore = "slow"]
+fn drawn_downloads_fill_the_link() {
+    check_drawn(Work::Download);
+}
+
+#[test]
+#[ignore = "slow"]
+fn drawn_topics_fill_the_link() {
+    check_drawn(Work::Topic);
+}
+
+#[test]
+#[ignore = "slow"]
+fn drawn_puts_fill_the_link() {
+    check_drawn(Work::Puts);
+}
+
+#[test]
+#[ignore = "slow"]
+fn drawn_writes_fill_the_link() {
+    check_drawn(Work::Writes);
+}
+
+#[test]
+#[ignore = "slow"]
+fn drawn_snapshots_fill_the_link() {
+    check_drawn(Work::Snapshot);
+}
+
+/// Runs one burst of one caller, on a link with `mbit` Mbit/s.
+fn check_one_burst(work: Work, len: usize, mbit: usize, round_trip_ms: u64) {
+    let plan = Plan {
+        work,
+        handling: Handling::Read,
+        len,
+        callers: 1,
+        rate: mbit * MBIT,
+        round_trip: millis(round_trip_ms),
+        gap: secs(1),
+        bursts: 1,
+    };
+    check(0..1, move |world| async move { Run::start(world, plan).await.work().await });
+}
+
+#[test]
+#[ignore = "slow"]
+fn s5_12_6_one_stream_fills_the_link_whatever_its_chunks() {
+    for len in [16 * KIB, 32 * KIB, 64 * KIB, 128 * KIB, 256 * KIB, MIB] {
+        for (mbit, round_trip_ms) in [(20, 50), (100, 40), (100, 150), (1_000, 10)] {
+            check_one_burst(Work::Upload, len, mbit, round_trip_ms);
+        }
+    }
+    check_one_burst(Work::Download, 64 * KIB, 100, 150);
+    check_one_burst(Work::Download, 100, 20, 40);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_snapshot_of_12_mb_fills_a_far_link() {
+    check_one_burst(Work::Snapshot, MIB, 32, 150);
+}
