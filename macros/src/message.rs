@@ -13,6 +13,7 @@ mod compare;
 pub(crate) mod derive;
 mod options;
 mod serialize;
+mod shadowed;
 mod shape;
 
 /// Bytes of the longest name of an error.
@@ -94,8 +95,11 @@ impl Arguments {
                 fn layout_hash() -> ::core::option::Option<#root::protocol::layout::LayoutHash> {
                     #root::Layouts::error_hash::<Self>()
                 }
-                fn __explain(&self, error: &#root::rkyv::rancor::Error) -> #root::__private::String {
-                    #root::__private::explain_payload(self, error)
+                fn __explain(
+                    &self,
+                    __error: &#root::rkyv::rancor::Error,
+                ) -> #root::__private::String {
+                    #root::__private::explain_payload(self, __error)
                 }
             };
             impls.extend(implement(quote!(AppError), items));

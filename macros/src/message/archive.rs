@@ -7,6 +7,7 @@ use syn::spanned::Spanned;
 use syn::{Expr, ExprLit, GenericParam, Lit, Member, Visibility};
 
 use super::options::Options;
+use super::shadowed;
 use super::shape::{Field, Shape, Style, Variant};
 use crate::types::placed;
 
@@ -14,7 +15,7 @@ use crate::types::placed;
 pub(super) fn expand(shape: &Shape, serialize: &TokenStream) -> TokenStream {
     let fields = check_fields(shape);
     let tags = Tags::of(shape);
-    let constants = [fields, tags.constant(shape)];
+    let constants = [fields, tags.constant(shape), shadowed::aliases(shape)];
     if !has_undocumented_resolver(shape) {
         let copy = copy(shape, &tags, &shape.options, &quote!());
         return quote!(#(#constants)* #copy #serialize);
@@ -93,7 +94,10 @@ fn body(variant: &Variant, declare: impl Fn(&Field) -> (TokenStream, TokenStream
     let fields = variant.fields.iter().map(|field @ Field { vis, .. }| {
         let (attributes, ty) = declare(field);
         match &field.member {
-            Member::Named(name) => quote!(#attributes #vis #name: #ty),
+            Member::Named(name) => {
+                let name = shadowed::field_name(name);
+                quote!(#attributes #vis #name: #ty)
+            }
             Member::Unnamed(_) => quote!(#attributes #vis #ty),
         }
     });
@@ -196,7 +200,7 @@ impl Tags {
         let len = variants.len();
         let written = variants.iter().map(|variant| match &variant.discriminant {
             Some(value) => quote! {
-                ::core::option::Option::Some({ let value: #repr = #value; value as i128 })
+                ::core::option::Option::Some({ let __value: #repr = #value; __value as i128 })
             },
             None => quote!(::core::option::Option::None),
         });

@@ -21,8 +21,8 @@ pub(super) fn expand(shape: &Shape) -> TokenStream {
         impl #parameters ::core::cmp::PartialEq<#view> for #archived #arguments
         where #bounds Self: ::core::cmp::PartialEq,
         {
-            fn eq(&self, other: &#view) -> bool {
-                <Self as ::core::cmp::PartialEq>::eq(self, other)
+            fn eq(&self, __other: &#view) -> bool {
+                <Self as ::core::cmp::PartialEq>::eq(self, __other)
             }
         }
     };
@@ -31,10 +31,10 @@ pub(super) fn expand(shape: &Shape) -> TokenStream {
             impl #parameters ::core::cmp::PartialOrd<#view> for #archived #arguments
             where #bounds Self: ::core::cmp::PartialOrd,
             {
-                fn partial_cmp(&self, other: &#view)
+                fn partial_cmp(&self, __other: &#view)
                     -> ::core::option::Option<::core::cmp::Ordering>
                 {
-                    <Self as ::core::cmp::PartialOrd>::partial_cmp(self, other)
+                    <Self as ::core::cmp::PartialOrd>::partial_cmp(self, __other)
                 }
             }
         }
@@ -75,8 +75,8 @@ fn with_owned(shape: &Shape) -> TokenStream {
         impl #parameters ::core::cmp::PartialEq<#ident #arguments> for #archived #arguments
         where #bounds #(for<'__a> #types: #traits,)*
         {
-            fn eq(&self, other: &#ident #arguments) -> bool {
-                match (self, other) { #(#arms)* #others }
+            fn eq(&self, __other: &#ident #arguments) -> bool {
+                match (self, __other) { #(#arms)* #others }
             }
         }
     }

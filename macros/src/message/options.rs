@@ -60,6 +60,10 @@ impl Options {
         self.0.push(Argument { key: quote::format_ident!("{key}"), value: Value::Flag });
     }
 
+    pub(super) fn set_type(&mut self, key: &str, ty: TokenStream) {
+        self.0.push(Argument { key: quote::format_ident!("{key}"), value: Value::Type(ty) });
+    }
+
     /// Adds `items` to the list called `key`, which rkyv takes only once.
     pub(super) fn append(&mut self, key: &str, items: TokenStream) {
         let list = self.list(key).into_iter().chain(terminated(items)).collect();

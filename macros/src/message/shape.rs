@@ -10,6 +10,7 @@ use syn::{
 };
 
 use super::options::Options;
+use super::shadowed;
 use crate::arguments::{is_deprecated, key, mentions, named};
 use crate::types::{is_generic, is_plain, placed, replace};
 
@@ -103,6 +104,7 @@ impl Shape {
             })?,
             Data::Union(_) => return Err(Error::new_spanned(shape.ident, "a union is no message")),
         }
+        shadowed::rename_archived_tag(&mut shape);
         shape.options.append("derive", quote!(#root::Layout));
         shape.allow_recursion();
         shape.derive_for_archive(derives);
@@ -277,14 +279,14 @@ impl Shape {
     /// The field's type as rkyv gets it: one that causes no further errors if it is unknown.
     pub(super) fn checked_type(&self, field: &Field) -> TokenStream {
         let root = &self.root;
-        let ty = &field.ty;
+        let ty = shadowed::with_aliases(self, &field.ty);
         let fields = self.constant("FIELDS");
         if !self.is_checked(field) {
-            return quote!(#ty);
+            return ty;
         }
-        let place = syn::spanned::Spanned::span(ty);
+        let place = syn::spanned::Spanned::span(&field.ty);
         let [open, close] = [quote!(#root::__private::Checked<), quote!(, { #fields }>)];
-        [placed(open, place), quote!(#ty), placed(close, place)].into_iter().collect()
+        [placed(open, place), ty, placed(close, place)].into_iter().collect()
     }
 
     /// `Type as Archive`, or `Wrapper as ArchiveWith<Type>`, as its two halves.

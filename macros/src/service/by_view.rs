@@ -30,7 +30,7 @@ pub(super) fn expand(service: &Service, client: &Ident) -> TokenStream {
         const _: () = {
             /// A client whose methods take views.
             #[derive(Clone, Copy, Debug)]
-            #vis struct __ByView<C>(C);
+            #vis struct __ByView<__C>(__C);
             impl<'__a, __C> #root::ByView for &'__a #client<__C> {
                 type Sender = __ByView<&'__a __C>;
                 fn by_view(self) -> Self::Sender {
@@ -48,11 +48,11 @@ pub(super) fn expand(service: &Service, client: &Ident) -> TokenStream {
 fn method(root: &Path, call: &Call) -> TokenStream {
     let Call { ident, vis, conditions, method, .. } = call;
     let send = if call.is_one_way {
-        quote!(send_method::<#method>(request))
+        quote!(send_method::<#method>(__request))
     } else if call.wire.is_streaming() {
-        quote!(open_with::<#method>(request, &[]))
+        quote!(open_with::<#method>(__request, &[]))
     } else {
-        quote!(call_method::<#method>(request))
+        quote!(call_method::<#method>(__request))
     };
     let output = output(root, call);
     quote! {
@@ -60,7 +60,7 @@ fn method(root: &Path, call: &Call) -> TokenStream {
         /// Sends a view of the request.
         #vis async fn #ident<__R: #root::Payload>(
             self,
-            request: &#root::View<__R>,
+            __request: &#root::View<__R>,
         ) -> ::core::result::Result<#output, #root::Status>
         where
             #method: #root::Method<Request = __R>,

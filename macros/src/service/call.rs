@@ -71,7 +71,7 @@ impl Call {
         call.wire.check()?;
         match (&call.wire.name, &call.request) {
             (Some(_), _) => {}
-            (None, Request::Viewed(message)) => call.method = message.clone(),
+            (None, Request::Viewed(message)) => call.method = message.ty.clone(),
             (None, _) => {
                 let why = "a call without a message needs a name: add `#[method(name = \"..\")]`, \
                            or move a helper to an `impl` block of its own";

@@ -34,7 +34,7 @@ pub(super) fn expand(service: &Service) -> TokenStream {
         #[doc = #doc]
         #[derive(Clone, Debug)]
         #[allow(dead_code, private_interfaces)]
-        #vis struct #client<C #default>(pub C);
+        #vis struct #client<__C #default>(pub __C);
         #[allow(dead_code)]
         impl #parameters #client<#root::Client<#called>> #bounds { #(#direct)* }
         #[allow(dead_code)]

@@ -56,9 +56,9 @@ pub(super) fn infer(root: &Path, method: &Type, output: &Type) -> (TokenStream, 
                 {
                     #[allow(unused_imports)]
                     use #private::Otherwise as _;
-                    const IS_FALLIBLE: bool = #private::Is::<#output>::FALLIBLE && #is_no_reply;
-                    #private::is_output::<#output, IS_FALLIBLE>();
-                    IS_FALLIBLE
+                    const __IS_FALLIBLE: bool = #private::Is::<#output>::FALLIBLE && #is_no_reply;
+                    #private::is_output::<#output, __IS_FALLIBLE>();
+                    __IS_FALLIBLE
                 },
                 Reply = __R,
             >,

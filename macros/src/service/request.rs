@@ -13,8 +13,8 @@ const VALUES_MAX: usize = 13;
 
 pub(super) enum Request {
     Absent,
-    /// `View<T>`, and that `T`.
-    Viewed(Type),
+    /// `View<T>`. The value's type is that `T`.
+    Viewed(Value),
     /// One parameter, whose type says how it is received.
     One(Value),
     /// Several parameters, which travel as a tuple.
@@ -24,7 +24,7 @@ pub(super) enum Request {
 pub(super) struct Value {
     /// Its name in the client, and in errors.
     name: Ident,
-    ty: Type,
+    pub(super) ty: Type,
 }
 
 impl Request {
@@ -41,7 +41,10 @@ impl Request {
         }
         match inputs {
             [] => Ok(Self::Absent),
-            [one] => Ok(viewed(one).map_or_else(|| Self::One(Value::of(0, one)), Self::Viewed)),
+            [one] => Ok(match viewed(one) {
+                Some(ty) => Self::Viewed(Value { ty, ..Value::of(0, one) }),
+                None => Self::One(Value::of(0, one)),
+            }),
             [_, second, ..] if inputs.iter().any(|it| viewed(it).is_some()) => {
                 let why = "a `View` is the whole request: put the values into one message, or \
                            take each of them by value";
@@ -66,7 +69,7 @@ impl Request {
     pub(super) fn body(&self, root: &Path) -> TokenStream {
         match self {
             Self::Absent => quote!(()),
-            Self::Viewed(ty) => quote!(#ty),
+            Self::Viewed(Value { ty, .. }) => quote!(#ty),
             Self::One(Value { ty, .. }) if is_plain(ty) => quote!(#ty),
             Self::One(Value { ty, .. }) => parameter(root, ty, &quote!(Body)),
             Self::Many(values) => {
@@ -107,7 +110,7 @@ impl Request {
     pub(super) fn of_client(&self, root: &Path) -> (TokenStream, TokenStream) {
         match self {
             Self::Absent => (quote!(), quote!(&())),
-            Self::Viewed(ty) => (quote!(request: &#ty), quote!(request)),
+            Self::Viewed(Value { name, ty }) => (quote!(#name: &#ty), quote!(#name)),
             Self::One(Value { name, ty }) if is_plain(ty) => (quote!(#name: #ty), quote!(&#name)),
             Self::One(Value { name, ty }) => {
                 let argument = parameter(root, ty, &quote!(Argument<'_>));
@@ -126,12 +129,12 @@ impl Request {
         let body = self.body(root);
         let named = |value: &Value, ty: &TokenStream, place: TokenStream| {
             let check = width::check(root, ty, &value.ty)?;
-            let name = value.name.unraw().to_string();
+            let name = value.name.unraw().to_string().replace("__value_", "value_");
             Some(quote!(#root::__private::check_named(#check, #place, #name)?;))
         };
         let checks: TokenStream = match self {
             Self::Absent => return None,
-            Self::Viewed(ty) => {
+            Self::Viewed(Value { ty, .. }) => {
                 return Some(width::hook("request", root, &body, &width::check(root, &body, ty)?));
             }
             Self::One(value) => named(value, &body, quote!(__request))?,
@@ -157,7 +160,7 @@ impl Value {
     fn of(at: usize, input: &PatType) -> Self {
         let name = match &*input.pat {
             Pat::Ident(it) => it.ident.unraw().to_string(),
-            _ => format!("value_{at}"),
+            _ => format!("__value_{at}"),
         };
         // In the client the value is used, and lints about the handler's name do not apply.
         let name = Ident::new_raw(&name, proc_macro2::Span::call_site());
