@@ -60,6 +60,17 @@ fn listen() -> io::Result<BoxFuture<()>> {
 
 #[cfg(windows)]
 fn listen() -> io::Result<BoxFuture<()>> {
-    let mut ctrl_c = tokio::signal::windows::ctrl_c()?;
+    use std::sync::OnceLock;
+
+    use tokio::signal::windows::{self, CtrlC};
+
+    /// A listener that is never dropped. Without any, tokio passes ctrl-C on to the system's
+    /// handler, which ends the process.
+    static KEPT: OnceLock<CtrlC> = OnceLock::new();
+
+    let kept = windows::ctrl_c()?;
+    KEPT.get_or_init(|| kept);
+
+    let mut ctrl_c = windows::ctrl_c()?;
     Ok(Box::pin(async move { _ = ctrl_c.recv().await }))
 }
