@@ -121,6 +121,11 @@ pub(crate) struct Cluster {
     pub(crate) secrets: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) certificate: Certificate,
+    /// A header to send with every call, such as a token that an interceptor checks. Repeat it for
+    /// several; the variable has one on each line
+    #[arg(long = "header", global = true, value_name = "NAME=VALUE", env = "CHINWAG_HEADERS")]
+    #[arg(hide_env_values = true)]
+    pub(crate) headers: Vec<String>,
     /// How long a member may take to answer. If all seeds are silent, the tool waits at least 5s.
     /// `evict` and `leave` wait a fifth of it for the reports behind their warnings
     #[arg(

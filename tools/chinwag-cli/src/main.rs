@@ -4,6 +4,7 @@
 mod args;
 mod commands;
 mod gone;
+mod headers;
 mod keys;
 mod leases;
 mod load;

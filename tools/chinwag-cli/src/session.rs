@@ -21,6 +21,7 @@ use rkyv::{Archive, Deserialize};
 use tokio::time::Instant;
 
 use crate::args::{Args, Certificate, Cluster};
+use crate::headers::SendHeaders;
 use crate::names::{Names, title_of};
 
 /// File descriptors that the process needs beside its connections to members.
@@ -144,6 +145,7 @@ impl Session {
 /// Connects to a seed. A guest gives each one only `FOLLOW_TIMEOUT`, so silent seeds are asked
 /// again until the tool's timeout has passed. If all refuse, it fails at once.
 async fn connect(cluster: &Cluster) -> Result<Guest, Failure> {
+    let headers = SendHeaders::parse(&cluster.headers)?;
     let certificates = certificates(&cluster.certificate)?;
     // The files are read once, because they may be pipes.
     let secrets = cluster.secrets.iter().map(|file| read_secret(file));
@@ -156,7 +158,8 @@ async fn connect(cluster: &Cluster) -> Result<Guest, Failure> {
     let begun = Instant::now();
     loop {
         let attempt = Instant::now();
-        match builder(cluster, &secrets, certificates.clone()).connect().await {
+        let builder = builder(cluster, &secrets, certificates.clone());
+        match builder.interceptor(headers.clone()).connect().await {
             Err(ConnectError::Unreachable(_))
                 if attempt.elapsed() >= FOLLOW_TIMEOUT && begun.elapsed() < cluster.timeout => {}
             connected => return connected.map_err(Failure::Connect),

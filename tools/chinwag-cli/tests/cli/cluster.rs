@@ -116,6 +116,7 @@ pub(crate) fn tool(args: &[&str]) -> Command {
         "CA_FILE",
         "CRL_FILE",
         "TRUST_DOMAIN",
+        "HEADERS",
     ] {
         command.env_remove(format!("CHINWAG_{name}"));
     }

@@ -8,6 +8,7 @@ mod descriptors;
 mod drill;
 mod fleet;
 mod golden;
+mod headers;
 mod keys;
 mod leases;
 mod pods;
