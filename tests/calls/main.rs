@@ -19,6 +19,7 @@ mod outcomes;
 mod porting;
 mod program;
 mod progress;
+mod quorum;
 mod reconnect;
 mod sick_members;
 mod traces;

@@ -27,7 +27,7 @@ use crate::serve::service::{Handler, Service};
 /// quorum. See [`Node::fan_out`](crate::Node::fan_out).
 ///
 /// ```
-/// # use chinwag::{Consistency, Context, FanOutError, Handler, Message, Methods, Node};
+/// # use chinwag::{Context, FanOutError, Handler, Message, Methods, Node};
 /// # use chinwag::{Service, Status, View};
 /// # #[derive(rkyv::Archive, rkyv::Serialize)]
 /// # struct Read { key: u64 }
@@ -41,12 +41,16 @@ use crate::serve::service::{Handler, Service};
 /// #     async fn handle(&self, _: &Context, _: View<Read>) -> Result<u64, Status> { Ok(0) }
 /// # }
 /// # async fn example(node: Node) -> Result<(), Box<dyn std::error::Error>> {
-/// let members = node.select(Consistency::All)?;
+/// let members: Vec<_> = node.members().all().map(|member| member.id).collect();
 /// let answers = node.fan_out::<Store>(members).first(2, &Read { key: 7 }).await?;
 /// let newest = answers.iter().map(|(_member, value)| value.to_native()).max();
 /// # Ok(())
 /// # }
 /// ```
+///
+/// Ask more members than you need. `select(Quorum)` picks just enough, so one member that leaves
+/// fails the fan-out. For a write, add [`keep_rest`](FanOut::keep_rest), or the slowest member may
+/// never get one.
 pub struct FanOut<S> {
     target: Target,
     members: Vec<NodeId>,
@@ -124,7 +128,8 @@ impl<S: Service> FanOut<S> {
         // This function can return without waiting, for example if `needed` is 0. Yield now and
         // then, so that a loop of such fan-outs does not block the thread.
         self.target.shared.node.life.quick_results.extend().await;
-        let mut error = FanOutError { needed, answered: Vec::new(), failures: Vec::new() };
+        let members = self.members.len();
+        let mut error = FanOutError { needed, answered: Vec::new(), failures: Vec::new(), members };
         let mut calls = match self.begin_body(&request) {
             Ok(calls) => calls,
             Err(status) => {
@@ -285,6 +290,10 @@ impl<S> fmt::Debug for FanOut<S> {
 }
 
 /// The error of a fan-out in which fewer members replied successfully than were needed.
+///
+/// A handler can pass it on with `?`. The status has the code `AppError`, and may have run. It
+/// carries the first [typed error](Status::app_error) among the failures, other than the leases'
+/// `NotHolder`.
 #[non_exhaustive]
 pub struct FanOutError<M: Method> {
     /// The number of successful replies that were needed.
@@ -295,12 +304,17 @@ pub struct FanOutError<M: Method> {
     /// The members whose calls failed, with their errors. Calls that were still open when the
     /// fan-out gave up are not listed.
     pub failures: Vec<(NodeId, Status)>,
+    /// The number of members that the fan-out was given.
+    members: usize,
 }
 
 impl<M: Method> fmt::Display for FanOutError<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { needed, answered, failures } = self;
+        let Self { needed, answered, failures, members } = self;
         write!(f, "{} of {needed} needed answers, {} failures", answered.len(), failures.len())?;
+        if members < needed {
+            write!(f, "; there were too few members: {members}")?;
+        }
         for (member, status) in failures {
             write!(f, "; {member}: {status}")?;
         }
@@ -315,6 +329,7 @@ impl<M: Method> fmt::Debug for FanOutError<M> {
             .field("needed", &self.needed)
             .field("answered", &answered)
             .field("failures", &self.failures)
+            .field("members", &self.members)
             .finish()
     }
 }

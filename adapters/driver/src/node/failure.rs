@@ -1,7 +1,7 @@
 //! Conversions of the driver's errors into [`Status`], so that a handler can use `?` on them.
 
 use chinwag_core::__into_status;
-use chinwag_core::rpc::{Code, Status};
+use chinwag_core::rpc::{Code, Headers, Status};
 
 use crate::call::fan_out::FanOutError;
 use crate::life::{node_runtime, seeds, watch};
@@ -41,8 +41,24 @@ impl From<EncodeError> for Status {
     }
 }
 
+/// The code is `AppError`, whatever the codes of the calls, because some of them may have run.
 impl<M: Method> From<FanOutError<M>> for Status {
     fn from(error: FanOutError<M>) -> Self {
-        Self::new(Code::AppError, error.to_string())
+        let typed = error.failures.iter().find_map(|(_, status)| typed_error_to_pass_on(status));
+        Self::new(Code::AppError, error.to_string()).with_headers(typed.unwrap_or_default())
     }
+}
+
+/// Returns the headers with the typed error of one call of a fan-out, if its caller may get it.
+fn typed_error_to_pass_on(status: &Status) -> Option<Headers> {
+    /// The header of the leases' `NotHolder`. That error tells the client of a slot that nothing
+    /// has changed, so the client would repeat a write that other members have made.
+    const NOT_HOLDER: &str = "error.chinwag.leases.not_holder";
+
+    let mut headers = Headers::new();
+    status.add_errors_to(&mut headers).ok()?;
+    if headers.is_empty() || headers.get(NOT_HOLDER).is_some() {
+        return None;
+    }
+    Some(headers)
 }

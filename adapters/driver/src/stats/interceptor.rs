@@ -23,6 +23,9 @@ use crate::stats::trace::{self, Parent, TraceContext, TraceIds};
 /// they wrap the whole call, including the wait for a connection. On an inbound call they wrap the
 /// handler, and run in the handler's task.
 ///
+/// Write a header with [`Headers::set`]. A caller can send any header, and after
+/// [`Headers::push`] the handler would read the caller's value, which comes first.
+///
 /// ```
 /// use chinwag::{CallInfo, Code, Interceptor, Status};
 ///
@@ -32,17 +35,16 @@ use crate::stats::trace::{self, Parent, TraceContext, TraceIds};
 /// struct Send(Token);
 /// impl Interceptor for Send {
 ///     fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
-///         let pushed = call.headers_mut().push("token", self.0.0);
-///         pushed.map_err(|error| Status::new(Code::TooLarge, error.to_string()))
+///         Ok(call.headers_mut().set("token", self.0.0)?)
 ///     }
 /// }
 ///
-/// /// Added with `Role::Inbound`, it requires the token.
+/// /// Added with `Role::Inbound`, it requires the token, and names the user for the handler.
 /// struct Check(Token);
 /// impl Interceptor for Check {
 ///     fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
 ///         match call.headers().get("token") {
-///             Some(token) if token == self.0.0 => Ok(()),
+///             Some(token) if token == self.0.0 => Ok(call.headers_mut().set("user", b"ada")?),
 ///             _ => Err(Status::new(Code::AppError, "not for you")),
 ///         }
 ///     }
@@ -130,7 +132,7 @@ impl CallInfo {
     }
 
     /// Returns the request's headers for editing. Changes are sent (outbound), or seen by the
-    /// handler (inbound).
+    /// handler (inbound). Use [`Headers::set`] for a header that the caller must not forge.
     pub fn headers_mut(&mut self) -> &mut Headers {
         &mut self.headers
     }

@@ -7,6 +7,9 @@ use core::fmt;
 use super::config::{HEADERS_LEN_CEILING, NAME_LEN_MAX};
 use crate::wire::Reader;
 
+/// The bytes of the two lengths with which an encoded pair begins.
+const LENGTHS_LEN: usize = 3;
+
 /// Key/value metadata of a message, in insertion order. A key may occur more than once.
 ///
 /// The pairs are stored in their wire form: a key length (u8), a value length (u16), the key
@@ -37,7 +40,8 @@ impl Headers {
         Self { block: None }
     }
 
-    /// Adds a pair at the end.
+    /// Adds a pair at the end. [`Headers::get`] still returns an earlier value of this key, so use
+    /// [`Headers::set`] on headers that another node has sent.
     ///
     /// # Errors
     /// See [`HeadersError`]; the peer's limit may be lower and is checked when the message is sent.
@@ -47,7 +51,8 @@ impl Headers {
             return Err(HeadersError::Key);
         }
         let value_len = u16::try_from(value.len()).map_err(|_| HeadersError::TooLarge)?;
-        if self.encoded_len() + 3 + key.len() + value.len() > HEADERS_LEN_CEILING as usize {
+        let pair_len = LENGTHS_LEN + key.len() + value.len();
+        if self.encoded_len() + pair_len > HEADERS_LEN_CEILING as usize {
             return Err(HeadersError::TooLarge);
         }
         let block = self.block.get_or_insert_default();
@@ -56,6 +61,41 @@ impl Headers {
         block.extend_from_slice(key.as_bytes());
         block.extend_from_slice(value);
         Ok(())
+    }
+
+    /// Replaces all pairs with this key by one pair at the end.
+    ///
+    /// ```
+    /// # use chinwag_core::rpc::{Headers, HeadersError};
+    /// let mut headers = Headers::new().with("user", b"root")?; // as a caller has sent it
+    /// headers.set("user", b"ada")?;
+    /// assert_eq!(headers.get("user"), Some(&b"ada"[..]));
+    /// # Ok::<(), HeadersError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Headers::push`]. The earlier pairs then stay.
+    pub fn set(&mut self, key: &str, value: &[u8]) -> Result<(), HeadersError> {
+        *self = self.without(key).with(key, value)?;
+        Ok(())
+    }
+
+    /// Removes all pairs with this key.
+    pub fn remove(&mut self, key: &str) {
+        *self = self.without(key);
+    }
+
+    fn without(&self, key: &str) -> Self {
+        let mut kept = Vec::new();
+        let mut rest = self.as_bytes();
+        for (other, value) in self.iter() {
+            let (encoded, later) = rest.split_at(LENGTHS_LEN + other.len() + value.len());
+            if other != key {
+                kept.extend_from_slice(encoded);
+            }
+            rest = later;
+        }
+        Self { block: (!kept.is_empty()).then(|| Box::new(kept)) }
     }
 
     /// Returns these headers with one more pair, for building them in one expression.
