@@ -7,6 +7,7 @@ mod golden;
 mod guards;
 mod guests;
 mod hand_overs;
+mod last_flush;
 mod late_guards;
 mod leave;
 mod member_faults;
@@ -18,6 +19,7 @@ mod run;
 mod set_up_needs;
 mod slot_needs;
 mod tasks;
+mod workers;
 mod wrong_clock;
 
 use chinwag_tests::{life, seeds};

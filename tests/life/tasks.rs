@@ -134,7 +134,9 @@ fn a_task_that_never_ends_is_named_after_the_drain_timeout() {
     check(0..1, |world| async move {
         let log = Log::warnings();
         let nodes = bare(&world, 1).await;
-        assert_eq!(run_with(&nodes[0], pending(), world.run_for(secs(1))).await, Ok(()));
+        let failed = run_with(&nodes[0], pending(), world.run_for(secs(1))).await;
+        let text = "task worker has failed: it was cut off when `drain_timeout` passed";
+        assert_eq!(failed, Err(text.into()));
         assert_eq!(log.of(1, "still held: \"worker\"").len(), 1);
     });
 }

@@ -10,8 +10,9 @@ use std::task::{Context, Poll};
 use chinwag_core::drain::Phase;
 
 use crate::base::debug_as_display;
-use crate::life::leave::{GuardKind, GuardTable};
+use crate::life::leave::{GuardKind, GuardTable, Owner, Place};
 use crate::life::lifecycle::Life;
+use crate::life::task_guard::TaskGuard;
 
 /// Delays the announcement of a leave until it is dropped, for at most
 /// [`LEAVE_GUARD_WAIT_MAX`](crate::limits::LEAVE_GUARD_WAIT_MAX). It does not keep the node alive.
@@ -31,20 +32,10 @@ impl LeaveGuard {
         let too_late =
             if kind == GuardKind::OfHandler { Phase::HandlersEnded } else { Phase::Begun };
         let key = life.leave.with(|state| {
-            (!life.has_reached_or_ended(too_late)).then(|| state.guards.add(name, kind))
+            (!life.has_reached_or_ended(too_late))
+                .then(|| state.guards.add(name, kind, Owner::User))
         });
         Ok(Self { life: life.clone(), key: key.ok_or(LeaveGuardError)? })
-    }
-
-    /// Returns the work guard of a critical task. It has no effect if the leave has already stopped
-    /// waiting for guards.
-    pub(crate) fn of_task(life: &Arc<Life>, name: &str) -> Self {
-        let key = life.leave.with(|state| {
-            let is_leaving = life.leave.has_reached(Phase::Begun);
-            let kind = if is_leaving { GuardKind::OfHandler } else { GuardKind::Work };
-            state.guards.add(name.to_owned(), kind)
-        });
-        Self { life: life.clone(), key }
     }
 
     /// Waits until a leave has begun or the node has ended, as
@@ -60,8 +51,7 @@ impl LeaveGuard {
 
 impl Drop for LeaveGuard {
     fn drop(&mut self) {
-        self.life.leave.with(|state| state.guards.remove(self.key));
-        self.life.leave.waiters.wake_all();
+        self.life.leave.release(self.key);
     }
 }
 
@@ -91,6 +81,10 @@ impl WorkGuard {
     /// after adding the extensions that its holder uses, and do not await two guards in one task.
     /// If a lease outlasts the first 5 s of the leave, or half of `drain_timeout` if that is less,
     /// all these guards act before the extensions end, except in the reserved time below.
+    ///
+    /// A [critical task](crate::Node::spawn_critical) can await this itself. From the first poll
+    /// on, that task no longer counts as work, and keeps this guard's turn until it ends. A
+    /// critical task that lets another task await this, and joins that task, waits for itself.
     ///
     /// From the first poll on, this guard no longer delays the announcement of the leave. Work that
     /// is stuck is not waited for in the last 2 s of `drain_timeout`, or in its last quarter if
@@ -137,11 +131,24 @@ impl WorkGuard {
 
     async fn await_turn(&self, kind: GuardKind, is_turn: impl Fn(&GuardTable) -> bool) {
         let LeaveGuard { life, key } = &self.0;
-        life.leave.with(|state| state.guards.set_kind(*key, kind));
+        let place = Place { kind, turn: *key };
+        let task = TaskGuard::current(life).map(|task| task.key);
+        life.leave.with(|state| {
+            state.guards.move_to(*key, place);
+            if let Some(task) = task {
+                state.guards.move_to(task, place);
+            }
+        });
         life.leave.waiters.wake_all();
+
         Leaving::new(life, Phase::HandlersEnded).await;
         let is_over = || life.has_reached_or_ended(Phase::WorkEnded);
-        life.leave.wait_until(|| is_over() || life.leave.with(|it| is_turn(&it.guards))).await;
+        let has_turn = || life.leave.with(|state| is_turn(&state.guards));
+        life.leave.wait_until(|| is_over() || has_turn()).await;
+
+        if let Some(task) = TaskGuard::current(life) {
+            task.handle_drained();
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! [`Leave`]: a node's [`Drain`] and its guards, shared between threads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -60,6 +60,12 @@ impl Leave {
 
     pub(crate) fn guards(&self) -> Guards {
         lock(&self.state).guards.summary()
+    }
+
+    /// Removes the guard with this key, and wakes the futures that may have waited for it.
+    pub(super) fn release(&self, key: u64) {
+        self.with(|state| state.guards.remove(key));
+        self.waiters.wake_all();
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
@@ -143,36 +149,72 @@ pub(crate) enum GuardKind {
     Last,
 }
 
-/// The names of the guards that are held, by kind and by key. Later guards have greater keys.
+/// The guards that are held. Later guards have greater keys.
 #[derive(Default)]
 pub(crate) struct GuardTable {
-    by_kind: BTreeMap<GuardKind, BTreeMap<u64, String>>,
+    by_key: BTreeMap<u64, Guard>,
+    /// The place and key of each guard.
+    order: BTreeSet<(Place, u64)>,
     last_key: u64,
 }
 
+struct Guard {
+    name: String,
+    owner: Owner,
+    place: Place,
+}
+
+/// The owner of a guard.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Owner {
+    /// The program or an extension has asked for the guard.
+    User,
+    /// The guard stands for a running critical task.
+    CriticalTask,
+}
+
+/// The place of a guard in the order of a leave.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    pub(super) kind: GuardKind,
+    /// The rank among the guards that wait for the handlers, of which the greatest acts first. It
+    /// is the guard's key, or for a critical task the key of the guard that the task awaits.
+    pub(super) turn: u64,
+}
+
 impl GuardTable {
-    pub(super) fn add(&mut self, name: String, kind: GuardKind) -> u64 {
+    pub(super) fn add(&mut self, name: String, kind: GuardKind, owner: Owner) -> u64 {
         self.last_key += 1;
-        self.by_kind.entry(kind).or_default().insert(self.last_key, name);
-        self.last_key
+        let key = self.last_key;
+        let place = Place { kind, turn: key };
+        self.by_key.insert(key, Guard { name, owner, place });
+        self.order.insert((place, key));
+        key
     }
 
-    pub(super) fn remove(&mut self, key: u64) -> Option<String> {
-        self.by_kind.values_mut().find_map(|names| names.remove(&key))
+    pub(super) fn remove(&mut self, key: u64) {
+        if let Some(guard) = self.by_key.remove(&key) {
+            self.order.remove(&(guard.place, key));
+        }
     }
 
-    pub(super) fn set_kind(&mut self, key: u64, kind: GuardKind) {
-        if let Some(name) = self.remove(key) {
-            self.by_kind.entry(kind).or_default().insert(key, name);
+    pub(super) fn move_to(&mut self, key: u64, place: Place) {
+        if let Some(guard) = self.by_key.get_mut(&key) {
+            self.order.remove(&(guard.place, key));
+            self.order.insert((place, key));
+            guard.place = place;
         }
     }
 
     pub(super) fn name(&self, key: u64) -> Option<&String> {
-        self.by_kind.values().find_map(|names| names.get(&key))
+        self.by_key.get(&key).map(|guard| &guard.name)
     }
 
+    /// Returns the greatest turn among the guards of this kind.
     pub(crate) fn latest(&self, kind: GuardKind) -> Option<u64> {
-        self.by_kind.get(&kind)?.keys().next_back().copied()
+        let first = (Place { kind, turn: 0 }, 0);
+        let last = (Place { kind, turn: u64::MAX }, u64::MAX);
+        self.order.range(first..=last).next_back().map(|(place, _)| place.turn)
     }
 
     pub(crate) fn summary(&self) -> Guards {
@@ -188,9 +230,18 @@ impl GuardTable {
 
     /// Returns the names of the guards of these kinds, each with the number of its guards.
     pub(crate) fn count_by_name(&self, kinds: &[GuardKind]) -> BTreeMap<String, usize> {
+        self.count_if(|guard| kinds.contains(&guard.place.kind))
+    }
+
+    /// Returns the names of the running critical tasks, each with the number of its tasks.
+    pub(crate) fn count_tasks(&self) -> BTreeMap<String, usize> {
+        self.count_if(|guard| guard.owner == Owner::CriticalTask)
+    }
+
+    fn count_if(&self, is_counted: impl Fn(&Guard) -> bool) -> BTreeMap<String, usize> {
         let mut counts = BTreeMap::new();
-        for (_, name) in kinds.iter().filter_map(|kind| self.by_kind.get(kind)).flatten() {
-            *counts.entry(name.clone()).or_default() += 1;
+        for guard in self.by_key.values().filter(|guard| is_counted(guard)) {
+            *counts.entry(guard.name.clone()).or_default() += 1;
         }
         counts
     }

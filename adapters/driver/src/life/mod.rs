@@ -6,7 +6,7 @@
 //! | joining, and the members that the node has found | [`seeds`], [`watch`] |
 //! | tasks that end with the node | [`scope`], [`owned_task`], [`node_runtime`] |
 //! | values that end with the node | [`resident`] |
-//! | the leave, and the work that delays it | [`leave`], [`guards`], [`unfinished`] |
+//! | the leave, and the work that delays it | [`leave`], [`guards`], [`task_guard`], [`unfinished`] |
 //! | one-way messages that may never have been handled | [`losses`] |
 
 pub(crate) mod guards;
@@ -20,5 +20,6 @@ pub(crate) mod resident;
 pub(crate) mod scope;
 pub(crate) mod seeds;
 pub(crate) mod state;
+pub(crate) mod task_guard;
 pub(crate) mod unfinished;
 pub(crate) mod watch;

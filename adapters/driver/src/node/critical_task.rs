@@ -3,16 +3,20 @@
 use std::error::Error;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, Location, catch_unwind};
+use std::sync::Arc;
 use std::task::Poll;
 
+use chinwag_core::drain::Phase;
 use chinwag_core::rpc::Status;
 
 use crate::base::runtime::BoxFuture;
-use crate::life::guards::LeaveGuard;
+use crate::life::lifecycle::Life;
 use crate::life::node_runtime::NodeRuntime;
 use crate::life::owned_task::{OwnedTask, panic_message};
+use crate::life::task_guard::TaskGuard;
 use crate::message::answer::record_caught_panic;
 use crate::node::handle::Node;
+use crate::node::readiness::NotReady;
 
 type TaskResult = Result<(), Box<dyn Error + Send + Sync>>;
 
@@ -34,12 +38,19 @@ impl Node {
     ///
     /// A leave waits for the task as for a [work guard](Node::work_guard), also if the task is
     /// spawned during the leave. So **the task must end** when [`Node::leaving`] returns, or when
-    /// its lease is ending. An eviction and [`Node::shutdown`] do not wait for it.
+    /// its lease is ending. A task that serves handlers, or flushes what they have written, awaits
+    /// [`WorkGuard::drained`](crate::WorkGuard::drained) instead. An eviction and
+    /// [`Node::shutdown`] do not wait for the task.
     ///
     /// If the task panics or returns an error, the condition `task NAME` fails. [`Node::run`] then
     /// leaves, and returns the error with that name. It also returns a failure during its own
     /// leave. After an eviction, or a leave that `run` has not begun, a failure is only logged,
     /// because a restart would undo an operator's decision. A task that returns `Ok` ends nothing.
+    /// A panic is caught only if it unwinds: with `panic = "abort"` it ends the process at once.
+    ///
+    /// A task also fails if it is still running when the `drain_timeout` of `run`'s leave passes.
+    /// It does not fail by returning a [`NotReady`] that the leave has caused, unless `drained` has
+    /// returned in it: its last work is then undone.
     ///
     /// For a future with another type of error, write `async move { Ok(future.await?) }`.
     #[track_caller]
@@ -78,9 +89,12 @@ impl NodeRuntime {
     fn spawn_critical_boxed(&self, name: String, task: BoxFuture<TaskResult>) {
         let place = Location::caller();
         let scope = self.scope.clone();
-        let guard = LeaveGuard::of_task(&scope.life, &name);
+        let guard = TaskGuard::new(&scope.life, &name);
         let supervise = async move {
-            if let Err(reason) = outcome(task, || scope.count_panic()).await {
+            if let Err(error) = outcome(task, &guard, || scope.count_panic()).await
+                && !is_stopped_by_leave(&*error, &guard, &scope.life)
+            {
+                let reason = describe(error);
                 tracing::error!(
                     target: "chinwag::node",
                     local = %scope.id, %place, "the task {name:?} has failed: {reason}"
@@ -96,17 +110,28 @@ impl NodeRuntime {
     }
 }
 
-/// Awaits `task`, and returns the text of its error or its panic.
-async fn outcome(mut task: BoxFuture<TaskResult>, on_panic: impl Fn()) -> Result<(), String> {
-    poll_fn(move |cx| match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx))) {
-        Ok(polled) => polled.map_err(describe),
-        Err(panic) => {
+/// Awaits `task`, and turns its panic into an error.
+async fn outcome(
+    mut task: BoxFuture<TaskResult>,
+    guard: &Arc<TaskGuard>,
+    on_panic: impl Fn(),
+) -> TaskResult {
+    poll_fn(move |cx| {
+        let poll = || guard.enter(|| task.as_mut().poll(cx));
+        catch_unwind(AssertUnwindSafe(poll)).unwrap_or_else(|panic| {
             record_caught_panic();
             on_panic();
-            Poll::Ready(Err(format!("it panicked: {}", panic_message(&*panic))))
-        }
+            Poll::Ready(Err(format!("it panicked: {}", panic_message(&*panic)).into()))
+        })
     })
     .await
+}
+
+/// Returns whether `error` only says that the node's leave has ended a wait for readiness. After
+/// the handlers, such an error means that the task has not done its last work.
+fn is_stopped_by_leave(error: &(dyn Error + 'static), guard: &TaskGuard, life: &Life) -> bool {
+    let is_leaving = life.leave.has_reached(Phase::Begun);
+    is_leaving && !guard.has_drained() && NotReady::is_due_to_leave(error)
 }
 
 /// Returns the text of `error` and of its sources.

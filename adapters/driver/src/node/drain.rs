@@ -1,6 +1,7 @@
 //! Drives a node's [`Drain`]: reports the open work to it, and acts on its phases
 //! (`docs/protocol.md` §4.11.5, §5.9.5).
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
@@ -15,7 +16,7 @@ use crate::life::owned_task::OwnedTask;
 use crate::node::leaver_view;
 use crate::serve::shared::Shared;
 
-/// The maximum number of guard names in one warning.
+/// The maximum number of guard names in one warning or error.
 const LOGGED_NAMES_MAX: usize = 16;
 
 /// Begins a leave by calling `cause` on the `Drain` state machine. If the node was not leaving yet,
@@ -121,6 +122,7 @@ fn enter(shared: &Shared, now: Now, phase: Phase) {
             ];
             let warning = "`drain_timeout` has passed, and work guards are still held";
             warn_of_guards(shared, &kinds, warning);
+            fail_cut_off_tasks(shared, now);
         }
         // The other phases need no action here. Calls, guards and the listener read the phase
         // themselves.
@@ -177,15 +179,38 @@ fn warn_of_guards(shared: &Shared, kinds: &[GuardKind], warning: &str) {
     if held.is_empty() || shared.membership(|it| it.is_evicted()) == Some(true) {
         return;
     }
+    let local = shared.node.id;
+    let names = list_names(&held);
+    tracing::warn!(target: "chinwag::node", %local, "{warning}: {names}");
+}
+
+/// Makes `Node::run` return an error if its leave has run out of time for critical tasks.
+fn fail_cut_off_tasks(shared: &Shared, now: Now) {
+    let leave = &shared.node.life.leave;
+    // An eviction enters this phase early, and fails no run.
+    let has_timed_out = leave.deadline().is_some_and(|deadline| now.mono >= deadline);
+    if !has_timed_out || !shared.conditions.is_run_leaving() {
+        return;
+    }
+
+    let mut tasks = leave.with(|state| state.guards.count_tasks());
+    let Some((name, _)) = tasks.pop_first() else { return };
+    let mut reason = "it was cut off when `drain_timeout` passed".to_owned();
+    if !tasks.is_empty() {
+        reason += &format!("; also cut off: {}", list_names(&tasks));
+    }
+    shared.conditions.fail_task(&name, reason);
+}
+
+/// Returns the first names of `counts` as one line, with each count that is above one.
+fn list_names(counts: &BTreeMap<String, usize>) -> String {
     let named = |(name, &count): (&String, &usize)| match count {
         1 => format!("{name:?}"),
         _ => format!("{name:?} ({count} times)"),
     };
-    let mut names: Vec<_> = held.iter().take(LOGGED_NAMES_MAX).map(named).collect();
-    if held.len() > LOGGED_NAMES_MAX {
-        names.push(format!("and {} more", held.len() - LOGGED_NAMES_MAX));
+    let mut names: Vec<_> = counts.iter().take(LOGGED_NAMES_MAX).map(named).collect();
+    if counts.len() > LOGGED_NAMES_MAX {
+        names.push(format!("and {} more", counts.len() - LOGGED_NAMES_MAX));
     }
-    let local = shared.node.id;
-    let names = names.join(", ");
-    tracing::warn!(target: "chinwag::node", %local, "{warning}: {names}");
+    names.join(", ")
 }

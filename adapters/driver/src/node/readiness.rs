@@ -1,5 +1,6 @@
 //! [`Readiness`]: whether a node and all its extensions can serve, and why not.
 
+use std::error::Error;
 use std::fmt;
 use std::future::poll_fn;
 use std::task::Poll;
@@ -17,6 +18,9 @@ use crate::node::handle::Node;
 /// The interval at which the node's health is polled. Polling is needed because no event reports a
 /// change of the certificate's state.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The number of an error's sources that are searched, because a chain of them can be a cycle.
+const SOURCES_MAX: usize = 32;
 
 /// The health of a node and its unmet conditions, from [`Node::readiness`]. Its `Display` is
 /// `ready`, or gives every reason in one line.
@@ -47,15 +51,40 @@ impl fmt::Display for Readiness {
 }
 
 /// The error of [`Node::ready`].
-#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
-#[error("the node is not ready: {readiness}")]
 pub struct NotReady {
     /// The readiness when the wait ended.
     pub readiness: Readiness,
 }
 
+impl NotReady {
+    /// Returns whether `error` is or wraps a `NotReady` that a leave has caused.
+    pub(super) fn is_due_to_leave(error: &(dyn Error + 'static)) -> bool {
+        let chain = std::iter::successors(Some(error), |&error| error.source());
+        chain.take(SOURCES_MAX).any(|error| error.is::<LeaveBegun>())
+    }
+}
+
+impl fmt::Display for NotReady {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the node is not ready: {}", self.readiness)
+    }
+}
+
 debug_as_display!(NotReady);
+
+impl Error for NotReady {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        (self.readiness.health == Health::Leaving).then_some(&LeaveBegun)
+    }
+}
+
+/// The source of a [`NotReady`] that a leave has caused. Wrappers such as `anyhow::Error` hide the
+/// type of an error, but pass on its source.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", Health::Leaving)]
+struct LeaveBegun;
 
 /// # Readiness
 impl Node {
@@ -82,6 +111,7 @@ impl Node {
     ///
     /// # Errors
     /// [`NotReady`] with every reason: after `timeout`, or as soon as the node leaves or has ended.
+    /// A [critical task](Node::spawn_critical) that returns the error of a leave has not failed.
     pub async fn ready(&self, timeout: Duration) -> Result<(), NotReady> {
         let shared = self.shared();
         shared.node.life.quick_results.extend().await;
@@ -99,7 +129,8 @@ impl Node {
                 if readiness.is_ready() {
                     return Poll::Ready(Ok(()));
                 }
-                if now >= deadline || self.is_leaving() || !readiness.health.is_live() {
+                let is_ending = readiness.health == Health::Leaving || !readiness.health.is_live();
+                if now >= deadline || is_ending {
                     return Poll::Ready(Err(NotReady { readiness }));
                 }
                 std::task::ready!(alarm.poll(cx, Some(deadline.min(now + RECHECK_INTERVAL))));

@@ -42,7 +42,9 @@ impl Node {
     /// an operator's leave, which a restart would undo.
     ///
     /// # Errors
-    /// See [`RunError`]. Exit with a failure then, so that the process is restarted.
+    /// See [`RunError`]. Exit with a failure then, so that the process is restarted. The run also
+    /// fails after `stop`, if a critical task fails during the leave or is cut off by
+    /// [`drain_timeout`](Node::drain_timeout).
     pub fn run<T>(
         &self,
         set_up: impl Future<Output = Result<T, Box<dyn Error + Send + Sync>>>,
@@ -117,7 +119,8 @@ pub enum RunError {
     /// The set-up has returned this error.
     #[error(transparent)]
     SetUp(Box<dyn Error + Send + Sync>),
-    /// The part or task with this condition has failed, and works again only after a restart.
+    /// The part or task with this condition has failed, and works again only after a restart. For
+    /// a task, that includes being cut off by `drain_timeout`.
     #[error("{0}")]
     Failed(ConditionStatus),
     /// Other code has shut the node down, its task has panicked, or its runtime has ended.

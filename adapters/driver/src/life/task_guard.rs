@@ -1,0 +1,74 @@
+//! [`TaskGuard`]: makes a leave wait for a critical task (`docs/protocol.md` §5.9.5).
+//!
+//! A critical task counts like an open handler. If it awaited the end of the handlers, it would
+//! wait for itself. So [`WorkGuard::drained`](crate::WorkGuard::drained) looks up the task that
+//! polls it, and moves that task's guard to its own place in the leave.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use chinwag_core::drain::Phase;
+
+use crate::life::leave::{GuardKind, Owner};
+use crate::life::lifecycle::Life;
+
+thread_local! {
+    static CURRENT: RefCell<Option<Arc<TaskGuard>>> = const { RefCell::new(None) };
+}
+
+/// The work guard of a critical task.
+pub(crate) struct TaskGuard {
+    life: Arc<Life>,
+    pub(super) key: u64,
+    /// Whether the task has waited until the handlers had ended. Only that task uses the flag.
+    has_drained: AtomicBool,
+}
+
+impl TaskGuard {
+    /// Returns a guard. It has no effect if the leave has already stopped waiting for guards.
+    pub(crate) fn new(life: &Arc<Life>, name: &str) -> Arc<Self> {
+        let key = life.leave.with(|state| {
+            let is_leaving = life.leave.has_reached(Phase::Begun);
+            let kind = if is_leaving { GuardKind::OfHandler } else { GuardKind::Work };
+            state.guards.add(name.to_owned(), kind, Owner::CriticalTask)
+        });
+        Arc::new(Self { life: life.clone(), key, has_drained: AtomicBool::new(false) })
+    }
+
+    /// Returns the guard of the task that this thread polls, if that is a critical task of the node
+    /// with this `life`.
+    pub(super) fn current(life: &Arc<Life>) -> Option<Arc<Self>> {
+        let current = CURRENT.try_with(|current| current.borrow().clone()).ok()??;
+        Arc::ptr_eq(&current.life, life).then_some(current)
+    }
+
+    /// Runs `poll` with this guard as the current one.
+    pub(crate) fn enter<T>(self: &Arc<Self>, poll: impl FnOnce() -> T) -> T {
+        struct Restore(Option<Arc<TaskGuard>>);
+
+        impl Drop for Restore {
+            fn drop(&mut self) {
+                CURRENT.set(self.0.take());
+            }
+        }
+
+        let _restore = Restore(CURRENT.replace(Some(self.clone())));
+        poll()
+    }
+
+    pub(super) fn handle_drained(&self) {
+        self.has_drained.store(true, Relaxed);
+    }
+
+    /// Returns whether the task has begun its last work, after the handlers.
+    pub(crate) fn has_drained(&self) -> bool {
+        self.has_drained.load(Relaxed)
+    }
+}
+
+impl Drop for TaskGuard {
+    fn drop(&mut self) {
+        self.life.leave.release(self.key);
+    }
+}
