@@ -4,12 +4,13 @@ use proc_macro2::{Span, TokenStream};
 use syn::{Attribute, Data, DeriveInput, Fields, Ident, Result};
 
 use super::shape::Shape;
-use super::{archive, compare, serialize};
+use super::{archive, compare, serialize, shadowed};
 use crate::arguments::is_deprecated;
 
 pub(crate) fn expand(item: TokenStream) -> Result<TokenStream> {
     let mut input = syn::parse2(item)?;
     hide_deprecations(&mut input);
+    shadowed::rename_parameters(&mut input)?;
     let shape = Shape::read(input)?;
     let archive = archive::expand(&shape, &serialize::expand(&shape));
     Ok([archive, serialize::widths(&shape), compare::expand(&shape)].into_iter().collect())

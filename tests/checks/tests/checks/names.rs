@@ -141,3 +141,23 @@ fn types_and_fields_can_be_named_like_the_items_of_rkyvs_derives() {
     }
     assert!(matches!(*view_of(&Tag::Plain), ArchivedTag::Plain));
 }
+
+#[message(derive(Debug, PartialEq))]
+enum Labelled<Tag: Clone>
+where
+    Tag: Default,
+{
+    Tag(u8, Tag),
+    Flag(bool),
+}
+
+#[test]
+fn an_enum_with_a_parameter_named_tag_is_validated_at_the_right_offsets() {
+    for value in [Labelled::Tag(1, "longer than eight bytes".to_owned()), Labelled::Flag(true)] {
+        assert_eq!(view_of(&value).into_owned().expect("valid"), value);
+    }
+
+    let mut bytes = body::encode(&Labelled::<String>::Flag(true)).expect("encoded").to_vec();
+    bytes[1] = 2;
+    assert!(View::<Labelled<String>>::new(bytes.into()).is_err(), "2 is no `bool`");
+}
