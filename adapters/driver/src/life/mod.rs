@@ -6,7 +6,7 @@
 //! | joining, and the members that the node has found | [`seeds`], [`watch`] |
 //! | tasks that end with the node | [`scope`], [`owned_task`], [`node_runtime`] |
 //! | values that end with the node | [`resident`] |
-//! | the leave, and the work that delays it | [`leave`], [`guards`], [`task_guard`], [`unfinished`] |
+//! | the leave, and what delays it | [`leave`], [`guards`], [`task_guard`], [`unfinished`] |
 //! | one-way messages that may never have been handled | [`losses`] |
 
 pub(crate) mod guards;

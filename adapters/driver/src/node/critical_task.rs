@@ -49,8 +49,8 @@ impl Node {
     /// A panic is caught only if it unwinds: with `panic = "abort"` it ends the process at once.
     ///
     /// A task also fails if it is still running when the `drain_timeout` of `run`'s leave passes.
-    /// It does not fail by returning a [`NotReady`] that the leave has caused, unless `drained` has
-    /// returned in it: its last work is then undone.
+    /// A [`NotReady`] that the leave has caused is no failure. But after `drained` every error is
+    /// one, because the task has not done its last work.
     ///
     /// For a future with another type of error, write `async move { Ok(future.await?) }`.
     #[track_caller]
