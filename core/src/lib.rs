@@ -74,9 +74,9 @@
 //!
 //! Guides: [the protocol][protocol], rule by rule, which code and tests cite; [how it is
 //! built][architecture]; `custom_driver`, [a driver on std's sockets][driver]. Features: `std`, on
-//! by default, passes `std` on to `bytes` and `thiserror`; `serde` reads and writes
-//! configurations, and writes members, events and statistics; `fuzzing` is for chinwag's own fuzz
-//! targets.
+//! by default, converts timestamps to and from `SystemTime`, and passes `std` on to `bytes` and
+//! `thiserror`; `serde` reads and writes configurations, and writes members, events and statistics;
+//! `fuzzing` is for chinwag's own fuzz targets.
 //!
 //! [protocol]: https://github.com/chinwag-rs/chinwag/blob/main/docs/protocol.md
 //! [architecture]: https://github.com/chinwag-rs/chinwag/blob/main/docs/architecture.md

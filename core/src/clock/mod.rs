@@ -35,14 +35,19 @@
 
 mod hlc;
 mod shared;
+#[cfg(feature = "std")]
+mod system_time;
 #[cfg(test)]
 mod tests;
 mod timestamp;
 
 pub use hlc::Hlc;
 pub use shared::SharedHlc;
+#[cfg(feature = "std")]
+pub use system_time::TimeRangeError;
 pub use timestamp::{
-    ArchivedStamp, ArchivedTimestamp, ParseTimestampError, Stamp, Timestamp, Timestamps,
+    ArchivedStamp, ArchivedTimestamp, ParseStampError, ParseTimestampError, Stamp, Timestamp,
+    Timestamps,
 };
 
 use core::time::Duration;

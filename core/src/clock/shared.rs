@@ -72,7 +72,7 @@ impl SharedHlc {
     ///
     /// # Errors
     /// [`TooFarAhead`] if `remote` is more than `drift_max` ahead of `wall`. The refusal is
-    /// counted; nothing else has changed. Drop the message, or its sender.
+    /// counted; nothing else has changed. Timestamps issued next may be before `remote`.
     #[inline]
     pub fn observe(&self, wall: WallTime, remote: Timestamp) -> Result<(), TooFarAhead> {
         if let Err(refusal) = self.limits.check(wall, remote) {

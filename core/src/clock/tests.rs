@@ -462,3 +462,71 @@ fn defect_datacake_stamps_are_capped_at_16_million_a_second() {
 fn rule_3_6_the_last_timestamp_leaves_room_above_it() {
     assert_eq!(Timestamp::MAX.get(), u64::MAX - (1 << 48));
 }
+
+/// Returns stamps in ascending order, whose fields differ in their lowest and highest bytes.
+fn ascending_stamps() -> Vec<Stamp> {
+    let times = [0, 1, 256, raw(TODAY, 7).get(), u64::MAX].map(Timestamp::from_raw);
+    let nodes = [0, 9, 10, 256, (1 << 53) + 1, u64::MAX].map(NodeId::new);
+    times.into_iter().flat_map(|time| nodes.map(|node| Stamp { time, node })).collect()
+}
+
+#[test]
+fn a_stamp_comes_back_from_its_text_and_from_its_bytes() {
+    for stamp in ascending_stamps() {
+        assert_eq!(stamp.to_string().parse(), Ok(stamp));
+        assert_eq!(Stamp::from_bytes(stamp.to_bytes()), stamp);
+    }
+}
+
+#[test]
+fn s3_2_the_bytes_of_stamps_sort_as_the_stamps_do() {
+    let stamps = ascending_stamps();
+    assert!(stamps.is_sorted_by(|one, next| one < next && one.to_bytes() < next.to_bytes()));
+
+    let stamp = Stamp { time: Timestamp::from_raw(0x0102), node: NodeId::new(0x0304) };
+    assert_eq!(stamp.to_bytes(), [0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 0, 0, 3, 4]);
+}
+
+#[test]
+fn text_that_is_no_stamp_is_refused_with_its_cause() {
+    let bad_time = ParseStampError::Time(ParseTimestampError);
+    let cases = [
+        ("", ParseStampError::NoSeparator),
+        ("5.0001", ParseStampError::NoSeparator),
+        ("@1", bad_time),
+        ("5.1@1", bad_time),
+        ("+5.0001@1", bad_time),
+        ("5.0001@", ParseStampError::Node),
+        ("5.0001@+1", ParseStampError::Node),
+        ("5.0001@-1", ParseStampError::Node),
+        ("5.0001@01", ParseStampError::Node),
+        ("5.0001@1 ", ParseStampError::Node),
+        ("5.0001@1@2", ParseStampError::Node),
+        ("5.0001@18446744073709551616", ParseStampError::Node),
+    ];
+    for (text, error) in cases {
+        assert_eq!(text.parse::<Stamp>(), Err(error), "{text:?}");
+    }
+}
+
+#[test]
+#[expect(clippy::disallowed_types, reason = "it converts values, and reads no clock")]
+fn system_times_convert_to_the_microsecond_or_are_refused() {
+    use std::time::SystemTime;
+
+    let date = |micros| SystemTime::UNIX_EPOCH + Duration::from_micros(micros);
+    let last = Timestamp::MAX.micros();
+    let cases = [
+        (date(0) - Duration::from_micros(1), Err(TimeRangeError::TooEarly)),
+        (date(0), Ok(raw(0, 0))),
+        (date(TODAY) + Duration::from_nanos(900), Ok(raw(TODAY, 0))),
+        (date(last), Ok(raw(last, 0))),
+        (date(last + 1), Err(TimeRangeError::TooLate)),
+    ];
+    for (time, timestamp) in cases {
+        assert_eq!(Timestamp::try_from(time), timestamp, "{time:?}");
+    }
+
+    assert_eq!(SystemTime::from(raw(TODAY, 4_095)), date(TODAY));
+    assert_eq!(SystemTime::from(Timestamp::from_raw(u64::MAX)), date((1 << 52) - 1));
+}

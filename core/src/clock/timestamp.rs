@@ -121,13 +121,11 @@ impl FromStr for Timestamp {
     type Err = ParseTimestampError;
 
     fn from_str(text: &str) -> Result<Self, ParseTimestampError> {
-        let is_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
         let (micros, counter) = text.split_once('.').ok_or(ParseTimestampError)?;
-        let is_canonical = micros == "0" || !micros.starts_with('0');
-        if !is_digits(micros) || !is_digits(counter) || counter.len() != 4 || !is_canonical {
+        if counter.len() != 4 || !counter.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err(ParseTimestampError);
         }
-        let micros: u64 = micros.parse().map_err(|_| ParseTimestampError)?;
+        let micros = parse_decimal(micros).ok_or(ParseTimestampError)?;
         let counter: u64 = counter.parse().map_err(|_| ParseTimestampError)?;
         if micros >> (64 - Self::COUNTER_BITS) != 0 || counter >> Self::COUNTER_BITS != 0 {
             return Err(ParseTimestampError);
@@ -168,10 +166,69 @@ pub struct Stamp {
     pub node: NodeId,
 }
 
+impl Stamp {
+    /// Returns 16 bytes that sort as the stamps do, for use as a key: the raw timestamp and then
+    /// the node's id, both big-endian.
+    ///
+    /// ```
+    /// use chinwag_core::clock::Stamp;
+    /// let nine: Stamp = "1790000000000000.0000@9".parse()?;
+    /// let ten: Stamp = "1790000000000000.0000@10".parse()?;
+    /// assert!(nine.to_bytes() < ten.to_bytes());
+    /// assert_eq!(Stamp::from_bytes(ten.to_bytes()), ten);
+    /// # Ok::<(), chinwag_core::clock::ParseStampError>(())
+    /// ```
+    pub const fn to_bytes(self) -> [u8; 16] {
+        (((self.time.get() as u128) << 64) | self.node.get() as u128).to_be_bytes()
+    }
+
+    /// Reads the bytes that [`Stamp::to_bytes`] returns. Any 16 bytes are a stamp.
+    #[expect(clippy::cast_possible_truncation, reason = "the id is the lower half")]
+    pub const fn from_bytes(bytes: [u8; 16]) -> Self {
+        let both = u128::from_be_bytes(bytes);
+        Self { time: Timestamp::from_raw((both >> 64) as u64), node: NodeId::new(both as u64) }
+    }
+}
+
+/// Writes `timestamp@id`. The text does not sort like the stamps, because `@10` is before `@9`.
+/// For a key, use [`Stamp::to_bytes`].
 impl fmt::Display for Stamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}", self.time, self.node)
     }
+}
+
+/// Parses exactly the format of `Display`: a [`Timestamp`], an `@`, and the node's id in decimal.
+impl FromStr for Stamp {
+    type Err = ParseStampError;
+
+    fn from_str(text: &str) -> Result<Self, ParseStampError> {
+        let (time, node) = text.split_once('@').ok_or(ParseStampError::NoSeparator)?;
+        let time = time.parse().map_err(ParseStampError::Time)?;
+        let node = parse_decimal(node).ok_or(ParseStampError::Node)?;
+        Ok(Self { time, node: NodeId::new(node) })
+    }
+}
+
+/// Parses a number as `Display` writes it: without a sign or leading zeros.
+fn parse_decimal(text: &str) -> Option<u64> {
+    let is_canonical = text == "0" || !text.starts_with(['0', '+']);
+    if is_canonical { text.parse().ok() } else { None }
+}
+
+/// The error for text that is not a [`Stamp`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ParseStampError {
+    /// The text has no `@`.
+    #[error("a stamp is a timestamp, an `@` and a node's id, and this text has no `@`")]
+    NoSeparator,
+    /// The text before the `@` is not a [`Timestamp`].
+    #[error("the text before a stamp's `@` is not a timestamp")]
+    Time(#[source] ParseTimestampError),
+    /// The text after the `@` is not a node's id.
+    #[error("a stamp ends with a node's id: a decimal number below 2^64, without leading zeros")]
+    Node,
 }
 
 read_in_place!(ArchivedTimestamp, Timestamp, |it| Timestamp(it.0.to_native()));
