@@ -123,8 +123,8 @@ const COMPARED: &str = "What a machine that knows 1,000 members executes, counte
     nanoseconds above.";
 
 const CORE: &str = "Counted by callgrind. A frame is counted without its socket, a call with both \
-    machines in batches of 64, a selection from 1,000 members in ten data centres, a stamp with \
-    the time given.";
+    machines in batches of 64, a chunk in batches of 32, a selection from 1,000 members in ten \
+    data centres, a stamp with the time given.";
 
 const REMOTE: &str = "An echo of 32 bytes over loopback TCP: both sides and tokio on one thread, \
     without the kernel. The rows are those of the tables of calls above. The nodes' clock is \
@@ -198,6 +198,13 @@ fn cases() -> Vec<Case> {
     cases.push(alone("call, both machines", 64, |count| {
         let (mut pair, body) = (Pair::open(), body(32));
         (0..count).for_each(|_| pair.calls(64, &body));
+    }));
+    // A batch stays below 8 KiB. glibc copies more with an instruction that callgrind counts once
+    // for each byte.
+    cases.push(alone("chunk of 100 bytes, both machines", 32, |count| {
+        let mut pair = Pair::open();
+        let stream = pair.upload();
+        (0..count).for_each(|_| pair.chunks(stream, 32, &[1; 100]));
     }));
     cases.push(alone("call to itself", 1, chinwag_benches::rpc::local_calls));
     cases.push(alone("select one", 1, |count| select(Consistency::One, count)));

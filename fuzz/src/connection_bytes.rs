@@ -350,6 +350,8 @@ fn any_extension(input: &mut Input<'_>) -> Vec<u8> {
         }
         3 => input.slice().to_vec(),
         4 => vec![input.u8(); usize::from(input.u16() % 4_096)],
+        // That of a chunk or a cancel (§5.3.6): no attachments, and any number as the stamp.
+        5 => [&[0][..], &timeout.to_le_bytes()].concat(),
         _ => plain,
     }
 }

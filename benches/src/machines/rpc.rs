@@ -7,7 +7,7 @@ use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rpc::{
     Config, Connection, Event, Fingerprint, Headers, Hello, Receiver, Request, Shape, Side,
-    Transmit,
+    StreamRef, Transmit,
 };
 use chinwag_core::time::{Instant, Now, WallTime};
 
@@ -107,6 +107,32 @@ impl Pair {
             count += u64::from(matches!(event, Event::Response { .. }));
         }
         assert_eq!(count, batch, "every call has ended");
+    }
+
+    /// Opens a stream from the dialler to the acceptor.
+    pub fn upload(&mut self) -> StreamRef {
+        let body = Bytes::new();
+        let upload = Request { shape: Shape::CLIENT_STREAMING, ..request(&body) };
+        let call = self.dialer.request(NOW, upload).expect("a slot is free");
+        self.carry_out();
+        assert!(matches!(self.acceptor.poll_event(), Some(Event::Request { .. })), "it has come");
+        StreamRef::Call(call)
+    }
+
+    /// `batch` chunks go out together and are read, and their credit comes back.
+    pub fn chunks(&mut self, stream: StreamRef, batch: u64, body: &[u8]) {
+        for _ in 0..batch {
+            self.dialer.send(NOW, stream, body.into(), &[]).expect("there is credit");
+        }
+        self.carry_out();
+
+        let mut count = 0;
+        while let Some(Event::Chunk { held, .. }) = self.acceptor.poll_event() {
+            self.acceptor.release(NOW, held);
+            count += 1;
+        }
+        assert_eq!(count, batch, "every chunk has arrived");
+        self.carry_back();
     }
 
     fn carry_out(&mut self) {

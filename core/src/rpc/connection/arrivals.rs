@@ -300,6 +300,7 @@ impl Connection {
     /// open.
     pub(crate) fn on_data(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
         let Frame { header, extension, body, .. } = frame;
+        self.stamps.observe(now, extension.stamp);
         let of = if header.is_fragmented() {
             let of = self.streams.end_chunk(header.lane());
             self.stats.late_chunks += u64::from(of.is_none());

@@ -204,7 +204,8 @@ impl Connection {
             // The peer never gets the whole request, so there is nothing to cancel.
             _ if has_request => {}
             Progress::Begun { number, position: Some(_), .. } => {
-                self.frame_buffer.plain(FrameHeader::new(Kind::Cancel, number), &[]);
+                let stamp = self.stamps.next_of_cancel();
+                self.frame_buffer.stamped(FrameHeader::new(Kind::Cancel, number), stamp, &[]);
             }
             Progress::Begun { .. } => {}
             Progress::Waiting(waiting) => {

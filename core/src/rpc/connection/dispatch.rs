@@ -2,6 +2,7 @@
 //! (`docs/protocol.md` §5.2.2 to §5.7, §5.10, §5.11).
 
 use super::{Connection, Phase};
+use crate::clock::Timestamp;
 use crate::rpc::flow::receive_budgets::{charge_of_message, is_large};
 use crate::rpc::flow::reports::Report;
 use crate::rpc::recv::receive::{Frame, Receiver};
@@ -10,7 +11,7 @@ use crate::rpc::types::config::{COPY_LEN_MAX, GOSSIP_LEN_MAX, SKIP_LEN_MAX};
 use crate::rpc::types::errors::CloseReason;
 use crate::rpc::types::status::{Code, UNTAKEN};
 use crate::rpc::wire::frame::{
-    FLAG_ABORT, FLAG_END, FLAG_ESSENTIAL, FrameHeader, Kind, headers_len,
+    Extension, FLAG_ABORT, FLAG_END, FLAG_ESSENTIAL, FrameHeader, Kind, NO_STAMP, headers_len,
 };
 use crate::rpc::wire::hello::{Accepted, Offer, PeerHello};
 use crate::rpc::wire::limits::{Limits, exceeds};
@@ -36,11 +37,12 @@ impl Connection {
     pub(crate) fn read(&mut self, now: Now, receiver: &mut Receiver) -> Result<(), CloseReason> {
         if let Phase::Greeting { hello, .. } = &self.phase {
             let accepted = hello.accept(&self.config, receiver.waiting())?;
-            let Some(Accepted { peer, offer, len }) = accepted else {
+            let Some(Accepted { peer, offer, reads_stream_stamps, len }) = accepted else {
                 return Ok(());
             };
             receiver.skip(len);
             receiver.open();
+            self.stamps.are_on_streams = reads_stream_stamps;
             self.connected(now, peer, offer);
         }
         loop {
@@ -141,14 +143,23 @@ impl Connection {
                 self.stats.unknown_frames += 1;
                 return Ok(Verdict::Skip);
             }
-            Kind::Data => return self.judge_data(receiver, header).map_err(CloseReason::Protocol),
+            Kind::Data if header.flags & FLAG_END != 0 => {
+                return self.judge_end(now, receiver, header).map_err(CloseReason::Protocol);
+            }
+            Kind::Data => return self.judge_chunk(receiver, header).map_err(CloseReason::Protocol),
             Kind::Fragment if header.flags & FLAG_ABORT != 0 => return Ok(Verdict::Abort),
             Kind::Fragment => return Ok(Verdict::Piece),
             Kind::Credit if body_len != 8 || !receiver.is_extension_fitting(header) => {
                 return Err(CloseReason::Protocol("a grant is a number of 8 bytes"));
             }
             Kind::Credit => return Ok(Verdict::Take),
-            Kind::Cancel => self.on_cancel(now, header.call),
+            Kind::Cancel => {
+                let Some(stamp) = stamp_of_end(receiver, header) else {
+                    return Ok(Verdict::Wait);
+                };
+                self.stamps.observe(now, stamp);
+                self.on_cancel(now, header.call);
+            }
             Kind::Ping | Kind::Pong => {
                 // A keepalive with no call open means that the connection is idle, so free its
                 // buffers.
@@ -233,28 +244,41 @@ impl Connection {
         Ok(Verdict::Skip)
     }
 
-    /// Decides how to treat a `Data` frame, and handles the end of a stream at once. The error
-    /// names the violated protocol rule.
+    /// Handles the `Data` frame that ends a stream, once its stamp has arrived. The error names the
+    /// violated protocol rule.
+    fn judge_end(
+        &mut self,
+        now: Now,
+        receiver: &Receiver,
+        header: FrameHeader,
+    ) -> Result<Verdict, &'static str> {
+        if header.is_fragmented() {
+            return Err("the end of a stream is one frame");
+        }
+        let Some(stamp) = stamp_of_end(receiver, header) else {
+            return Ok(Verdict::Wait);
+        };
+
+        self.stamps.observe(now, stamp);
+        self.stats.frames_in += 1;
+        if let Some(of) = self.stream_of(header)? {
+            self.streams.end_reading(of)?;
+            self.stats.chunks_in += 1;
+            self.events.push_back(Event::Finished(of));
+        }
+        Ok(Verdict::Skip)
+    }
+
+    /// Decides how to treat a `Data` frame that has a chunk. The error names the violated protocol
+    /// rule.
     ///
     /// A large or fragmented chunk is counted against its credit here, and a small one when it is
     /// complete (§5.11.2).
-    fn judge_data(
+    fn judge_chunk(
         &mut self,
         receiver: &Receiver,
         header: FrameHeader,
     ) -> Result<Verdict, &'static str> {
-        if header.flags & FLAG_END != 0 {
-            if header.is_fragmented() {
-                return Err("the end of a stream is one frame");
-            }
-            self.stats.frames_in += 1;
-            if let Some(of) = self.stream_of(header)? {
-                self.streams.end_reading(of)?;
-                self.stats.chunks_in += 1;
-                self.events.push_back(Event::Finished(of));
-            }
-            return Ok(Verdict::Skip);
-        }
         receiver.check_fragmented(header)?;
         if exceeds(header.body_len as usize, self.config.message_len_max)
             || !receiver.is_extension_fitting(header)
@@ -311,4 +335,14 @@ impl Connection {
             _ => Ok(()),
         }
     }
+}
+
+/// Returns the stamp of a `Cancel`, or of the end of a stream. Returns `None` until the frame's
+/// extension has arrived. An oversized or malformed extension is ignored (§5.2.3).
+fn stamp_of_end(receiver: &Receiver, header: FrameHeader) -> Option<Timestamp> {
+    if !receiver.is_extension_fitting(header) {
+        return Some(NO_STAMP);
+    }
+    let extension = Extension::decode_data(receiver.extension(header)?);
+    Some(extension.map_or(NO_STAMP, |extension| extension.stamp))
 }

@@ -8,7 +8,6 @@ use bytes::Bytes;
 
 use super::pending_calls::Dequeued;
 use super::{Connection, Phase};
-use crate::clock::Timestamp;
 use crate::rpc::flow::receive_budgets::charge_of_request;
 use crate::rpc::send::scheduler::{Outgoing, Owner};
 use crate::rpc::send::waiting_call::WaitingCall;
@@ -227,7 +226,7 @@ impl Connection {
         let chunk = Outgoing {
             owner,
             header,
-            stamp: Timestamp::default(),
+            stamp: self.stamps.next_of_stream(now.wall),
             timeout: None,
             headers: &Headers::new(),
             body,

@@ -4,7 +4,8 @@
 use alloc::sync::Arc;
 
 use crate::clock::{SharedHlc, Timestamp};
-use crate::time::Now;
+use crate::rpc::wire::frame::NO_STAMP;
+use crate::time::{Now, WallTime};
 
 /// A handle to the node's clock. It timestamps outgoing messages, and advances the clock past the
 /// timestamps of incoming ones.
@@ -12,6 +13,8 @@ pub(crate) struct Stamps {
     clock: Arc<SharedHlc>,
     /// The number of received timestamps that the clock refused as too far ahead.
     pub(crate) refused: u64,
+    /// Whether the peer's hello has asked for stamps on `Data` and `Cancel` frames (§5.3.6).
+    pub(crate) are_on_streams: bool,
     /// Whether all outgoing timestamps are 0, so that a state-space search sees equal states after
     /// different orders of sending.
     #[cfg(feature = "fuzzing")]
@@ -23,6 +26,7 @@ impl Stamps {
         Self {
             clock,
             refused: 0,
+            are_on_streams: false,
             #[cfg(feature = "fuzzing")]
             are_zero: false,
         }
@@ -30,11 +34,30 @@ impl Stamps {
 
     /// Ticks the clock, and returns the timestamp for an outgoing message.
     pub(crate) fn next(&self, now: Now) -> Timestamp {
+        self.tick(now.wall)
+    }
+
+    /// Returns the timestamp for a chunk or the end of a stream, or [`NO_STAMP`] if the peer would
+    /// not read it.
+    ///
+    /// Each frame has its own, because frames of different streams overtake each other, and a
+    /// receiver skips the chunks of a call that has ended.
+    pub(crate) fn next_of_stream(&self, wall: WallTime) -> Timestamp {
+        if self.are_on_streams { self.tick(wall) } else { NO_STAMP }
+    }
+
+    /// Returns the timestamp for a `Cancel`, like [`Stamps::next_of_stream`]. It needs no wall
+    /// time to be later than every timestamp that this node has seen.
+    pub(crate) fn next_of_cancel(&self) -> Timestamp {
+        self.next_of_stream(WallTime::from_nanos(0))
+    }
+
+    fn tick(&self, wall: WallTime) -> Timestamp {
         #[cfg(feature = "fuzzing")]
         if self.are_zero {
             return Timestamp::from_raw(0);
         }
-        self.clock.tick(now.wall)
+        self.clock.tick(wall)
     }
 
     /// Advances the clock past a received timestamp. A timestamp too far ahead is only counted.

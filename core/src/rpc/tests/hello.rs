@@ -147,7 +147,7 @@ fn s5_1_4_each_mismatch_is_named() {
 fn s5_15_1_a_hello_says_whether_it_is_a_guests() {
     for is_guest in [false, true] {
         let bytes = Hello { is_guest, ..hello(2) }.encode(&Config::default());
-        assert_eq!(bytes[16 + 68..16 + 80], [&[u8::from(is_guest)][..], &[0; 11]].concat());
+        assert_eq!(bytes[16 + 68..16 + 80], [&[8 | u8::from(is_guest)][..], &[0; 11]].concat());
         let mut connection = connection(1, Config::default());
         deliver(&mut connection, start(), &bytes, usize::MAX);
         assert_eq!(connection.peer().map(|peer| peer.is_guest), Some(is_guest));

@@ -20,6 +20,7 @@ mod races;
 mod reports;
 mod speed;
 mod splits;
+mod stamps;
 mod streams;
 
 use alloc::format;

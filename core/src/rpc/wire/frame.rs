@@ -18,6 +18,13 @@ use crate::wire::Reader;
 /// padding.
 pub(crate) const EXTENSION_FIXED_LEN: usize = 16;
 
+/// Bytes of the extension of a `Data` or `Cancel` frame that has a stamp and no attachments
+/// (§5.3.6).
+pub(crate) const EXTENSION_STAMP_LEN: u16 = 1 + 8;
+
+/// The stamp of a `Data` or `Cancel` frame that is sent without one. No clock issues it (§3.1).
+pub(crate) const NO_STAMP: Timestamp = Timestamp::from_raw(0);
+
 /// The value of the timeout field that means "no deadline".
 pub(crate) const NO_TIMEOUT: u64 = u64::MAX;
 
@@ -258,10 +265,13 @@ impl Extension {
         Some(Self { stamp, timeout, headers, parts, chunk_len_max, number })
     }
 
-    /// Decodes the metadata of a `Data` frame (a stream's chunk), which is only a table of
-    /// attachment lengths (§5.3.6).
+    /// Decodes the metadata of a `Data` or `Cancel` frame: a table of attachment lengths, and then
+    /// the stamp, which is 0 if absent (§5.3.6).
     pub(crate) fn decode_data(bytes: &[u8]) -> Option<Self> {
-        Some(Self { parts: decode_parts(&mut Reader::new(bytes))?, ..Self::default() })
+        let mut rest = Reader::new(bytes);
+        let parts = decode_parts(&mut rest)?;
+        let stamp = Timestamp::from_raw(rest.u64().unwrap_or(0));
+        Some(Self { stamp, parts, ..Self::default() })
     }
 
     /// Returns the unpadded bytes of a frame's metadata made of timestamp, timeout and `headers`.

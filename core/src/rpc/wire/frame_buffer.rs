@@ -7,7 +7,8 @@
 
 use super::content::{Content, TABLE_LEN_MAX};
 use super::frame::{
-    EXTENSION_FIXED_LEN, Extension, FrameHeader, Kind, NO_TIMEOUT, failed, lane_flags, micros,
+    EXTENSION_FIXED_LEN, EXTENSION_STAMP_LEN, Extension, FrameHeader, Kind, NO_STAMP, NO_TIMEOUT,
+    failed, lane_flags, micros,
 };
 use super::message::Message;
 use super::numbered::FLAG_NUMBERED;
@@ -97,6 +98,22 @@ impl FrameBuffer {
             u32::try_from(body.len()).expect("bodies are checked against limits below 4 GiB");
         self.queue.encode(&[&header.encode(), body]);
         self.count(FrameHeader::LEN + padded(body.len()));
+    }
+
+    /// Queues a small `Data` frame without attachments, or a `Cancel` frame (§5.3.6). A `stamp` of
+    /// [`NO_STAMP`] is left out.
+    #[inline]
+    pub(crate) fn stamped(&mut self, mut header: FrameHeader, stamp: Timestamp, body: &[u8]) {
+        if stamp == NO_STAMP {
+            return self.plain(header, body);
+        }
+
+        header.body_len = u32::try_from(body.len()).expect("the body is small");
+        header.extension_len = EXTENSION_STAMP_LEN;
+        let [front, back] = header.words();
+        // The count of attachments, which is one zero byte, comes before the stamp.
+        let len = self.queue.frame([front, back, stamp.get() << 8, stamp.get() >> 56], body);
+        self.count(len);
     }
 
     /// Queues a small request, one-way message or response (§5.3.1), and copies `body` into it.
@@ -199,7 +216,8 @@ impl FrameBuffer {
             Kind::OneWay if header.flags & FLAG_NUMBERED != 0 => {
                 [&stamp, &timeout, &headers_len, headers.as_bytes(), counted_table, &numbered]
             }
-            Kind::Data => [table, &[], &[], &[], &[], &[]],
+            Kind::Data if message.stamp == NO_STAMP => [table, &[], &[], &[], &[], &[]],
+            Kind::Data => [counted_table, &stamp, &[], &[], &[], &[]],
             _ if *chunk_len_max > 0 => {
                 [&stamp, &timeout, &headers_len, headers.as_bytes(), counted_table, &chunk_len]
             }

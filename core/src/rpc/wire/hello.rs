@@ -88,6 +88,8 @@ const REPORTS_ROOM: u32 = 2;
 /// The hello flag that offers channels: numbered one-way messages that survive a reconnection
 /// (§5.6). The node's nonce then follows the cluster's name.
 const HAS_CHANNELS: u32 = 4;
+/// The hello flag of a side that reads the stamps of `Data` and `Cancel` frames (§5.3.6).
+const READS_STREAM_STAMPS: u32 = 8;
 
 /// The extra fields of a hello that offers capacity reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,6 +106,8 @@ pub(crate) struct Offer {
 pub(crate) struct Accepted {
     pub(crate) peer: PeerHello,
     pub(crate) offer: Option<Offer>,
+    /// Whether the peer reads the stamps of `Data` and `Cancel` frames.
+    pub(crate) reads_stream_stamps: bool,
     /// The hello's length on the wire, in bytes.
     pub(crate) len: usize,
 }
@@ -145,7 +149,7 @@ impl Hello {
         out.extend_from_slice(&self.epoch.get().to_le_bytes());
         out.extend_from_slice(&ip.octets());
         let limits = [config.in_flight_max, config.message_len_max, config.headers_len_max];
-        let flags = if self.is_guest { IS_GUEST } else { 0 };
+        let flags = READS_STREAM_STAMPS | if self.is_guest { IS_GUEST } else { 0 };
         let flags = if nonce.is_empty() { flags } else { flags | HAS_CHANNELS };
         let (flags, reserve_max) =
             offer.map_or((flags, 0), |it| (flags | REPORTS_ROOM, it.reserve_max));
@@ -210,7 +214,12 @@ impl Hello {
             return Err(CloseReason::Protocol("an epoch has 47 bits"));
         }
         let peer = PeerHello { version, ..theirs.peer };
-        Ok(Some(Accepted { peer, offer: theirs.offer, len: PREFIX_LEN + padded_payload.len() }))
+        Ok(Some(Accepted {
+            peer,
+            offer: theirs.offer,
+            reads_stream_stamps: theirs.reads_stream_stamps,
+            len: PREFIX_LEN + padded_payload.len(),
+        }))
     }
 }
 
@@ -225,6 +234,7 @@ struct Payload {
     /// Whether the hello comes from the incompatible release f4f2c7d, which also claims version 1.
     is_too_old: bool,
     offer: Option<Offer>,
+    reads_stream_stamps: bool,
     /// The peer's identity and limits. Its `version` is 0, because none is negotiated yet.
     peer: PeerHello,
 }
@@ -268,6 +278,17 @@ impl Payload {
         };
         let offer = (flags & REPORTS_ROOM != 0).then_some(Offer { reserve_max, nonce });
         let versions = (version_min, version_max);
-        Some(Self { versions, format, fence, epoch, cluster, is_too_old, offer, peer })
+        let reads_stream_stamps = flags & READS_STREAM_STAMPS != 0;
+        Some(Self {
+            versions,
+            format,
+            fence,
+            epoch,
+            cluster,
+            is_too_old,
+            offer,
+            reads_stream_stamps,
+            peer,
+        })
     }
 }

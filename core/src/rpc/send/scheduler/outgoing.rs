@@ -21,7 +21,7 @@ use crate::time::Instant;
 pub(crate) struct Outgoing<'a> {
     pub(crate) owner: Owner,
     pub(crate) header: FrameHeader,
-    /// The sender's hybrid logical clock timestamp. Unused for a chunk.
+    /// The sender's hybrid logical clock timestamp.
     pub(crate) stamp: Timestamp,
     /// Microseconds until the deadline.
     pub(crate) timeout: Option<u64>,
@@ -73,7 +73,7 @@ impl SendScheduler {
         }
         let position = frame_buffer.position();
         if header.kind == Kind::Data {
-            frame_buffer.plain(header, &body);
+            frame_buffer.stamped(header, stamp, &body);
             frame_buffer.trash.put_body(body);
         } else {
             frame_buffer.message(header, stamp, timeout, headers, body);
