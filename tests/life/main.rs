@@ -1,6 +1,7 @@
 //! The life cycle that a node shares with all its extensions: readiness, the leave, and the end.
 
 mod auto_traits;
+mod causality;
 mod cluster;
 mod endings;
 mod golden;

@@ -3,6 +3,7 @@
 pub mod authority;
 pub mod chaos;
 pub mod child;
+pub mod clocks;
 pub mod failing;
 pub mod hooked;
 pub mod keys;

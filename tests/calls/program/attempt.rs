@@ -9,6 +9,7 @@ use std::time::Duration;
 use chinwag::{Client, Context, Handler, Method, NodeRuntime, Raw, Received, Status};
 
 use super::body;
+use super::causes::Payload;
 use super::op::{
     Host, Kind, Letter, OpId, Order, Outcome, RunId, ServiceName, Timeout, Via, id_of,
 };
@@ -124,6 +125,7 @@ impl Clients {
     async fn carry_out(&self, id: OpId, order: Order) -> Result<(), Status> {
         let request = &body::request(&self.record, id, order.len);
         let Self { quick, slow, forward, .. } = self;
+        self.record.causes().send(self.via.run, id, Payload::Request);
         match order.kind {
             Kind::Call | Kind::Poll => self.call::<_, QuickCall>(quick, id, order, request).await,
             Kind::Relay => self.call::<_, ForwardRelay>(forward, id, order, request).await,
@@ -160,6 +162,7 @@ impl Clients {
             client.call_method::<M>(request).await?
         };
         body::check_part(&self.record, &reply, id, 0, order.part_len);
+        self.record.causes().receive(self.via.run, id, Payload::Reply);
         Ok(())
     }
 
@@ -167,22 +170,26 @@ impl Clients {
         let (mut call, mut read) = (self.quick.open_with::<QuickDownload>(request, &[]).await?, 0);
         while let Some(chunk) = call.next().await {
             body::check_part(&self.record, &chunk?, id, read, order.part_len);
+            self.record.causes().receive(self.via.run, id, Payload::Chunk(read));
             read += 1;
         }
-        self.check_count(id, &call.reply().await?.body, read);
+        self.check_reply(id, &call.reply().await?.body, read);
         Ok(())
     }
 
     async fn upload(&self, id: OpId, order: Order, request: &Raw) -> Result<(), Status> {
         let mut call = self.quick.open_with::<QuickUpload>(request, &[]).await?;
         for index in 0..order.chunks {
+            self.record.causes().send(self.via.run, id, Payload::Chunk(index));
             call.send(&body::part(id, index, order.part_len)).await?;
         }
-        self.check_count(id, &call.reply().await?.body, order.chunks);
+        self.record.causes().send(self.via.run, id, Payload::EndOfUpload);
+        self.check_reply(id, &call.reply().await?.body, order.chunks);
         Ok(())
     }
 
-    fn check_count(&self, id: OpId, of_handler: &Received<u64>, of_caller: usize) {
+    fn check_reply(&self, id: OpId, of_handler: &Received<u64>, of_caller: usize) {
+        self.record.causes().receive(self.via.run, id, Payload::Reply);
         if of_handler.to_native() != of_caller as u64 {
             self.record.history().damage.push(format!("#{id} has lost or gained chunks"));
         }

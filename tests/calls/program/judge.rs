@@ -31,6 +31,7 @@ pub(super) enum Rule {
     DroppedCallsAreNotSent,
     RemovedServicesBeginNothing,
     BytesArriveWhole,
+    EffectsFollowTheirCauses,
     EverythingEndsAndIsFreed,
     TheProgramDidSomething,
 }
@@ -70,6 +71,9 @@ pub(super) fn judge(history: &History, plan: &Plan, warnings: &Log) -> Verdict {
     checker.judge_messages(warnings);
     for damage in &history.damage {
         checker.find(Rule::BytesArriveWhole, damage);
+    }
+    for disorder in &history.disorders {
+        checker.find(Rule::EffectsFollowTheirCauses, disorder);
     }
     for remains in &history.remains {
         checker.find(Rule::EverythingEndsAndIsFreed, remains);

@@ -9,12 +9,13 @@
 //! | `story` | plays a plan on a `stage`: the simulator, or real sockets |
 //! | `task`, `attempt`, `load`, `bulk` | the callers |
 //! | `services`, `body` | the handlers, and the bytes that they check |
-//! | `op`, `record` | what everybody did and saw |
+//! | `op`, `record`, `causes` | what everybody did and saw |
 //! | `judge` | checks the record against the promises |
 
 mod attempt;
 mod body;
 mod bulk;
+mod causes;
 mod judge;
 mod load;
 mod op;

@@ -1,6 +1,6 @@
 //! [`Party`]: a node or the guest, as a caller.
 
-use chinwag::{Client, Guest, Members, Node, NodeRuntime, Security, Service, Stats, Watch};
+use chinwag::{Client, Clock, Guest, Members, Node, NodeRuntime, Security, Service, Stats, Watch};
 
 use super::op::{Host, id_of};
 
@@ -22,6 +22,13 @@ impl Party {
         match self {
             Self::Node(node) => node.runtime(),
             Self::Guest(guest) => guest.runtime(),
+        }
+    }
+
+    pub(super) fn clock(&self) -> Clock {
+        match self {
+            Self::Node(node) => node.clock(),
+            Self::Guest(guest) => guest.clock(),
         }
     }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use super::causes::Causes;
 use super::op::{Begin, Host, Moment, Op, OpId, Order, Outcome, RunId, ServiceName, Via};
 
 /// One process: a run of a node, or the guest.
@@ -67,19 +68,26 @@ pub(super) struct History {
     pub(super) damage: Vec<String>,
     /// Work or memory that remained when there should have been none.
     pub(super) remains: Vec<String>,
+    /// Payloads that arrived before their receiver's clock had passed their sender's.
+    pub(super) disorders: Vec<String>,
 }
 
 pub(super) struct Record {
     clock: Box<dyn Fn() -> Duration + Send + Sync>,
     history: Mutex<History>,
+    causes: Mutex<Causes>,
     /// Request bodies that somebody still holds.
     pub(super) bodies: Arc<AtomicUsize>,
 }
 
 impl Record {
     pub(super) fn new(clock: impl Fn() -> Duration + Send + Sync + 'static) -> Arc<Self> {
-        let (history, bodies) = Default::default();
-        Arc::new(Self { clock: Box::new(clock), history, bodies })
+        let (history, causes, bodies) = Default::default();
+        Arc::new(Self { clock: Box::new(clock), history, causes, bodies })
+    }
+
+    pub(super) fn causes(&self) -> MutexGuard<'_, Causes> {
+        self.causes.lock().expect("not poisoned")
     }
 
     pub(super) fn history(&self) -> MutexGuard<'_, History> {

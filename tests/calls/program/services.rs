@@ -10,6 +10,7 @@ use chinwag::{
 
 use super::attempt::{Clients, Manner};
 use super::body;
+use super::causes::Payload;
 use super::op::{Kind, Letter, Moment, NODES, OpId, Order, RunId, ServiceName, Via};
 use super::record::Record;
 
@@ -51,6 +52,7 @@ impl Instance {
             self.record.history().damage.push(format!("the request of #{id} has other bytes"));
         }
         drop(request);
+        self.record.causes().receive(self.run, id, Payload::Request);
         Handling { instance: self, id, order, via, is_done: false }
     }
 
@@ -97,6 +99,7 @@ impl Handling<'_> {
 
     fn finish(mut self) -> Raw {
         self.is_done = true;
+        self.instance.record.causes().send(self.instance.run, self.id, Payload::Reply);
         body::part(self.id, 0, self.order.part_len)
     }
 }
@@ -147,6 +150,7 @@ impl Quick {
     ) -> Result<u64, Status> {
         let (handling, mut sent) = (self.0.begin(cx, request), 0);
         while sent < handling.order.chunks && handling.wait(cx).await {
+            self.0.record.causes().send(self.0.run, handling.id, Payload::Chunk(sent));
             chunks.send(&body::part(handling.id, sent, handling.order.part_len)).await?;
             sent += 1;
         }
@@ -165,9 +169,11 @@ impl Quick {
         let (handling, mut read) = (self.0.begin(cx, request), 0);
         while let Some(chunk) = chunks.next().await {
             body::check_part(&self.0.record, &chunk?, handling.id, read, handling.order.part_len);
+            self.0.record.causes().receive(self.0.run, handling.id, Payload::Chunk(read));
             handling.wait(cx).await;
             read += 1;
         }
+        self.0.record.causes().receive(self.0.run, handling.id, Payload::EndOfUpload);
         handling.finish();
         Ok(read as u64)
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use chinwag::{Builder, Config, Event, Guest, Node, OnRuntime, Role, Runtime};
 use chinwag_sim::{World, secs};
+use chinwag_tests::clocks::skew;
 use chinwag_tests::keys::secret;
 use chinwag_tokio::Tokio;
 
@@ -128,7 +129,9 @@ impl Cast {
                 }
             }
         }));
-        self.record.add_run(host)
+        let run = self.record.add_run(host);
+        self.record.causes().add_clock(run, party.clock());
+        run
     }
 }
 
@@ -149,6 +152,7 @@ impl Simulated {
             Ok::<(), String>(())
         };
         let nodes = world.cluster_with(NODES as usize, cast.config(), configure, boot).await;
+        skew(&world, NODES);
         let seeds = nodes.iter().map(|node| node.advertised_addr().to_string()).collect();
         let guest = cast.connect_guest(seeds, world.runtime(0)).await;
         Self { world, cast, guest }

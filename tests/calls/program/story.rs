@@ -28,7 +28,8 @@ pub(super) async fn play(stage: &impl Stage, plan: &Plan) -> History {
     if story.play().await.is_err() {
         story.record.history().remains.push("the story has waited in vain".into());
     }
-    let history = story.record.history().clone();
+    let mut history = story.record.history().clone();
+    history.disorders.clone_from(&story.record.causes().disorders);
     stage.guest().shutdown().await;
     for host in 0..NODES {
         stage.stop(host).await;

@@ -2,6 +2,7 @@
 //!
 //! `tests/planted/run sharing` shows that they detect defects.
 
+mod causes;
 mod registry;
 mod topics;
 
@@ -9,7 +10,7 @@ use chinwag::Node;
 use chinwag_share::{RegistryExtension, TopicsExtension};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, millis, secs};
-use chinwag_tests::chaos;
+use chinwag_tests::{chaos, clocks};
 use futures_lite::future::zip;
 
 use super::cluster::{Cluster, Process};
@@ -47,10 +48,18 @@ impl Trouble {
         all[usize::try_from(seed % 10).expect("it is small")]
     }
 
+    /// Returns whether the faults can move wall clocks further apart than `drift_max`.
+    fn may_exceed_drift_max(self) -> bool {
+        matches!(self, Self::Swarm | Self::Odd)
+    }
+
     /// Injects the trouble. Returns when it is over and the cluster has had time to settle.
     async fn strike(self, cluster: &Cluster) {
         let world = &cluster.world;
         let pause = millis([0, 2, 400][world.choose(3) as usize]);
+        if !self.may_exceed_drift_max() {
+            clocks::skew(world, HOSTS);
+        }
         match self {
             Self::Keys => {
                 cluster.rotate_key(pause).await;

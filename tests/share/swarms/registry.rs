@@ -5,13 +5,14 @@
 //!   never older than one that the node listed before.
 //! - After a writer's `flush` succeeds, no member in its view lists entries of an older state.
 //! - After the faults, every registry and every watch has exactly the running members' entries.
+//! - A node's clock has passed the timestamp of each entry that it lists or watches.
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use chinwag::NodeId;
 use chinwag::cluster::{Epoch, NodeRuntime};
+use chinwag::{NodeId, Timestamp};
 use chinwag_share::TopicsExtension;
 use chinwag_share::{Change, Entry, SetError};
 use chinwag_sim::{check, millis, secs};
@@ -19,6 +20,7 @@ use chinwag_tests::seeds;
 use futures_lite::future::or;
 
 use super::super::cluster::{Cluster, Process, lock};
+use super::causes::Causes;
 use super::{HOSTS, SETTLES_WITHIN, Trouble, run_under_chaos};
 
 /// For each key, the number of the write that has set it.
@@ -28,6 +30,7 @@ type State = BTreeMap<Arc<str>, usize>;
 struct Record {
     process: Process,
     id: NodeId,
+    causes: Causes,
     /// Every epoch seen for this process. A node's epoch can change while it runs.
     epochs: BTreeSet<Epoch>,
     /// The entries of this process after each of its writes. Index 0 is the empty initial state.
@@ -54,6 +57,12 @@ fn origin(entry: &Entry) -> (usize, usize) {
     (number(0), number(2))
 }
 
+/// Returns the timestamp that the writer of `entry` took before the write.
+fn cause(entry: &Entry) -> Timestamp {
+    let raw = entry.value[4..].first_chunk().expect("every value has a timestamp");
+    Timestamp::from_raw(u64::from_le_bytes(*raw))
+}
+
 impl Oracle {
     fn write(&mut self, me: usize, choice: [u32; 2]) {
         let record = &mut self.records[me];
@@ -67,7 +76,10 @@ impl Oracle {
         } else {
             let numbers = [me, record.states.len()].map(|it| u16::try_from(it).expect("few"));
             let mut value = numbers.map(u16::to_le_bytes).concat();
-            value.resize(if choice[1] == 10 { 30_000 } else { 4 }, 0);
+            value.extend(record.causes.stamp().get().to_le_bytes());
+            if choice[1] == 10 {
+                value.resize(30_000, 0);
+            }
             if registry.set(&key, value).is_err() {
                 return;
             }
@@ -84,6 +96,7 @@ impl Oracle {
         let Some(view) = process.node.upgrade().map(|node| node.view()) else { return };
         let mut by_member = BTreeMap::<NodeId, (usize, State)>::new();
         for entry in process.registry.list("") {
+            self.records[me].causes.assert_passed(cause(&entry));
             let (writer, write) = origin(&entry);
             let seen = by_member.entry(entry.member).or_insert((writer, State::new()));
             assert_eq!(seen.0, writer, "entries of two runs of {} are mixed", entry.member);
@@ -118,9 +131,10 @@ impl Oracle {
     }
 
     fn watched(&mut self, me: usize, change: Change) {
-        let Record { watched, stale, .. } = &mut self.records[me];
+        let Record { causes, watched, stale, .. } = &mut self.records[me];
         match change {
             Change::Set(entry) => {
+                causes.assert_passed(cause(&entry));
                 let (writer, write) = origin(&entry);
                 let before = watched.insert((entry.key, entry.member), (writer, write));
                 assert!(before.is_none_or(|it| it.0 != writer || it.1 <= write), "an older value");
@@ -159,7 +173,9 @@ fn program(oracle: &Shared, process: &Process, trouble: Trouble) {
     let me = lock(oracle).records.len();
     let (floors, watched, stale) = Default::default();
     let (id, epochs, states) = (node.id(), [node.epoch()].into(), vec![State::new()]);
-    let record = Record { process: process.clone(), id, epochs, states, floors, watched, stale };
+    let causes = Causes::of(&node, trouble);
+    let record =
+        Record { process: process.clone(), id, causes, epochs, states, floors, watched, stale };
     lock(oracle).records.push(record);
     let pause = |runtime: &NodeRuntime, most| runtime.sleep(millis(runtime.rng().below_u64(most)));
 

@@ -7,17 +7,19 @@
 //!   each publisher. A publisher is excused only if it has stopped, it was never in the
 //!   subscriber's view (even as dead or left), and the subscriber saw no earlier run of its id die.
 //! - If keys rotate and nothing else goes wrong, a subscriber that reads promptly gets no gap.
+//! - A subscriber's clock has passed the timestamp that a message carries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use chinwag::cluster::{Epoch, State};
-use chinwag::{Member, NodeId, Watch, message};
+use chinwag::{Member, NodeId, Timestamp, Watch, message};
 use chinwag_share::{Item, TopicsExtension};
 use chinwag_sim::{check, millis, secs};
 use chinwag_tests::seeds;
 
 use super::super::cluster::{Cluster, Process, lock};
+use super::causes::Causes;
 use super::{HOSTS, SETTLES_WITHIN, Trouble, run_under_chaos};
 
 const TOPICS: [&str; 2] = ["kept", "renewed"];
@@ -27,6 +29,7 @@ struct Note {
     publisher: u32,
     /// Counts from 1, for each publisher and topic.
     number: u32,
+    sent: Timestamp,
     padding: String,
 }
 
@@ -38,6 +41,7 @@ type Run = (NodeId, Epoch);
 struct Publisher {
     process: Process,
     run: Run,
+    causes: Causes,
     /// When each message of each topic was published.
     published: [Vec<Tick>; 2],
 }
@@ -95,6 +99,7 @@ impl Oracle {
             }
         };
         self.messages += 1;
+        self.publishers[me].causes.assert_passed(note.sent.to_native());
         let (of, number) = (note.publisher.to_native() as usize, note.number.to_native() as usize);
         let publisher = &self.publishers[of];
         assert_eq!(*from, publisher.run.0);
@@ -182,7 +187,8 @@ async fn publish(oracle: Shared, process: Process, me: usize) {
             let number = lock(&oracle).publishers[me].published[topic].len() + 1;
             let [publisher, number] = [me, number].map(|it| u32::try_from(it).expect("few"));
             let padding = " ".repeat(if rng.below(60) == 0 { 50_000 } else { 0 });
-            let note = Note { publisher, number, padding };
+            let sent = lock(&oracle).publishers[me].causes.stamp();
+            let note = Note { publisher, number, sent, padding };
             let result = match rng.below(2) {
                 0 => process.topics.publish(TOPICS[topic], &note).await,
                 _ => process.topics.publish_now(TOPICS[topic], &note),
@@ -223,7 +229,8 @@ fn program(oracle: &Shared, process: &Process, trouble: Trouble) {
     let node = process.node.upgrade().expect("it runs");
     let (me, run) = (lock(oracle).publishers.len(), (node.id(), node.epoch()));
     let published = Default::default();
-    lock(oracle).publishers.push(Publisher { process: process.clone(), run, published });
+    let causes = Causes::of(&node, trouble);
+    lock(oracle).publishers.push(Publisher { process: process.clone(), run, causes, published });
     node.spawn(publish(oracle.clone(), process.clone(), me));
     for topic in 0..TOPICS.len() {
         node.spawn(read(oracle.clone(), process.clone(), me, topic, trouble == Trouble::Keys));

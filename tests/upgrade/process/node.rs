@@ -196,11 +196,11 @@ impl Worker {
         Ok(())
     }
 
-    /// Mirrors more bytes than a stream may send without credit.
+    /// Mirrors small and large chunks, with more bytes than a stream may send without credit.
     async fn stream(&self, peer: NodeId) -> Result<(), Status> {
         let mut call = self.node.client::<Echoes>(peer).open(&Mirror(1)).await?;
-        let chunk = "m".repeat(40_000);
-        for _ in 0..8 {
+        for len in [100, 40_000].repeat(8) {
+            let chunk = "m".repeat(len);
             // If the call has ended, its reply says why.
             if call.send(&chunk).await.is_err() {
                 break;
@@ -209,7 +209,7 @@ impl Worker {
             assert!(*mirrored? == chunk, "a chunk differs");
         }
         call.finish();
-        assert_eq!(call.reply().await?.body.to_native(), 8, "chunks that arrived");
+        assert_eq!(call.reply().await?.body.to_native(), 16, "chunks that arrived");
         Ok(())
     }
 
@@ -273,6 +273,8 @@ impl Worker {
         self.parts.ready().await?;
         let exchanges = self.store.stats().exchanges;
         until("exchanges of the store", || self.store.stats().exchanges >= exchanges + 2).await?;
+        // All processes share one wall clock, so a refused timestamp was misread.
+        assert_eq!(self.node.clock().refused_count(), 0, "refused timestamps");
         let stats = self.node.stats().membership;
         match stats.malformed + stats.foreign_version + stats.foreign_cluster {
             0 => Ok(()),
