@@ -62,7 +62,7 @@
 //! | the choice of members | [`Node::select`], [`Consistency`], [`Node::group`], [`NodeSelector`] |
 //! | who owns a key | [`Balanced::by_key`], [`Node::owners`], [the guide][sharding] |
 //! | calls without being a member | [`Guest`], [`GuestBuilder`], [`Caller::is_guest`] |
-//! | timestamps | [`Node::clock`], [`Clock`], [`Stamp`] |
+//! | timestamps | [`Node::clock`], [`Clock`], [`Stamp`], [the guide][clock] |
 //! | extensions | [`ClusterExtension`], [`Node::add_extension`], [`WeakNode`], [`Node::counter`], [`body`] |
 //! | counters, and metrics for Prometheus | [`Node::stats`], [`Stats`], [`Metric`], [`Node::connections`] |
 //! | encryption | [`Builder::secret`], [`Secret`], [`Node::security`], [the guide][security] |
@@ -76,6 +76,7 @@
 //! [testing under faults][simulation], [porting].
 //!
 //! [security]: https://github.com/chinwag-rs/chinwag/blob/main/docs/security.md
+//! [clock]: https://github.com/chinwag-rs/chinwag/blob/main/docs/clock.md
 //! [membership]: https://github.com/chinwag-rs/chinwag/blob/main/docs/membership.md
 //! [messages]: https://github.com/chinwag-rs/chinwag/blob/main/docs/messages.md
 //! [rpc]: https://github.com/chinwag-rs/chinwag/blob/main/docs/rpc.md
@@ -337,7 +338,7 @@ pub mod monitoring {
 
 /// Every error but [`Status`], which is the failure of a call.
 pub mod error {
-    pub use chinwag_core::clock::ParseTimestampError;
+    pub use chinwag_core::clock::{ParseStampError, ParseTimestampError, TimeRangeError};
     pub use chinwag_core::membership::{
         AdvertiseError, BroadcastError, EvictError, MetadataError, SendError,
     };

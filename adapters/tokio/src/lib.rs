@@ -20,6 +20,11 @@ struct Readme;
 #[doc = include_str!("../../../docs/membership.md")]
 struct MembershipGuide;
 
+/// The programs of the guide to the clock.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/clock.md")]
+struct ClockGuide;
+
 /// The program of the guide to data centres.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/data-centres.md")]
