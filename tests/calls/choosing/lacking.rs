@@ -64,7 +64,8 @@ fn calls_that_cannot_be_repeated_never_ask_again_and_still_find_a_new_server() {
                 false => server(&client.clone().attempts(1)).await.map(drop),
             };
             let failures = paced(&world, 400, call).await.into_iter().filter(Result::is_err);
-            assert_eq!(failures.count(), 2, "each member without the service is called once");
+            // Each member without the service gets one call, but only the check of an upload.
+            assert_eq!(failures.count(), if is_upload { 0 } else { 2 });
 
             nodes[1].add_service(worker).expect("added");
             assert_all_ok(paced(&world, 250, call).await);

@@ -9,7 +9,7 @@ mod lacking;
 
 use std::time::Duration;
 
-use chinwag_core::id::NodeId;
+use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::{Preference, Topology};
 use chinwag_core::time::Instant;
@@ -46,6 +46,8 @@ pub(crate) struct Balancer {
     blank: Record,
     /// The members that have been passed over for the first time, until the caller reports them.
     pub(crate) ejections: Vec<(NodeId, Symptom)>,
+    /// The run of each member in which a check has found the method. Only uploads need it.
+    pub(crate) confirmed: IdMap<Epoch>,
     /// The time that the latest reply of any member has taken.
     latest: Option<Duration>,
     /// The shortest time that any reply has taken.
@@ -119,6 +121,7 @@ impl Balancer {
     pub(crate) fn prune(&mut self, view: &Topology) {
         let is_member = |id| id == view.local() || view.load(id).is_some();
         self.members.retain(|id, record| record.open > 0 || is_member(*id));
+        self.confirmed.retain(|id, _| is_member(*id));
     }
 
     /// Records the start of a call.

@@ -28,6 +28,8 @@ pub(super) struct Attempts {
     /// The selector's pick for the first attempt, if that could not begin at once.
     picked: Option<NodeId>,
     count: u32,
+    /// Whether members that are leaving or lack the method use no attempt.
+    skips_for_free: bool,
     /// The number of attempts whose member was leaving.
     skipped: u32,
     /// The number of attempts whose member lacked the service or the method.
@@ -56,6 +58,7 @@ impl Attempts {
             tried: Picks::new(),
             picked: None,
             count: 0,
+            skips_for_free: client.skips_for_free(),
             skipped: 0,
             lacked: 0,
             lacking_left: Vec::new(),
@@ -66,6 +69,11 @@ impl Attempts {
             is_final: false,
             may_have_run: false,
         }
+    }
+
+    /// Begins an upload. Only checks ask the members that it skips, so they never use an attempt.
+    pub(super) fn begin_upload<S>(client: &Balanced<S>, now: Now) -> Self {
+        Self { skips_for_free: true, ..Self::begin(client, now) }
     }
 
     /// Begins the first attempt if that needs no search. Otherwise [`Attempts::next`] does.
@@ -91,8 +99,7 @@ impl Attempts {
         client: &Balanced<S>,
         chooser: &Chooser<'_>,
     ) -> Option<NodeId> {
-        let free =
-            if client.skips_for_free() { self.skipped.min(SKIPS_MAX) + self.lacked } else { 0 };
+        let free = if self.skips_for_free { self.skipped.min(SKIPS_MAX) + self.lacked } else { 0 };
         if self.is_final || self.count - free >= client.attempts {
             return None;
         }

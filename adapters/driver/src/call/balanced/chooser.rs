@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use chinwag_core::endpoint::Reach;
-use chinwag_core::id::NodeId;
+use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::{NodeSelector, Picks, Topology};
 use chinwag_core::time::{Instant, Now};
@@ -18,7 +18,7 @@ use crate::balance::balancer::{Call, Candidates, Lacking, Outcome};
 use crate::base::limits::BALANCED_DIAL_WAIT;
 use crate::base::sync::lock;
 use crate::call::group::Group;
-use crate::call::target::OutboundRequest;
+use crate::call::target::{OutboundRequest, Target};
 use crate::serve::shared::{Shared, SharedRef};
 use crate::stats::meter::Meter;
 
@@ -74,7 +74,7 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    /// Returns the chooser of a stream that sends chunks, which stays with its first member.
+    /// Returns the chooser of an upload, which goes by the records even if they are stale.
     pub(super) fn never_asking_again(self) -> Self {
         Self { may_ask_again: false, ..self }
     }
@@ -94,6 +94,35 @@ impl<'a> Chooser<'a> {
         if failure.is_some() || self.lacking.of(self.method).is_some() {
             Asked { member, service: self.service, method: self.method }.note(self.shared, failure);
         }
+    }
+
+    /// Makes sure that the peer of `target` has the method, before an upload begins there. Asks the
+    /// peer unless its current run has confirmed that.
+    pub(super) async fn confirm(
+        &self,
+        target: &Target,
+        deadline: Option<Instant>,
+    ) -> Result<(), Status> {
+        if self.is_confirmed(target.peer) {
+            return Ok(());
+        }
+
+        method_check::check(target, self.service, self.method, deadline).await?;
+        if let Some(epoch) = self.connected_run(target.peer) {
+            lock(&self.meter.balancer).confirmed.insert(target.peer, epoch);
+        }
+        Ok(())
+    }
+
+    fn is_confirmed(&self, member: NodeId) -> bool {
+        let Some(epoch) = self.connected_run(member) else { return false };
+        let has_refused = self.lacking.of(self.method).is_some_and(|all| all.contains(member));
+        !has_refused && lock(&self.meter.balancer).confirmed.get(&member) == Some(&epoch)
+    }
+
+    /// Returns the run that a call to `member` would reach. The view may still list an earlier one.
+    fn connected_run(&self, member: NodeId) -> Option<Epoch> {
+        Some(self.shared.links.find(member)?.peer()?.epoch)
     }
 
     /// Begins a call's first attempt in the usual case, in which the selector picks a member that

@@ -72,18 +72,50 @@ pub(super) fn review(
         return;
     }
     if let Some((member, method)) = lacking.poll_check(now) {
-        let check = check(shared.clone(), Asked { member, service, method });
-        OwnedTask::spawn(&shared.node, Box::pin(check));
+        let target = Target::new(shared.clone(), member, shared.next_caller());
+        let target = Target { is_balanced: true, ..target };
+        let task = async move {
+            _ = check(&target, service, method, Some(now + CHECK_INTERVAL)).await;
+        };
+        OwnedTask::spawn(&shared.node, Box::pin(task));
     }
 }
 
-/// Asks for the method, and records the answer. The request passes no interceptor and no meter,
-/// because it is no call of the program.
-async fn check(shared: SharedRef, asked: Asked) {
-    let Asked { member, service, method } = asked;
-    if shared.node.is_at(member) {
+/// Asks the peer of `target` for a method, and records the answer.
+///
+/// # Errors
+/// The reason why the peer may not take a call of the method. It is marked as "never ran".
+pub(super) async fn check(
+    target: &Target,
+    service: &'static str,
+    method: &'static str,
+    deadline: Option<Instant>,
+) -> Result<(), Status> {
+    let failure = send(target, service, method, deadline).await;
+    Asked { member: target.peer, service, method }.note(&target.shared, failure.as_ref());
+
+    match failure {
+        None => Ok(()),
+        Some(status) if status.code == Code::SchemaMismatch => Ok(()),
+        Some(status) if status.may_have_run() => {
+            Err(Status::never_ran(status.code, status.message))
+        }
+        Some(status) => Err(status),
+    }
+}
+
+/// Sends a check, and returns the status of its answer. The request passes no interceptor and no
+/// meter, because it is no call of the program.
+async fn send(
+    target: &Target,
+    service: &'static str,
+    method: &'static str,
+    deadline: Option<Instant>,
+) -> Option<Status> {
+    let shared = &target.shared;
+    if shared.node.is_at(target.peer) {
         let name = MethodName { service, method, fingerprint: CHECK_FINGERPRINT };
-        return asked.note(&shared, shared.registry.find(name).err().as_ref());
+        return shared.registry.find(name).err();
     }
 
     let request = OutboundRequest {
@@ -95,10 +127,7 @@ async fn check(shared: SharedRef, asked: Asked) {
         attachments: Attachments::NONE,
         is_isolated: false,
     };
-    let target = Target::new(shared.clone(), member, shared.next_caller());
-    let target = Target { is_balanced: true, ..target };
     let now = shared.node.runtime.now();
-    let deadline = Some(now.mono + CHECK_INTERVAL);
-    let (_, response) = RemoteCall::new(&target, now, Source::Kept(&request), deadline, None).await;
-    asked.note(&shared, response.result.as_ref().err());
+    let (_, response) = RemoteCall::new(target, now, Source::Kept(&request), deadline, None).await;
+    response.result.err()
 }

@@ -349,10 +349,12 @@ impl<S: Service> Balanced<S> {
     /// Opens a streaming call on some member, as [`Client::open`](crate::Client::open) does.
     ///
     /// If the method has no chunks from the caller, as in a subscription, and a member refuses the
-    /// call before its handler runs, the call moves to another member. A call that sends chunks
-    /// stays with the first member that is reached. It fails if that member lacks the method and
-    /// this node does not know so yet, so use [`among`](Balanced::among) if only some members have
-    /// the service.
+    /// call before its handler runs, the call moves to another member.
+    ///
+    /// An *upload*, which is a call that sends chunks, cannot move. So before this node's first
+    /// upload of a method to a member, `open` asks whether the member has the method, and otherwise
+    /// chooses another. That takes one round trip, and is repeated after the member has restarted.
+    /// An upload can still be refused if the member has removed the service since.
     ///
     /// # Errors
     /// As [`Balanced::call`].
@@ -392,7 +394,12 @@ impl<S: Service> Balanced<S> {
             attachments: attachments.to_vec().into(),
             ..request.outbound::<S>(self.target.options.headers.clone())?
         };
-        let attempts = Attempts::begin(self, self.target.shared.node.runtime.now());
+        let now = self.target.shared.node.runtime.now();
+        let attempts = if M::SHAPE.streams_in {
+            Attempts::begin_upload(self, now)
+        } else {
+            Attempts::begin(self, now)
+        };
         self.clone().open_next(outbound, attempts).await
     }
 
@@ -416,7 +423,10 @@ impl<S: Service> Balanced<S> {
                 attempts.tried.push(member);
                 let mut target = self.target.at(member);
                 target.end_all_at(attempts.deadline);
-                let admitted = target.admit_stream().await;
+                let mut admitted = target.admit_stream().await;
+                if admitted.is_ok() && M::SHAPE.streams_in {
+                    admitted = chooser.confirm(&target, attempts.deadline).await;
+                }
                 match admitted.and_then(|()| stream_call::open::<M>(&target, request.clone())) {
                     Ok(call) if M::SHAPE.streams_in => return Ok(call),
                     Ok(call) => {
