@@ -298,8 +298,8 @@ pub mod messages {
 /// Selectors, which pick members for a [`Consistency`] level.
 pub mod select {
     pub use chinwag_core::select::{
-        Candidate, LocalFirst, Nearest, NodeSelector, Picks, PowerOfTwo, Rendezvous, Spread,
-        Topology,
+        Candidate, LocalFirst, Nearest, NodeSelector, Picks, PowerOfTwo, Rendezvous, SelectError,
+        Spread, Topology,
     };
 
     pub use crate::call::group::Group;
@@ -343,7 +343,7 @@ pub mod error {
     };
     pub use chinwag_core::rpc::HeadersError;
     pub use chinwag_core::seal::KeyError;
-    pub use chinwag_core::select::SelectError;
+    pub use chinwag_core::select::{ParseConsistencyError, SelectError};
 
     pub use crate::call::fan_out::FanOutError;
     pub use crate::life::guards::LeaveGuardError;

@@ -29,6 +29,7 @@
 //! This module deliberately omits nested selectors (their interactions are hard to predict), and
 //! caching of results (which would stop the rotation).
 
+mod level_names;
 mod load;
 mod nearest;
 mod picks;
@@ -39,6 +40,7 @@ mod spread;
 mod tests;
 mod topology;
 
+pub use level_names::ParseConsistencyError;
 pub use load::{Load, Outstanding};
 pub use nearest::Nearest;
 pub use picks::{IntoIter, Picks};
@@ -47,6 +49,7 @@ pub use rendezvous::Rendezvous;
 pub use spread::{LocalFirst, Spread};
 pub use topology::{Candidate, Topology};
 
+use alloc::boxed::Box;
 use core::fmt;
 use core::ops::Range;
 
@@ -59,6 +62,14 @@ pub const PICKS_INLINE: usize = 8;
 ///
 /// Below, `total` is the number of nodes in the cluster and `len` the number in a data centre. Both
 /// include the local node.
+///
+/// A level parses from its name, whatever its case, hyphens and underscores. With the feature
+/// `serde`, it is read in the same way, and written as `"local_quorum"`.
+///
+/// ```
+/// # use chinwag_core::select::Consistency;
+/// assert_eq!("local-quorum".parse(), Ok(Consistency::LocalQuorum));
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Consistency {
     /// No members. This level never fails.
@@ -141,6 +152,9 @@ impl fmt::Debug for SelectError {
 /// none of them the local node, and for `LocalQuorum` and `EachQuorum` as many of each data centre
 /// as the level says. The selection fails only if there are not that many, and then `out` is empty.
 /// The order within `out` means nothing.
+///
+/// A balanced call asks for `One`. If it cannot use that member, it also asks for `Two`, `Three`
+/// and `All`, and tries their members in the order of `out`.
 pub trait NodeSelector: Send + Sync {
     /// Clears `out` and fills it with the members of `on` that `level` asks for.
     ///
@@ -160,6 +174,27 @@ pub trait NodeSelector: Send + Sync {
     #[doc(hidden)]
     fn preference(&self) -> Preference {
         Preference::Unknown
+    }
+}
+
+/// Lets a program choose its selector at run time. Other boxes are left out, because programs may
+/// implement the trait for a box of their own type.
+impl NodeSelector for Box<dyn NodeSelector + '_> {
+    fn select(
+        &self,
+        on: &Topology,
+        level: Consistency,
+        out: &mut Picks,
+    ) -> Result<(), SelectError> {
+        (**self).select(on, level, out)
+    }
+
+    fn allows_ejection(&self) -> bool {
+        (**self).allows_ejection()
+    }
+
+    fn preference(&self) -> Preference {
+        (**self).preference()
     }
 }
 

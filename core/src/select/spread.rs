@@ -51,7 +51,7 @@ impl NodeSelector for Spread {
 ///
 /// `One`, `Two`, `Three` and `Quorum` rotate through the members of the local data centre. If those
 /// are too few, the rest come from the other data centres, as with [`Spread`]. The other levels
-/// behave as in `Spread`.
+/// behave as in `Spread`. So the other data centres get equal shares, whatever their sizes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LocalFirst;
 
