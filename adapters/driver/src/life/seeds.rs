@@ -146,6 +146,8 @@ pub(crate) struct SeedList {
     seeds: Vec<(String, Source)>,
     /// The addresses from each seed's last successful lookup, by seed name.
     addrs: BTreeMap<String, Vec<SocketAddr>>,
+    /// The last failure of each seed's look-up or dial, by seed name.
+    pub(crate) failures: BTreeMap<String, String>,
     /// The name of the seed that stands for the member file. That file lists former members, which
     /// may no longer be running.
     pub(crate) member_file: Option<String>,

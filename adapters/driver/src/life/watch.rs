@@ -337,7 +337,7 @@ pub enum WaitError {
     /// The time ran out.
     #[error(
         "the view did not satisfy the condition in time; if a member is missing, the log says \
-         what came of each seed"
+         what came of each seed, and so does `Node::seed_failure`"
     )]
     TimedOut,
     /// The node ended.

@@ -28,15 +28,40 @@ impl Node {
     /// found. To wait for a number of members, use [`Node::wait_for`].
     ///
     /// # Errors
-    /// [`WaitError`] when `timeout` passes or the node ends first.
+    /// [`WaitError`] when `timeout` passes or the node ends first. After a timeout,
+    /// [`Node::seed_failure`] gives the cause.
     pub async fn wait_for_seed(&self, seed: &str, timeout: Duration) -> Result<Members, WaitError> {
-        let is_seen = |view: &Snapshot| {
-            let seeds = lock(&self.shared().node.seeds);
-            let mut live = view.members().iter().chain([view.local()]);
-            let names = || text::seeds(seed).chain([seed]);
-            live.any(|member| names().any(|name| seeds.addrs(name).contains(&member.addr)))
-        };
-        self.wait_for(is_seen, timeout).await
+        self.wait_for(|view| self.has_found_seed(view, seed), timeout).await
+    }
+
+    /// Returns why the last look-up of `seed` or the last dial to it has failed, as a text for
+    /// people. `seed` must be one of [`Node::seeds`]. Returns `None` while the seed is a live
+    /// member, and before its first failure. A dial that gets no answer takes 5 s to fail.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # async fn example(node: chinwag::Node) -> Result<(), String> {
+    /// if let Err(error) = node.wait_for_seed("db-1:7000", Duration::from_secs(10)).await {
+    ///     // For example: "the peer has another secret, …"
+    ///     return Err(node.seed_failure("db-1:7000").unwrap_or_else(|| error.to_string()));
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn seed_failure(&self, seed: &str) -> Option<String> {
+        if self.has_found_seed(&self.members(), seed) {
+            return None;
+        }
+        let seeds = lock(&self.shared().node.seeds);
+        text::seeds(seed).chain([seed]).find_map(|name| seeds.failures.get(name).cloned())
+    }
+
+    /// Returns whether this node or a member of `view` has one of the addresses of `seed`.
+    fn has_found_seed(&self, view: &Snapshot, seed: &str) -> bool {
+        let seeds = lock(&self.shared().node.seeds);
+        let mut live = view.members().iter().chain([view.local()]);
+        let names = || text::seeds(seed).chain([seed]);
+        live.any(|member| names().any(|name| seeds.addrs(name).contains(&member.addr)))
     }
 
     /// Adds a seed to join through, like [`Builder::seeds`](crate::Builder::seeds), and tries it at

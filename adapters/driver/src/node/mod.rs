@@ -23,6 +23,7 @@ mod find;
 pub(crate) mod clock;
 pub(crate) mod connections;
 mod critical_task;
+mod data_centers;
 mod dial;
 mod drain;
 pub(crate) mod extension;

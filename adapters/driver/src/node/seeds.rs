@@ -49,6 +49,7 @@ pub(super) struct Seeds {
     /// The number of look-ups started so far. It gives each look-up its sequence number.
     lookups: u64,
     /// Seed addresses that could not be dialled, each with the error text of its last failed dial.
+    /// The latest failure is last.
     failures: Vec<(SocketAddr, String)>,
     /// This node's advertised and bound addresses, to recognize a seed that is the node itself.
     own: [SocketAddr; 2],
@@ -174,6 +175,11 @@ impl Seeds {
         self.all.iter().map(|seed| (seed.name.clone(), of(seed))).collect()
     }
 
+    /// Returns the last failure of each seed that has had one, keyed by the seed's name.
+    pub(super) fn failures_by_name(&self) -> BTreeMap<String, String> {
+        self.all.iter().filter_map(|seed| Some((seed.name.clone(), self.failure(seed)?))).collect()
+    }
+
     /// Returns the resolved addresses of all seeds in one list.
     pub(super) fn addrs(&self) -> Vec<SocketAddr> {
         self.all.iter().flat_map(|seed| &seed.addrs).copied().collect()
@@ -184,10 +190,8 @@ impl Seeds {
         if !self.all.iter().any(|seed| seed.addrs.contains(&addr)) {
             return false;
         }
-        match self.failures.iter_mut().find(|(known, _)| *known == addr) {
-            Some((_, known)) => *known = why,
-            None => self.failures.push((addr, why)),
-        }
+        self.failures.retain(|(known, _)| *known != addr);
+        self.failures.push((addr, why));
         true
     }
 
@@ -239,17 +243,20 @@ impl Seeds {
     }
 
     fn outcome(&self, seed: &Seed) -> String {
-        if let Some(fault) = &seed.fault {
-            return fault.clone();
-        }
-        if seed.addrs.is_empty() {
-            return "its look-up is not answered yet".into();
-        }
-        match self.failures.iter().find(|(addr, _)| seed.addrs.contains(addr)) {
+        match self.failure(seed) {
+            Some(failure) => failure,
+            None if seed.addrs.is_empty() => "its look-up is not answered yet".into(),
             None => "no answer".into(),
-            Some((addr, why)) if addr.to_string() == seed.name => why.clone(),
-            Some((addr, why)) => format!("{why} (at {addr})"),
         }
+    }
+
+    /// Returns why the last look-up of `seed` has failed, or else why a dial to it has.
+    fn failure(&self, seed: &Seed) -> Option<String> {
+        if let Some(fault) = &seed.fault {
+            return Some(fault.clone());
+        }
+        let (addr, why) = self.failures.iter().rfind(|(addr, _)| seed.addrs.contains(addr))?;
+        Some(if addr.to_string() == seed.name { why.clone() } else { format!("{why} (at {addr})") })
     }
 }
 

@@ -30,6 +30,7 @@ use crate::base::warned::Warned;
 use crate::life::inbox::DialFailure;
 use crate::life::leave::LeaveReport;
 use crate::life::lifecycle::Alive;
+use crate::node::data_centers::NameWarnings;
 use crate::node::report::{report, report_clock};
 use crate::node::seeds::{self, Seeds};
 use crate::node::stall::{CatchUp, Stall};
@@ -63,6 +64,7 @@ pub(crate) struct NodeTask {
     /// The time at which to resume accepting connections after an accept error.
     accept_at: Option<Instant>,
     warned: Warned,
+    name_warnings: NameWarnings,
     /// The time of the next check for expiring certificates, or `None` without certificates.
     review_at: Option<Instant>,
     events: Vec<Event>,
@@ -86,6 +88,7 @@ impl NodeTask {
             stall: Stall::new(&*shared.node.runtime),
             accept_at: None,
             warned: Warned::default(),
+            name_warnings: NameWarnings::default(),
             review_at: review(shared, shared.node.runtime.now()),
             events: Vec::new(),
             published: shared.view.members().version(),
@@ -142,6 +145,7 @@ impl NodeTask {
     fn use_seeds(&mut self, now: Now) {
         let addrs = self.seeds.addrs();
         let has_moved = lock(&self.shared.node.seeds).set_addrs(self.seeds.by_name());
+        self.publish_seed_failures();
         if has_moved {
             // Wake `wait_for_seed`: the seed may have become a member before its name resolved.
             self.shared.view.publish(None, &[]);
@@ -149,6 +153,12 @@ impl NodeTask {
         }
         endpoint(&self.shared).handle_report(now, Report::Seeds(addrs));
         self.seeds.look_up(&self.shared.node, now.mono);
+    }
+
+    /// Makes the seeds' last failures available to `Node::seed_failure`.
+    fn publish_seed_failures(&self) {
+        let failures = self.seeds.failures_by_name();
+        lock(&self.shared.node.seeds).failures = failures;
     }
 
     /// Applies the results of seed look-ups. If `has_new_seeds`, first reloads the seed list and
@@ -180,6 +190,9 @@ impl NodeTask {
             }
             let is_seed = self.seeds.dial_failed(addr, why);
             self.shared.links.counters.seed_dials_failed.add(u64::from(is_seed));
+            if is_seed {
+                self.publish_seed_failures();
+            }
         }
         self.take_seeds(now, inbox.lookups, inbox.has_new_seeds);
         for report in inbox.reports.into_iter().flatten() {
@@ -336,6 +349,7 @@ impl NodeTask {
         if let Some(snapshot) = &snapshot {
             self.published = snapshot.version();
             self.shared.node.set_epoch(snapshot.local().epoch);
+            self.name_warnings.handle_view(snapshot);
         }
         if self.events.iter().any(|event| event.member().is_some()) {
             lock(&self.shared.node.seeds).has_joined = true;
