@@ -102,3 +102,47 @@ fn no_call_fails_while_all_nodes_leave_together() {
         join_all(nodes.iter().map(work_and_leave)).await;
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn calls_fail_for_at_most_two_seconds_when_the_owner_loses_its_host_or_its_link() {
+    let faults: [fn(&World); 3] = [
+        |world| world.now_goes_wrong().power_off(2),
+        |world| world.now_goes_wrong().partition([0], [2]),
+        |world| world.now_goes_wrong().one_way([2], [0]),
+    ];
+    for fault in faults {
+        check(0..1, move |world| async move {
+            let (nodes, _) = cluster(&world, 4).await;
+            let is_third = |key: &[u8; 1]| nodes[0].owners(key, 1).expect("one")[0].get() == 3;
+            let key = (0..).map(|key| [key]).find(is_third).expect("a key");
+            let second = nodes[0].owners(key, 2).expect("two")[1];
+            let client = nodes[0].balanced().timeout(secs(1)).by_key(key);
+            assert_eq!(server(&client).await.map(NodeId::get), Ok(3));
+
+            fault(&world);
+            let call = async |tenths: u64| {
+                world.run_for(millis(10 + 100 * tenths)).await;
+                server(&client).await
+            };
+            let results = join_all((0..300).map(call)).await;
+            let last_astray = results.iter().rposition(|result| *result != Ok(second));
+            assert!(last_astray < Some(20), "call {last_astray:?} of ten a second: {results:?}");
+        });
+    }
+}
+
+#[test]
+fn an_owner_whose_handlers_hang_keeps_its_keys() {
+    check(0..1, |world| async move {
+        let (nodes, worker) = cluster(&world, 3).await;
+        let is_third = |key: &[u8; 1]| nodes[0].owners(key, 1).expect("one")[0].get() == 3;
+        let key = (0..).map(|key| [key]).find(is_third).expect("a key");
+        let client = WorkerClient(nodes[0].balanced().timeout(secs(1)).by_key(key));
+        paced(&world, 200, async |_| client.poll().await.expect_err("it hangs")).await;
+
+        let stats = nodes[2].stats();
+        let polls = stats.method(chinwag::Role::Inbound, "worker", "poll").expect("offered");
+        assert_eq!((polls.calls, worker.begun(0).len()), (200, 200));
+    });
+}

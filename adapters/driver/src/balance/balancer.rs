@@ -4,6 +4,7 @@
 //! then. A slow member is not. Its open calls add up, so it gives its turn to a less busy member,
 //! but still gets enough calls to warm a cache or to answer a long poll.
 
+mod awaited_checks;
 mod candidates;
 mod lacking;
 

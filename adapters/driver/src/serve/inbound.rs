@@ -321,7 +321,10 @@ impl InboundCalls {
     #[cold]
     fn look_up(&mut self, method_id: u16) -> Result<Arc<dyn Endpoint>, Status> {
         match self.link.method(method_id) {
-            Some(call) => self.known.find(&self.shared.registry, method_id, call.name()),
+            Some(call) => self
+                .known
+                .find(&self.shared.registry, method_id, call.name())
+                .map_err(|error| super::needs::answer_check(&self.shared, call.name(), error)),
             None => Err(Status::new(Code::UnknownMethod, "a method that was not named")),
         }
     }

@@ -7,7 +7,7 @@ pub(crate) mod guests;
 pub(crate) mod inbound;
 pub(crate) mod layout_file;
 mod limited;
-mod needs;
+pub(crate) mod needs;
 pub(crate) mod one_way;
 pub(crate) mod pace;
 pub(crate) mod registry;

@@ -245,6 +245,11 @@ impl Registry {
         Ok(endpoint.clone())
     }
 
+    /// Returns the method with these names, whatever its fingerprint.
+    pub(super) fn named(&self, service: &str, method: &str) -> Option<Arc<dyn Endpoint>> {
+        self.services.load().get(service)?.get(method).cloned()
+    }
+
     pub(crate) fn read(&self, into: &mut Vec<MethodStats>) {
         self.meters.read(Role::Inbound, into);
     }

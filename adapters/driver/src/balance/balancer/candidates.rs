@@ -59,6 +59,8 @@ struct Cached<T> {
     value: T,
     /// The version of the view from which `value` was derived.
     version: u64,
+    /// The value of [`Candidates::finds`] at that time.
+    finds: Option<u64>,
     expires_at: Instant,
 }
 
@@ -120,13 +122,21 @@ impl Candidates<'_> {
     fn recent<T: Clone>(&self, now: Instant, cache: &Mutex<Option<Cached<T>>>) -> Option<T> {
         let cache = lock(cache);
         let cached = cache.as_ref()?;
-        let is_recent = cached.version == self.members.version() && now < cached.expires_at;
+        let is_recent = cached.version == self.members.version()
+            && cached.finds == self.finds()
+            && now < cached.expires_at;
         is_recent.then(|| cached.value.clone())
     }
 
     fn cached<T>(&self, now: Instant, value: T) -> Cached<T> {
         let count = u32::try_from(self.members.len()).unwrap_or(u32::MAX);
         let expires_at = now + REUSE_MAX.min(REUSE_PER_MEMBER * count);
-        Cached { value, version: self.members.version(), expires_at }
+        Cached { value, version: self.members.version(), finds: self.finds(), expires_at }
+    }
+
+    /// Returns a value that changes when a member turns out to have the method after all. That
+    /// member must get its share of a burst at once.
+    fn finds(&self) -> Option<u64> {
+        self.lacking.map(LackingMethod::finds)
     }
 }

@@ -6,12 +6,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::time::Instant;
 
+use super::awaited_checks::AwaitedChecks;
 use crate::base::sync::lock;
 
 /// The time between two checks of one record. A call starts at most one check, so 50 calls a second
@@ -21,6 +22,9 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// The age from which a record is stale, because calls were too rare to check it. It is below the
 /// 5 s after which all nodes must agree on the owner of a key.
 const STALE_AGE: Duration = Duration::from_millis(4_500);
+
+/// The longest time between two calls of a burst.
+const BURST_GAP_MAX: Duration = Duration::from_secs(1);
 
 /// The part of a service that a member lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +38,10 @@ pub(crate) enum Missing {
 pub(crate) struct Lacking {
     /// Whether the table has any record. Usually it has none, and calls then take no lock.
     has_records: AtomicBool,
+    /// The number of times that a member with a record has turned out to have the method.
+    finds: AtomicU64,
     table: Mutex<Table>,
+    pub(crate) awaited_checks: AwaitedChecks,
 }
 
 #[derive(Debug, Default)]
@@ -44,6 +51,8 @@ struct Table {
     view_version: Option<u64>,
     /// A time before which no check is due.
     next_check_at: Instant,
+    /// The start of the latest call that has seen records.
+    called_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -96,7 +105,8 @@ impl LackingMethod<'_> {
         self.refused_at(member).is_some_and(|at| now < at + STALE_AGE)
     }
 
-    fn refused_at(self, member: NodeId) -> Option<Instant> {
+    /// Returns the time of the latest refusal of `member`, if it has a record.
+    pub(crate) fn refused_at(self, member: NodeId) -> Option<Instant> {
         let table = lock(&self.lacking.table);
         let record = |missing| table.records.get(&(member, missing));
         let found = record(Missing::Service).or_else(|| record(Missing::Method(self.method)));
@@ -106,9 +116,23 @@ impl LackingMethod<'_> {
     /// Records that `member` has the method.
     pub(crate) fn remove(self, member: NodeId) {
         self.lacking.change(|table| {
-            table.records.remove(&(member, Missing::Service));
-            table.records.remove(&(member, Missing::Method(self.method)));
+            let of_service = table.records.remove(&(member, Missing::Service));
+            let of_method = table.records.remove(&(member, Missing::Method(self.method)));
+            if of_service.is_some() || of_method.is_some() {
+                self.lacking.finds.fetch_add(1, Relaxed);
+            }
         });
+    }
+
+    /// Returns a number that changes whenever [`remove`](Self::remove) removes a record.
+    pub(super) fn finds(self) -> u64 {
+        self.lacking.finds.load(Relaxed)
+    }
+
+    /// Records that a call begins, and returns whether it is part of a burst.
+    pub(crate) fn handle_call(self, now: Instant) -> bool {
+        let before = lock(&self.lacking.table).called_at.replace(now);
+        before.is_some_and(|at| now < at + BURST_GAP_MAX)
     }
 
     /// Forgets the runs that have ended, if the view's `version` is new. `epoch_of` returns the

@@ -16,6 +16,7 @@ use crate::call::observed::CallName;
 use crate::call::target::OutboundRequest;
 use crate::message::member_fault;
 use crate::serve::inbound::LEAVING;
+use crate::serve::needs::is_set_up_refusal;
 
 /// The number of members that a call may ask without using an attempt, because they are leaving.
 /// Many members may leave at once.
@@ -28,12 +29,16 @@ pub(super) struct Attempts {
     /// The selector's pick for the first attempt, if that could not begin at once.
     picked: Option<NodeId>,
     count: u32,
-    /// Whether members that are leaving or lack the method use no attempt.
+    /// Whether members that are leaving or do not offer the method use no attempt.
     skips_for_free: bool,
     /// The number of attempts whose member was leaving.
     skipped: u32,
-    /// The number of attempts whose member lacked the service or the method.
-    lacked: u32,
+    /// The number of attempts whose member did not offer the method.
+    unoffered: u32,
+    /// The start of the latest attempt.
+    asked_at: Instant,
+    /// The shortest time in which a member has answered that it does not offer the method.
+    quickest_refusal: Duration,
     /// The members that are left to ask although they have lacked the method, the next one last.
     lacking_left: Vec<NodeId>,
     /// Whether the member of the last attempt was connected when it was chosen.
@@ -60,7 +65,9 @@ impl Attempts {
             count: 0,
             skips_for_free: client.skips_for_free(),
             skipped: 0,
-            lacked: 0,
+            unoffered: 0,
+            asked_at: now.mono,
+            quickest_refusal: Duration::MAX,
             lacking_left: Vec::new(),
             was_connected: false,
             overloaded: 0,
@@ -99,7 +106,8 @@ impl Attempts {
         client: &Balanced<S>,
         chooser: &Chooser<'_>,
     ) -> Option<NodeId> {
-        let free = if self.skips_for_free { self.skipped.min(SKIPS_MAX) + self.lacked } else { 0 };
+        let free =
+            if self.skips_for_free { self.skipped.min(SKIPS_MAX) + self.unoffered } else { 0 };
         if self.is_final || self.count - free >= client.attempts {
             return None;
         }
@@ -107,9 +115,21 @@ impl Attempts {
         if self.last.code == Code::Overloaded && chooser.is_too_late(self.deadline) {
             return None;
         }
-        let picked = self.picked.take();
+        if is_unoffered(&self.last) {
+            let took = chooser.now().mono.since(self.asked_at);
+            self.quickest_refusal = self.quickest_refusal.min(took);
+        }
+
+        let mut picked = self.picked.take();
+        if self.count == 0 {
+            picked = chooser.check_first_pick(&client.target, picked, self.deadline).await;
+        }
         let Self { last, tried, lacking_left, deadline, .. } = self;
         let member = chooser.choose_for(last, picked, tried, lacking_left, *deadline).await?;
+        if self.would_outlast_deadline(chooser, member) {
+            return None;
+        }
+
         if self.count > 0 {
             let counters = &client.target.shared.links.counters;
             if is_charged(&self.last) && !client.budget.withdraw() {
@@ -130,17 +150,24 @@ impl Attempts {
             );
         }
         self.count += 1;
+        self.asked_at = chooser.now().mono;
         self.was_connected = chooser.is_connected(member);
         Some(member)
+    }
+
+    /// Returns whether the search for a member that offers the method must end before `member`. At
+    /// its deadline, the call would no longer know that no handler has run, nor why.
+    fn would_outlast_deadline(&self, chooser: &Chooser<'_>, member: NodeId) -> bool {
+        let Some(deadline) = self.deadline else { return false };
+        is_unoffered(&self.last) && chooser.is_too_far(member, self.quickest_refusal, deadline)
     }
 
     pub(super) fn fail(&mut self, status: Status, is_idempotent: bool) {
         self.may_have_run |= status.may_have_run();
         self.is_final = !is_worth_another(&status, is_idempotent);
         self.skipped += u32::from(self.is_skip(&status));
-        if lacks_method(&status) {
-            self.lacked += 1;
-        } else {
+        self.unoffered += u32::from(is_unoffered(&status));
+        if !lacks_method(&status) {
             self.lacking_left.clear();
         }
         let before = std::mem::replace(&mut self.last, status);
@@ -149,8 +176,9 @@ impl Attempts {
         }
     }
 
-    /// Returns whether `status` shows that the member is leaving. Other refusals as `Unavailable`
-    /// use an attempt, so that an outage of all members does not multiply the calls.
+    /// Returns whether `status` shows that the member is leaving. The refusal of a condition other
+    /// than the set-up uses an attempt, so that an outage of all members does not multiply the
+    /// calls.
     fn is_skip(&self, status: &Status) -> bool {
         match status.code {
             // The member's connection has gone away under the call, and no other could be made.
@@ -183,6 +211,11 @@ impl Attempts {
         };
         if self.may_have_run { status.having_run() } else { status }
     }
+}
+
+/// Returns whether `status` shows that the member lacks the method, or is still setting it up.
+fn is_unoffered(status: &Status) -> bool {
+    lacks_method(status) || is_set_up_refusal(status)
 }
 
 fn lacks_method(status: &Status) -> bool {

@@ -16,6 +16,7 @@ use super::selection::Selection;
 use super::{Balanced, Policy, destination};
 use crate::balance::balancer::{Call, Candidates, Lacking, Outcome};
 use crate::base::limits::BALANCED_DIAL_WAIT;
+use crate::base::runtime::Alarm;
 use crate::base::sync::lock;
 use crate::call::group::Group;
 use crate::call::target::{OutboundRequest, Target};
@@ -26,6 +27,12 @@ use crate::stats::meter::Meter;
 /// was slow.
 const DIALS_AHEAD_MAX: usize = 64;
 
+/// The round trips of a dial without encryption: one for TCP, and one for the hello.
+const DIAL_ROUND_TRIPS: u32 = 2;
+
+/// The longest wait of a call for the check of a stale record. It allows for a dial.
+const CHECK_WAIT_MAX: Duration = BALANCED_DIAL_WAIT;
+
 /// The selector's choice, less the members that are unreachable, sick or busy.
 pub(super) struct Chooser<'a> {
     shared: &'a Shared,
@@ -35,6 +42,8 @@ pub(super) struct Chooser<'a> {
     is_by_key: bool,
     /// Whether the call can go on without loss after a member has lacked the method.
     may_ask_again: bool,
+    /// Whether the call has closely followed another, while members lack the service or a method.
+    is_in_burst: bool,
     lacking: &'a Lacking,
     service: &'static str,
     method: &'static str,
@@ -67,6 +76,7 @@ impl<'a> Chooser<'a> {
             includes_local: client.may_choose_local(),
             is_by_key: matches!(client.policy, Policy::Key(_)),
             may_ask_again: client.skips_for_free(),
+            is_in_burst: false,
             lacking: client.target.shared.lacking.of(request.service),
             service: request.service,
             method: request.method,
@@ -81,9 +91,50 @@ impl<'a> Chooser<'a> {
 
     /// Updates the record of the members that have lacked the method. Call it before a choice.
     #[inline]
-    pub(super) fn review_lacking(&self, shared: &SharedRef, now: Now) {
+    pub(super) fn review_lacking(&mut self, shared: &SharedRef, now: Now) {
         if let Some(lacking) = self.lacking.of(self.method) {
+            self.is_in_burst = lacking.handle_call(now.mono);
             method_check::review(shared, self.service, lacking, now.mono);
+        }
+    }
+
+    /// Returns the selector's first pick for a call of a burst, after a check if the pick's record
+    /// is stale. `picked` is that pick, if the selector has been asked. Other calls get it back.
+    ///
+    /// Checks in the background end too late for a burst, which would all go to the few members
+    /// without a record. A single call overloads no member, so it does not wait.
+    pub(super) async fn check_first_pick(
+        &self,
+        target: &Target,
+        picked: Option<NodeId>,
+        deadline: Option<Instant>,
+    ) -> Option<NodeId> {
+        if !self.is_in_burst {
+            return picked;
+        }
+
+        let now = self.now();
+        let (member, is_worth_a_check) = self.with_selection(now, |selection| {
+            let member = picked.or_else(|| selection.pick())?;
+            Some((member, selection.is_worth_a_check(member)))
+        })?;
+        if is_worth_a_check {
+            // Boxed, so that this rare path does not enlarge the future of every call.
+            Box::pin(self.await_check(target.at(member), deadline)).await;
+        }
+        Some(member)
+    }
+
+    /// Checks the peer of `target`. Unless it has the method, also awaits earlier calls' checks.
+    async fn await_check(&self, target: Target, deadline: Option<Instant>) {
+        // A member may never answer, so leave most of the time for the call itself.
+        let now = self.now().mono;
+        let quarter = deadline.map_or(Duration::MAX, |deadline| deadline.since(now) / 4);
+        let until = now + CHECK_WAIT_MAX.min(quarter);
+
+        let open = self.lacking.awaited_checks.begin();
+        if method_check::check(&target, self.service, self.method, Some(until)).await.is_err() {
+            Alarm::new(&*self.shared.node.runtime).race(until, open.end_and_await_earlier()).await;
         }
     }
 
@@ -207,6 +258,19 @@ impl<'a> Chooser<'a> {
     pub(super) fn is_too_late(&self, deadline: Option<Instant>) -> bool {
         let quickest = lock(&self.meter.balancer).quickest;
         deadline.zip(quickest).is_some_and(|(at, quickest)| at.since(self.now().mono) < quickest)
+    }
+
+    /// Returns whether an answer of `member` would probably come after `deadline`. `usual` is the
+    /// round trip to assume if probes have not measured that member's.
+    pub(super) fn is_too_far(&self, member: NodeId, usual: Duration, deadline: Instant) -> bool {
+        if self.shared.node.is_at(member) {
+            return false;
+        }
+
+        let measured = self.shared.view.members().get(member).and_then(|member| member.rtt);
+        let round_trips = if self.is_connected(member) { 1 } else { 1 + DIAL_ROUND_TRIPS };
+        let expected = measured.unwrap_or(usual) * round_trips;
+        deadline.since(self.now().mono) < expected + expected / 4
     }
 
     #[inline]

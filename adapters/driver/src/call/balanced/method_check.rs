@@ -1,13 +1,15 @@
 //! Keeps a node's record of the members that lack a method up to date (`docs/protocol.md` §5.5.8).
 //!
 //! A *check* is a request with a fingerprint that no handler has. A member of any release answers
-//! `SchemaMismatch` if it has the method, and runs no interceptor or handler. Real calls cannot
-//! replace checks: a node whose calls cannot be repeated would never return to a member that it has
-//! met during that member's set-up.
+//! `SchemaMismatch` if it has the method, and runs no interceptor or handler. From 0.1.11 on, it
+//! answers with the set-up's refusal instead while a call would get that.
+//!
+//! Real calls cannot replace checks: a node whose calls cannot be repeated would never return to a
+//! member that it has met during that member's set-up.
 
 use chinwag_core::drain::Phase;
-use chinwag_core::id::{NodeId, fnv1a};
-use chinwag_core::rpc::{Code, Fingerprint, Headers, MethodName, Status};
+use chinwag_core::id::NodeId;
+use chinwag_core::rpc::{Code, Headers, MethodName, Status};
 use chinwag_core::time::Instant;
 
 use crate::balance::balancer::{CHECK_INTERVAL, LackingMethod, Missing};
@@ -17,9 +19,8 @@ use crate::call::target::{OutboundRequest, Target};
 use crate::life::owned_task::OwnedTask;
 use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
+use crate::serve::needs::{CHECK_FINGERPRINT, answer_check, is_set_up_refusal};
 use crate::serve::shared::{Shared, SharedRef};
-
-const CHECK_FINGERPRINT: Fingerprint = Fingerprint::new(fnv1a(b"chinwag.method-check"));
 
 /// A method, and the member that was asked for it.
 #[derive(Clone, Copy)]
@@ -37,13 +38,17 @@ impl Asked {
         match code {
             Some((Code::UnknownService, false)) => self.insert(shared, Missing::Service),
             Some((Code::UnknownMethod, false)) => self.insert(shared, Missing::Method(self.method)),
-            None | Some((Code::AppError | Code::SchemaMismatch, _)) => {
-                if let Some(lacking) = shared.lacking.of(self.service).of(self.method) {
-                    lacking.remove(self.member);
-                }
-            }
+            None | Some((Code::AppError | Code::SchemaMismatch, _)) => self.remove(shared),
+            // The member has the method, and must get its calls as soon as its set-up ends.
+            Some(_) if failure.is_some_and(is_set_up_refusal) => self.remove(shared),
             // The member may not have looked for the method.
             Some(_) => {}
+        }
+    }
+
+    fn remove(self, shared: &Shared) {
+        if let Some(lacking) = shared.lacking.of(self.service).of(self.method) {
+            lacking.remove(self.member);
         }
     }
 
@@ -115,7 +120,7 @@ async fn send(
     let shared = &target.shared;
     if shared.node.is_at(target.peer) {
         let name = MethodName { service, method, fingerprint: CHECK_FINGERPRINT };
-        return shared.registry.find(name).err();
+        return shared.registry.find(name).err().map(|status| answer_check(shared, name, status));
     }
 
     let request = OutboundRequest {

@@ -84,8 +84,14 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// So among 60 members and at 50 calls a second, a member that adds the service is found within
 /// 5 s.
 ///
-/// If calls are too rare for that, a call by key asks such a member itself, unless it has fewer
-/// than three [attempts](Self::attempts) or is a stream that sends chunks.
+/// If calls were too rare for that, a call by key asks such members itself, unless it has fewer
+/// than three [attempts](Self::attempts) or is a stream that sends chunks. Any other call waits for
+/// one such member's answer, if it begins within a second of the last call. So a burst reaches the
+/// members that have added the service meanwhile. The wait takes a round trip, more if the burst
+/// needs new connections, and at most 1 s or a quarter of the timeout.
+///
+/// A call stops looking for the service when the next answer would come after its deadline. It then
+/// fails as `UnknownService`, although a member that it has not asked may have the service.
 ///
 /// # Unreachable members
 ///
@@ -240,9 +246,10 @@ impl<S: Service> Balanced<S> {
     /// services have been stable for 5 s, all nodes and guests call the same member. A leaving node
     /// stops choosing itself at its announcement, unless no other member is left.
     ///
-    /// **The owner is not exclusive.** An overloaded or unreachable owner is passed over for the
-    /// next in rank, and views can differ. A sick owner, whose handlers fail or hang, is not passed
-    /// over. For one owner at a time, use the slots of `chinwag-leases`.
+    /// **The owner is not exclusive.** An owner that is overloaded, unreachable or
+    /// [silent](Self#sick-and-slow-members) is passed over for the next in rank, and views can
+    /// differ. A sick owner, whose handlers fail or hang, is not passed over. For one owner at a
+    /// time, use the slots of `chinwag-leases`.
     #[must_use]
     pub fn by_key(&self, key: impl AsRef<[u8]>) -> Self {
         Self { policy: Policy::Key(Rendezvous::new(key.as_ref())), ..self.clone() }
@@ -269,7 +276,9 @@ impl<S: Service> Balanced<S> {
 
     /// Sets the maximum number of attempts per call, including the first. 0 counts as 1. The
     /// default is [`RETRY_ATTEMPTS_DEFAULT`]. Unless the limit is lower than that, members that
-    /// lack the service or the method do not count, nor do up to 32 members that are leaving.
+    /// lack the service or the method do not count, nor do those whose method
+    /// [needs](Service::NEEDS) their unfinished set-up, nor up to 32 members that are leaving. For
+    /// a stream that sends chunks, that holds with any limit.
     #[must_use]
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts.max(1);
@@ -310,7 +319,7 @@ impl<S: Service> Balanced<S> {
     ) -> Result<Received<M::Reply>, Status> {
         let mut outbound = request.packed::<S>(self.target.options.headers.clone())?;
         let request = request.encoder();
-        let chooser = Chooser::new(self, &outbound);
+        let mut chooser = Chooser::new(self, &outbound);
         let now = chooser.now();
         chooser.review_lacking(&self.target.shared, now);
         let mut attempts = Attempts::begin(self, now);
@@ -497,7 +506,7 @@ impl<S> Balanced<S> {
         includes_local && !self.target.shared.node.life.has_reached_or_ended(Phase::WorkEnded)
     }
 
-    /// Returns whether members that are leaving or lack the method use no attempt.
+    /// Returns whether members that are leaving or do not offer the method use no attempt.
     fn skips_for_free(&self) -> bool {
         self.attempts >= RETRY_ATTEMPTS_DEFAULT
     }

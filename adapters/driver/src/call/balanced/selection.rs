@@ -79,8 +79,9 @@ impl Selection<'_> {
         self.routes.is_answering(member) || self.shared.node.is_at(member)
     }
 
+    /// Returns whether the call goes to `member` last, because its host or its link seems lost.
     pub(super) fn avoids_as_silent(&self, member: NodeId) -> bool {
-        self.allows_ejection() && self.routes.is_silent(member)
+        (self.allows_ejection() || self.is_by_key) && self.routes.is_silent(member)
     }
 
     /// Returns whether the call goes to `member` last, because that has lacked the method.
@@ -93,6 +94,15 @@ impl Selection<'_> {
         } else {
             lacking.contains(member)
         }
+    }
+
+    /// Returns whether the call avoids `member` for a stale record, which a check could renew.
+    pub(super) fn is_worth_a_check(&self, member: NodeId) -> bool {
+        let Some(lacking) = self.among.lacking else { return false };
+        self.avoids_as_lacking(member)
+            && !lacking.contains_recent(self.now.mono, member)
+            && !self.routes.is_silent(member)
+            && !self.redials(member)
     }
 
     /// Returns whether `member` is this node, and the other nodes no longer send it calls by key.
@@ -122,11 +132,19 @@ impl Selection<'_> {
             || self.redials(member)
     }
 
-    /// Returns the members that have lacked the method, with the selector's first choice last.
+    /// Returns the members that have lacked the method, with the first one to ask last.
     pub(super) fn lacking_in_reverse(&self) -> Vec<NodeId> {
         let mut picks = Picks::new();
         _ = self.selector.select(&self.among.members, Consistency::All, &mut picks);
-        picks.iter().rev().copied().filter(|member| self.avoids_as_lacking(*member)).collect()
+        picks.retain(|member| self.avoids_as_lacking(*member));
+
+        // A call may lack the time to ask all. The next one then begins with those that are left.
+        if self.allows_ejection()
+            && let Some(lacking) = self.among.lacking
+        {
+            picks.sort_by_cached_key(|member| lacking.refused_at(*member));
+        }
+        picks.iter().rev().copied().collect()
     }
 
     /// Returns the members that calls do not avoid, and keeps them for the next calls.
