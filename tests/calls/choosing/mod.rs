@@ -1,10 +1,20 @@
 //! Which member a balanced call reaches: by key, within a group, and if few have the service.
 
+mod batches;
 mod by_key;
 mod cache;
 mod changes;
+mod data_centers;
+mod growth;
+mod guides;
 mod lacking;
+mod late_servers;
+mod majority;
 mod program;
+mod seed_failures;
+mod settings;
+mod uploads;
+mod weighted;
 
 use std::collections::BTreeMap;
 
