@@ -1,13 +1,15 @@
 //! Keeps a node's record of the members that lack a method up to date (`docs/protocol.md` §5.5.8).
 //!
 //! A *check* is a request with a fingerprint that no handler has. A member of any release answers
-//! `SchemaMismatch` if it has the method, and runs no interceptor or handler. Real calls cannot
-//! replace checks: a node whose calls cannot be repeated would never return to a member that it has
-//! met during that member's set-up.
+//! `SchemaMismatch` if it has the method, and runs no interceptor or handler. From 0.1.11 on, it
+//! answers with the set-up's refusal instead while a call would get that.
+//!
+//! Real calls cannot replace checks: a node whose calls cannot be repeated would never return to a
+//! member that it has met during that member's set-up.
 
 use chinwag_core::drain::Phase;
-use chinwag_core::id::{NodeId, fnv1a};
-use chinwag_core::rpc::{Code, Fingerprint, Headers, MethodName, Status};
+use chinwag_core::id::NodeId;
+use chinwag_core::rpc::{Code, Headers, MethodName, Status};
 use chinwag_core::time::Instant;
 
 use crate::balance::balancer::{CHECK_INTERVAL, LackingMethod, Missing};
@@ -17,9 +19,8 @@ use crate::call::target::{OutboundRequest, Target};
 use crate::life::owned_task::OwnedTask;
 use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
+use crate::serve::needs::{CHECK_FINGERPRINT, answer_check, is_set_up_refusal};
 use crate::serve::shared::{Shared, SharedRef};
-
-const CHECK_FINGERPRINT: Fingerprint = Fingerprint::new(fnv1a(b"chinwag.method-check"));
 
 /// A method, and the member that was asked for it.
 #[derive(Clone, Copy)]
@@ -37,13 +38,17 @@ impl Asked {
         match code {
             Some((Code::UnknownService, false)) => self.insert(shared, Missing::Service),
             Some((Code::UnknownMethod, false)) => self.insert(shared, Missing::Method(self.method)),
-            None | Some((Code::AppError | Code::SchemaMismatch, _)) => {
-                if let Some(lacking) = shared.lacking.of(self.service).of(self.method) {
-                    lacking.remove(self.member);
-                }
-            }
+            None | Some((Code::AppError | Code::SchemaMismatch, _)) => self.remove(shared),
+            // The member has the method, and must get its calls as soon as its set-up ends.
+            Some(_) if failure.is_some_and(is_set_up_refusal) => self.remove(shared),
             // The member may not have looked for the method.
             Some(_) => {}
+        }
+    }
+
+    fn remove(self, shared: &Shared) {
+        if let Some(lacking) = shared.lacking.of(self.service).of(self.method) {
+            lacking.remove(self.member);
         }
     }
 
@@ -72,18 +77,50 @@ pub(super) fn review(
         return;
     }
     if let Some((member, method)) = lacking.poll_check(now) {
-        let check = check(shared.clone(), Asked { member, service, method });
-        OwnedTask::spawn(&shared.node, Box::pin(check));
+        let target = Target::new(shared.clone(), member, shared.next_caller());
+        let target = Target { is_balanced: true, ..target };
+        let task = async move {
+            _ = check(&target, service, method, Some(now + CHECK_INTERVAL)).await;
+        };
+        OwnedTask::spawn(&shared.node, Box::pin(task));
     }
 }
 
-/// Asks for the method, and records the answer. The request passes no interceptor and no meter,
-/// because it is no call of the program.
-async fn check(shared: SharedRef, asked: Asked) {
-    let Asked { member, service, method } = asked;
-    if shared.node.is_at(member) {
+/// Asks the peer of `target` for a method, and records the answer.
+///
+/// # Errors
+/// The reason why the peer may not take a call of the method. It is marked as "never ran".
+pub(super) async fn check(
+    target: &Target,
+    service: &'static str,
+    method: &'static str,
+    deadline: Option<Instant>,
+) -> Result<(), Status> {
+    let failure = send(target, service, method, deadline).await;
+    Asked { member: target.peer, service, method }.note(&target.shared, failure.as_ref());
+
+    match failure {
+        None => Ok(()),
+        Some(status) if status.code == Code::SchemaMismatch => Ok(()),
+        Some(status) if status.may_have_run() => {
+            Err(Status::never_ran(status.code, status.message))
+        }
+        Some(status) => Err(status),
+    }
+}
+
+/// Sends a check, and returns the status of its answer. The request passes no interceptor and no
+/// meter, because it is no call of the program.
+async fn send(
+    target: &Target,
+    service: &'static str,
+    method: &'static str,
+    deadline: Option<Instant>,
+) -> Option<Status> {
+    let shared = &target.shared;
+    if shared.node.is_at(target.peer) {
         let name = MethodName { service, method, fingerprint: CHECK_FINGERPRINT };
-        return asked.note(&shared, shared.registry.find(name).err().as_ref());
+        return shared.registry.find(name).err().map(|status| answer_check(shared, name, status));
     }
 
     let request = OutboundRequest {
@@ -95,10 +132,7 @@ async fn check(shared: SharedRef, asked: Asked) {
         attachments: Attachments::NONE,
         is_isolated: false,
     };
-    let target = Target::new(shared.clone(), member, shared.next_caller());
-    let target = Target { is_balanced: true, ..target };
     let now = shared.node.runtime.now();
-    let deadline = Some(now.mono + CHECK_INTERVAL);
-    let (_, response) = RemoteCall::new(&target, now, Source::Kept(&request), deadline, None).await;
-    asked.note(&shared, response.result.as_ref().err());
+    let (_, response) = RemoteCall::new(target, now, Source::Kept(&request), deadline, None).await;
+    response.result.err()
 }
