@@ -88,6 +88,23 @@ fn a_call_shows_the_other_methods_who_lacks_the_service() {
     });
 }
 
+/// A guest measures no round trips, and must not take this member's delay for one.
+#[test]
+fn a_slow_refusal_does_not_end_the_search() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 2).await;
+        let guest = guest(&world, 0, &nodes[0]).await;
+        let is_second = |key: &[u8; 1]| guest.owners(key, 1).expect("one")[0].get() == 2;
+        let key = (0..).map(|key| [key]).find(is_second).expect("a key");
+        nodes[0].add_service(Worker::new(&world)).expect("added");
+        call(guest.client(2), Plan::default()).await.expect_err("it connects, and is refused");
+
+        world.now_goes_wrong().lasting(secs(3)).pause(1);
+        world.run_for(millis(1)).await;
+        assert_eq!(server(&guest.balanced().by_key(key)).await, Ok(nodes[0].id()));
+    });
+}
+
 /// An earlier version of [`Worker`], which lacks the method `put`.
 struct OldWorker;
 

@@ -45,7 +45,9 @@ impl Endpoint for Conditional {
         let caller = *caller;
         // The future owns `self`, because a connection expects a handler to keep its method alive.
         Box::pin(async move {
-            if let Err(status) = self.needs.iter().try_for_each(|it| shared.conditions.check(it)) {
+            if let Err(status) =
+                self.needs.iter().try_for_each(|name| shared.conditions.check(name))
+            {
                 return set_up_refusal(&shared, &self.needs).unwrap_or(status).into();
             }
             let mut answer = self.method.clone().begin(&shared, &caller, request, body, end).await;

@@ -22,6 +22,9 @@ use crate::serve::needs::is_set_up_refusal;
 /// Many members may leave at once.
 const SKIPS_MAX: u32 = 32;
 
+/// The longest round trip that a call assumes. A slower refusal shows a busy member, not a far one.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(400);
+
 /// The retry state of one balanced call: its deadline, the members tried, and how they failed.
 pub(super) struct Attempts {
     pub(super) deadline: Option<Instant>,
@@ -37,7 +40,8 @@ pub(super) struct Attempts {
     unoffered: u32,
     /// The start of the latest attempt.
     asked_at: Instant,
-    /// The shortest time in which a member has answered that it does not offer the method.
+    /// The shortest time in which a member has answered that it does not offer the method, or
+    /// [`ROUND_TRIP_MAX`] if that is less.
     quickest_refusal: Duration,
     /// The members that are left to ask although they have lacked the method, the next one last.
     lacking_left: Vec<NodeId>,
@@ -67,7 +71,7 @@ impl Attempts {
             skipped: 0,
             unoffered: 0,
             asked_at: now.mono,
-            quickest_refusal: Duration::MAX,
+            quickest_refusal: ROUND_TRIP_MAX,
             lacking_left: Vec::new(),
             was_connected: false,
             overloaded: 0,

@@ -98,8 +98,8 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    /// Returns the selector's first pick for a call of a burst, after a check if the pick's record
-    /// is stale. `picked` is that pick, if the selector has been asked. Other calls get it back.
+    /// Checks the selector's first pick, if its record is stale and the call is part of a burst.
+    /// `picked` is that pick, and so is the result. `None` means that the selector must be asked.
     ///
     /// Checks in the background end too late for a burst, which would all go to the few members
     /// without a record. A single call overloads no member, so it does not wait.
@@ -118,24 +118,29 @@ impl<'a> Chooser<'a> {
             let member = picked.or_else(|| selection.pick())?;
             Some((member, selection.is_worth_a_check(member)))
         })?;
-        if is_worth_a_check {
-            // Boxed, so that this rare path does not enlarge the future of every call.
-            Box::pin(self.await_check(target.at(member), deadline)).await;
+        if !is_worth_a_check {
+            return Some(member);
         }
-        Some(member)
+
+        // Boxed, so that this rare path does not enlarge the future of every call.
+        let has_method = Box::pin(self.await_check(target.at(member), deadline)).await;
+        has_method.then_some(member)
     }
 
-    /// Checks the peer of `target`. Unless it has the method, also awaits earlier calls' checks.
-    async fn await_check(&self, target: Target, deadline: Option<Instant>) {
+    /// Returns whether a check finds the method at the peer of `target`. If not, first waits for
+    /// the checks of earlier calls.
+    async fn await_check(&self, target: Target, deadline: Option<Instant>) -> bool {
         // A member may never answer, so leave most of the time for the call itself.
         let now = self.now().mono;
         let quarter = deadline.map_or(Duration::MAX, |deadline| deadline.since(now) / 4);
         let until = now + CHECK_WAIT_MAX.min(quarter);
 
         let open = self.lacking.awaited_checks.begin();
-        if method_check::check(&target, self.service, self.method, Some(until)).await.is_err() {
-            Alarm::new(&*self.shared.node.runtime).race(until, open.end_and_await_earlier()).await;
+        if method_check::check(&target, self.service, self.method, Some(until)).await.is_ok() {
+            return true;
         }
+        Alarm::new(&*self.shared.node.runtime).race(until, open.end_and_await_earlier()).await;
+        false
     }
 
     /// Records whether `member` has the method, after an attempt has ended with `failure` or with a
