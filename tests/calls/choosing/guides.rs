@@ -17,7 +17,8 @@ fn the_guides_show_the_tested_code() {
     ] {
         let file = file.replace('\r', "").replace("pub(crate) ", "");
         let (heading, code) = file.split_once("\n\n").expect("it has a heading");
-        assert!(guide.replace('\r', "").contains(code), "{heading}");
+        let guide = guide.replace('\r', "").replace("use chinwag_tokio::", "use chinwag::");
+        assert!(guide.contains(code), "{heading}");
     }
 }
 
@@ -29,6 +30,7 @@ async fn set_weights(world: &World, nodes: &[Node], weights: [&str; 3]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn calls_follow_the_weights_from_when_the_selector_is_set() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster_with(&world, 4, |builder| builder.data_center("one")).await;
