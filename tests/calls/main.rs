@@ -23,6 +23,7 @@ mod program;
 mod progress;
 mod quorum;
 mod reconnect;
+mod send_all;
 mod sick_members;
 mod traces;
 mod views;

@@ -26,7 +26,7 @@ use crate::link::state::ports::Port;
 use crate::link::stream_halves::{Chunk, DeadlineOrigin, End, Incoming, Outgoing};
 use crate::link::streams::RemoteEnd;
 use crate::message::answer::{ReplyParts, Response};
-use crate::message::method::{Method, Received, Streaming};
+use crate::message::method::{Method, Raw, Received, Streaming};
 use crate::serve::shared::SharedRef;
 use crate::stats::interceptor::Entered;
 use crate::stats::meter::{Measured, Meter};
@@ -112,6 +112,16 @@ impl<M: Streaming> StreamCall<M> {
         debug_assert!(!M::SHAPE.streams_in);
         *lock(&self.reader.failover) = Failover::Ready(Box::new(reopen));
         self
+    }
+}
+
+impl<M: Streaming<In = Raw>> StreamCall<M> {
+    /// Sends `bytes` of any length as chunks, as [`Outgoing::send_all`].
+    ///
+    /// # Errors
+    /// As [`Outgoing::send`].
+    pub async fn send_all(&mut self, bytes: impl Into<Bytes>) -> Result<(), Status> {
+        self.outgoing.send_all(bytes).await
     }
 }
 
@@ -303,7 +313,8 @@ pub(crate) fn open<M: Streaming>(
 ) -> Result<StreamCall<M>, Status> {
     let (answer, end, origin) = begin(target, request, M::SHAPE, M::CHUNK_LEN_MAX)?;
     let mut incoming = Incoming::new(end.twin(), answer.meter.clone());
-    let mut outgoing = Outgoing::new(end, answer.meter.clone(), true, M::__check_in());
+    let mut outgoing =
+        Outgoing::new(end, answer.meter.clone(), true, M::__check_in(), M::CHUNK_LEN_MAX);
     incoming.deadline = origin;
     outgoing.deadline = origin;
     let reader = CallReader { incoming, answer, failover: Mutex::default() };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use chinwag_core::rpc::config::COPY_LEN_MAX;
+use chinwag_core::rpc::config::{CHUNK_LEN_DEFAULT, COPY_LEN_MAX};
 use chinwag_core::rpc::{Code, Status};
 use futures_core::Stream;
 
@@ -17,7 +17,7 @@ use crate::base::request_buffers::RequestBuffers;
 use crate::link::local::LocalEnd;
 use crate::link::replaced::Replaced;
 use crate::link::streams::RemoteEnd;
-use crate::message::method::{Body, Received, encode_checked};
+use crate::message::method::{Body, Raw, Received, encode_checked};
 use crate::message::width::Check;
 use crate::stats::meter::Meter;
 
@@ -231,16 +231,27 @@ pub struct Outgoing<B> {
     /// Whether dropping this value cancels the call. It is set for a caller's unfinished stream.
     is_callers: bool,
     check: Check<B>,
+    /// The bytes of the method's largest chunk.
+    chunk_len_max: usize,
     pub(crate) deadline: DeadlineOrigin,
 }
 
 impl<B: Body> Outgoing<B> {
-    pub(crate) fn new(end: End, meter: Arc<Meter>, is_callers: bool, check: Check<B>) -> Self {
+    pub(crate) fn new(
+        end: End,
+        meter: Arc<Meter>,
+        is_callers: bool,
+        check: Check<B>,
+        chunk_len_max: u32,
+    ) -> Self {
+        // A method declares 0 for the default.
+        let chunk_len_max = if chunk_len_max == 0 { CHUNK_LEN_DEFAULT } else { chunk_len_max };
         Self {
             end,
             meter,
             is_callers: is_callers && B::IS_CHUNK,
             check,
+            chunk_len_max: chunk_len_max as usize,
             deadline: DeadlineOrigin::Other,
         }
     }
@@ -290,6 +301,23 @@ impl<B: Body> Outgoing<B> {
         let sent = poll_fn(|cx| self.end.poll_send(cx, body, attachments)).await;
         sent.map_err(|status| self.deadline.explain(status))?;
         self.meter.sent(body.len() + attachments.iter().map(Bytes::len).sum::<usize>());
+        Ok(())
+    }
+}
+
+impl Outgoing<Raw> {
+    /// Sends `bytes` of any length, as chunks of the method's
+    /// [`CHUNK_LEN_MAX`](crate::Streaming::CHUNK_LEN_MAX). The chunks are slices of `bytes`. Empty
+    /// bytes send no chunk. If the future is dropped, the first chunks may have been sent.
+    ///
+    /// # Errors
+    /// As [`Outgoing::send`].
+    pub async fn send_all(&mut self, bytes: impl Into<Bytes>) -> Result<(), Status> {
+        let mut rest = bytes.into();
+        while !rest.is_empty() {
+            let chunk = rest.split_to(rest.len().min(self.chunk_len_max));
+            self.send_bytes(&chunk, &[]).await?;
+        }
         Ok(())
     }
 }

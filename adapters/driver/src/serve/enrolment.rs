@@ -209,8 +209,9 @@ fn begin_stream<S: StreamHandler<M>, M: Streaming>(
             // The call ended before its stream could be opened.
             return Status::new(Code::Cancelled, "the call is over").into();
         };
-        let incoming = Incoming::new(end.twin(), offered.about.meter.clone());
-        let outgoing = Outgoing::new(end, offered.about.meter.clone(), false, M::__check_out());
+        let meter = offered.about.meter.clone();
+        let incoming = Incoming::new(end.twin(), meter.clone());
+        let outgoing = Outgoing::new(end, meter, false, M::__check_out(), M::CHUNK_LEN_MAX);
         let result = match M::Request::receive(body) {
             Ok(request) => {
                 let result = S::handle(offered.service(), &cx, request, incoming, outgoing).await;
