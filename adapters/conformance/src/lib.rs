@@ -51,7 +51,7 @@
 //!
 //! Guides: [runtimes][guide], [running nodes][operations], [testing under faults][simulation].
 //!
-//! Status: before 0.1. Cases are still added; a runtime that passes today may fail a later version.
+//! Releases can add cases, so a runtime that passes this version may fail a later one.
 //!
 //! [guide]: https://github.com/chinwag-rs/chinwag/blob/main/docs/runtimes.md
 //! [operations]: https://github.com/chinwag-rs/chinwag/blob/main/docs/operations.md

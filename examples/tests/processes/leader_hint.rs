@@ -1,4 +1,4 @@
-//! The extension of `docs/extensions.md` in the simulator.
+//! The extension of the example `leader_hint` in the simulator.
 
 use chinwag::{Node, NodeId};
 use chinwag_sim::{Handles, World, check, secs};
