@@ -77,7 +77,8 @@ spec:
             - { name: node-udp, containerPort: 7001, protocol: UDP }
             - { name: http, containerPort: 8001 }
           # /live passes while the files open and while a majority is missing. With /ready, these
-          # two probes would kill a node that only waits.
+          # two probes would kill a node that only waits. The first allows ten minutes, so raise its
+          # threshold during a recovery.
           startupProbe:
             httpGet: { path: /live, port: http }
             periodSeconds: 2
