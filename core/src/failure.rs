@@ -74,9 +74,10 @@ macro_rules! __into_status {
 }
 
 #[cfg(feature = "std")]
-__into_status!(std::io::Error);
+__into_status!(std::io::Error, clock::TimeRangeError);
 
 __into_status!(
+    clock::ParseStampError,
     clock::ParseTimestampError,
     clock::TooFarAhead,
     endpoint::NoConnection,
@@ -91,5 +92,6 @@ __into_status!(
     rpc::HeadersError,
     seal::KeyError,
     seal::ParseKeyIdError,
+    select::ParseConsistencyError,
     select::SelectError,
 );

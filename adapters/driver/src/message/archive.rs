@@ -84,16 +84,12 @@ impl Packed {
         }
     }
 
-    /// Makes the message fit to be stored. A short one is copied, so that it holds neither the
-    /// scratch buffer nor the buffer of a received message.
+    /// Moves a short message into an allocation of its own. In a queue it would otherwise keep a
+    /// shared buffer alive, which may have a hundred times its length.
     #[inline]
     pub(crate) fn prepare_to_store(&mut self) {
-        match &self.0 {
-            Place::Scratch(_) => self.share(),
-            Place::Shared(bytes) if bytes.len() <= COPY_LEN_MAX => {
-                *self = Bytes::copy_from_slice(bytes).into();
-            }
-            Place::Shared(_) => {}
+        if self.len() <= COPY_LEN_MAX {
+            *self = Bytes::copy_from_slice(self).into();
         }
     }
 

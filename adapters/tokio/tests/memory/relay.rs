@@ -1,4 +1,4 @@
-//! A small part of a large request does not keep that request in memory, wherever it is queued.
+//! A queued message does not keep a large buffer alive, such as the request that it came from.
 
 use chinwag_conformance::probe::sees;
 use chinwag_tokio::{Bytes, Context, Raw, Status, service};
@@ -58,6 +58,9 @@ impl Relay {
     async fn stall(&self, _: Bytes) {
         std::future::pending::<()>().await;
     }
+
+    #[method(name = "note", one_way)]
+    async fn note(&self, _: Vec<u8>) {}
 }
 
 /// Returns the bytes that stay allocated after the relay has forwarded `COUNT` parts.
@@ -98,5 +101,33 @@ fn s5_12_4_a_queue_for_a_stuck_member_holds_no_more_than_the_parts_in_it() {
                 assert!(grown < 20 * MIB, "{grown} bytes for {part:?} as {way:?}");
             }
         }
+    });
+}
+
+#[test]
+fn small_messages_for_a_stuck_member_hold_nothing_of_those_encoded_between_them() {
+    alone(async {
+        let (sender, _) = start(1, &[]).await;
+        let (healthy, _) = start(2, &[&sender]).await;
+        let (stuck, _) = start(3, &[&sender]).await;
+        for node in [&sender, &healthy, &stuck] {
+            node.add_service(Relay { part: Part::Body(0), way: Way::Message }).expect("added");
+            sees(node, 2).await;
+        }
+        let healthy = RelayClient(sender.client(2));
+        let stuck = RelayClient(sender.client(3));
+        for _ in 0..2 {
+            stuck.stall(&Raw::default()).await.expect("accepted");
+        }
+
+        let before = ALLOCATED.current_usage();
+        for _ in 0..2_000 {
+            stuck.note(vec![7; 100]).await.expect("accepted");
+            healthy.note(vec![7; 6_000]).await.expect("accepted");
+        }
+        healthy.0.flush().await.expect("all have begun");
+
+        let grown = ALLOCATED.current_usage().saturating_sub(before);
+        assert!(grown < 6 * MIB, "{grown} bytes");
     });
 }

@@ -87,8 +87,9 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// If calls were too rare for that, a call by key asks such members itself, unless it has fewer
 /// than three [attempts](Self::attempts) or is a stream that sends chunks. Any other call waits for
 /// one such member's answer, if it begins within a second of the last call. So a burst reaches the
-/// members that have added the service meanwhile. The wait takes a round trip, more if the burst
-/// needs new connections, and at most 1 s or a quarter of the timeout.
+/// members that have added the service meanwhile, unless they have refused this node within the
+/// last 4.5 s. The wait takes a round trip, more if the burst needs new connections, and at most
+/// 1 s or a quarter of the timeout.
 ///
 /// A call stops looking for the service when the next answer would come after its deadline. It then
 /// fails as `UnknownService`, although a member that it has not asked may have the service.
@@ -363,7 +364,8 @@ impl<S: Service> Balanced<S> {
     /// An *upload*, which is a call that sends chunks, cannot move. So before this node's first
     /// upload of a method to a member, `open` asks whether the member has the method, and otherwise
     /// chooses another. That takes one round trip, and is repeated after the member has restarted.
-    /// An upload can still be refused if the member has removed the service since.
+    /// An upload can still be refused if the member has removed the service since, or has just
+    /// begun to leave. It has then never run, so you can open it again.
     ///
     /// # Errors
     /// As [`Balanced::call`].
