@@ -15,7 +15,7 @@ use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{MemoryStorage, StoreExtension};
 use chinwag_tests::seeds;
-use futures_util::future::join;
+use futures_util::future::try_join_all;
 use futures_util::{Stream, StreamExt};
 
 use self::plan::{Handling, MBIT, Plan, Work};
@@ -179,10 +179,11 @@ impl Run {
 
     async fn puts(&self) {
         let store = || StoreExtension::new(MemoryStorage::new()).timeout(secs(60));
-        let adding = self.nodes[..2].iter().map(|node| node.add_extension(store()));
-        let stores = futures_util::future::try_join_all(adding).await.expect("added");
-        let (ready, other) = join(self.nodes[0].ready(FAR), self.nodes[1].ready(FAR)).await;
-        ready.and(other).expect("the replicas have met");
+        let adding = self.nodes.iter().map(|node| node.add_extension(store()));
+        let stores = try_join_all(adding).await.expect("added");
+        for node in &self.nodes {
+            node.ready(FAR).await.expect("the replicas have met");
+        }
 
         let plan = self.plan;
         let callers = std::cell::Cell::new(0);

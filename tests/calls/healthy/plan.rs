@@ -20,6 +20,15 @@ const RAMP_ROUND_TRIPS: u32 = 12;
 /// the same round trip.
 const ROUNDS_MAX: usize = 50;
 
+/// The longest wait of Raft's new entries for the answer to the previous batch.
+const BATCH_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Raft sends an entry of over 1 MiB on a stream of its own. An entry is longer than its command.
+const STREAMED_ENTRY_LEN_MIN: usize = MIB - 64;
+
+/// The round trips in which a new stream's window grows to 256 KiB, and then doubles four times.
+const STREAM_ROUND_TRIPS: u32 = 5;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Work {
     Calls,
@@ -133,10 +142,23 @@ impl Plan {
 
         let rounds = u32::try_from(self.rounds()).expect("a burst has 24 MB at most");
         let waiting = match self.work.waits_for_answers() {
-            true => rounds * hops * (self.round_trip + self.transfer(self.len)),
+            true => rounds * (hops * (self.round_trip + self.transfer(self.len)) + self.delay()),
             false => Duration::ZERO,
         };
         on_the_link.max(waiting) + RAMP_ROUND_TRIPS * self.round_trip
+    }
+
+    /// Returns the time that Raft's rules add to each write.
+    fn delay(&self) -> Duration {
+        if self.work != Work::Writes {
+            return Duration::ZERO;
+        }
+
+        let is_streamed = self.len > STREAMED_ENTRY_LEN_MIN;
+        let opening =
+            if is_streamed { STREAM_ROUND_TRIPS * self.round_trip } else { Duration::ZERO };
+        let batching = if self.callers > 1 { BATCH_INTERVAL } else { Duration::ZERO };
+        opening + batching
     }
 
     /// Returns the time of `len` bytes at the link's rate, or at one window a round trip.

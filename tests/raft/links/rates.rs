@@ -121,7 +121,6 @@ async fn slowest_burst(world: &World, group: &Group, leader: u32) -> Duration {
         }
         times.push(world.now() - began);
     }
-    println!("{times:?}");
     times.into_iter().skip(2).max().expect("four count")
 }
 
