@@ -4,8 +4,6 @@
 //! With `--nocapture`, each run prints its figures. The file also builds with release 0.1.9, so it
 //! takes no helpers from its parent.
 
-#![expect(clippy::print_stdout, reason = "the figures compare releases")]
-
 use std::time::Duration;
 
 use chinwag::{

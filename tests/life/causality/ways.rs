@@ -18,7 +18,7 @@ type Stamps = (Timestamp, Timestamp);
 pub(super) enum Way {
     Request,
     Answer,
-    OneWay,
+    Message,
     Upload(Piece),
     Download(Piece),
     /// The caller drops a stream that it has not finished.
@@ -46,7 +46,7 @@ impl Way {
     pub(super) const OF_CALLS: [Self; 12] = [
         Self::Request,
         Self::Answer,
-        Self::OneWay,
+        Self::Message,
         Self::Upload(Piece::SmallChunk),
         Self::Upload(Piece::ChunkWithAttachment),
         Self::Upload(Piece::LargeChunk),
@@ -73,7 +73,7 @@ impl Way {
         match self {
             Self::Request => request(scene, round).await,
             Self::Answer => answer(scene, round).await,
-            Self::OneWay => one_way(scene, round).await,
+            Self::Message => one_way(scene, round).await,
             Self::Upload(piece) => upload(scene, round, piece).await,
             Self::Download(piece) => download(scene, round, piece).await,
             Self::AbandonedUpload => abandoned_upload(scene, round).await,

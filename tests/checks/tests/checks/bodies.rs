@@ -151,3 +151,33 @@ fn assert_refused(result: Result<(), Status>, why: &str) {
     assert_eq!((status.code, status.may_have_run()), (Code::SchemaMismatch, false), "{status}");
     assert!(status.message.contains(why), "{status}");
 }
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Blob {
+    /// prost decodes it as a slice of the request.
+    #[prost(bytes = "bytes", tag = "1")]
+    content: Bytes,
+}
+
+#[derive(Default)]
+struct Blobs(std::sync::Mutex<Vec<Bytes>>);
+
+#[service(name = "blobs")]
+impl Blobs {
+    #[method(name = "keep")]
+    async fn keep(&self, blob: Proto<Blob>) {
+        self.0.lock().expect("no panic").push(blob.content.clone());
+    }
+}
+
+#[tokio::test]
+async fn a_handler_keeps_more_prost_fields_than_the_request_budget_has_bytes() {
+    let [one, two, _three] = cluster().await;
+    two.add_service(Blobs::default()).expect("added");
+    let blobs = BlobsClient(one.client(2));
+    let blob = Proto::new(Blob { content: vec![7; 100_000].into() });
+
+    for _ in 0..700 {
+        blobs.keep(&blob).await.expect("kept");
+    }
+}
