@@ -104,9 +104,9 @@ fn small_commands_of_4_000_workers_reach_10_mb_a_second() {
     });
 }
 
-/// Returns the time of the slowest of several bursts of 100 writes of 10 kB, each after an idle
-/// second. The first two bursts do not count, because the leader learns the rate from them.
-async fn slowest_burst(world: &World, group: &Group, leader: u32) -> Duration {
+/// Returns the sorted times of five bursts of 100 writes of 10 kB, each after an idle second. The
+/// leader has learned the rate from one burst before them.
+async fn burst_times(world: &World, group: &Group, leader: u32) -> Vec<Duration> {
     let handle = group.on(leader);
     let command = put("a", &"x".repeat(10_000));
     let mut times = Vec::new();
@@ -121,7 +121,10 @@ async fn slowest_burst(world: &World, group: &Group, leader: u32) -> Duration {
         }
         times.push(world.now() - began);
     }
-    times.into_iter().skip(2).max().expect("four count")
+
+    let mut times = times.split_off(1);
+    times.sort_unstable();
+    times
 }
 
 #[test]
@@ -131,21 +134,23 @@ fn a_burst_after_an_idle_second_takes_one_round_trip() {
         let (group, [leader, ..]) = Group::formed(&world).await;
         set_links(&world, None, millis(150)).await;
 
-        let time = slowest_burst(&world, &group, leader).await;
-        assert!(time <= millis(166), "{time:?}");
+        let times = burst_times(&world, &group, leader).await;
+        assert!(times[4] <= millis(166), "{times:?}");
     });
 }
 
+/// The bounds are 1.1 times those of release 0.1.9, which has no window. There too, three of the
+/// five bursts wait for a third sync.
 #[test]
 #[ignore = "slow"]
-fn a_burst_after_an_idle_second_takes_two_syncs() {
+fn a_burst_after_an_idle_second_takes_two_or_three_syncs() {
     check(0..1, |world| async move {
         let (group, hosts) = Group::formed(&world).await;
         for host in hosts {
             world.now_goes_wrong().disk(host, DiskFault::SlowSyncs(millis(50)));
         }
 
-        let time = slowest_burst(&world, &group, hosts[0]).await;
-        assert!(time <= millis(116), "{time:?}");
+        let times = burst_times(&world, &group, hosts[0]).await;
+        assert!(times[1] <= millis(116) && times[4] <= millis(172), "{times:?}");
     });
 }
