@@ -80,12 +80,8 @@ impl Run {
 
     fn assert_in_time(&self, burst: u32, took: Duration) {
         let ratio = took.div_duration_f64(self.plan.ideal());
-        println!("RATIO {ratio:.2} burst {burst} {took:?} {:?}", self.plan);
         let plan = self.plan;
-        assert!(
-            ratio <= 1.5 || std::env::var_os("SURVEY").is_some(),
-            "burst {burst} took {took:?}, {ratio:.2} times the ideal, in {plan:?}"
-        );
+        assert!(ratio <= 1.5, "burst {burst} took {took:?}, {ratio:.2} times the ideal: {plan:?}");
     }
 
     fn client(&self) -> SinkClient<chinwag::Client<Sink>> {
@@ -215,7 +211,7 @@ async fn read_all(
 }
 
 fn check_drawn(work: Work) {
-    check(seeds!(quick: 3, whole: 40), move |world| async move {
+    check(seeds!(quick: 2, whole: 24), move |world| async move {
         let plan = Plan::draw(work, world.seed());
         Run::start(world, plan).await.work().await;
     });

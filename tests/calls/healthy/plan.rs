@@ -135,30 +135,36 @@ impl Plan {
 
     /// Returns the time of a burst if only the links and the callers' own waits limit it.
     pub(super) fn ideal(&self) -> Duration {
-        let hops = if self.handling == Handling::Forward { 2 } else { 1 };
-        // A relay passes a message on only when it has all of it.
-        let relaying = (hops - 1) * self.transfer(self.len);
-        let on_the_link = self.transfer(self.count() * self.len) + relaying;
-
-        let rounds = u32::try_from(self.rounds()).expect("a burst has 24 MB at most");
-        let waiting = match self.work.waits_for_answers() {
-            true => rounds * (hops * (self.round_trip + self.transfer(self.len)) + self.delay()),
-            false => Duration::ZERO,
-        };
-        on_the_link.max(waiting) + RAMP_ROUND_TRIPS * self.round_trip
+        self.time_on_the_link().max(self.time_of_waits()) + RAMP_ROUND_TRIPS * self.round_trip
     }
 
-    /// Returns the time that Raft's rules add to each write.
-    fn delay(&self) -> Duration {
-        if self.work != Work::Writes {
-            return Duration::ZERO;
-        }
+    fn time_on_the_link(&self) -> Duration {
+        // An exchange of the store copies what a replica lacks, also if that is still queued for it.
+        let may_be_copied_twice = self.work == Work::Puts && self.callers > 1;
+        let copies = if may_be_copied_twice { 2 } else { 1 };
 
-        let is_streamed = self.len > STREAMED_ENTRY_LEN_MIN;
-        let opening =
-            if is_streamed { STREAM_ROUND_TRIPS * self.round_trip } else { Duration::ZERO };
-        let batching = if self.callers > 1 { BATCH_INTERVAL } else { Duration::ZERO };
-        opening + batching
+        // A relay passes a message on only when it has all of it.
+        let relaying = (self.hops() - 1) * self.transfer(self.len);
+        copies * self.transfer(self.count() * self.len) + relaying
+    }
+
+    /// Returns the time of the longest chain of messages that each wait for the previous answer.
+    fn time_of_waits(&self) -> Duration {
+        let times = |count: usize| u32::try_from(count).expect("a burst has 24 MB at most");
+        let call = self.hops() * (self.round_trip + self.transfer(self.len));
+        match self.work {
+            // Raft streams such entries one after the other, whoever has written them.
+            Work::Writes if self.len > STREAMED_ENTRY_LEN_MIN => {
+                times(self.count()) * (call + STREAM_ROUND_TRIPS * self.round_trip)
+            }
+            Work::Writes if self.callers > 1 => times(self.rounds()) * (call + BATCH_INTERVAL),
+            Work::Calls | Work::Puts | Work::Writes => times(self.rounds()) * call,
+            _ => Duration::ZERO,
+        }
+    }
+
+    fn hops(&self) -> u32 {
+        if self.handling == Handling::Forward { 2 } else { 1 }
     }
 
     /// Returns the time of `len` bytes at the link's rate, or at one window a round trip.
