@@ -417,7 +417,7 @@ impl Connection {
             // Each write carries at most one grant per window (§5.12.8, §5.12.11).
             self.reports.send(&self.budgets.requests, &mut self.frame_buffer);
             self.answers.send_grant(&mut self.frame_buffer);
-            if self.streams.send_grants(now.mono, &mut self.frame_buffer)
+            if self.streams.send_grants(&mut self.frame_buffer)
                 && let Some(number) = self.pings.next_probe(now.mono)
             {
                 self.frame_buffer.plain(FrameHeader::new(Kind::Ping, number), &[]);

@@ -85,9 +85,13 @@ impl Inflow {
         may_wait || self.released + self.window >= self.granted + step
     }
 
-    /// Raises the sender's cumulative credit to the consumed bytes plus the window, and returns it.
-    pub(crate) fn grant(&mut self, now: Instant) -> u64 {
+    /// Records that a grant is due `now`, although it may be written later.
+    pub(crate) fn handle_grant_due(&mut self, now: Instant) {
         self.probe.handle_grant(now, self.granted);
+    }
+
+    /// Raises the sender's cumulative credit to the consumed bytes plus the window, and returns it.
+    pub(crate) fn grant(&mut self) -> u64 {
         self.granted = self.released + self.window;
         self.granted
     }

@@ -4,8 +4,8 @@
 //! The probe follows one grant at a time, to the first chunk that could not have been sent without
 //! it. The window is the limit if both ends have waited for that grant:
 //!
-//! - The sender has, if the chunk begins to arrive about one round trip after the grant. A full
-//!   link or a slow sender brings it later.
+//! - The sender has, if the chunk begins to arrive about one round trip after the grant was due. A
+//!   full link, a slow sender, or a reader that blocks the connection's thread brings it later.
 //! - The reader has, if it takes the chunk as soon as that is complete. A slow reader is still busy
 //!   with earlier chunks.
 //!
@@ -22,7 +22,7 @@ use crate::time::Instant;
 pub(super) enum WindowProbe {
     #[default]
     Idle,
-    /// The grant was sent. A chunk needs it if it ends beyond `previous_total`.
+    /// The grant became due. A chunk needs it if it ends beyond `previous_total`.
     Granted { at: Instant, previous_total: u64 },
     /// The first such chunk began to arrive `sender_delay` after the grant. It ends at `end`.
     Arriving { sender_delay: Duration, end: u64 },

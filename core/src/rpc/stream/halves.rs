@@ -12,6 +12,7 @@ use crate::rpc::types::errors::StreamError;
 use crate::rpc::types::ids::StreamRef;
 use crate::rpc::types::sizes::{charge_of, chunk_len_max};
 use crate::rpc::wire::frame::{FLAG_END, FLAG_FROM_CALLEE, FrameHeader, Kind};
+use crate::time::Instant;
 
 /// The state of a stream's sending half (§5.11.3). The protocol's fifth state, ended, has no
 /// variant: the stream is removed then.
@@ -94,8 +95,13 @@ impl Reader {
 
     /// Returns `true` if a credit grant has newly become due, and sets `is_due`. The caller must
     /// then add the stream to `Streams::due`.
-    pub(super) fn owes_grant(&mut self) -> bool {
-        self.inflow.is_grant_due() && !core::mem::replace(&mut self.is_due, true)
+    pub(super) fn owes_grant(&mut self, now: Instant) -> bool {
+        if !self.inflow.is_grant_due() {
+            return false;
+        }
+
+        self.inflow.handle_grant_due(now);
+        !core::mem::replace(&mut self.is_due, true)
     }
 }
 

@@ -329,7 +329,7 @@ impl Streams {
         }
         if 2 * reader.inflow.held() >= reader.inflow.window() {
             reader.widen_to(self.sizes.busy);
-            if reader.owes_grant() {
+            if reader.owes_grant(now) {
                 self.due.push(of);
             }
         }
@@ -387,7 +387,7 @@ impl Streams {
         {
             reader.speed_up_to(window);
         }
-        if reader.owes_grant() {
+        if reader.owes_grant(now) {
             self.due.push(of);
         }
     }
@@ -397,14 +397,14 @@ impl Streams {
     }
 
     /// Queues a `Credit` frame for each stream whose grant is due. Returns whether any was due.
-    pub(crate) fn send_grants(&mut self, now: Instant, frame_buffer: &mut FrameBuffer) -> bool {
+    pub(crate) fn send_grants(&mut self, frame_buffer: &mut FrameBuffer) -> bool {
         let was_due = self.is_grant_due();
         while let Some(of) = self.due.pop() {
             if let Some(stream) = self.table.get(of)
                 && let Some(reader) = &mut stream.reader
             {
                 reader.is_due = false;
-                let total = reader.inflow.grant(now);
+                let total = reader.inflow.grant();
                 frame_buffer.plain(stream.header(Kind::Credit), &total.to_le_bytes());
             }
         }

@@ -64,7 +64,7 @@ fn s5_12_8_grants_come_in_halves_of_the_window() {
         into.begin_within(at(0), 100).expect("what is released is granted in time");
         into.release(at(0), 100);
         if into.is_grant_due() {
-            into.grant(at(0));
+            into.grant();
             grants += 1;
         }
     }
@@ -78,7 +78,7 @@ fn s5_12_8_the_largest_chunk_fits_once_all_earlier_ones_are_taken() {
         into.begin_within(at(0), small).expect("it is the first");
         into.release(at(0), small);
         assert!(into.is_grant_due(), "{largest} after {small}");
-        into.grant(at(0));
+        into.grant();
         assert!(!into.is_grant_due());
         assert_eq!(into.begin_within(at(0), largest), Ok(()));
     }
@@ -91,7 +91,8 @@ fn is_limit([begun, complete, taken]: [u32; 3]) -> bool {
     into.begin_within(at(0), 1_000).expect("credit");
     into.complete(at(0));
     assert_eq!(into.release(at(0), 1_000), None, "the first chunk has needed no grant");
-    into.grant(at(0));
+    into.handle_grant_due(at(0));
+    into.grant();
 
     into.begin_within(at(begun), 1_000).expect("credit");
     into.complete(at(complete));
@@ -116,5 +117,5 @@ fn s5_12_6_a_window_never_shrinks() {
     let mut into = Inflow::new(1_000, 100);
     into.widen(2_000);
     into.widen(500);
-    assert_eq!((into.window(), into.grant(at(0))), (2_000, 2_000));
+    assert_eq!((into.window(), into.grant()), (2_000, 2_000));
 }
