@@ -118,6 +118,8 @@ fn waiting_calls_that_are_not_polled_delay_no_other() {
     check(0..1, |world| async move {
         let cluster = Cluster::start(&world, 2).await;
         let (tally, topics, blob) = (count(&cluster, 1, "t").await, cluster.at(0).topics, large());
+        // Empty buffers would take much of the measured burst at once, so fill them first.
+        burst(&cluster, "t", 60).await;
         let began = world.now();
         burst(&cluster, "t", 60).await;
         let alone = world.now() - began;
@@ -138,7 +140,7 @@ fn waiting_calls_that_are_not_polled_delay_no_other() {
         assert!(world.now() - began < 2 * alone, "{:?} against {alone:?}", world.now() - began);
         drop(idle);
         world.run_for(secs(1)).await;
-        assert_eq!((tally().messages, tally().gaps), (120 + accepted, 0));
+        assert_eq!((tally().messages, tally().gaps), (180 + accepted, 0));
     });
 }
 
