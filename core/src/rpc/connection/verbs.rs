@@ -413,9 +413,9 @@ impl Connection {
         self.budgets.handed_over.get_or_insert_default();
     }
 
-    /// Returns the charge of the [`Event::Request`] or [`Event::OneWay`] with this `body` and these
-    /// `attachments`. Call it once for each such event, in their order. It may be left out if
-    /// the body has at most [`COPY_LEN_MAX`] bytes and there are no attachments.
+    /// Returns the charge of the `Request` or `OneWay` [event](crate::rpc::Event) with this `body`
+    /// and these `attachments`. Call it once for each such event, in their order. It may be left
+    /// out if the body has at most [`COPY_LEN_MAX`] bytes and there are no attachments.
     ///
     /// Returns `None` for a small message, and without [`Connection::hand_over_charges`].
     pub fn take_charge(&mut self, body: &[u8], attachments: &[Bytes]) -> Option<RequestCharge> {
