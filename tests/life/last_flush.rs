@@ -205,7 +205,7 @@ fn a_task_that_an_operators_leave_or_an_eviction_cuts_off_fails_no_run() {
     });
 }
 
-/// What a task does with `Node::ready`, on a node that never becomes ready.
+/// A task's use of `Node::ready`, on a node that never becomes ready.
 #[derive(Clone, Copy, Debug)]
 enum Readying {
     UntilTheLeave,

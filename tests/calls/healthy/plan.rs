@@ -139,7 +139,7 @@ impl Plan {
     }
 
     fn time_on_the_link(&self) -> Duration {
-        // An exchange of the store copies what a replica lacks, also if that is still queued for it.
+        // The store's exchanges copy the values that a replica lacks, also those queued for it.
         let may_be_copied_twice = self.work == Work::Puts && self.callers > 1;
         let copies = if may_be_copied_twice { 2 } else { 1 };
 
