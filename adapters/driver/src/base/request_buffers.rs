@@ -1,4 +1,5 @@
-//! [`RequestBuffers`]: the memory of a node's large received requests (`docs/protocol.md` §5.12.4).
+//! [`RequestBuffers`]: the memory of a node's large received requests
+//! (`docs/protocol.md` §5.12.4).
 //!
 //! A request's body and attachments are slices of one buffer, and any slice keeps all of that
 //! buffer alive. This has two consequences:

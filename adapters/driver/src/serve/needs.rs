@@ -16,8 +16,8 @@ use crate::serve::limited::HandlerLimit;
 use crate::serve::registry::{About, Endpoint};
 use crate::serve::shared::{Shared, SharedRef};
 
-/// The fingerprint of a request that only asks for a method (`docs/protocol.md` §5.5.8). No handler
-/// has it.
+/// The fingerprint of a request that only asks for a method (`docs/protocol.md` §5.5.8).
+/// No handler has it.
 pub(crate) const CHECK_FINGERPRINT: Fingerprint = Fingerprint::new(fnv1a(b"chinwag.method-check"));
 
 const SET_UP: &str = "set-up";
