@@ -53,6 +53,7 @@ pub use types::fingerprint::{CallPart, Fingerprint, LayoutHashes};
 pub use types::headers::{Headers, HeadersError};
 pub use types::ids::{CallId, InboundId, StreamRef};
 pub use types::loss::Loss;
+pub use types::priority::{Priority, Sharing};
 pub use types::request::{Request, Shape};
 pub use types::sizes::{STREAM_VERSION_MAX, STREAM_VERSION_MIN};
 pub use types::stats::Stats;

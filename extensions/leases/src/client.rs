@@ -45,7 +45,13 @@ impl<S: Service> SlotClient<S> {
         Self { timeout, ..self }
     }
 
-    /// Sets the headers and the time limits of each attempt.
+    /// Makes calls yield to the others of their connection: see [`CallOptions::background`].
+    #[must_use]
+    pub fn background(self) -> Self {
+        Self { options: self.options.background(), ..self }
+    }
+
+    /// Sets the headers, the class and the time limits of each attempt.
     #[must_use]
     pub fn with_options(self, options: CallOptions) -> Self {
         Self { options, ..self }

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag_core::rpc::{Headers, HeadersError};
+use chinwag_core::rpc::{Headers, HeadersError, Priority};
 use chinwag_core::time::Instant;
 
 use crate::stats::trace::{Parent, TraceContext};
 
-/// The time limits, the headers and the parent span of calls.
+/// The time limits, the headers, the class and the parent span of calls.
 ///
 /// [`Client`](crate::Client), [`Balanced`](crate::Balanced) and [`FanOut`](crate::FanOut) accept
-/// all options at once through `with_options`, or one by one through methods of the same names.
+/// all options at once through `with_options`. They also have a method of the same name for each
+/// option except [`urgent`](Self::urgent).
 ///
 /// ```
 /// # use std::time::Duration;
@@ -30,7 +31,27 @@ pub struct CallOptions {
     pub(crate) headers: Headers,
     /// The parent span of the calls' tracing spans.
     pub(crate) trace: Option<Arc<Parent>>,
-    pub(crate) is_urgent: bool,
+    pub(crate) class: CallClass,
+}
+
+/// The rank of a call among the others of its connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum CallClass {
+    #[default]
+    Normal,
+    Urgent,
+    Background,
+}
+
+impl CallClass {
+    /// Returns the priority on the connection. An urgent call differs only by its depth.
+    #[inline]
+    pub(crate) fn priority(self) -> Priority {
+        match self {
+            Self::Normal | Self::Urgent => Priority::Normal,
+            Self::Background => Priority::Background,
+        }
+    }
 }
 
 /// The time limit of a call, counted from its start.
@@ -90,10 +111,29 @@ impl CallOptions {
 
     /// Lets calls pass those that wait for room on their connection, by using the room that is
     /// reserved for deeply nested calls. Use it only for a small call whose handler calls nobody,
-    /// such as a heartbeat: no room is reserved for calls that are nested in it.
+    /// such as a heartbeat: no room is reserved for calls that are nested in it. It replaces
+    /// [`background`](Self::background).
     #[must_use]
     pub fn urgent(self) -> Self {
-        Self { is_urgent: true, ..self }
+        Self { class: CallClass::Urgent, ..self }
+    }
+
+    /// Makes calls yield to the others of their connection, as repairs and backups should.
+    ///
+    /// While chunks or large messages of other calls wait, all background calls together get about
+    /// an eighth of the link. Otherwise they get all of it. That holds in both directions. They
+    /// also leave half of the peer's capacity free, and no other call queues behind them.
+    ///
+    /// - The class acts within one connection, and not on a link that several peers share.
+    /// - It extends neither a deadline nor a leave. Choose a [`timeout`](Self::timeout) that allows
+    ///   for an eighth of the link.
+    /// - The calls of the handler do not inherit it, and one-way messages ignore it.
+    /// - A peer before 0.1.11 ignores it, so its answers and chunks do not yield.
+    ///
+    /// It replaces [`urgent`](Self::urgent).
+    #[must_use]
+    pub fn background(self) -> Self {
+        Self { class: CallClass::Background, ..self }
     }
 
     /// Returns `new`, but with the earlier of the two deadlines, and with the parent span of `self`
@@ -136,8 +176,8 @@ fn earliest(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
 macro_rules! call_options {
     ($client:ident) => {
         impl<S> $client<S> {
-            /// Replaces the timeout and the headers with those of `options`. Keeps the earlier of
-            /// the two deadlines, and keeps the parent span unless `options` has one.
+            /// Replaces the timeout, the headers and the class with those of `options`. Keeps the
+            /// earlier of the two deadlines, and keeps the parent span unless `options` has one.
             #[must_use]
             pub fn with_options(mut self, options: crate::call::options::CallOptions) -> Self {
                 self.target.options = self.target.options.replaced_by(options);
@@ -165,6 +205,14 @@ macro_rules! call_options {
             #[must_use]
             pub fn until(mut self, deadline: chinwag_core::time::Instant) -> Self {
                 self.target.options = self.target.options.until(deadline);
+                self
+            }
+
+            /// Makes calls yield to the others of their connection: see
+            /// [`CallOptions::background`](crate::CallOptions::background).
+            #[must_use]
+            pub fn background(mut self) -> Self {
+                self.target.options = self.target.options.background();
                 self
             }
 

@@ -10,13 +10,13 @@ use chinwag_core::endpoint::NoConnection;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::{
-    Code, Fingerprint, Headers, MethodName, Request, RequestError, Shape, Status,
+    Code, Fingerprint, Headers, MethodName, Request, RequestError, Shape, Sharing, Status,
 };
 use chinwag_core::time::{Instant, Now};
 use tracing::{Instrument, Span};
 
 use crate::base::limits::CALL_ATTEMPTS_MAX;
-use crate::call::options::{CallOptions, Timeout};
+use crate::call::options::{CallClass, CallOptions, Timeout};
 use crate::call::sending::{RemoteCall, Sending, WhileWaiting};
 use crate::call::source::Source;
 use crate::life::losses::Since;
@@ -158,6 +158,16 @@ impl Target {
         Self { peer, ..self.clone() }
     }
 
+    /// Returns a clone whose calls do not yield. It is for the calls that chinwag itself makes on
+    /// behalf of a client (`docs/protocol.md` §5.16.1).
+    pub(super) fn in_foreground(&self) -> Self {
+        let mut target = self.clone();
+        if target.options.class == CallClass::Background {
+            target.options.class = CallClass::Normal;
+        }
+        target
+    }
+
     /// Replaces the timeout and deadline with the fixed `deadline`, so that the attempts or fan-out
     /// calls of one operation share it, whenever each begins.
     pub(crate) fn end_all_at(&mut self, deadline: Option<Instant>) {
@@ -170,6 +180,15 @@ impl Target {
     #[inline]
     pub(super) fn depth_now(&self) -> u8 {
         self.depth.max(depth_here())
+    }
+
+    /// Returns the depth that a call made now declares to its peer.
+    #[inline]
+    fn declared_depth(&self) -> u8 {
+        match self.options.class {
+            CallClass::Urgent => self.depth_now().max(URGENT_DEPTH),
+            CallClass::Normal | CallClass::Background => self.depth_now(),
+        }
     }
 
     /// Returns the deadline of a call that begins at `now`, or `None` if it has no time limit.
@@ -327,12 +346,20 @@ impl Target {
             let begun = link.begin(
                 now,
                 #[inline(always)]
-                |machine| match request.is_isolated {
-                    false => {
+                |machine| {
+                    let sharing = Sharing {
+                        priority: self.options.class.priority(),
+                        is_isolated: request.is_isolated,
+                    };
+                    if sharing == Sharing::default() {
                         machine.request(now, self.wire_request(now, request, deadline, streams))
+                    } else {
+                        machine.request_as(
+                            now,
+                            self.wire_request(now, request, deadline, streams),
+                            sharing,
+                        )
                     }
-                    true => machine
-                        .request_isolated(now, self.wire_request(now, request, deadline, streams)),
                 },
                 streams.port,
                 waker,
@@ -371,7 +398,7 @@ impl Target {
             attachments: &request.attachments,
             shape,
             chunk_len_max,
-            depth: self.depth_now().max(if self.options.is_urgent { URGENT_DEPTH } else { 0 }),
+            depth: self.declared_depth(),
             caller: self.caller,
         }
     }
@@ -512,6 +539,7 @@ impl Target {
             stamp,
             is_one_way: false,
             depth,
+            priority: self.options.class.priority(),
             trace: None,
         };
         let body = request.body.to_bytes();

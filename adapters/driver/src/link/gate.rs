@@ -6,9 +6,18 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::task::{Context, Poll, Waker};
 
+use chinwag_core::rpc::{Connection, Priority};
 use chinwag_core::time::Instant;
 
 use crate::base::sync::{TaskWaker, lock};
+
+/// One gate for each priority, so that neither waits for the answers of the other
+/// (`docs/protocol.md` §5.16.4).
+#[derive(Default)]
+pub(crate) struct Gates {
+    normal: Gate,
+    background: Gate,
+}
 
 /// Back-pressure on the handlers of one link that give large answers: they do not start while the
 /// gate is closed. Queuing too many answers closes it, and the link's task opens it again. Wakers
@@ -44,15 +53,49 @@ impl Entrant {
     }
 }
 
+impl Gates {
+    #[inline]
+    pub(crate) fn of(&self, priority: Priority) -> &Gate {
+        match priority {
+            Priority::Normal => &self.normal,
+            Priority::Background => &self.background,
+        }
+    }
+
+    #[inline]
+    pub(super) fn is_any_closed(&self) -> bool {
+        self.normal.is_closed() || self.background.is_closed()
+    }
+
+    /// Closes or opens the gate of `priority`, by the answers that `machine` has queued. Call it
+    /// under the link's lock.
+    #[inline]
+    pub(super) fn update(&self, priority: Priority, machine: &Connection) {
+        self.of(priority).set(machine.are_answers_behind_for(priority));
+    }
+
+    #[inline]
+    pub(super) fn update_both(&self, machine: &Connection) {
+        self.update(Priority::Normal, machine);
+        self.update(Priority::Background, machine);
+    }
+
+    /// Lets each open gate [admit](Gate::admit) one handler.
+    #[inline]
+    pub(super) fn admit(&self, task_waker: &TaskWaker) {
+        self.normal.admit(task_waker);
+        self.background.admit(task_waker);
+    }
+}
+
 impl Gate {
     #[inline]
     pub(crate) fn is_closed(&self) -> bool {
         self.is_closed.load(SeqCst)
     }
 
-    /// Closes or opens the gate. Call it under the link's lock.
     #[inline]
-    pub(super) fn set(&self, is_closed: bool) {
+    fn set(&self, is_closed: bool) {
         if self.is_closed() != is_closed {
             self.is_closed.store(is_closed, SeqCst);
         }
@@ -94,7 +137,7 @@ impl Gate {
     /// `task_waker`, so that it admits the next. It rotates between the oldest, the newest and the
     /// earliest deadline, so that a single call does not wait behind a whole burst.
     #[inline]
-    pub(super) fn admit(&self, task_waker: &TaskWaker) {
+    fn admit(&self, task_waker: &TaskWaker) {
         if !self.has_waiting.load(SeqCst) || self.is_closed() {
             return;
         }

@@ -17,7 +17,7 @@ use chinwag_core::rpc::{
 };
 use chinwag_core::time::{Instant, Now};
 
-use super::gate::Gate;
+use super::gate::Gates;
 use super::state::State;
 use super::state::forward::Forward;
 use super::state::guarded::Guarded;
@@ -52,7 +52,7 @@ pub(crate) struct Link {
     /// (docs/protocol.md §5.8.3). Only the link's task writes it.
     is_silent: AtomicBool,
     pub(super) state: Guarded,
-    pub(crate) gate: Gate,
+    pub(crate) gates: Gates,
     /// The wakers of the channel tasks (senders of one-way messages) that use this link or wait for
     /// it to open.
     pub(super) channel_tasks: WaitList,
@@ -91,7 +91,7 @@ impl Link {
             is_usable: AtomicBool::new(true),
             is_silent: AtomicBool::new(false),
             state: Guarded::new(State::new(machine, target, now)),
-            gate: Gate::default(),
+            gates: Gates::default(),
             channel_tasks: WaitList::default(),
             listeners: WaitList::default(),
             replaced_polls: Streak::default(),
@@ -307,7 +307,7 @@ impl Link {
         let refused = self.state.with(|state| {
             state.used_at = now.mono;
             let refused = state.respond(now, id, answer, &mut wakers);
-            self.gate.set(state.machine.are_answers_behind());
+            self.gates.update(id.priority(), &state.machine);
             refused
         });
         if !wakers.is_empty() {

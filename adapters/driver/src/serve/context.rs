@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chinwag_core::clock::Timestamp;
 use chinwag_core::id::{Epoch, NodeId};
-use chinwag_core::rpc::{Code, Headers, HeadersError, Status};
+use chinwag_core::rpc::{Code, Headers, HeadersError, Priority, Status};
 use chinwag_core::time::Instant;
 
 use crate::base::sync::lock;
@@ -62,6 +62,7 @@ pub(crate) struct InboundRequest {
     pub(crate) is_one_way: bool,
     /// The number of handlers in which this call is nested. Its handler's calls are one deeper.
     pub(crate) depth: u8,
+    pub(crate) priority: Priority,
     /// The trace context of the handler's span, or the caller's if the handler has no span; `None`
     /// if the headers were not searched for one. Boxed to keep requests small, since most have
     /// none.

@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chinwag_core::drain::Phase;
 use chinwag_core::rpc::config::COPY_LEN_MAX;
-use chinwag_core::rpc::{Code, Event, InboundId, PeerHello, Shape, Status};
+use chinwag_core::rpc::{Code, Event, InboundId, PeerHello, Priority, Shape, Status};
 use chinwag_core::time::Now;
 
 use super::one_way::arrivals::{Arrivals, Delivery};
@@ -97,6 +97,7 @@ impl Inbound for InboundCalls {
                         stamp,
                         is_one_way: false,
                         depth,
+                        priority: id.priority(),
                         trace: None,
                     };
                     self.dispatch(now, (id, shape), method_id, request, body, charge);
@@ -118,6 +119,7 @@ impl Inbound for InboundCalls {
                         stamp,
                         is_one_way: true,
                         depth,
+                        priority: Priority::Normal,
                         trace: None,
                     };
                     self.deliver(now, method_id, request, body, charge);
@@ -286,7 +288,7 @@ impl InboundCalls {
         let end = end.flatten().map(End::Remote);
         let at = now.mono;
         let entrant = Entrant::new(request.deadline);
-        let is_gated = self.link.gate.is_closed() && about.pace.answers_large();
+        let is_gated = self.link.gates.of(id.priority()).is_closed() && about.pace.answers_large();
         let in_task =
             (!self.is_short(now, about, body.len()) || is_gated).then(|| endpoint.clone());
         let Some(caller) = &self.caller else { return };

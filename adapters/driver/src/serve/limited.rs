@@ -11,7 +11,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use chinwag_core::drain::Phase;
 use chinwag_core::id::NodeId;
-use chinwag_core::rpc::{Admission, CallId, Code, HandlerQueue, Status};
+use chinwag_core::rpc::{Admission, CallId, Code, HandlerQueue, Priority, Status};
 use chinwag_core::time::Instant;
 
 use crate::base::runtime::{Alarm, BoxFuture, Runtime};
@@ -73,11 +73,13 @@ impl HandlerLimit {
         peer: NodeId,
         method: &str,
         deadline: Option<Instant>,
+        priority: Priority,
     ) -> Place {
         let runtime = &shared.node.runtime;
         let rtt = shared.view.members().get(peer).and_then(|member| member.rtt).unwrap_or_default();
         let call = self.change(&**runtime, |queue, now| {
-            queue.join(now, peer, method, deadline.map(|at| at.since(now)), rtt)
+            let timeout = deadline.map(|at| at.since(now));
+            queue.join_as(now, peer, method, timeout, rtt, priority)
         });
         Place { limit: self.clone(), runtime: runtime.clone(), call, is_finished: false }
     }
@@ -153,14 +155,14 @@ impl Drop for Place {
 }
 
 impl Limited {
-    /// Waits until the handler for a call from `peer` may start, or the call is refused. `len` is
-    /// the size of the request in bytes.
+    /// Waits until the handler for a call from `peer` may start, or the call is refused. `body_len`
+    /// is the size of the request's body in bytes.
     async fn admit(
         &self,
         shared: &SharedRef,
         peer: NodeId,
-        deadline: Option<Instant>,
-        len: usize,
+        request: &InboundRequest,
+        body_len: usize,
     ) -> Result<Place, Status> {
         let node = &shared.node;
         let &About { service, method, .. } = self.about();
@@ -172,10 +174,10 @@ impl Limited {
             let is_leaving = node.life.leave.has_reached(Phase::Announced);
             Status::never_ran(if is_leaving { Code::Unavailable } else { Code::Overloaded }, text)
         };
-        let place = self.limit.join(shared, peer, method, deadline);
+        let place = self.limit.join(shared, peer, method, request.deadline, request.priority);
         if place.is(Admission::Waiting) {
             let total = &self.limit.waiting_len;
-            let len = len.max(WAITING_LEN_MIN);
+            let len = (body_len + request.attachments.bytes_len()).max(WAITING_LEN_MIN);
             let _waiting = WaitingLen(total, len);
             if total.fetch_add(len, Relaxed) > node.budget.max() / 4 {
                 return Err(refusal("and its waiting calls fill a quarter of `held_max`"));
@@ -205,8 +207,7 @@ impl Endpoint for Limited {
         let shared = shared.clone();
         let caller = *caller;
         Box::pin(async move {
-            let len = body.len() + request.attachments.bytes_len();
-            let place = match self.admit(&shared, caller.id, request.deadline, len).await {
+            let place = match self.admit(&shared, caller.id, &request, body.len()).await {
                 Ok(place) => place,
                 Err(status) => return status.into(),
             };

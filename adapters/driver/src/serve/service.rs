@@ -194,6 +194,9 @@ pub trait StreamHandler<M: Streaming>: Service {
     ///
     /// If work under a lease needs the stream, wait for
     /// [`WorkGuard::drained_last`](crate::WorkGuard::drained_last) instead.
+    ///
+    /// It does not make the stream yield to other calls. The caller chooses that, with
+    /// [`CallOptions::background`](crate::CallOptions::background).
     const IS_BACKGROUND: bool = false;
 
     /// The names of the conditions that this method needs, beside [`Service::NEEDS`].

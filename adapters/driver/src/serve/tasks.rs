@@ -232,7 +232,8 @@ impl Home {
     fn poll_first(&self, cx: &mut Context<'_>, begun: &mut Begun) -> Poll<Answer> {
         let about = begun.endpoint.about();
         if about.pace.answers_large() {
-            ready!(self.link.gate.poll(cx, &mut begun.entrant, &self.link.task_waker));
+            let gate = self.link.gates.of(begun.id.priority());
+            ready!(gate.poll(cx, &mut begun.entrant, &self.link.task_waker));
         }
         begun.is_polled = true;
         let service = about.service;
@@ -258,7 +259,7 @@ impl Home {
     #[inline]
     fn release(&self, begun: &Begun) {
         self.shared.node.end_handler(begun.endpoint.about().is_background);
-        self.link.gate.leave(&begun.entrant);
+        self.link.gates.of(begun.id.priority()).leave(&begun.entrant);
     }
 }
 

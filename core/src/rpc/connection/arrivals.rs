@@ -20,6 +20,7 @@ use crate::rpc::types::config::{ANSWERS_FACTOR, COPY_LEN_MAX};
 use crate::rpc::types::errors::CloseReason;
 use crate::rpc::types::headers::Headers;
 use crate::rpc::types::ids::StreamRef;
+use crate::rpc::types::priority::Priority;
 use crate::rpc::types::request::Shape;
 use crate::rpc::types::status::{Code, Status};
 use crate::rpc::wire::frame::{
@@ -37,6 +38,7 @@ pub(crate) struct InboundRequest {
     pub(crate) stamp: Timestamp,
     pub(crate) deadline: Option<Instant>,
     pub(crate) shape: Shape,
+    pub(crate) priority: Priority,
     /// The largest chunk that the request declares, in bytes; 0 if it declares none.
     pub(crate) chunk_len_max: u32,
 }
@@ -113,9 +115,10 @@ impl Connection {
             return self.reject(now, header, Code::DeadlineExceeded, why);
         }
         let shape = Shape::of(header.flags);
+        let priority = Priority::of(header.flags);
         let (body, charge) = self.budgets.tie(body, charge);
         let (body, attachments) = split(body, &parts).ok_or(BAD_PARTS)?;
-        let request = InboundRequest { stamp, deadline, shape, chunk_len_max };
+        let request = InboundRequest { stamp, deadline, shape, priority, chunk_len_max };
         if chunk_len_max > self.config.message_len_max {
             let len_max = self.config.message_len_max;
             let why = format!("chunks may have {chunk_len_max} bytes, and {len_max} are accepted");
@@ -142,13 +145,13 @@ impl Connection {
         body: Bytes,
         attachments: Vec<Bytes>,
     ) -> bool {
-        let InboundRequest { stamp, deadline, shape, chunk_len_max } = request;
+        let InboundRequest { stamp, deadline, shape, priority, chunk_len_max } = request;
         debug_assert!(
             self.methods.has(header.method),
             "methods are looked for before a request is waited for"
         );
         let ends = Ends { has_deadline: deadline.is_some(), is_streaming: shape.is_streaming() };
-        let id = self.inbound.open(header.call, ends);
+        let id = self.inbound.open(header.call, priority, ends);
         if ends.is_streaming && !self.streams.accept(id, shape, chunk_len_max) {
             self.inbound.end(id);
             return false;

@@ -248,7 +248,7 @@ impl Connection {
                     self.events.push_back(Event::Cancelled(id));
                     let why = "the deadline passed while the call ran";
                     let status = Status::new(Code::DeadlineExceeded, why);
-                    self.send_response(now, id.call, &Headers::new(), &[], Err(status));
+                    self.send_response(now, id, &Headers::new(), &[], Err(status));
                 }
             }
         }

@@ -9,6 +9,7 @@ use crate::rpc::recv::receive::{Frame, Receiver};
 use crate::rpc::stream::event::Event;
 use crate::rpc::types::config::{COPY_LEN_MAX, GOSSIP_LEN_MAX, SKIP_LEN_MAX};
 use crate::rpc::types::errors::CloseReason;
+use crate::rpc::types::priority::Priority;
 use crate::rpc::types::status::{Code, UNTAKEN};
 use crate::rpc::wire::frame::{
     Extension, FLAG_ABORT, FLAG_END, FLAG_ESSENTIAL, FrameHeader, Kind, NO_STAMP, headers_len,
@@ -205,6 +206,9 @@ impl Connection {
                 return Ok(Verdict::Wait);
             };
             is_too_large = exceeds(headers_len(extension), self.config.headers_len_max);
+        }
+        if header.kind == Kind::Request {
+            self.streams.handle_call(Priority::of(header.flags));
         }
         let is_large = is_large(header);
         match header.kind {

@@ -18,6 +18,7 @@ use crate::rpc::send::scheduler::Owner;
 use crate::rpc::stream::Held;
 use crate::rpc::types::headers::Headers;
 use crate::rpc::types::ids::{CallId, InboundId, StreamRef};
+use crate::rpc::types::priority::Priority;
 use crate::rpc::types::request::Shape;
 use crate::rpc::wire::frame::{FrameHeader, Kind, NO_TIMEOUT, micros};
 use crate::rpc::wire::limits::exceeds;
@@ -41,9 +42,13 @@ impl Connection {
                     let body = receiver.take_plain(plain, &mut run);
                     self.stamps.observe(now, stamp);
                     let deadline = (timeout != NO_TIMEOUT).then(|| now.mono.after_micros(timeout));
-                    let shape = Shape::UNARY;
-                    let chunk_len_max = 0;
-                    let request = InboundRequest { stamp, deadline, shape, chunk_len_max };
+                    let request = InboundRequest {
+                        stamp,
+                        deadline,
+                        shape: Shape::UNARY,
+                        priority: Priority::Normal,
+                        chunk_len_max: 0,
+                    };
                     self.open_request(header, request, Headers::new(), body, Vec::new());
                 }
                 _ => {

@@ -57,6 +57,7 @@ use crate::rpc::types::config::Config;
 use crate::rpc::types::errors::CloseReason;
 use crate::rpc::types::fingerprint::LayoutHashes;
 use crate::rpc::types::ids::CallId;
+use crate::rpc::types::priority::Priority;
 use crate::rpc::types::stats::Stats;
 use crate::rpc::types::status::Code;
 use crate::rpc::wire::frame::{FrameHeader, Kind};
@@ -584,6 +585,14 @@ impl Connection {
     /// the node's overflow budget (`docs/protocol.md` §5.12.7).
     pub fn are_answers_behind(&self) -> bool {
         self.scheduler.answers_len() > self.config.answers_out_max
+    }
+
+    /// Returns the same as [`Connection::are_answers_behind`], but counts only the responses of
+    /// this `priority`. A driver that asks it for each call's
+    /// [priority](crate::rpc::InboundId::priority) lets no handler wait for the other class.
+    #[inline]
+    pub fn are_answers_behind_for(&self, priority: Priority) -> bool {
+        self.scheduler.answers_len_of(priority) > self.config.answers_out_max
     }
 
     /// Returns whether both sides send [capacity reports](Self::report_room). `false` before the

@@ -172,8 +172,9 @@ impl Connection {
         let WaitingCall { shape, chunk_len_max, deadline, .. } = *request;
         let call = self.pending.open(class, request, &mut self.calls);
         self.stats.calls_out += 1;
+        self.streams.handle_call(class.priority);
         if class.is_streaming {
-            self.streams.make(call, shape, chunk_len_max);
+            self.streams.make(call, shape, chunk_len_max, class.priority);
         }
         if is_finished && let Some(stream) = self.streams.get(StreamRef::Call(call)) {
             // The request is not sent yet, so this only records the end for later.

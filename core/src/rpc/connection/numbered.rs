@@ -9,6 +9,7 @@ use crate::rpc::flow::receive_budgets::charge_of_request;
 use crate::rpc::send::scheduler::Owner;
 use crate::rpc::types::config::COPY_LEN_MAX;
 use crate::rpc::types::errors::RequestError;
+use crate::rpc::types::priority::Priority;
 use crate::rpc::types::request::Request;
 use crate::rpc::wire::content::{Content, content_len};
 use crate::rpc::wire::frame::{FrameHeader, Kind, NO_TIMEOUT, micros};
@@ -216,7 +217,14 @@ impl Connection {
                 chunk_len_max: 0,
                 number: label.number,
             };
-            self.scheduler.send_message(now.mono, &mut self.frame_buffer, owner, message, is_next);
+            self.scheduler.send_message(
+                now.mono,
+                &mut self.frame_buffer,
+                owner,
+                Priority::Normal,
+                message,
+                is_next,
+            );
         }
         if is_next {
             self.share(now);

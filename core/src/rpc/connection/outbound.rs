@@ -14,7 +14,8 @@ use crate::rpc::send::waiting_call::WaitingCall;
 use crate::rpc::types::body::Body;
 use crate::rpc::types::errors::RequestError;
 use crate::rpc::types::headers::Headers;
-use crate::rpc::types::ids::{CallId, StreamRef};
+use crate::rpc::types::ids::{CallId, InboundId, StreamRef};
+use crate::rpc::types::priority::Priority;
 use crate::rpc::types::request::Request;
 use crate::rpc::types::status::{Code, Status};
 use crate::rpc::wire::content::content_len;
@@ -103,6 +104,7 @@ impl Connection {
         &mut self,
         now: Now,
         call: Option<(CallId, u32)>,
+        priority: Priority,
         method: u16,
         request: Request<'_>,
     ) {
@@ -111,18 +113,20 @@ impl Connection {
             Some((call, number)) => (Owner::Call(call), FrameHeader::new(Kind::Request, number)),
             None => (Owner::UNNUMBERED, FrameHeader::new(Kind::OneWay, 0)),
         };
-        let flags = if call.is_some() { shape.flags() } else { 0 };
+        let shape_flags = if call.is_some() { shape.flags() } else { 0 };
+        let flags = shape_flags | priority.flags();
         let is_next = call.is_some() || !self.scheduler.has(owner);
         self.reports.sent += u64::from(charge_of_request(content_len(body.len(), attachments)));
         let message = Outgoing {
             owner,
+            priority,
             header: FrameHeader { flags, method, code: depth.into(), ..header },
             stamp: self.stamps.next(now),
             timeout: deadline.map(micros),
             headers,
             body,
             attachments,
-            chunk_len_max: if flags == 0 { 0 } else { request.chunk_len_max },
+            chunk_len_max: if shape_flags == 0 { 0 } else { request.chunk_len_max },
         };
         let position = self.scheduler.send(now.mono, &mut self.frame_buffer, message, is_next);
         if let Some(position) = position {
@@ -157,7 +161,9 @@ impl Connection {
         };
         let sent = match method {
             Ok(method) => {
-                self.send_request(now, call, method, request);
+                let priority = call
+                    .map_or(Priority::Normal, |(call, _)| self.priority_of(StreamRef::Call(call)));
+                self.send_request(now, call, priority, method, request);
                 Ok(())
             }
             Err(unsent) => {
@@ -169,20 +175,22 @@ impl Connection {
         sent
     }
 
-    /// Queues the `Response` to the peer's call with the wire id `call`, behind that call's chunks.
+    /// Queues the `Response` to the peer's call `id`, behind that call's chunks.
     pub(crate) fn send_response(
         &mut self,
         now: Now,
-        call: u32,
+        id: InboundId,
         headers: &Headers,
         attachments: &[Bytes],
         result: Result<Body<'_>, Status>,
     ) {
+        let call = id.call;
         let owner = Owner::Inbound(call);
         let stamp = self.stamps.next(now);
         let is_next = !self.scheduler.has(owner);
         let answer = Outgoing {
             owner,
+            priority: id.priority(),
             header: FrameHeader::new(Kind::Response, call),
             stamp,
             timeout: None,
@@ -219,12 +227,17 @@ impl Connection {
     ) {
         self.stats.chunks_out += 1;
         let owner = of.into();
+        let priority = self.priority_of(of);
+
         // A chunk goes straight into the frame buffer only while that buffer is short. Otherwise it
-        // waits in its call's send queue.
-        let is_next =
-            self.frame_buffer.len() < self.config.fragment_len && !self.scheduler.has(owner);
+        // waits in its call's send queue. A background chunk always waits, because the frame buffer
+        // knows no shares (§5.16.2).
+        let is_next = priority == Priority::Normal
+            && self.frame_buffer.len() < self.config.fragment_len
+            && !self.scheduler.has(owner);
         let chunk = Outgoing {
             owner,
+            priority,
             header,
             stamp: self.stamps.next_of_stream(now.wall),
             timeout: None,
@@ -235,6 +248,17 @@ impl Connection {
         };
         if self.scheduler.send(now.mono, &mut self.frame_buffer, chunk, is_next).is_some() {
             self.share(now);
+        }
+    }
+
+    /// Returns the priority of a call in either direction; `Normal` for an ended outbound call.
+    #[inline]
+    pub(super) fn priority_of(&self, call: StreamRef) -> Priority {
+        match call {
+            StreamRef::Call(id) => {
+                self.calls.get(id).map_or(Priority::Normal, |open| open.class.priority)
+            }
+            StreamRef::Inbound(id) => id.priority(),
         }
     }
 

@@ -11,7 +11,7 @@ use core::mem;
 use core::time::Duration;
 
 use crate::rpc::flow::budget::{ALL_OF_IT, Allowance, Budget};
-use crate::rpc::flow::depth_quotas::{BlockedBy, CallLimits, Class, ServiceHash};
+use crate::rpc::flow::depth_quotas::{BlockedBy, CallLimits, Class, Group};
 use crate::rpc::send::calls::{Calls, Open, Progress};
 use crate::rpc::send::overload::{Outcome, Overload, Verdict, Wait};
 use crate::rpc::send::wait_queue::{WaitQueue, Waiter};
@@ -32,8 +32,8 @@ use crate::time::{Instant, Now};
 /// waits behind one that needs another resource.
 const QUEUES_OF_LEVEL: usize = 8;
 
-/// The number of queues in one set. Each isolated service (one that may use only a share of the
-/// peer's capacity) has its own set, and all other services share one.
+/// The number of queues in one set. Each [`Group`] has its own set, and all other calls share
+/// one.
 const QUEUES_OF_SET: usize = QUEUES_OF_LEVEL * LEVELS;
 
 /// The number and the bytes of one caller's waiting calls.
@@ -78,9 +78,9 @@ pub(crate) struct PendingCalls {
     /// The memory budget for waiting calls that no task awaits.
     detached: Arc<Budget>,
     /// The queues of waiting calls: `QUEUES_OF_LEVEL` for each depth, up to the deepest in use.
-    /// Such a set follows for each of `isolated`.
+    /// Such a set follows for each of `groups`.
     queues: Vec<Queue>,
-    isolated: Vec<ServiceHash>,
+    groups: Vec<Group>,
     /// For each depth, the index of the queue to try next.
     turns: [usize; LEVELS],
     /// The number of waiting calls. `len` is their bytes.
@@ -105,7 +105,7 @@ impl PendingCalls {
             nested: Allowance::new(WAITING_ALLOWANCE, node),
             detached: Budget::within(WAITING_ALLOWANCE, None),
             queues: Vec::new(),
-            isolated: Vec::new(),
+            groups: Vec::new(),
             turns: [0; LEVELS],
             count: 0,
             len: 0,
@@ -218,8 +218,8 @@ impl PendingCalls {
             return;
         };
         let WaitingCall { caller, since, .. } = **waiting;
-        let new_service = class.isolated.filter(|it| !self.isolated.contains(it));
-        self.isolated.extend(new_service);
+        let new_group = class.group().filter(|group| !self.groups.contains(group));
+        self.groups.extend(new_group);
         let index = self.index_of(class);
         if self.queues.len() <= index {
             self.queues.resize_with((index + 1).next_multiple_of(QUEUES_OF_LEVEL), Queue::default);
@@ -234,8 +234,8 @@ impl PendingCalls {
 
     /// Returns the index of the queue for `class`, which may not exist yet.
     fn index_of(&self, class: Class) -> usize {
-        let set_of = |service| 1 + self.isolated.iter().take_while(|it| **it != service).count();
-        class.isolated.map_or(0, set_of) * QUEUES_OF_SET
+        let set_of = |group| 1 + self.groups.iter().take_while(|known| **known != group).count();
+        class.group().map_or(0, set_of) * QUEUES_OF_SET
             + class.level() * QUEUES_OF_LEVEL
             + 4 * usize::from(class.is_patient)
             + 2 * usize::from(class.is_charged())
@@ -288,7 +288,7 @@ impl PendingCalls {
         if !self.has_calls() {
             return None;
         }
-        let queue_count = QUEUES_OF_LEVEL * (1 + self.isolated.len());
+        let queue_count = QUEUES_OF_LEVEL * (1 + self.groups.len());
         let mut queues_left = queue_count;
         while queues_left > 0 {
             queues_left -= 1;
@@ -427,7 +427,7 @@ impl PendingCalls {
         }
         if self.count == 0 {
             self.queues.clear();
-            self.isolated.clear();
+            self.groups.clear();
         }
     }
 

@@ -13,6 +13,7 @@ use crate::rpc::send::unnumbered::MailboxProgress;
 use crate::rpc::send::waiting_call::WaitingCall;
 use crate::rpc::types::errors::RequestError;
 use crate::rpc::types::loss::Loss;
+use crate::rpc::types::priority::Priority;
 use crate::rpc::types::request::{Request, Shape};
 use crate::rpc::types::status::Code;
 use crate::rpc::wire::content::content_len;
@@ -117,7 +118,7 @@ impl Connection {
             && self.scheduler.takes_one_way(Owner::UNNUMBERED, &self.frame_buffer)
         {
             self.unnumbered.begin(number, part, self.has_reports());
-            self.send_request(now, None, method, request);
+            self.send_request(now, None, Priority::Normal, method, request);
         } else {
             let message = WaitingCall::new(now, request);
             if !self.unnumbered.keep(
@@ -171,7 +172,7 @@ impl Connection {
         let number = self.unnumbered.accepted;
         self.unnumbered.accepted += 1;
         self.unnumbered.begin(number, part, self.has_reports());
-        self.send_request(now, None, method, request);
+        self.send_request(now, None, Priority::Normal, method, request);
         self.channels.count(number, label);
         if !self.has_reports() {
             self.channels.settle_counted(number + 1, 1);

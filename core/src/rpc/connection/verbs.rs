@@ -20,6 +20,7 @@ use crate::rpc::types::config::{COPY_LEN_MAX, GOSSIP_LEN_MAX, GOSSIP_OUT_LEN_MAX
 use crate::rpc::types::errors::{GossipError, RequestError, RespondError, StreamError};
 use crate::rpc::types::headers::Headers;
 use crate::rpc::types::ids::{CallId, InboundId, StreamRef};
+use crate::rpc::types::priority::Sharing;
 use crate::rpc::types::request::Request;
 use crate::rpc::types::sizes::chunk_len_max;
 use crate::rpc::types::status::{Code, Status};
@@ -59,7 +60,7 @@ impl Connection {
             service, method, fingerprint, headers, deadline, body, attachments, shape,
             chunk_len_max, depth, caller,
         };
-        self.request_any(now, request, None)
+        self.request_as(now, request, Sharing::default())
     }
 
     /// Starts a call like [`Connection::request`], to a service whose calls may queue at the peer.
@@ -73,17 +74,20 @@ impl Connection {
         now: Now,
         request: Request<'_>,
     ) -> Result<CallId, RequestError> {
-        let service = ServiceHash::of(request.service);
-        self.request_any(now, request, Some(service))
+        self.request_as(now, request, Sharing { is_isolated: true, ..Sharing::default() })
     }
 
-    /// Starts a call on the general path of [`Connection::request`], which handles any request.
-    /// Queues the call if it cannot begin at once.
-    pub(crate) fn request_any(
+    /// Starts a call like [`Connection::request`], which shares the connection as `sharing` says.
+    /// A [background](crate::rpc::Priority::Background) call yields to others in both directions
+    /// (`docs/protocol.md` §5.16).
+    ///
+    /// # Errors
+    /// See [`RequestError`]; nothing changed.
+    pub fn request_as(
         &mut self,
         now: Now,
         request: Request<'_>,
-        isolated: Option<ServiceHash>,
+        sharing: Sharing,
     ) -> Result<CallId, RequestError> {
         let is_expired = is_expired(&request);
         let method = match self.admit(&request) {
@@ -104,7 +108,8 @@ impl Connection {
             depth: request.depth,
             charge: charge_of_request(len),
             reserve: if shape.streams_in { reserve_of(chunk_len_max(declared)) } else { 0 },
-            isolated,
+            isolated: sharing.is_isolated.then(|| ServiceHash::of(request.service)),
+            priority: sharing.priority,
         };
         // Queue a stream, which must reserve its window first, and any call that would overtake
         // waiting calls of its class.
@@ -115,7 +120,7 @@ impl Connection {
         });
         let call = match begun {
             Some((begun, method)) => {
-                self.send_request(now, Some(begun), method, request);
+                self.send_request(now, Some(begun), class.priority, method, request);
                 begun.0
             }
             None => {
@@ -125,8 +130,9 @@ impl Connection {
             }
         };
         self.stats.calls_out += 1;
+        self.streams.handle_call(class.priority);
         if class.is_streaming {
-            self.streams.make(call, shape, declared);
+            self.streams.make(call, shape, declared, class.priority);
         }
         if let Some(timeout) = deadline {
             self.deadlines.insert(now.mono + timeout, StreamRef::Call(call));
@@ -248,13 +254,13 @@ impl Connection {
             Ok(())
         };
         match taken {
-            Ok(()) => self.send_response(now, id.call, headers, attachments, result),
+            Ok(()) => self.send_response(now, id, headers, attachments, result),
             Err(why) => {
                 if let Ok(body) = result {
                     self.frame_buffer.trash.put_body(body);
                 }
                 let status = limits.refused(why, len, headers).having_run();
-                self.send_response(now, id.call, &Headers::new(), &[], Err(status));
+                self.send_response(now, id, &Headers::new(), &[], Err(status));
             }
         }
         self.close_if_drained();
@@ -297,9 +303,10 @@ impl Connection {
         body: Body<'_>,
         attachments: &[Bytes],
     ) -> Result<(), StreamError> {
+        let priority = self.priority_of(stream);
         let header = if stream.is_open(&self.calls, &self.inbound) {
             let len = content_len(body.len(), attachments);
-            let has_room = self.scheduler.takes_chunk(stream.into(), &self.frame_buffer);
+            let has_room = self.scheduler.takes_chunk(stream.into(), priority, &self.frame_buffer);
             // Before the peer's hello, every chunk is blocked because its request is not sent.
             let peer_len_max = self.peer().map_or(u32::MAX, |peer| peer.message_len_max);
             self.streams.begin_sending(stream, len, attachments.len(), peer_len_max, has_room)

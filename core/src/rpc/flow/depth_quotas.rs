@@ -13,6 +13,7 @@ use core::num::NonZeroU32;
 use super::receive_budgets::share_of_budget;
 use crate::id::fnv1a;
 use crate::rpc::types::config::{BRIEF_SLOTS, SLOTS_MAX};
+use crate::rpc::types::priority::{ByPriority, Priority};
 use crate::rpc::types::sizes::LEVELS;
 
 /// The properties of a call that determine which call slots, and how much of the peer's budgets, it
@@ -34,6 +35,15 @@ pub(crate) struct Class {
     /// The call's service, if it is *isolated*: it may use only a share of the peer's capacity, so
     /// that other services are not blocked (§5.12.13).
     pub(crate) isolated: Option<ServiceHash>,
+    pub(crate) priority: Priority,
+}
+
+/// Calls that have their own queues, and leave as much of the peer's capacity free as they use:
+/// those of one isolated service (§5.12.13), or background calls (§5.16.4), or those that are both.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Group {
+    service: Option<ServiceHash>,
+    priority: Priority,
 }
 
 /// The hash of a service's name. A collision is harmless: the two services then share one quota.
@@ -54,9 +64,9 @@ pub(crate) struct CallLimits {
     /// The peer's memory use and limits. `None` if the peer sends no capacity reports.
     pub(crate) reported: Option<Reported>,
     /// Whether the send backlog is so long that new small requests must wait. `holds_large` is the
-    /// same for large requests.
+    /// same for the large requests of each priority.
     pub(crate) holds_small: bool,
-    pub(crate) holds_large: bool,
+    pub(crate) holds_large: ByPriority<bool>,
 }
 
 /// The memory use and limits of a peer that sends capacity reports.
@@ -84,6 +94,8 @@ pub(crate) enum BlockedBy {
     Socket,
     /// The part of the peer's capacity that one isolated service may use.
     ServiceShare,
+    /// The part of the peer's capacity that background calls may use.
+    BackgroundShare,
 }
 
 /// The slots and the bytes of the peer's budgets that a set of calls uses.
@@ -108,8 +120,11 @@ pub(crate) struct DepthQuotas {
     /// The slots and bytes used by streams without a deadline, which may never free them. They are
     /// included in the same entry of `levels`.
     endless: [Tally; LEVELS],
-    /// The slots and bytes that each isolated service uses at each level, if it uses any.
-    isolated: BTreeMap<(ServiceHash, usize), Tally>,
+    /// The slots and bytes used by background calls. They are included in the same entry of
+    /// `levels`.
+    background: [Tally; LEVELS],
+    /// The slots and bytes that each group uses at each level, if it uses any.
+    groups: BTreeMap<(Group, usize), Tally>,
 }
 
 impl DepthQuotas {
@@ -139,56 +154,83 @@ impl DepthQuotas {
         if class.is_endless {
             self.endless[level] = change(self.endless[level], one);
         }
-        if let Some(service) = class.isolated {
-            self.change_isolated(service, class, change);
+        if let Some(group) = class.group() {
+            self.change_group(group, class, change);
         }
     }
 
     #[cold]
-    fn change_isolated(
-        &mut self,
-        service: ServiceHash,
-        class: Class,
-        change: impl Fn(Tally, Tally) -> Tally,
-    ) {
-        let key = (service, class.level());
-        let tally = change(self.isolated.remove(&key).unwrap_or_default(), Tally::of(class));
-        if tally.calls > 0 {
-            self.isolated.insert(key, tally);
+    fn change_group(&mut self, group: Group, class: Class, change: impl Fn(Tally, Tally) -> Tally) {
+        let level = class.level();
+        let one = Tally::of(class);
+        if class.priority == Priority::Background {
+            self.background[level] = change(self.background[level], one);
+        }
+
+        let before = self.groups.remove(&(group, level)).unwrap_or_default();
+        let after = change(before, one);
+        if after.calls > 0 {
+            self.groups.insert((group, level), after);
         }
     }
 
     /// Returns the resource that blocks a new call of this class, or `None` if the call may begin.
     #[inline(always)]
     pub(crate) fn blocked_by(&self, limits: CallLimits, class: Class) -> Option<BlockedBy> {
-        let own = self.levels[class.level()];
-        let is_held = match class.is_charged() {
-            true => limits.holds_large && own.charged > 0,
+        let own = self.level_of(class);
+        let is_held_by_socket = match class.is_charged() {
+            true => limits.holds_large[class.priority] && own.charged > 0,
             false => limits.holds_small,
         };
-        let blocked_by =
-            self.all.blocked_by(own, limits, class).or(is_held.then_some(BlockedBy::Socket));
-        match class.isolated {
-            Some(service) => blocked_by.or_else(|| self.blocked_by_share(service, limits, class)),
+        let blocked_by = self
+            .all
+            .blocked_by(own, limits, class)
+            .or(is_held_by_socket.then_some(BlockedBy::Socket));
+
+        match class.group() {
+            Some(group) => blocked_by.or_else(|| self.blocked_by_share(group, limits, class)),
             None => blocked_by,
         }
     }
 
-    /// Returns `ServiceShare` if the call would exceed the share of the peer's capacity that
-    /// `service` may use. The check counts the service's open calls twice, so the service leaves as
-    /// much of each resource free as it uses (§5.12.13).
+    /// Returns the open calls that decide whether a call of this `class` is the first of its depth.
+    ///
+    /// For a large request, only the large requests of its own priority count. So each priority
+    /// can begin one, however many of the other are open (§5.16.4).
+    #[inline(always)]
+    fn level_of(&self, class: Class) -> Tally {
+        let level = self.levels[class.level()];
+        if !class.is_charged() {
+            return level;
+        }
+
+        let in_background = self.background[class.level()].charged;
+        let charged = match class.priority {
+            Priority::Normal => level.charged - in_background,
+            Priority::Background => in_background,
+        };
+        Tally { charged, ..level }
+    }
+
+    /// Returns the share that the call would exceed, if any. The check counts the open calls of its
+    /// `group` twice, so the group leaves as much of each resource free as it uses.
     #[cold]
     fn blocked_by_share(
         &self,
-        service: ServiceHash,
+        group: Group,
         limits: CallLimits,
         class: Class,
     ) -> Option<BlockedBy> {
-        let used = *self.isolated.get(&(service, class.level()))?;
-        let reported = limits.reported.map(|it| Reported { held: it.held + used.charged, ..it });
-        let own = self.levels[class.level()];
-        let limits = CallLimits { reported, ..limits };
-        self.all.plus(used).blocked_by(own, limits, class).and(Some(BlockedBy::ServiceShare))
+        let used = *self.groups.get(&(group, class.level()))?;
+        let count_twice =
+            |reported: Reported| Reported { held: reported.held + used.charged, ..reported };
+        let limits = CallLimits { reported: limits.reported.map(count_twice), ..limits };
+        self.all.plus(used).blocked_by(self.level_of(class), limits, class)?;
+
+        match group.priority {
+            Priority::Normal => Some(BlockedBy::ServiceShare),
+            Priority::Background => Some(BlockedBy::BackgroundShare),
+        }
     }
 
     /// Returns whether a call could wait forever for the resource `blocked_by`.
@@ -359,6 +401,13 @@ impl CallLimits {
 }
 
 impl Class {
+    /// Returns the call's group, or `None` for a normal call to a service that is not isolated.
+    #[inline(always)]
+    pub(crate) fn group(self) -> Option<Group> {
+        let is_grouped = self.isolated.is_some() || self.priority == Priority::Background;
+        is_grouped.then_some(Group { service: self.isolated, priority: self.priority })
+    }
+
     pub(crate) fn level(self) -> usize {
         usize::from(self.depth).min(LEVELS - 1)
     }
@@ -385,6 +434,10 @@ impl BlockedBy {
                 "this node has promised streams as much as it may (`stream_reserve_max`, `held_max`)"
             }
             Self::ServiceShare => "as many calls wait at the service as may (`handlers_max`)",
+            Self::BackgroundShare => {
+                "background calls use their half of `in_flight_max`, `request_budget` or \
+                 `stream_reserve_max`"
+            }
             Self::Socket => "too much waits to be written to the peer (`outbound_len_max`)",
         }
     }

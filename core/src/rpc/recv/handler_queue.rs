@@ -8,6 +8,7 @@ use crate::id::NodeId;
 use crate::rpc::send::overload::{Outcome, Overload, Verdict, Wait, limited_wait_max};
 use crate::rpc::send::wait_queue::{WaitQueue, Waiter};
 use crate::rpc::types::ids::CallId;
+use crate::rpc::types::priority::Priority;
 use crate::slots::Slots;
 use crate::time::Instant;
 
@@ -45,7 +46,8 @@ pub enum Admission {
 #[derive(Debug)]
 struct Entry {
     serial: u32,
-    peer: NodeId,
+    /// The number under which the call takes turns: one for each peer and priority.
+    caller: u64,
     wait: Wait,
     /// The time at which the call is refused if it still waits.
     refuse_at: Option<Instant>,
@@ -75,15 +77,35 @@ impl HandlerQueue {
         timeout: Option<Duration>,
         round_trip: Duration,
     ) -> CallId {
+        self.join_as(now, peer, method, timeout, round_trip, Priority::Normal)
+    }
+
+    /// Adds a call like [`HandlerQueue::join`], with this `priority`. The background calls of a
+    /// peer take turns apart from its others, so those do not wait behind them.
+    pub fn join_as(
+        &mut self,
+        now: Instant,
+        peer: NodeId,
+        method: &str,
+        timeout: Option<Duration>,
+        round_trip: Duration,
+        priority: Priority,
+    ) -> CallId {
+        // If the number equals another peer's, the two only share their turns.
+        let caller = match priority {
+            Priority::Normal => peer.get(),
+            Priority::Background => !peer.get(),
+        };
+
         if self.waiting == 0 {
             self.overload.handle_first_waiter(now);
         }
         self.waiting += 1;
         self.serial = self.serial.wrapping_add(1);
         let serial = self.serial;
-        let wait = Wait::at_server(method, now, timeout, round_trip);
+        let wait = Wait::at_server(method, priority, now, timeout, round_trip);
         let refuse_at = timeout.map(|timeout| now + limited_wait_max(timeout));
-        let entry = Entry { serial, peer, wait, refuse_at, admission: Admission::Waiting };
+        let entry = Entry { serial, caller, wait, refuse_at, admission: Admission::Waiting };
         let slot = self.entries.insert(entry);
         let call = CallId { slot, serial };
         self.enqueue(call);
@@ -176,7 +198,7 @@ impl HandlerQueue {
 
     fn enqueue(&mut self, call: CallId) {
         let Some(entry) = find(&self.entries, call) else { return };
-        self.waiters.push(Waiter { call, caller: entry.peer.get(), since: entry.wait.since });
+        self.waiters.push(Waiter { call, caller: entry.caller, since: entry.wait.since });
         // Remove the entries of cancelled calls, which would otherwise accumulate while all
         // handlers hang.
         if self.waiters.len() > 2 * self.waiting + 64 {

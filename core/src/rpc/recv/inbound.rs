@@ -3,6 +3,7 @@
 
 use crate::rpc::types::config::SLOTS_MAX;
 use crate::rpc::types::ids::InboundId;
+use crate::rpc::types::priority::Priority;
 use crate::slots::Slots;
 
 #[derive(Clone, Copy, Debug)]
@@ -46,10 +47,10 @@ impl Inbound {
     /// Opens the call with the wire id `call`, and returns its local id. Check
     /// [`Inbound::has_room`] first.
     #[inline]
-    pub(crate) fn open(&mut self, call: u32, ends: Ends) -> InboundId {
+    pub(crate) fn open(&mut self, call: u32, priority: Priority, ends: Ends) -> InboundId {
         debug_assert!(self.has_room(call), "the slot is free");
         self.serial = self.serial.wrapping_add(1);
-        let id = InboundId { call, serial: self.serial };
+        let id = InboundId::new(call, self.serial, priority);
         self.slots.put(slot(call), Entry { id, ends });
         id
     }

@@ -8,6 +8,7 @@ use crate::rpc::flow::receipts::Need;
 use crate::rpc::flow::receive_budgets::charge_of_request;
 use crate::rpc::flow::reports::Reports;
 use crate::rpc::types::config::Config;
+use crate::rpc::types::priority::{ByPriority, Priority};
 use crate::rpc::types::sizes::charge_of;
 use crate::rpc::wire::frame_buffer::FrameBuffer;
 use crate::rpc::wire::hello::PeerHello;
@@ -43,9 +44,14 @@ impl Capacity<'_> {
                 reserve_max: offer.reserve_max,
             }),
             holds_small: self.frame_buffer.len() >= self.config.outbound_len_max,
-            holds_large: self.scheduler.is_socket_behind(self.frame_buffer)
-                && self.scheduler.are_lanes_wanted(),
+            holds_large: ByPriority::from_fn(|priority| self.holds_large(priority)),
         })
+    }
+
+    #[inline(always)]
+    fn holds_large(self, priority: Priority) -> bool {
+        self.scheduler.is_socket_behind(priority, self.frame_buffer)
+            && self.scheduler.are_lanes_wanted(priority)
     }
 
     /// Returns whether both the socket and [the peer](Self::fits_peer) have the capacity `need` for

@@ -13,6 +13,7 @@ use super::waiting_call::WaitingCall;
 use crate::id::{fnv1a, fnv1a_from};
 use crate::rpc::flow::depth_quotas::Class;
 use crate::rpc::types::ids::CallId;
+use crate::rpc::types::priority::Priority;
 use crate::time::Instant;
 
 /// The expected duration of a call is ignored until the call has waited for its timeout divided by
@@ -39,7 +40,7 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(1);
 /// long calls take after their wait.
 #[derive(Debug, Default)]
 pub(crate) struct Overload {
-    methods: BTreeMap<MethodHash, Method>,
+    methods: BTreeMap<MethodKey, Method>,
     /// The open calls that have left the queue and begun.
     begun: BTreeMap<CallId, CallTimes>,
     /// The calls that were [passed over](Verdict::PassOver), by the time at which they return to
@@ -49,14 +50,19 @@ pub(crate) struct Overload {
     remembered_until: Instant,
 }
 
-/// The hash of the names of a service and one of its methods.
+/// The calls that are measured together: those of one method and priority. Background calls take
+/// far longer than others of their method, so they say nothing about those (§5.16.5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct MethodHash(u64);
+struct MethodKey {
+    /// The hash of the names of the service and the method.
+    hash: u64,
+    priority: Priority,
+}
 
 /// The properties of a waiting call that decide whether it can still finish in time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wait {
-    method: MethodHash,
+    method: MethodKey,
     pub(crate) since: Instant,
     pub(crate) timeout: Option<Duration>,
     is_streaming: bool,
@@ -69,7 +75,7 @@ pub(crate) struct Wait {
 /// The times of one call that had to wait.
 #[derive(Clone, Copy, Debug)]
 struct CallTimes {
-    method: MethodHash,
+    method: MethodKey,
     made_at: Instant,
     /// The end of the call's wait.
     begun_at: Instant,
@@ -220,8 +226,9 @@ impl Overload {
 
 impl Wait {
     pub(crate) fn of(call: &WaitingCall, class: Class) -> Self {
+        let hash = fnv1a_from(fnv1a(call.service.as_bytes()), call.method.as_bytes());
         Self {
-            method: MethodHash(fnv1a_from(fnv1a(call.service.as_bytes()), call.method.as_bytes())),
+            method: MethodKey { hash, priority: class.priority },
             since: call.since,
             timeout: call.timeout(),
             is_streaming: call.shape.is_streaming(),
@@ -232,11 +239,12 @@ impl Wait {
 
     pub(crate) fn at_server(
         method: &str,
+        priority: Priority,
         since: Instant,
         timeout: Option<Duration>,
         round_trip: Duration,
     ) -> Self {
-        let method = MethodHash(fnv1a(method.as_bytes()));
+        let method = MethodKey { hash: fnv1a(method.as_bytes()), priority };
         Self {
             method,
             since,

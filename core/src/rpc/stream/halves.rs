@@ -10,6 +10,7 @@ use crate::rpc::send::waiting_call::WaitingCall;
 use crate::rpc::types::config::{ATTACHMENTS_MAX, RESERVE_LEN_MIN};
 use crate::rpc::types::errors::StreamError;
 use crate::rpc::types::ids::StreamRef;
+use crate::rpc::types::priority::Priority;
 use crate::rpc::types::sizes::{charge_of, chunk_len_max};
 use crate::rpc::wire::frame::{FLAG_END, FLAG_FROM_CALLEE, FrameHeader, Kind};
 use crate::time::Instant;
@@ -108,6 +109,7 @@ impl Reader {
 #[derive(Debug)]
 pub(crate) struct Stream {
     pub(super) of: StreamRef,
+    pub(super) priority: Priority,
     /// The call's id on the wire; 0 until the call has a slot.
     pub(super) number: u32,
     /// Bytes of the largest chunk allowed in either direction.
@@ -133,9 +135,16 @@ pub(crate) struct Stream {
 impl Stream {
     /// Returns a stream whose chunks have at most `declared` bytes; 0 selects the default. Its
     /// receiving half opens later, when the call begins.
-    pub(super) fn new(of: StreamRef, declared: u32, sending: Sending, reads: bool) -> Self {
+    pub(super) fn new(
+        of: StreamRef,
+        priority: Priority,
+        declared: u32,
+        sending: Sending,
+        reads: bool,
+    ) -> Self {
         Self {
             of,
+            priority,
             number: 0,
             chunk_len_max: chunk_len_max(declared),
             sending,

@@ -5,6 +5,7 @@ pub(super) mod event;
 mod halves;
 mod held;
 mod table;
+mod window_sizes;
 
 pub(super) use halves::reserve_of;
 pub use held::Held;

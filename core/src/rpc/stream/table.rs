@@ -12,15 +12,16 @@ use core::time::Duration;
 use super::event::Event;
 use super::halves::{Reader, Reading, Sending, Stream, WindowCharge, reserve_of};
 use super::held::{Held, HeldKind};
+use super::window_sizes::WindowSizes;
 use crate::rpc::flow::budget::{ALL_OF_IT, Allowance, Budget};
 use crate::rpc::flow::credit::{Inflow, Outflow, Overdrawn};
 use crate::rpc::flow::receive_budgets::charge_of_message;
-use crate::rpc::flow::window_probe::Delays;
 use crate::rpc::send::scheduler::SendScheduler;
 use crate::rpc::send::waiting_call::WaitingCall;
 use crate::rpc::types::config::{Config, STREAM_RESERVE_DEFAULT};
 use crate::rpc::types::errors::StreamError;
 use crate::rpc::types::ids::{CallId, InboundId, StreamRef};
+use crate::rpc::types::priority::Priority;
 use crate::rpc::types::request::Shape;
 use crate::rpc::types::sizes::{LANES, charge_of};
 use crate::rpc::types::trash::Trash;
@@ -32,10 +33,6 @@ use crate::time::Instant;
 /// The protocol error for a stream frame that is not allowed in the stream's state (§5.11.4).
 pub(crate) const ORDER: &str =
     "chunks come one after the other, in a direction that the call has, before its end";
-
-/// The minimum round-trip time assumed when deciding whether to grow a window that is below
-/// `stream_window`. On a fast network the reader, not the network, is the bottleneck.
-const FIRST_TRIP_MIN: Duration = Duration::from_millis(50);
 
 /// The open streams, indexed by call slot: `ours` for outbound calls, `theirs` for the peer's.
 #[derive(Debug, Default)]
@@ -68,27 +65,6 @@ pub(crate) struct Streams {
     sizes: WindowSizes,
 }
 
-/// The sizes in bytes to which receive windows grow (§5.12.6).
-#[derive(Debug)]
-struct WindowSizes {
-    /// The window of a busy stream.
-    busy: u64,
-    /// The largest window of a stream that is read fast.
-    max: u64,
-}
-
-impl WindowSizes {
-    /// Returns the size to which `window` should grow after a grant with these `delays`, if any.
-    /// `round_trip` is `None` until it has been measured.
-    fn after(&self, window: u64, delays: Delays, round_trip: Option<Duration>) -> Option<u64> {
-        if window < self.busy {
-            let round_trip = round_trip.unwrap_or_default().max(FIRST_TRIP_MIN);
-            return delays.show_limit(round_trip).then_some(self.busy);
-        }
-        delays.show_limit(round_trip?).then_some(self.max.min(2 * window))
-    }
-}
-
 impl Table {
     fn get(&mut self, of: StreamRef) -> Option<&mut Stream> {
         let (slots, slot) = self.slots(of);
@@ -111,7 +87,6 @@ impl Table {
 impl Streams {
     pub(crate) fn new(config: &Config, node: Option<&Arc<Budget>>) -> Self {
         let budget = |max: u32| Budget::within(max as usize, node.cloned());
-        let most = config.stream_pool_max / 4;
         let beyond = node.filter(|_| config.stream_reserve_max >= STREAM_RESERVE_DEFAULT);
         Self {
             table: Table::default(),
@@ -122,26 +97,35 @@ impl Streams {
             own_reserves: Allowance::new(config.stream_reserve_max as usize, beyond),
             pool: budget(config.stream_pool_max),
             overflow: node.and_then(|node| node.overflow().cloned()),
-            sizes: WindowSizes {
-                busy: config.stream_window.min(most).into(),
-                max: config.stream_window_max.min(most).into(),
-            },
+            sizes: WindowSizes::new(config),
         }
+    }
+
+    /// Records that either side makes a call of this `priority`, with or without chunks.
+    #[inline]
+    pub(crate) fn handle_call(&mut self, priority: Priority) {
+        self.sizes.handle_call(priority);
     }
 
     /// Adds the stream of a new outbound call, whose chunks have at most `declared` bytes. Its
     /// halves open when the request is sent.
-    pub(crate) fn make(&mut self, call: CallId, shape: Shape, declared: u32) {
+    pub(crate) fn make(&mut self, call: CallId, shape: Shape, declared: u32, priority: Priority) {
         let sending =
             if shape.streams_in { Sending::Held { finishes: false } } else { Sending::None };
-        self.table.put(Stream::new(StreamRef::Call(call), declared, sending, shape.streams_out));
+        self.table.put(Stream::new(
+            StreamRef::Call(call),
+            priority,
+            declared,
+            sending,
+            shape.streams_out,
+        ));
     }
 
     /// Opens the stream of a call from the peer. Returns `false`, and opens nothing, if there is no
     /// memory for its initial receive window.
     pub(crate) fn accept(&mut self, id: InboundId, shape: Shape, declared: u32) -> bool {
         let of = StreamRef::Inbound(id);
-        let mut stream = Stream::new(of, declared, Sending::None, shape.streams_in);
+        let mut stream = Stream::new(of, id.priority(), declared, Sending::None, shape.streams_in);
         if shape.streams_out {
             stream.sending = Sending::Open(Outflow::new(stream.first_window()));
         }
@@ -293,12 +277,10 @@ impl Streams {
         frame_buffer: &FrameBuffer,
         events: &mut VecDeque<Event>,
     ) {
-        if !scheduler.takes_chunk(of.into(), frame_buffer) {
+        let Some(stream) = self.table.get(of) else { return };
+        if !scheduler.takes_chunk(of.into(), stream.priority, frame_buffer) {
             self.wait_for_socket(of);
-        } else if let Some(stream) = self.table.get(of)
-            && stream.is_sendable()
-            && core::mem::take(&mut stream.is_blocked)
-        {
+        } else if stream.is_sendable() && core::mem::take(&mut stream.is_blocked) {
             events.push_back(Event::Sendable(of));
         }
     }
@@ -315,6 +297,7 @@ impl Streams {
         header: FrameHeader,
     ) -> Result<(), &'static str> {
         let stream = self.table.get(of).ok_or(ORDER)?;
+        let priority = stream.priority;
         let is_too_large = header.body_len > stream.chunk_len_max;
         let reader = stream.reader.as_mut().filter(|reader| reader.state == Reading::Open);
         let reader = reader.ok_or(ORDER)?;
@@ -328,7 +311,7 @@ impl Streams {
             self.arriving[header.lane()] = Some(of);
         }
         if 2 * reader.inflow.held() >= reader.inflow.window() {
-            reader.widen_to(self.sizes.busy);
+            self.sizes.grow_half_full(reader, priority);
             if reader.owes_grant(now) {
                 self.due.push(of);
             }
@@ -378,14 +361,11 @@ impl Streams {
         now: Instant,
         round_trip: Option<Duration>,
     ) {
-        let Some(reader) = self.table.get(of).and_then(|stream| stream.reader.as_mut()) else {
-            return;
-        };
+        let Some(stream) = self.table.get(of) else { return };
+        let Some(reader) = &mut stream.reader else { return };
 
-        if let Some(delays) = reader.inflow.release(now, charge)
-            && let Some(window) = self.sizes.after(reader.inflow.window(), delays, round_trip)
-        {
-            reader.speed_up_to(window);
+        if let Some(delays) = reader.inflow.release(now, charge) {
+            self.sizes.grow_if_limiting(reader, stream.priority, delays, round_trip);
         }
         if reader.owes_grant(now) {
             self.due.push(of);
@@ -424,7 +404,7 @@ mod tests {
         let mut streams = Streams::new(&Config::default(), None);
         let header = FrameHeader { body_len: 40_000, ..FrameHeader::new(Kind::Data, 1) };
         for serial in 0..1_000 {
-            let id = InboundId { call: 1, serial };
+            let id = InboundId::new(1, serial, Priority::Normal);
             assert!(streams.accept(id, Shape::CLIENT_STREAMING, 0));
             streams
                 .begin_chunk(Instant::ZERO, StreamRef::Inbound(id), header)

@@ -879,8 +879,8 @@ fn s5_12_7_answers_of_calls_that_have_ended_count_no_more() {
     }
     pair.pump();
     assert!(pair.b.queued_len() > 0, "there is no credit for the last one");
-    assert_eq!(pair.b.scheduler.socket_len(), 0);
+    assert_eq!(pair.b.scheduler.socket_len(Priority::Normal), 0);
     assert!(pair.a.cancel(pair.now, calls[2].0));
     pair.pump();
-    assert_eq!((pair.b.queued_len(), pair.b.scheduler.socket_len()), (0, 0));
+    assert_eq!((pair.b.queued_len(), pair.b.scheduler.socket_len(Priority::Normal)), (0, 0));
 }

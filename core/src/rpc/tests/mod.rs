@@ -1,6 +1,7 @@
 //! Stories about two connections joined by byte pipes, and about one connection and a peer written
 //! by hand.
 
+mod background;
 mod calls;
 mod close;
 mod credit;

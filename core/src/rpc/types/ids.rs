@@ -3,6 +3,7 @@
 use core::fmt;
 
 use super::config::SLOTS_MAX;
+use super::priority::Priority;
 
 /// The local id of an outbound call, valid from when the call is made, also while it waits for
 /// capacity. A connection repeats no id within 2^32 calls.
@@ -34,14 +35,38 @@ impl fmt::Debug for CallId {
 }
 
 /// The id of a call from the peer, to be passed to [`respond`](crate::rpc::Connection::respond). A
-/// connection repeats no id within 2^32 calls.
+/// connection repeats no id within 2^31 calls.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct InboundId {
     pub(crate) call: u32,
-    pub(crate) serial: u32,
+    /// The number of the call on its connection, with `BACKGROUND_BIT` for its priority. A third
+    /// field would make the id too large to be passed in registers.
+    serial: u32,
 }
 
 impl InboundId {
+    const BACKGROUND_BIT: u32 = 1 << 31;
+
+    /// Returns the id of the connection's `serial`-th inbound call, whose id on the wire is `call`.
+    #[inline]
+    pub(crate) const fn new(call: u32, serial: u32, priority: Priority) -> Self {
+        let serial = match priority {
+            Priority::Normal => serial & !Self::BACKGROUND_BIT,
+            Priority::Background => serial | Self::BACKGROUND_BIT,
+        };
+        Self { call, serial }
+    }
+
+    /// Returns the priority that the caller has given the call.
+    #[inline]
+    pub const fn priority(self) -> Priority {
+        if self.serial & Self::BACKGROUND_BIT == 0 {
+            Priority::Normal
+        } else {
+            Priority::Background
+        }
+    }
+
     /// Returns a small, dense index below `in_flight_max` that no other open call from the peer
     /// has.
     pub const fn slot(self) -> usize {
@@ -51,7 +76,7 @@ impl InboundId {
 
 impl fmt::Debug for InboundId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "inbound{}.{}", self.slot(), self.serial)
+        write!(f, "inbound{}.{}", self.slot(), self.serial & !Self::BACKGROUND_BIT)
     }
 }
 

@@ -7,6 +7,7 @@ pub(super) mod fingerprint;
 pub(super) mod headers;
 pub(super) mod ids;
 pub(super) mod loss;
+pub(super) mod priority;
 pub(super) mod request;
 pub(super) mod sizes;
 pub(super) mod stats;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::clock::Timestamp;
 use crate::rpc::types::config::{ALIGN, ATTACHMENTS_MAX};
 use crate::rpc::types::headers::Headers;
+use crate::rpc::types::priority::Priority;
 use crate::rpc::types::request::Shape;
 use crate::rpc::types::sizes::{LANES, padded};
 use crate::rpc::types::status::{Code, Status};
@@ -99,6 +100,8 @@ pub(crate) const FLAG_NEVER_RAN: u8 = 0x01;
 pub(crate) const FLAG_STREAMS_IN: u8 = 0x01;
 /// The `Request` flag that says that the handler may send chunks.
 pub(crate) const FLAG_STREAMS_OUT: u8 = 0x02;
+/// The `Request` flag of a background call (§5.16.1).
+pub(crate) const FLAG_BACKGROUND: u8 = 0x04;
 /// The `Data` flag that ends the sender's half of the stream.
 pub(crate) const FLAG_END: u8 = 0x01;
 /// The `Data` or `Credit` flag that says that the frame's receiver made the call.
@@ -124,6 +127,21 @@ impl Shape {
             streams_in: flags & FLAG_STREAMS_IN != 0,
             streams_out: flags & FLAG_STREAMS_OUT != 0,
         }
+    }
+}
+
+impl Priority {
+    /// Returns the flags that encode this priority in a `Request` frame.
+    pub(crate) const fn flags(self) -> u8 {
+        match self {
+            Self::Normal => 0,
+            Self::Background => FLAG_BACKGROUND,
+        }
+    }
+
+    /// Returns the priority of a `Request` frame with these `flags`.
+    pub(crate) const fn of(flags: u8) -> Self {
+        if flags & FLAG_BACKGROUND == 0 { Self::Normal } else { Self::Background }
     }
 }
 

@@ -133,6 +133,7 @@ async fn send(
         is_isolated: false,
     };
     let now = shared.node.runtime.now();
-    let (_, response) = RemoteCall::new(target, now, Source::Kept(&request), deadline, None).await;
+    let target = target.in_foreground();
+    let (_, response) = RemoteCall::new(&target, now, Source::Kept(&request), deadline, None).await;
     response.result.err()
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use chinwag_core::drain::Phase;
 use chinwag_core::id::Epoch;
 use chinwag_core::rpc::channel::{Carrier, Intake, Message, Receipt};
-use chinwag_core::rpc::{Code, Loss, Status};
+use chinwag_core::rpc::{Code, Loss, Priority, Status};
 use chinwag_core::time::{Instant, Now};
 
 use crate::base::runtime::Alarm;
@@ -249,6 +249,7 @@ impl ChannelTask {
             stamp: node.clock.tick(self.now().wall),
             is_one_way: true,
             depth: 0,
+            priority: Priority::Normal,
             trace: None,
         };
         ReceivedRequest { caller, request, body, charge: None }

@@ -188,7 +188,8 @@ impl Target {
         let now = self.shared.node.runtime.now();
         let request = request_of(message);
         let deadline = self.deadline(began.mono);
-        match RemoteCall::new(self, now, Source::Kept(&request), deadline, None).await.1.result {
+        let target = self.in_foreground();
+        match RemoteCall::new(&target, now, Source::Kept(&request), deadline, None).await.1.result {
             Err(status) if status.code != Code::AppError || !status.may_have_run() => Err(status),
             _ => Ok(()),
         }

@@ -300,12 +300,12 @@ impl LinkTask {
         if is_used {
             state.used_at = now.mono;
         }
-        self.link.gate.set(state.machine.are_answers_behind());
+        self.link.gates.update_both(&state.machine);
         // The calls of a failed dial move later, in `finish`, when the backoff is known.
         let is_moving = state.machine.has_unsent() && state.machine.was_established();
         let has_channel_news = state.poll_channel_news(now, self.link.is_usable());
         drop(state);
-        self.link.gate.admit(&self.link.task_waker);
+        self.link.gates.admit(&self.link.task_waker);
         self.wake_group();
         let mut events = take(&mut self.events);
         // Borrow the events: they are large, and few of their fields are needed here.

@@ -115,7 +115,7 @@ impl LinkTask {
             // socket accepts nothing.
             self.may_have_events |= state.machine.has_events()
                 || state.machine.has_blocked_channels()
-                || self.link.gate.is_closed();
+                || self.link.gates.is_any_closed();
         }
         Fill::Some
     }

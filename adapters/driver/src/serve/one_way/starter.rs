@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chinwag_core::rpc::{Admission, Code, MethodName, Shape, Status};
+use chinwag_core::rpc::{Admission, Code, MethodName, Priority, Shape, Status};
 use chinwag_core::time::Instant;
 
 use super::handlers::{Handlers, Permit};
@@ -139,8 +139,13 @@ impl HandlerStarter {
                 }
             } else if let Some(limit) = endpoint.limit().filter(|_| place.is_none()).cloned() {
                 drop(endpoint);
-                let place =
-                    place.insert(limit.join(&self.shared, received.caller.id, method, None));
+                let place = place.insert(limit.join(
+                    &self.shared,
+                    received.caller.id,
+                    method,
+                    None,
+                    Priority::Normal,
+                ));
                 if place.is(Admission::Waiting) {
                     let progress = || Some(limit.decided.load(SeqCst));
                     let holder = || format!("no handler of {service} has ended (`handlers_max`)");

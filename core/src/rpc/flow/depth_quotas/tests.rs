@@ -12,7 +12,7 @@ fn limits(quotas: &DepthQuotas) -> CallLimits {
         request_budget: 64 * MIB,
         reported: Some(Reported { held, charge_max: 16 * MIB, reserve_max: 64 * MIB }),
         holds_small: false,
-        holds_large: false,
+        holds_large: ByPriority::default(),
     }
 }
 

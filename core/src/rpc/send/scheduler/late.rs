@@ -7,7 +7,7 @@
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use super::Key;
+use super::flow::Key;
 use crate::rpc::send::overload::clearly_after;
 use crate::time::Instant;
 

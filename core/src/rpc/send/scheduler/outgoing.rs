@@ -10,6 +10,7 @@ use crate::clock::Timestamp;
 use crate::rpc::types::body::Body;
 use crate::rpc::types::config::COPY_LEN_MAX;
 use crate::rpc::types::headers::Headers;
+use crate::rpc::types::priority::Priority;
 use crate::rpc::wire::content::Content;
 use crate::rpc::wire::frame::{FrameHeader, Kind};
 use crate::rpc::wire::frame_buffer::FrameBuffer;
@@ -20,6 +21,7 @@ use crate::time::Instant;
 #[derive(Debug)]
 pub(crate) struct Outgoing<'a> {
     pub(crate) owner: Owner,
+    pub(crate) priority: Priority,
     pub(crate) header: FrameHeader,
     /// The sender's hybrid logical clock timestamp.
     pub(crate) stamp: Timestamp,
@@ -34,23 +36,30 @@ pub(crate) struct Outgoing<'a> {
 
 impl SendScheduler {
     /// Returns whether the bytes queued for the socket have reached `outbound_len_max`, so that
-    /// senders should hold back (§5.7.4).
+    /// senders of this `priority` should hold back (§5.7.4). The flows of the other priority do not
+    /// count, so that neither can keep the other from queueing its share.
     #[inline]
-    pub(crate) fn is_socket_behind(&self, frame_buffer: &FrameBuffer) -> bool {
-        frame_buffer.len() + self.socket_len() >= self.outbound_len_max
+    pub(crate) fn is_socket_behind(&self, priority: Priority, frame_buffer: &FrameBuffer) -> bool {
+        frame_buffer.len() + self.socket_len(priority) >= self.outbound_len_max
     }
 
     /// Returns whether the stream `owner` may queue another chunk. A stream with nothing queued
     /// always may, even if the socket is backed up (§5.7.4).
-    pub(crate) fn takes_chunk(&self, owner: Owner, frame_buffer: &FrameBuffer) -> bool {
-        !self.is_socket_behind(frame_buffer) || !self.has(owner)
+    pub(crate) fn takes_chunk(
+        &self,
+        owner: Owner,
+        priority: Priority,
+        frame_buffer: &FrameBuffer,
+    ) -> bool {
+        !self.is_socket_behind(priority, frame_buffer) || !self.has(owner)
     }
 
     /// Returns whether the mailbox `owner` may queue another one-way message. A mailbox with
     /// nothing queued always may, unless small messages fill the frame buffer. So large responses
     /// cannot block all one-way messages.
     pub(crate) fn takes_one_way(&self, owner: Owner, frame_buffer: &FrameBuffer) -> bool {
-        frame_buffer.len() < self.outbound_len_max && self.takes_chunk(owner, frame_buffer)
+        frame_buffer.len() < self.outbound_len_max
+            && self.takes_chunk(owner, Priority::Normal, frame_buffer)
     }
 
     /// Writes a small message straight to `frame_buffer` if `is_next` (nothing has to be sent
@@ -90,14 +99,14 @@ impl SendScheduler {
         outgoing: Outgoing<'_>,
         is_next: bool,
     ) -> Option<u64> {
-        let Outgoing { owner, header, stamp, timeout, headers, body, attachments, chunk_len_max } =
+        let Outgoing { header, stamp, timeout, headers, body, attachments, chunk_len_max, .. } =
             outgoing;
         let headers = headers.clone();
         let deadline = timeout.map(|micros| now + Duration::from_micros(micros));
         let content = Content::new(body, attachments, &mut frame_buffer.trash);
         let message =
             Message { header, stamp, deadline, headers, content, chunk_len_max, number: 0 };
-        self.send_message(now, frame_buffer, owner, message, is_next)
+        self.send_message(now, frame_buffer, outgoing.owner, outgoing.priority, message, is_next)
     }
 
     /// Writes an owned message straight to `frame_buffer` if it is small and `is_next` (nothing has
@@ -109,6 +118,7 @@ impl SendScheduler {
         now: Instant,
         frame_buffer: &mut FrameBuffer,
         owner: Owner,
+        priority: Priority,
         mut message: Message,
         is_next: bool,
     ) -> Option<u64> {
@@ -117,7 +127,7 @@ impl SendScheduler {
             frame_buffer.whole(now, &mut message);
             return Some(position);
         }
-        self.push(now, owner, message, position);
+        self.push(now, owner, priority, message, position);
         None
     }
 }
