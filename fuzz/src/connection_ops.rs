@@ -16,7 +16,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use chinwag_core::rng::Rng;
 use chinwag_core::rpc::{
-    Budget, Code, Config, Connection, Fingerprint, Headers, Request, Shape, Status,
+    Budget, Code, Config, Connection, Fingerprint, Headers, Priority, Request, Shape, Sharing,
+    Status,
 };
 use chinwag_core::time::Now;
 
@@ -243,10 +244,17 @@ impl Story {
         let method = ["say", "shout"][input.below(2)];
         let deadline = (input.u8() % 4 == 1).then(|| Duration::from_millis(u64::from(input.u8())));
         let side = &mut self.sides[at];
-        let request = request(method, &body, &attachments, shape, deadline, input.u8());
-        let result = side.end.act(|machine| match number % 3 {
-            0 => machine.request_isolated(now, request),
-            _ => machine.request(now, request),
+        let choice = input.u8();
+        let request = request(method, &body, &attachments, shape, deadline, choice);
+
+        let priority = if choice % 5 >= 3 { Priority::Background } else { Priority::Normal };
+        let is_isolated = number.is_multiple_of(3);
+        let result = side.end.act(|machine| match (priority, is_isolated) {
+            (Priority::Normal, false) => machine.request(now, request),
+            (Priority::Normal, true) => machine.request_isolated(now, request),
+            (Priority::Background, _) => {
+                machine.request_as(now, request, Sharing { priority, is_isolated })
+            }
         });
         side.ledger.requested(number, shape, result);
     }

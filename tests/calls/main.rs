@@ -3,6 +3,7 @@
 //! The scripted tests share the service in `worker` and the helpers in this file. Their nodes have
 //! default settings unless a test changes them, and time is simulated, so bounds are exact.
 
+mod background;
 mod backpressure;
 mod balanced;
 mod choosing;

@@ -9,6 +9,7 @@ mod sink;
 
 use std::time::Duration;
 
+use chinwag::protocol::rpc::Priority;
 use chinwag::{Code, Config, Consistency, Node, Raw, Status};
 use chinwag_share::{Item, TopicsExtension};
 use chinwag_sim::fault::Quality;
@@ -85,7 +86,11 @@ impl Run {
     }
 
     fn client(&self) -> SinkClient<chinwag::Client<Sink>> {
-        SinkClient(self.nodes[0].client(2).timeout(FAR))
+        let client = self.nodes[0].client(2).timeout(FAR);
+        match self.plan.priority {
+            Priority::Normal => SinkClient(client),
+            Priority::Background => SinkClient(client.background()),
+        }
     }
 
     async fn calls(&self) {
@@ -276,6 +281,7 @@ fn check_one_burst(work: Work, len: usize, mbit: usize, round_trip_ms: u64) {
         round_trip: millis(round_trip_ms),
         gap: secs(1),
         bursts: 1,
+        priority: Priority::Normal,
     };
     check(0..1, move |world| async move { Run::start(world, plan).await.work().await });
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chinwag::protocol::rng::Rng;
+use chinwag::protocol::rpc::Priority;
 use chinwag_store::limits::VALUE_LEN_MAX;
 
 use crate::worker::{KIB, MIB};
@@ -67,6 +68,8 @@ pub(super) struct Plan {
     /// The idle time before each burst.
     pub(super) gap: Duration,
     pub(super) bursts: u32,
+    /// The class of calls and streams. Either class alone must fill the link.
+    pub(super) priority: Priority,
 }
 
 impl Work {
@@ -110,11 +113,13 @@ impl Plan {
             round_trip: Duration::from_millis(logarithmic(rng, 1, 200) as u64),
             gap: Duration::from_millis(logarithmic(rng, 10, 20_000) as u64),
             bursts: 3,
+            priority: Priority::Normal,
         };
 
         let callers_max = if work.waits_for_answers() { 256 } else { 16 };
         let callers = logarithmic(rng, 1, callers_max).min(plan.burst_len() / len).max(1);
-        Self { callers, ..plan }
+        let priority = if rng.index(3) == 0 { Priority::Background } else { Priority::Normal };
+        Self { callers, priority, ..plan }
     }
 
     /// Returns the bytes that the link carries in 3 s, or 24 MB if that is less.

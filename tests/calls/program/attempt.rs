@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{self, Poll};
 use std::time::Duration;
 
+use chinwag::protocol::rpc::Priority;
 use chinwag::{Client, Context, Handler, Method, NodeRuntime, Raw, Received, Status};
 
 use super::body;
@@ -70,6 +71,19 @@ impl Clients {
             record: record.clone(),
             runtime: party.runtime(),
             to,
+        }
+    }
+
+    /// Returns the same clients, whose calls have `priority`.
+    pub(super) fn with_priority(self, priority: Priority) -> Self {
+        match priority {
+            Priority::Normal => self,
+            Priority::Background => Self {
+                quick: self.quick.background(),
+                slow: self.slow.background(),
+                forward: self.forward.background(),
+                ..self
+            },
         }
     }
 

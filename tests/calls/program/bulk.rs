@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use chinwag::protocol::rpc::Priority;
 use chinwag_sim::millis;
 use futures_util::{StreamExt, stream};
 
@@ -25,6 +26,7 @@ pub(super) struct Bulk {
     concurrency: usize,
     /// The pause after each of the first ten results, in which no operation is polled.
     pause: Duration,
+    priority: Priority,
 }
 
 impl Bulk {
@@ -50,13 +52,14 @@ impl Bulk {
         let count = dice.among(0..count_max).min(fitting).max(1);
         let concurrency = if kind.is_call() { dice.pick(&[8, count, count]) } else { 1 };
         let pause = millis(dice.pick(&[0, 5, 2_500]));
-        Self { from: dice.below(NODES), order, count, concurrency, pause }
+        let priority = dice.pick(&[Priority::Normal, Priority::Normal, Priority::Background]);
+        Self { from: dice.below(NODES), order, count, concurrency, pause, priority }
     }
 
     pub(super) async fn run(self, load: Load) {
         // The program's other callers may miss their shorter timeouts meanwhile.
         load.record.open(Trouble::Overload);
-        let clients = load.clients(Timeout::Long);
+        let clients = load.clients(Timeout::Long).with_priority(self.priority);
         let attempts = (0..self.count).map(|_| clients.attempt(self.order, Manner::Await));
         let mut results = stream::iter(attempts).buffered(self.concurrency).enumerate();
         while let Some((index, ())) = results.next().await {

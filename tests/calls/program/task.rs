@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::protocol::rpc::Priority;
 use chinwag_sim::{millis, secs};
 
 use super::attempt::{Clients, Manner};
@@ -65,7 +66,8 @@ impl Task {
             1..8 => Timeout::Long,
             _ => Timeout::Never,
         };
-        Clients::new(&self.party, &self.record, self.run, to, timeout)
+        let priority = if dice.below(4) == 0 { Priority::Background } else { Priority::Normal };
+        Clients::new(&self.party, &self.record, self.run, to, timeout).with_priority(priority)
     }
 }
 

@@ -1,6 +1,6 @@
 //! One node of the rolling upgrade, under load. This file is compiled against the release and
 //! against the tree, so it may use only what f48584e1 has. The feature `letters` adds 344bef83's,
-//! and `parts` adds b9e977b3's.
+//! and `parts` adds b9e977b3's. With `background`, half of the calls and streams are of that class.
 //!
 //! Arguments: `ID PORT FOLDER [SEED]...`. It prints `listening PORT`, `opened COUNT` with the
 //! number of entries in its file, `acked +KEY` or `acked -KEY` for each acknowledged write or
@@ -27,8 +27,8 @@ use std::time::{Duration, Instant};
 use chinwag_admin::Admin;
 use chinwag_store::{Keyspace, RedbStorage, Storage, Store, StoreExtension};
 use chinwag_tokio::{
-    Bytes, Cause, Config, Consistency, Context, Event, Handler, Incoming, Message, Methods, Node,
-    NodeId, Outgoing, Secret, Service, Status, StreamHandler, Streaming, View, Watch,
+    Bytes, Cause, Client, Config, Consistency, Context, Event, Handler, Incoming, Message, Methods,
+    Node, NodeId, Outgoing, Secret, Service, Status, StreamHandler, Streaming, View, Watch,
 };
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -167,8 +167,10 @@ impl Worker {
     /// take them, so none may fail.
     async fn calls(&self) -> Outcome {
         let mut calls = JoinSet::new();
-        for len in [100_000, 10_000].into_iter().chain(0..10) {
+        for len in [100_000, 100_001, 10_000, 10_001].into_iter().chain(0..10) {
             let (balanced, met) = (self.node.balanced::<Echoes>(), self.met.clone());
+            #[cfg(feature = "background")]
+            let balanced = if len % 2 == 1 { balanced.background() } else { balanced };
             calls.spawn(async move {
                 let echo = Echo("e".repeat(len));
                 let reply = balanced.call(&echo).await?;
@@ -187,7 +189,7 @@ impl Worker {
             // `meet` fails if they never arrive.
             let _may_be_gone = self.node.send(peer, b"to one");
             let _may_be_gone = self.node.client::<Echoes>(peer).one_way(&Note(1));
-            match self.stream(peer).await {
+            match self.streams(peer).await {
                 Ok(()) => self.met.note(Traffic::Stream, peer),
                 Err(status) if !status.may_have_run() => {}
                 Err(status) => return Err(status.into()),
@@ -196,9 +198,15 @@ impl Worker {
         Ok(())
     }
 
+    async fn streams(&self, peer: NodeId) -> Result<(), Status> {
+        #[cfg(feature = "background")]
+        Self::stream(self.node.client(peer).background()).await?;
+        Self::stream(self.node.client(peer)).await
+    }
+
     /// Mirrors small and large chunks, with more bytes than a stream may send without credit.
-    async fn stream(&self, peer: NodeId) -> Result<(), Status> {
-        let mut call = self.node.client::<Echoes>(peer).open(&Mirror(1)).await?;
+    async fn stream(client: Client<Echoes>) -> Result<(), Status> {
+        let mut call = client.open(&Mirror(1)).await?;
         for len in [100, 40_000].repeat(8) {
             let chunk = "m".repeat(len);
             // If the call has ended, its reply says why.

@@ -327,7 +327,8 @@ impl<R> Builder<R> {
     ///
     /// On one connection, calls of up to 8 KiB overtake large messages, and wait only for the bytes
     /// that are already in the socket buffers. Large messages and streams take turns of 64 to
-    /// 256 KiB. Waiting handlers and unread streams delay nobody.
+    /// 256 KiB. Waiting handlers and unread streams delay nobody. All
+    /// [background](crate::CallOptions::background) calls together get an eighth of the bytes.
     ///
     /// While 64 MiB of answers wait for the socket, a call waits to begin if its method has ever
     /// given a large answer. Nested calls then begin first. Among the others, the node alternates
