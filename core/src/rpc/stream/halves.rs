@@ -291,7 +291,7 @@ mod tests {
         let [blocked, finished] = [Err(StreamError::Blocked), Err(StreamError::Finished)];
         let streams = || {
             let of = StreamRef::Call(CallId { slot: 0, serial: 1 });
-            states.map(|state| Stream::new(of, 1_000, state(), false))
+            states.map(|state| Stream::new(of, Priority::Normal, 1_000, state(), false))
         };
 
         let sent = streams().map(|mut of| of.begin_sending(1_000, 0, 1_000, true).map(drop));
@@ -310,7 +310,8 @@ mod tests {
     #[test]
     fn s5_11_5_a_chunk_that_was_refused_may_go_once_it_has_credit() {
         let of = StreamRef::Call(CallId { slot: 0, serial: 1 });
-        let mut stream = Stream::new(of, 1_000, Sending::Open(Outflow::new(1_500)), false);
+        let mut stream =
+            Stream::new(of, Priority::Normal, 1_000, Sending::Open(Outflow::new(1_500)), false);
         let mut send = |has_room| stream.begin_sending(900, 0, 1_000, has_room).is_ok();
         assert_eq!([false, true, true].map(&mut send), [false, true, false]);
         assert!(stream.is_blocked && !stream.is_sendable());

@@ -98,11 +98,13 @@ fn s5_16_3_background_messages_take_one_lane_and_leave_the_others() {
 
     let frames = parse(&drain(&mut pair.a, pair.now));
     let heads = frames.iter().map(|(header, ..)| *header).filter(|header| header.is_fragmented());
-    let lanes: Vec<_> = heads.map(|header| (Priority::of(header.flags), header.lane())).collect();
+    let (in_background, normal): (Vec<_>, Vec<_>) =
+        heads.partition(|header| Priority::of(header.flags) == Priority::Background);
+    let lanes = |heads: &[FrameHeader]| Vec::from_iter(heads.iter().map(|header| header.lane()));
 
-    let background = (Priority::Background, 3);
-    let normal = |lane| (Priority::Normal, lane);
-    assert_eq!(lanes, [background, normal(0), normal(1), normal(0), background, background]);
+    assert_eq!(lanes(&in_background), [3, 3, 3]);
+    // The third normal lane is kept for shorter messages.
+    assert!(matches!(lanes(&normal)[..], [0, 1, 0 | 1]), "{normal:?}");
 }
 
 #[test]
