@@ -267,7 +267,7 @@ mod tests {
 
     /// Each purpose, and whether its ping is answered by a third member, by another run of the
     /// target, by a second ack, and after a sweep at its deadline.
-    fn purposes() -> [(Purpose, [bool; 4]); 8] {
+    fn purposes() -> [(Purpose, [bool; 4]); 9] {
         let relay = Relay { asker: speaker(TARGET), asker_seq: 0, nack_at: None };
         let addr = Bench::node(1).1;
         let messages = Vec::new();
@@ -282,6 +282,7 @@ mod tests {
             (Purpose::Link, [false, true, false, false]),
             (Purpose::Observe, [false, false, true, false]),
             (Purpose::Contact, [false, true, true, false]),
+            (Purpose::Datagrams, [false, false, false, false]),
         ]
     }
 
