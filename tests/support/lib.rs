@@ -1,6 +1,7 @@
 //! Helpers that the integration tests of the workspace share.
 
 pub mod authority;
+pub mod cases;
 pub mod chaos;
 pub mod child;
 pub mod clocks;

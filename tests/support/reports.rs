@@ -5,6 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use chinwag::{AddServiceError, Node};
 use chinwag_sim::{World, check};
 
+use crate::cases::BY_SEED;
+
 /// Returns the report of a check of these seeds.
 pub fn report<S: Future<Output = ()>>(
     seeds: std::ops::Range<u64>,
@@ -20,11 +22,13 @@ pub fn token_of(report: &str) -> &str {
 }
 
 /// Runs the calling test in a child process with `SIM_REPLAY`, and returns what `check` prints.
+/// In a table of cases, only the case that lists the token's seed runs.
 pub fn replay(token: &str) -> String {
     let output = std::process::Command::new(std::env::current_exe().expect("it runs"))
         .args(["--include-ignored", "--nocapture", "--exact"])
         .arg(std::thread::current().name().expect("the name of the test"))
         .env("SIM_REPLAY", token)
+        .env("TEST_CASE", BY_SEED)
         .output();
     String::from_utf8_lossy(&output.expect("it starts").stderr).into_owned()
 }

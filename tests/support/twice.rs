@@ -7,6 +7,8 @@ use std::sync::Mutex;
 
 use chinwag_sim::{World, check};
 
+use crate::cases::{Case, run_cases};
+
 /// Runs `story` with tokio, twice for each seed, and returns each seed's result. Both runs must
 /// have the same trace and the same result. A story can use its result to compare orderings that
 /// the trace does not record.
@@ -31,4 +33,22 @@ where
         assert!(runs.iter().all(|run| *run == runs[0]), "the runs of seed {seed} differ: {runs:?}");
     }
     results.into_values().map(|runs| runs[0].clone()).collect()
+}
+
+/// Runs like [`twice_with_tokio`], and gives `story` the value of one of the [cases](crate::cases).
+pub fn cases_twice_with_tokio<C, T, S>(
+    seeds: Range<u64>,
+    cases: &[Case<C>],
+    story: impl Fn(World, C) -> S + Sync,
+) where
+    C: Clone + Sync,
+    T: Clone + Debug + PartialEq + Send,
+    S: Future<Output = T>,
+{
+    run_cases(cases, |value_of| {
+        twice_with_tokio(seeds.clone(), |world| {
+            let value = value_of(world.seed());
+            story(world, value)
+        });
+    });
 }
