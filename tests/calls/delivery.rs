@@ -2,6 +2,7 @@
 //! sender or its receiver. Otherwise its loss is reported.
 
 use chinwag_tests::authority::{Authority, FOR_EVER, reload};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::log::Log;
 
 use super::*;
@@ -42,10 +43,10 @@ fn every_clone_that_lost_messages_is_told_and_the_loss_is_logged() {
 #[test]
 #[ignore = "slow"]
 fn messages_stay_in_order_across_a_stall_that_ends_their_connection() {
-    check(0..3, |world| async move {
+    let cases = [case("a short stall", [0, 2], secs(16)), case("a long stall", [1], secs(46))];
+    check_cases(0..3, &cases, |world, lasts| async move {
         let (nodes, worker) = cluster_with(&world, 2, encrypted).await;
         let stall = Quality { no_streams: true, ..Quality::default() };
-        let lasts = secs(16 + 30 * (world.seed() % 2));
         world.at(world.now() + millis(200)).lasting(lasts).links(stall);
         assert_eq!(send_all(&nodes[0].client(2).without_timeout(), 0..300).await, Ok(()));
         worker.assert_begun(0, 300);
@@ -55,10 +56,11 @@ fn messages_stay_in_order_across_a_stall_that_ends_their_connection() {
 #[test]
 #[ignore = "slow"]
 fn waiting_sends_of_a_node_or_a_guest_outlast_a_reset() {
-    check(0..6, |world| async move {
+    let cases = [case("a node", [0, 2, 4], false), case("a guest", [1, 3, 5], true)];
+    check_cases(0..6, &cases, |world, is_guest| async move {
         let (nodes, worker) = cluster_with(&world, 2, encrypted).await;
         let guest = guest(&world, 0, &nodes[1]).await;
-        let client = if world.seed() % 2 == 0 { nodes[0].client(2) } else { guest.client(2) };
+        let client = if is_guest { guest.client(2) } else { nodes[0].client(2) };
         let reset = world.run_for(millis(200)).then(|()| reset(&world, millis(20)));
         assert_eq!(join(send_all(&client, 0..300), reset).await.0, Ok(()));
         worker.assert_begun(0, 300);
@@ -131,12 +133,13 @@ fn a_receiver_that_leaves_finishes_every_accepted_message() {
 #[test]
 #[ignore = "slow"]
 fn s5_9_5_messages_queued_beyond_the_window_arrive_although_either_end_leaves() {
-    check(0..6, |world| async move {
+    let cases =
+        [case("the sender leaves", [0, 3], true), case("the receiver leaves", [1, 2, 4, 5], false)];
+    check_cases(0..6, &cases, |world, sender_leaves| async move {
         let (nodes, worker) = cluster_with(&world, 2, encrypted).await;
         let client = nodes[0].client::<Worker>(2);
         call(client.clone(), Plan::default()).await.expect("it connects");
         (1..700).for_each(|number| client.one_way(&bulky(number)).expect("queued"));
-        let sender_leaves = world.seed() % 3 == 0;
         leave_and_shut_down(&nodes[usize::from(!sender_leaves)]).await;
         worker.assert_begun(0, 700);
         if !sender_leaves {

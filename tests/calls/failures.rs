@@ -5,6 +5,7 @@ use std::pin::pin;
 
 use chinwag::{CallInfo, Interceptor, Role, message};
 use chinwag_sim::fault::Fault;
+use chinwag_tests::cases::{check_cases, in_turn};
 use futures_util::future::{Either, select};
 
 use super::*;
@@ -22,12 +23,13 @@ async fn until_waiting(world: &World, worker: &Worker, count: usize, calls: impl
 /// One way takes at least 40 ms. The first calls end normally, so that the later ones reuse a slot.
 #[test]
 fn dropping_a_call_cancels_its_handler_within_a_round_trip() {
-    check(0..20, |world| async move {
+    let cases = in_turn("earlier calls", [0, 3]);
+    check_cases(0..20, &cases, |world, earlier_calls| async move {
         let (nodes, worker) = cluster(&world, 2).await;
         world.now_goes_wrong().delay(millis(40), Duration::ZERO);
         world.run_for(secs(1)).await;
         let client = nodes[0].client::<Worker>(2).without_timeout();
-        for _ in 0..3 * (world.seed() % 2) {
+        for _ in 0..earlier_calls {
             call(client.clone(), waiting(100)).await.expect("answered");
         }
         for round in 1..=5 {

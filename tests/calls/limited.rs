@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use chinwag::protocol::rng::Rng;
 use chinwag::{AddServiceError, Bytes, Context, Outgoing, service};
+use chinwag_tests::cases::{case, check_cases, combine, in_turn};
 use chinwag_tests::seeds;
 use tokio::sync::Semaphore;
 
@@ -187,10 +188,10 @@ async fn workers(world: &World) -> Vec<Node> {
 
 #[test]
 fn s5_12_13_the_waiting_jobs_of_a_worker_that_leaves_run_elsewhere() {
-    check(0..2, |world| async move {
+    let cases = [case("with a deadline", [0], true), case("without a deadline", [1], false)];
+    check_cases(0..2, &cases, |world, has_deadline| async move {
         let nodes = workers(&world).await;
         let client = nodes[0].balanced();
-        let has_deadline = world.seed() % 2 == 0;
         let client =
             PoolClient(if has_deadline { client.timeout(FAR) } else { client.without_timeout() });
         world.at(world.now() + secs(1)).leave(1);
@@ -210,12 +211,13 @@ fn s5_12_13_a_leaving_worker_finishes_a_short_queue() {
 
 #[test]
 fn s5_12_13_short_jobs_go_around_a_worker_that_is_busy_with_long_ones() {
-    check(0..2, |world| async move {
+    let cases = [case("a burst", [0], millis(0)), case("a stream", [1], millis(200))];
+    check_cases(0..2, &cases, |world, gap| async move {
         let nodes = workers(&world).await;
         let long = [(); 2].map(|()| PoolClient(nodes[3].client(2).timeout(FAR)));
         let _long = spawn_all(&nodes[3], long.into_iter().map(async |it| it.query(60_000).await));
         world.run_for(secs(1)).await;
-        let (client, gap) = (PoolClient(nodes[0].balanced()), millis(world.seed() % 2 * 200));
+        let client = PoolClient(nodes[0].balanced());
         let short = (0..30).map(async |at| {
             world.run_for(gap * at).await;
             client.query(100).await
@@ -296,10 +298,19 @@ fn s5_12_13_a_service_that_hangs_delays_no_other() {
 #[test]
 #[ignore = "slow"]
 fn s5_12_13_long_jobs_beyond_the_capacity_fare_no_worse_balanced_than_in_rotation() {
-    check(0..8, |world| async move {
+    #[derive(Clone, Copy)]
+    struct Setup {
+        time_ms: u64,
+        is_even: bool,
+    }
+
+    let times = in_turn("milliseconds for a job", [3_000, 1_000, 2_000, 4_000]);
+    let starts = [case("even starts", 0..4, true), case("random starts", 4..8, false)];
+    let cases = combine(&times, &starts, |time_ms, is_even| Setup { time_ms, is_even });
+
+    check_cases(0..8, &cases, |world, Setup { time_ms, is_even }| async move {
         let nodes = workers(&world).await;
-        let time_ms = [3_000, 1_000, 2_000, 4_000][(world.seed() % 4) as usize];
-        let (gap, is_even) = (time_ms / 8, world.seed() < 4);
+        let gap = time_ms / 8;
         let mut rng = Rng::new(world.seed());
         let start = |number| if is_even { gap * number } else { rng.below_u64(gap * 160) };
         let mut starts = Vec::from_iter((0..160).map(start));

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use chinwag::{Context, service};
+use chinwag_tests::cases::{case, check_cases};
 use futures_util::future::select_all;
 
 use super::*;
@@ -175,7 +176,8 @@ fn s5_12_1_a_place_in_the_queue_belongs_to_no_future() {
 #[test]
 #[ignore = "slow"]
 fn ten_thousand_long_polls_or_idle_subscriptions_do_not_block_the_call_that_wakes_them() {
-    check(0..2, |world| async move {
+    let cases = [case("long polls", [0], true), case("subscriptions", [1], false)];
+    check_cases(0..2, &cases, |world, is_poll| async move {
         let (nodes, worker) = cluster_with(&world, 2, encrypted).await;
         let wait = async |client: WorkerClient, is_poll| {
             if is_poll {
@@ -185,7 +187,7 @@ fn ten_thousand_long_polls_or_idle_subscriptions_do_not_block_the_call_that_wake
             assert_eq!(*ids.next().await.expect("a chunk or a failure")?, 2);
             ids.reply().await.map(drop)
         };
-        let (client, is_poll) = (|| nodes[0].client(2), world.seed() % 2 == 0);
+        let client = || nodes[0].client(2);
         let waits = (0..10_000).map(|_| wait(WorkerClient(client().without_timeout()), is_poll));
         let waits = spawn_all(&nodes[0], waits);
         // Wait longer than any timer of the connection, to show that no timer ends the calls.
@@ -267,8 +269,9 @@ impl Locking {
 #[test]
 #[ignore = "slow"]
 fn a_lock_that_is_held_across_a_call_that_needs_it_waits_for_ever() {
-    check(0..4, |world| async move {
-        let holds_across_call = world.seed() % 2 == 0;
+    let cases =
+        [case("the lock is held", [0, 2], true), case("the lock is released", [1, 3], false)];
+    check_cases(0..4, &cases, |world, holds_across_call| async move {
         let service = Locking { lock: Arc::default(), holds_across_call };
         let nodes = world.cluster(2, move |node: &Node| node.add_service(service.clone())).await;
         let client = LockingClient(nodes[1].client(1).without_timeout());

@@ -2,6 +2,8 @@
 
 use std::cell::Cell;
 
+use chinwag_tests::cases::{case, check_cases};
+
 use super::*;
 
 /// Calls that begin before the connection exists do not know how many the peer takes at once. The
@@ -158,15 +160,27 @@ fn s5_13_5_a_rotation_loses_no_kind_of_call() {
 /// The old connection stays silent for ever, which is the worst case of TCP's backoff.
 #[test]
 fn s5_8_3_new_calls_and_messages_work_within_two_seconds_after_a_partition() {
-    check(0..4, |world| async move {
+    #[derive(Clone, Copy)]
+    struct Setup {
+        is_guest: bool,
+        messages: u64,
+    }
+
+    let cases = [
+        case("calls of a node", [0], Setup { is_guest: false, messages: 0 }),
+        case("calls of a guest", [1], Setup { is_guest: true, messages: 0 }),
+        case("messages of a node", [2], Setup { is_guest: false, messages: 70 }),
+        case("messages of a guest", [3], Setup { is_guest: true, messages: 70 }),
+    ];
+
+    check_cases(0..4, &cases, |world, Setup { is_guest, messages }| async move {
         let (nodes, worker) = cluster(&world, 2).await;
         let guest = guest(&world, 0, &nodes[0]).await;
-        let client = if world.seed() % 2 == 0 { nodes[0].client(2) } else { guest.client(2) };
+        let client = if is_guest { guest.client(2) } else { nodes[0].client(2) };
         call(client.clone(), answering(1)).await.expect("answered");
         let half_open = Quality { half_open: 1_000_000, ..Quality::default() };
         world.now_goes_wrong().lasting(secs(1)).links(half_open);
         world.now_goes_wrong().lasting(secs(7)).partition([0], [1]);
-        let messages = if world.seed() % 4 < 2 { 0 } else { 70 };
         for number in 0..70 {
             if number < messages {
                 client.one_way(&Note(numbered(number, 0))).expect("accepted");
@@ -184,11 +198,27 @@ fn s5_8_3_new_calls_and_messages_work_within_two_seconds_after_a_partition() {
 /// No call begins during the fault. The connection loses only a reply, or a probe's ping.
 #[test]
 fn s5_8_3_a_connection_is_replaced_also_if_no_call_began_during_the_partition() {
-    check(0..3, |world| async move {
+    #[derive(Clone, Copy)]
+    struct Setup {
+        is_guest: bool,
+        /// The timeout of a call that is open when the partition begins.
+        open_call: Option<Duration>,
+    }
+
+    let cases = [
+        case("an idle node", [0], Setup { is_guest: false, open_call: None }),
+        case(
+            "a guest whose call times out",
+            [1],
+            Setup { is_guest: true, open_call: Some(secs(3)) },
+        ),
+        case("a guest whose call waits", [2], Setup { is_guest: true, open_call: Some(FAR) }),
+    ];
+
+    check_cases(0..3, &cases, |world, Setup { is_guest, open_call }| async move {
         let (nodes, _) = cluster(&world, 2).await;
         let guest = guest(&world, 0, &nodes[0]).await;
-        let client = if world.seed() % 3 == 0 { nodes[0].client(2) } else { guest.client(2) };
-        let open_call = [None, Some(secs(3)), Some(FAR)][(world.seed() % 3) as usize];
+        let client = if is_guest { guest.client(2) } else { nodes[0].client(2) };
         let long_call = |timeout| call(client.clone().timeout(timeout), waiting(2_000));
         let _open = spawn_all(&nodes[0], open_call.into_iter().map(long_call));
         call(client.clone(), answering(1)).await.expect("answered");

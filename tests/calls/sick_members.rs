@@ -8,6 +8,7 @@ mod silence;
 
 use chinwag::protocol::rng::Rng;
 use chinwag::{Balanced, Nearest, PowerOfTwo, Rendezvous};
+use chinwag_tests::cases::{case, check_cases, combine, in_turn};
 use chinwag_tests::log::Log;
 use futures_lite::future::or;
 
@@ -16,15 +17,33 @@ use super::*;
 
 const LOG_LINE: &str = "balanced calls pass over a member";
 
+/// The selector of the caller.
+#[derive(Clone, Copy, Debug)]
+enum Balancing {
+    Default,
+    PowerOfTwo,
+    /// A user's selector.
+    Ejecting,
+}
+
+impl Balancing {
+    const ALL: [Self; 3] = [Self::Default, Self::PowerOfTwo, Self::Ejecting];
+
+    fn apply(self, cluster: &Cluster) {
+        match self {
+            Self::Default => {}
+            Self::PowerOfTwo => cluster.caller.set_selector(PowerOfTwo::new(0)),
+            Self::Ejecting => cluster.caller.set_selector(Ejecting(Rotation::default())),
+        }
+    }
+}
+
 /// Makes member 3 of five sick, under the default selector, `PowerOfTwo` and a user's selector.
 fn assert_under_three_percent_suffer(make_sick: fn(&Cluster)) {
-    check(0..3, move |world| async move {
+    let cases = in_turn("selector", Balancing::ALL);
+    check_cases(0..3, &cases, move |world, balancing| async move {
         let cluster = Cluster::in_one_data_center(&world, 5).await;
-        match world.seed() % 3 {
-            0 => {}
-            1 => cluster.caller.set_selector(PowerOfTwo::new(0)),
-            _ => cluster.caller.set_selector(Ejecting(Rotation::default())),
-        }
+        balancing.apply(&cluster);
         assert_eq!(cluster.load(1).await.bad, 0);
         make_sick(&cluster);
         let outcome = cluster.load(10).await;
@@ -150,14 +169,14 @@ fn rendezvous_and_a_users_selector_keep_their_member() {
 #[test]
 #[ignore = "slow"]
 fn a_far_member_is_not_sick_and_stands_in_for_near_ones_that_are() {
-    check(0..2, |world| async move {
+    let cases = in_turn("sickness", [Sickness::Hangs, Sickness::Fails(Code::Internal)]);
+    check_cases(0..2, &cases, |world, sickness| async move {
         world.regions(&[("eu", &[0, 1, 2]), ("ap", &[3, 4, 5])], &[("eu", "ap", millis(300))]);
         let log = Log::warnings();
         let cluster = Cluster::start(&world, 5).await;
         cluster.caller.set_selector(Nearest);
         cluster.load(1).await;
-        let kinds = [Sickness::Hangs, Sickness::Fails(Code::Internal)];
-        cluster.set_sick([2, 3].map(|id| (id, kinds[(world.seed() % 2) as usize])));
+        cluster.set_sick([2, 3].map(|id| (id, sickness)));
         // The first calls to the far members also wait for their connections.
         cluster.load(1).await;
         let outcome = cluster.load(3).await;
@@ -219,13 +238,30 @@ fn a_restarted_member_gets_enough_calls_to_warm_its_cache() {
 #[test]
 #[ignore = "slow"]
 fn a_member_that_replies_with_errors_at_once_gets_only_its_turn() {
-    check(0..8, |world| async move {
-        let members = [2, 5][(world.seed() / 4 % 2) as usize];
+    #[derive(Clone, Copy)]
+    struct Setup {
+        members: u32,
+        reply: Reply,
+        balancing: Balancing,
+    }
+
+    let sizes = [case("two members", 0..4, 2), case("five members", 4..8, 5)];
+    let replies = in_turn("reply", [Reply::Result, Reply::Struct]);
+    let selectors = [
+        case("the default selector", [0, 1], Balancing::Default),
+        case("PowerOfTwo", [2, 3], Balancing::PowerOfTwo),
+    ];
+    let services = combine(&sizes, &replies, |members, reply| (members, reply));
+    let cases = combine(&services, &selectors, |(members, reply), balancing| Setup {
+        members,
+        reply,
+        balancing,
+    });
+
+    check_cases(0..8, &cases, |world, Setup { members, reply, balancing }| async move {
         let mut cluster = Cluster::in_one_data_center(&world, members).await;
-        cluster.reply = [Reply::Result, Reply::Struct][(world.seed() % 2) as usize];
-        if world.seed() % 4 >= 2 {
-            cluster.caller.set_selector(PowerOfTwo::new(0));
-        }
+        cluster.reply = reply;
+        balancing.apply(&cluster);
         cluster.load_with(2, |client| client, || 150).await;
         cluster.set_sick([(3, Sickness::RepliesError)]);
         let outcome = cluster.load_with(10, |client| client, || 150).await;
@@ -252,12 +288,11 @@ fn a_slow_member_of_a_quick_service_is_still_avoided_in_the_fourth_minute() {
 #[test]
 #[ignore = "slow"]
 fn a_client_avoids_a_member_of_a_quick_service_that_was_slow_before_its_first_call() {
-    check(0..2, |world| async move {
+    let cases = in_turn("selector", [Balancing::Default, Balancing::PowerOfTwo]);
+    check_cases(0..2, &cases, |world, balancing| async move {
         let mut cluster = Cluster::in_one_data_center(&world, 5).await;
         cluster.reply = Reply::Struct;
-        if world.seed() % 2 == 1 {
-            cluster.caller.set_selector(PowerOfTwo::new(0));
-        }
+        balancing.apply(&cluster);
         cluster.set_sick([(3, Sickness::Takes(secs(1)))]);
         let bad = count_bad(&cluster.call_every(millis(10), 1_000, |client| client, || 1).await);
         assert!(bad < 30, "{bad} of 1,000");
@@ -267,12 +302,12 @@ fn a_client_avoids_a_member_of_a_quick_service_that_was_slow_before_its_first_ca
 #[test]
 #[ignore = "slow"]
 fn calls_go_around_a_sick_member_of_a_service_that_replies_at_once() {
-    check(0..2, |world| async move {
+    let cases = in_turn("sickness", [Sickness::Takes(secs(1)), Sickness::Hangs]);
+    check_cases(0..2, &cases, |world, sickness| async move {
         let mut cluster = Cluster::in_one_data_center(&world, 5).await;
         cluster.reply = Reply::Struct;
         cluster.load_with(1, |client| client, || 0).await;
-        let kinds = [Sickness::Takes(secs(1)), Sickness::Hangs];
-        cluster.set_sick([(3, kinds[(world.seed() % 2) as usize])]);
+        cluster.set_sick([(3, sickness)]);
         let outcome = cluster.load_with(5, |client| client, || 0).await;
         assert!(outcome.bad < 30, "{outcome:?}");
     });
@@ -281,9 +316,10 @@ fn calls_go_around_a_sick_member_of_a_service_that_replies_at_once() {
 #[test]
 #[ignore = "slow"]
 fn a_slow_member_is_avoided_although_some_requests_are_slower_anywhere() {
-    check(0..3, |world| async move {
+    let cases = in_turn("reply", Reply::ALL);
+    check_cases(0..3, &cases, |world, reply| async move {
         let mut cluster = Cluster::in_one_data_center(&world, 5).await;
-        cluster.reply = Reply::ALL[(world.seed() % 3) as usize];
+        cluster.reply = reply;
         let mut rng = Rng::new(world.seed());
         let mut time_ms = || if rng.below(100) < 3 { 2_000 } else { 20 };
         cluster.load_with(5, |client| client, &mut time_ms).await;
@@ -311,9 +347,10 @@ fn a_member_that_works_on_a_long_call_keeps_its_share_of_the_short_ones() {
 
 #[test]
 fn the_slow_one_of_two_members_is_avoided_if_errors_are_visible() {
-    check(0..2, |world| async move {
+    let cases = in_turn("reply", [Reply::Unit, Reply::Result]);
+    check_cases(0..2, &cases, |world, reply| async move {
         let mut cluster = Cluster::in_one_data_center(&world, 2).await;
-        cluster.reply = [Reply::Unit, Reply::Result][(world.seed() % 2) as usize];
+        cluster.reply = reply;
         cluster.set_sick([(3, Sickness::Slow)]);
         let outcome = cluster.load(2).await;
         assert!(outcome.bad < 20, "{outcome:?}");
@@ -336,17 +373,35 @@ fn a_far_minority_stands_in_for_a_near_majority_that_fails() {
 
 #[test]
 fn methods_that_alternate_each_reach_all_members() {
-    check(0..4, |world| async move {
-        match world.seed() % 2 {
-            0 => world.regions(&[("eu", &[0, 1, 2, 3, 4])], &[]),
-            _ => world.regions(
+    #[derive(Clone, Copy)]
+    struct Setup {
+        has_one_region: bool,
+        is_among_group: bool,
+    }
+
+    let cases = [
+        case("one region", [0], Setup { has_one_region: true, is_among_group: false }),
+        case("three regions", [1], Setup { has_one_region: false, is_among_group: false }),
+        case("a group in one region", [2], Setup { has_one_region: true, is_among_group: true }),
+        case(
+            "a group in three regions",
+            [3],
+            Setup { has_one_region: false, is_among_group: true },
+        ),
+    ];
+
+    check_cases(0..4, &cases, |world, setup| async move {
+        if setup.has_one_region {
+            world.regions(&[("eu", &[0, 1, 2, 3, 4])], &[]);
+        } else {
+            world.regions(
                 &[("eu", &[0]), ("uk", &[1, 2]), ("us", &[3, 4])],
                 &[("eu", "uk", millis(2)), ("eu", "us", millis(2)), ("uk", "us", millis(2))],
-            ),
+            );
         }
         let cluster = Cluster::start(&world, 4).await;
         let (client, all) = (cluster.caller.balanced(), cluster.caller.group(|_| true));
-        let client = ServerClient(if world.seed() % 4 < 2 { client } else { client.among(&all) });
+        let client = ServerClient(if setup.is_among_group { client.among(&all) } else { client });
         for _ in 0..20 {
             client.ping().await.expect("answered");
             client.lookup(100).await.expect("answered");
@@ -358,13 +413,14 @@ fn methods_that_alternate_each_reach_all_members() {
 #[test]
 #[ignore = "slow"]
 fn a_users_selector_with_ejection_keeps_its_order_until_its_member_is_sick() {
-    check(0..3, |world| async move {
+    let cases = in_turn("sickness", Sickness::AVOIDED);
+    check_cases(0..3, &cases, |world, sickness| async move {
         let cluster = Cluster::in_one_data_center(&world, 3).await;
         cluster.load(1).await;
         cluster.caller.set_selector(Ejecting(Rendezvous::new(b"key")));
         let called = Vec::from_iter(cluster.load(1).await.calls.into_keys());
         assert_eq!(called.len(), 1);
-        cluster.set_sick([(called[0], Sickness::AVOIDED[(world.seed() % 3) as usize])]);
+        cluster.set_sick([(called[0], sickness)]);
         cluster.load(1).await;
         let outcome = cluster.load(5).await;
         assert!(outcome.bad < 50, "{outcome:?}");

@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use chinwag::Config;
-use chinwag_sim::{check, millis, secs};
+use chinwag_sim::{millis, secs};
+use chinwag_tests::cases::{Case, case, check_cases, combine, in_turn};
 use chinwag_tests::seeds;
 
 use super::pods::{Fleet, Verdict, hold};
@@ -18,10 +19,20 @@ const PODS_MAX: usize = 24;
 #[test]
 #[ignore = "slow"]
 fn views_follow_whatever_an_operator_does() {
-    check(seeds!(quick: 3, whole: 40), |world| async move {
-        let config = if world.seed() % 3 == 2 { Config::local() } else { Config::lan() };
-        let count = 4 + u32::try_from(world.seed() * 7 % 20).expect("small");
-        let mut fleet = Fleet::start(&world, config, count, 60).await;
+    #[derive(Clone, Copy)]
+    struct Setup {
+        preset: fn() -> Config,
+        count: u32,
+    }
+
+    let presets: [Case<fn() -> Config>; 2] =
+        [case("lan", [0, 1], Config::lan), case("local", [2], Config::local)];
+    // Steps of 7 give the first few seeds both small and large fleets.
+    let sizes = in_turn("nodes", (0..20).map(|step| 4 + step * 7 % 20));
+    let cases = combine(&presets, &sizes, |preset, count| Setup { preset, count });
+
+    check_cases(seeds!(quick: 3, whole: 40), &cases, |world, Setup { preset, count }| async move {
+        let mut fleet = Fleet::start(&world, preset(), count, 60).await;
         for _ in 0..EPISODES {
             hold(episode(&mut fleet).await);
         }

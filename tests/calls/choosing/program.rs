@@ -6,6 +6,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use chinwag_tests::cases::{check_cases, in_turn};
+
 use super::*;
 
 const KEYS: u32 = 12;
@@ -19,8 +21,7 @@ struct Program {
 }
 
 impl Program {
-    async fn start(world: &World) -> Self {
-        let count = 3 + usize::try_from(world.seed() % 6).expect("few");
+    async fn start(world: &World, count: usize) -> Self {
         let nodes = bare(world, count).await;
         nodes[0].add_service(Worker::new(world)).expect("added");
         Self {
@@ -100,8 +101,9 @@ impl Program {
 #[test]
 #[ignore = "slow"]
 fn all_send_a_key_to_one_member_once_services_have_been_stable_for_five_seconds() {
-    check(seeds!(quick: 2, whole: 30), |world| async move {
-        let program = Program::start(&world).await;
+    let cases = in_turn("nodes", 3..=8);
+    check_cases(seeds!(quick: 2, whole: 30), &cases, |world, count| async move {
+        let program = Program::start(&world, count).await;
         for _ in 0..4 {
             let changes = async {
                 for _ in 0..=world.choose(5) {
@@ -122,7 +124,7 @@ fn all_send_a_key_to_one_member_once_services_have_been_stable_for_five_seconds(
 #[test]
 fn the_oracle_sees_the_disagreement_right_after_a_change() {
     check(0..1, |world| async move {
-        let program = Program::start(&world).await;
+        let program = Program::start(&world, 3).await;
         assert_eq!(program.count_strays().await, 0);
         for node in &program.nodes.borrow()[1..] {
             node.add_service(Worker::new(&world)).expect("added");

@@ -28,6 +28,7 @@ mod story;
 mod task;
 
 use chinwag_sim::{World, check};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::log::Log;
 use chinwag_tests::seeds;
 
@@ -38,7 +39,10 @@ use self::stage::{Simulated, Sockets};
 #[test]
 #[ignore = "slow"]
 fn an_ordinary_program_sees_every_promise_kept() {
-    check(seeds!(quick: 6, whole: 250), |world| simulate(Plan::draw(world.seed()), world));
+    let cases = [case("without faults", [0], false), case("with faults", [1], true)];
+    check_cases(seeds!(quick: 6, whole: 250), &cases, |world, has_faults| {
+        simulate(Plan::draw(world.seed(), has_faults), world)
+    });
 }
 
 #[test]

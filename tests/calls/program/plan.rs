@@ -180,7 +180,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn draw(seed: u64) -> Self {
+    pub(super) fn draw(seed: u64, has_faults: bool) -> Self {
         let dice = &mut Dice::new(seed);
         let is_shrunk = dice.percent(75);
         let mut plan = Self {
@@ -190,7 +190,7 @@ impl Plan {
             has_idle_connections: dice.percent(60),
             bursts: Vec::new(),
         };
-        plan.bursts = (0..3).map(|_| plan.burst(dice, seed % 2 == 1)).collect();
+        plan.bursts = (0..3).map(|_| plan.burst(dice, has_faults)).collect();
         plan
     }
 

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use chinwag::{Context, service};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::life::lock;
 
 use super::*;
@@ -78,9 +79,10 @@ pub(super) async fn poll_through_bursts(
 #[test]
 #[ignore = "slow"]
 fn a_burst_of_jobs_at_an_idle_member_is_fetched_within_two_seconds() {
-    check(0..2, |world| async move {
+    let cases =
+        [case("polls that end soon", [0], secs(2)), case("polls that wait for a job", [1], FAR)];
+    check_cases(0..2, &cases, |world, hold| async move {
         let cluster = Cluster::in_one_data_center(&world, 5).await;
-        let hold = [secs(2), FAR][(world.seed() % 2) as usize];
         let (wait, _) = poll_through_bursts(&cluster, None, hold, &[secs(23), secs(7)]).await;
         assert!(wait < secs(2), "{wait:?}");
     });

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use chinwag::Consistency;
 use chinwag::protocol::select::{NodeSelector, Picks, SelectError, Topology};
+use chinwag_tests::cases::{check_cases, in_turn};
 
 use super::*;
 
@@ -45,11 +46,11 @@ async fn three_regions(world: &World) -> Cluster {
 #[test]
 #[ignore = "slow"]
 fn two_groups_each_find_their_substitutes_with_few_selections_and_share_them_evenly() {
-    check(0..2, |world| async move {
+    let cases = in_turn("sickness", [Sickness::Fails(Code::Internal), Sickness::Hangs]);
+    check_cases(0..2, &cases, |world, sickness| async move {
         let cluster = three_regions(&world).await;
         cluster.load(1).await;
-        let sickness = [Sickness::Fails(Code::Internal), Sickness::Hangs];
-        cluster.set_sick((2..=21).map(|id| (id, sickness[(world.seed() % 2) as usize])));
+        cluster.set_sick((2..=21).map(|id| (id, sickness)));
         cluster.load(2).await;
 
         let selector = Counting::default();

@@ -1,6 +1,7 @@
 //! The seeded program of balanced calls. It runs each episode twice: balanced, and with plain
 //! rotation as the control.
 
+use chinwag_tests::cases::{check_cases, combine, in_turn};
 use chinwag_tests::seeds;
 
 use super::long_polls::poll_through_bursts;
@@ -12,17 +13,48 @@ const SECONDS: u64 = 10;
 /// The number of calls by which balancing may do worse than rotation: 3 %.
 const TOLERANCE: usize = 60;
 
-/// The number of kinds of episode.
-const KINDS: u32 = 8;
+/// The kinds of episode.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Kind {
+    AllSlow,
+    SlowRequests,
+    MostSick,
+    ColdCaches,
+    QuickErrors,
+    LongPolls,
+    FewSick,
+}
 
-/// A seed draws the cluster's size, the selector, the type of the reply, and two episodes. Calls of
-/// a slow method run beside them. After each episode all members recover, and must get calls again.
+/// The kinds from which an episode is drawn. `FewSick` is twice as likely as the others.
+const KINDS: [Kind; 8] = [
+    Kind::AllSlow,
+    Kind::SlowRequests,
+    Kind::MostSick,
+    Kind::ColdCaches,
+    Kind::QuickErrors,
+    Kind::LongPolls,
+    Kind::FewSick,
+    Kind::FewSick,
+];
+
+/// A seed draws the selector, the type of the reply, and the second of two episodes. Calls of a
+/// slow method run beside them. After each episode all members recover, and must get calls again.
 #[test]
 #[ignore = "slow"]
 fn balancing_avoids_sick_members_and_never_does_worse_than_rotation() {
-    check(seeds!(quick: 1, whole: 16), |world| async move {
+    #[derive(Clone, Copy)]
+    struct Setup {
+        members: u32,
+        first: Kind,
+    }
+
+    let sizes = in_turn("members", 2..=8);
+    let kinds = in_turn("first episode", KINDS);
+    let cases = combine(&sizes, &kinds, |members, first| Setup { members, first });
+
+    let seeds = seeds!(quick: 1, whole: 16);
+    check_cases(seeds, &cases, |world, Setup { members, first }| async move {
         let log = Log::warnings();
-        let members = 2 + (world.seed() % 7) as u32;
         let mut cluster = Cluster::in_one_data_center(&world, members).await;
         cluster.reply = Reply::ALL[world.choose(3) as usize];
         if world.choose(2) == 0 {
@@ -36,11 +68,13 @@ fn balancing_avoids_sick_members_and_never_does_worse_than_rotation() {
                 runtime.sleep(millis(100)).await;
             }
         });
-        let first = u32::try_from(world.seed() % u64::from(KINDS)).expect("it is small");
-        for kind in [first, world.choose(KINDS)] {
+        for kind in [first, KINDS[world.choose(8) as usize]] {
             let ejections = cluster.caller.stats().ejections;
             run_episode(&cluster, kind, members).await;
-            assert!(kind != 0 || cluster.caller.stats().ejections == ejections, "all are slow");
+            assert!(
+                kind != Kind::AllSlow || cluster.caller.stats().ejections == ejections,
+                "all are slow"
+            );
             cluster.set_sick([]);
             world.run_for(secs(16)).await;
             let outcome = cluster.load(members.into()).await;
@@ -50,7 +84,7 @@ fn balancing_avoids_sick_members_and_never_does_worse_than_rotation() {
     });
 }
 
-async fn run_episode(cluster: &Cluster, kind: u32, members: u32) {
+async fn run_episode(cluster: &Cluster, kind: Kind, members: u32) {
     let world = &cluster.world;
     let first = world.choose(members);
     let ids = |count| (0..count).map(move |at| u64::from(2 + (first + at) % members));
@@ -60,25 +94,29 @@ async fn run_episode(cluster: &Cluster, kind: u32, members: u32) {
     let slow_max = if cluster.reply == Reply::Struct { (members - 1) / 2 } else { members / 2 };
     match kind {
         // Every member is slow.
-        0 => _ = compare(cluster, ids(members).map(|id| (id, Sickness::Slow)), |_| 20).await,
+        Kind::AllSlow => {
+            _ = compare(cluster, ids(members).map(|id| (id, Sickness::Slow)), |_| 20).await;
+        }
         // Some requests are slow, whichever member gets them.
-        1 => {
+        Kind::SlowRequests => {
             let percent = up_to(50);
             let time_ms = |rng: &mut Rng| if rng.below(100) < percent { 1_000 } else { 20 };
             let outcome = compare(cluster, [], time_ms).await;
             assert_eq!(outcome.members_with(1_000 / members as usize), members as usize);
         }
         // Most members are sick.
-        2 => _ = compare(cluster, ids(members / 2 + 1).map(|id| (id, any_kind())), |_| 20).await,
+        Kind::MostSick => {
+            _ = compare(cluster, ids(members / 2 + 1).map(|id| (id, any_kind())), |_| 20).await;
+        }
         // Some members have a cold cache, which the episode must warm.
-        3 => {
+        Kind::ColdCaches => {
             let cold = ids(up_to(members - 1)).map(|id| (id, Sickness::Cold { calls: 30 }));
             compare(cluster, cold, |_| 20).await;
             let outcome = cluster.load(members.into()).await;
             assert_eq!(outcome.members_with(100), members as usize, "{outcome:?}");
         }
         // Some members reply with errors at once.
-        4 => {
+        Kind::QuickErrors => {
             let time_ms = [5, 20, 150, 2_000][world.choose(4) as usize];
             // A majority that hides its errors looks healthy, and attracts calls.
             let erring_max = if cluster.reply == Reply::Struct { members / 2 } else { members - 1 };
@@ -86,7 +124,7 @@ async fn run_episode(cluster: &Cluster, kind: u32, members: u32) {
             compare(cluster, erring, |_| time_ms).await;
         }
         // The calls are long polls.
-        5 => {
+        Kind::LongPolls => {
             let (hold, pause) = (secs(up_to(7).into()), [millis(up_to(30_000).into())]);
             let control =
                 poll_through_bursts(cluster, Some(Rotation::default()), hold, &pause).await;
@@ -94,7 +132,7 @@ async fn run_episode(cluster: &Cluster, kind: u32, members: u32) {
             assert!(wait < secs(2) && failed <= control.1, "{wait:?}, {failed}; {control:?}");
         }
         // At most half are sick, each in its own way.
-        _ => {
+        Kind::FewSick => {
             let count = up_to(members / 2);
             let outcome = compare(cluster, ids(count).map(|id| (id, any_kind())), |_| 20).await;
             assert!(outcome.bad < 100 || count > slow_max, "{count} are sick: {outcome:?}");

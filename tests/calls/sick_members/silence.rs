@@ -1,6 +1,7 @@
 //! A member whose connection is silent is the last resort (`docs/protocol.md` §5.8.3).
 
 use chinwag_sim::fault::Fault;
+use chinwag_tests::cases::{check_cases, in_turn};
 
 use super::*;
 
@@ -20,6 +21,7 @@ async fn assert_avoided(cluster: &Cluster, calls_a_second: u64, silence: impl Fn
 #[test]
 #[ignore = "slow"]
 fn no_call_goes_to_a_silent_member_after_three_seconds_and_calls_return_with_it() {
+    let cases = in_turn("members", 2..=4);
     let faults: [fn(&World); 4] = [
         |world| world.now_goes_wrong().lasting(secs(20)).power_off(2),
         |world| world.now_goes_wrong().lasting(secs(20)).partition([0], [2]),
@@ -28,15 +30,11 @@ fn no_call_goes_to_a_silent_member_after_three_seconds_and_calls_return_with_it(
     ];
     for fault in faults {
         for calls_a_second in [2, 50] {
-            check(chinwag_tests::seeds!(quick: 1, whole: 3), move |world| async move {
-                let members = 2 + u32::try_from(world.seed() % 3).expect("small");
+            let seeds = chinwag_tests::seeds!(quick: 1, whole: 3);
+            check_cases(seeds, &cases, move |world, members| async move {
                 let mut cluster = Cluster::in_one_data_center(&world, members).await;
                 cluster.reply = Reply::ALL[world.choose(3) as usize];
-                match world.choose(3) {
-                    0 => {}
-                    1 => cluster.caller.set_selector(PowerOfTwo::new(0)),
-                    _ => cluster.caller.set_selector(Ejecting(Rotation::default())),
-                }
+                Balancing::ALL[world.choose(3) as usize].apply(&cluster);
                 assert_avoided(&cluster, calls_a_second, fault).await;
                 world.run_for(secs(30)).await;
                 cluster.take_calls();
