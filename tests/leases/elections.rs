@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use chinwag::{Node, NodeRuntime};
 use chinwag_leases::Leases;
-use chinwag_sim::{check, millis, secs};
+use chinwag_sim::{millis, secs};
+use chinwag_tests::cases::{check_cases, in_turn};
 use futures_lite::future::{or, poll_once, zip};
 
 use crate::stories::cluster;
@@ -24,9 +25,9 @@ fn fail_in_a_loop(node: &Node, leases: &Leases, work: u64, wins: &Arc<AtomicU32>
 #[test]
 #[ignore = "slow"]
 fn failing_leaders_make_way_for_the_one_healthy_candidate() {
-    check(0..8, |world| async move {
+    let cases = in_turn("healthy host", 0..4_usize);
+    check_cases(0..8, &cases, |world, healthy| async move {
         let ((nodes, all), wins) = (cluster(&world, 4).await, Arc::default());
-        let healthy = usize::try_from(world.seed() % 4).expect("small");
         let work = [0, 1_000, 6_000][world.choose(3) as usize];
         for host in (0..4).filter(|host| *host != healthy) {
             fail_in_a_loop(&nodes[host], &all[host], work, &wins);
@@ -45,13 +46,14 @@ fn failing_leaders_make_way_for_the_one_healthy_candidate() {
 #[test]
 #[ignore = "slow"]
 fn idle_candidates_delay_a_waiting_one_by_at_most_a_term() {
-    check(0..10, |world| async move {
+    let cases = in_turn("waiting host", 0..5);
+    check_cases(0..10, &cases, |world, waiting_host| async move {
         let (_, all) = cluster(&world, 6).await;
         let first = all[5].elect("boss").expect("added");
         let lease = first.next().await.expect("it competes");
         let slots: Vec<_> = all[..5].iter().map(|it| it.elect("boss").expect("added")).collect();
         let mut calls: Vec<_> = slots.iter().map(|it| Box::pin(it.next())).collect();
-        let waiting = calls.remove(usize::try_from(world.seed() % 5).expect("small"));
+        let waiting = calls.remove(waiting_host);
         for call in calls.iter_mut().filter(|_| world.choose(2) == 0) {
             assert!(poll_once(call).await.is_none());
         }
@@ -70,9 +72,10 @@ fn idle_candidates_delay_a_waiting_one_by_at_most_a_term() {
 
 #[test]
 fn a_healthy_leader_hands_its_state_to_another_candidate() {
-    check(0..2, |world| async move {
+    let cases = in_turn("first leader", [0, 1]);
+    check_cases(0..2, &cases, |world, first_leader| async move {
         let (_, mut all) = cluster(&world, 3).await;
-        all.swap(0, usize::from(world.seed() == 1));
+        all.swap(0, first_leader);
         let first = all[0].elect("boss").expect("added");
         let lease = first.next().await.expect("it competes");
         let second = all[1].elect("boss").expect("added");

@@ -3,6 +3,7 @@
 use chinwag::{Code, Node};
 use chinwag_leases::{Leases, Slots};
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::seeds;
 use futures_util::future::join_all;
 
@@ -95,16 +96,38 @@ fn a_slot_returns_with_its_state_if_the_next_owner_reaches_no_majority() {
 #[test]
 #[ignore = "slow"]
 fn a_member_that_reaches_no_majority_gives_its_slots_away_with_their_state() {
-    check(seeds!(quick: 1, whole: 6), |world| async move {
+    #[derive(Clone, Copy)]
+    struct Setup {
+        host: u32,
+        /// The voters that `host` cannot reach.
+        voters: &'static [u32],
+        others: [u32; 4],
+    }
+
+    let cases = [
+        case(
+            "a member loses two voters",
+            [0],
+            Setup { host: 4, voters: &[0, 1], others: [0, 1, 2, 3] },
+        ),
+        case(
+            "a member loses all voters",
+            [1],
+            Setup { host: 4, voters: &[0, 1, 2], others: [0, 1, 2, 3] },
+        ),
+        case(
+            "a voter loses the other two",
+            [2],
+            Setup { host: 0, voters: &[1, 2], others: [1, 2, 3, 4] },
+        ),
+    ];
+
+    let seeds = seeds!(quick: 1, whole: 6);
+    check_cases(seeds, &cases, |world, Setup { host, voters, others }| async move {
         world.strict();
         let mut caller = Caller::new(&world, 5).await;
         world.run_for(millis(world.choose(500).into())).await;
-        let (host, voters, others) = match world.seed() % 3 {
-            0 => (4, vec![0, 1], [0, 1, 2, 3]),
-            1 => (4, vec![0, 1, 2], [0, 1, 2, 3]),
-            _ => (0, vec![1, 2], [1, 2, 3, 4]),
-        };
-        world.now_goes_wrong().partition([host], voters);
+        world.now_goes_wrong().partition([host], voters.iter().copied());
         world.run_for(secs(6)).await;
         caller.assert_holders(&others);
         caller.round(3).await;

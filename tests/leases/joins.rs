@@ -4,6 +4,7 @@ use chinwag::{Node, Raw};
 use chinwag_leases::{Lease, Leases, Slots};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{Handles, World, check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::log::Log;
 
 use crate::caller::Caller;
@@ -34,9 +35,11 @@ async fn has_ended(world: &World, lease: &Lease) -> bool {
 #[test]
 #[ignore = "slow"]
 fn a_joiner_that_cannot_reach_the_holder_or_crashes_in_a_loop_takes_nothing() {
-    check(0..2, |world| async move {
+    let cases =
+        [case("it cannot reach the holder", [0], true), case("it crashes in a loop", [1], false)];
+    check_cases(0..2, &cases, |world, is_cut_off| async move {
         let (all, leader, lease) = led(&world, |it| it.leader(NAME).expect("added")).await;
-        if world.seed() == 0 {
+        if is_cut_off {
             world.now_goes_wrong().lasting(secs(20)).partition([JOINER], [leader]);
             world.start(JOINER).await;
             world.run_for(secs(19)).await;
@@ -178,16 +181,39 @@ fn calls_find_the_holders_while_many_joiners_wait_for_their_slots() {
 #[test]
 #[ignore = "slow"]
 fn a_large_state_moves_to_a_joiner_or_stays_with_its_holder() {
-    // The state's size, the bandwidth, whether it moves, and the longest vacancy in seconds.
-    const CASES: [(usize, u32, bool, u32); 4] = [
-        (4_000_000, 500_000, true, 9),
-        (17_000_000, 100_000_000, false, 1),
-        (1_000_000, 110_000, true, 10),
-        (1_000_000, 30_000, false, 13),
+    #[derive(Clone, Copy)]
+    struct Setup {
+        len: usize,
+        bandwidth: u32,
+        moves: bool,
+        /// The longest vacancy, in seconds.
+        vacancy: u32,
+    }
+
+    let cases = [
+        case(
+            "a large state",
+            [0],
+            Setup { len: 4_000_000, bandwidth: 500_000, moves: true, vacancy: 9 },
+        ),
+        case(
+            "too large a state",
+            [1],
+            Setup { len: 17_000_000, bandwidth: 100_000_000, moves: false, vacancy: 1 },
+        ),
+        case(
+            "a thin link",
+            [2],
+            Setup { len: 1_000_000, bandwidth: 110_000, moves: true, vacancy: 10 },
+        ),
+        case(
+            "too thin a link",
+            [3],
+            Setup { len: 1_000_000, bandwidth: 30_000, moves: false, vacancy: 13 },
+        ),
     ];
-    check(0..4, |world| async move {
-        let (len, bandwidth, moves, vacancy) =
-            CASES[usize::try_from(world.seed() % 4).expect("small")];
+
+    check_cases(0..4, &cases, |world, Setup { len, bandwidth, moves, vacancy }| async move {
         let (all, leader, mut lease) = led(&world, |it| it.leader(NAME).expect("added")).await;
         world.now_goes_wrong().links(Quality { bandwidth: Some(bandwidth), ..Quality::default() });
         world.start(JOINER).await;

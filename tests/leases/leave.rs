@@ -2,6 +2,7 @@
 
 use chinwag_leases::Leases;
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::cases::{case, check_cases, combine, in_turn};
 use chinwag_tests::log::Log;
 use futures_lite::future::zip;
 
@@ -11,16 +12,34 @@ use crate::stories::{cluster, host};
 /// The guard is taken before the extension is added, before the name is opened, or after both.
 #[test]
 fn a_lease_that_is_held_until_the_drain_does_not_stall_it() {
-    check(0..6, |world| async move {
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum Step {
+        BeforeExtension,
+        BeforeLease,
+        AfterLease,
+    }
+
+    #[derive(Clone, Copy)]
+    struct Setup {
+        guard_step: Step,
+        polls_ending: bool,
+    }
+    let steps = in_turn("guard", [Step::BeforeExtension, Step::BeforeLease, Step::AfterLease]);
+    let polls = [case("the end is polled", 0..3, true), case("the end is not polled", 3..6, false)];
+    let cases =
+        combine(&steps, &polls, |guard_step, polls_ending| Setup { guard_step, polls_ending });
+
+    check_cases(0..6, &cases, |world, Setup { guard_step, polls_ending }| async move {
         let warnings = Log::warnings();
         let node = &world.cluster(1, |_: &chinwag::Node| Ok::<(), String>(())).await[0];
-        let guard_at = |step| (world.seed() % 3 == step).then(|| node.work_guard("flush"));
-        let first = guard_at(0);
+        let guard_at = |step| (step == guard_step).then(|| node.work_guard("flush"));
+        let first = guard_at(Step::BeforeExtension);
         let leases = node.add_extension(Leases::voters([1])).await.expect("added");
-        let second = guard_at(1);
+        let second = guard_at(Step::BeforeLease);
         let lease = leases.elect("boss").expect("added").next().await.expect("it competes");
-        let guard = first.or(second).or(guard_at(2)).expect("one step").expect("in time");
-        let (began, polls_ending) = (world.now(), world.seed() < 3);
+        let third = guard_at(Step::AfterLease);
+        let guard = first.or(second).or(third).expect("one step").expect("in time");
+        let began = world.now();
         let flush = async move {
             if polls_ending {
                 lease.ending().await;
@@ -38,10 +57,11 @@ fn a_lease_that_is_held_until_the_drain_does_not_stall_it() {
 
 #[test]
 fn a_guarded_job_or_a_handler_keeps_its_lease_without_polling_its_end() {
-    check(0..2, |world| async move {
+    let cases = [case("a guarded job", [0], true), case("a handler", [1], false)];
+    check_cases(0..2, &cases, |world, has_guard| async move {
         let (nodes, all) = cluster(&world, 4).await;
         let lease = all[3].elect("boss").expect("added").next().await.expect("it competes");
-        let guard = (world.seed() == 0).then(|| nodes[3].work_guard("job").expect("in time"));
+        let guard = has_guard.then(|| nodes[3].work_guard("job").expect("in time"));
         nodes[3].add_service(Slow).expect("it is the only one");
         let job = async {
             if guard.is_some() {
@@ -82,11 +102,12 @@ fn a_leaver_can_observe_but_not_compete() {
 #[test]
 #[ignore = "slow"]
 fn a_leaver_votes_for_its_own_late_hand_over() {
-    check(0..4, |world| async move {
+    let cases = [case("the heir votes", [0, 2], 0_usize), case("the heir has no vote", [1, 3], 3)];
+    check_cases(0..4, &cases, |world, heir_host| async move {
         let (nodes, all) = cluster(&world, 4).await;
         let lease = all[2].elect("boss").expect("added").next().await.expect("it competes");
         world.run_for(secs(1)).await;
-        let heir = all[if world.seed() % 2 == 0 { 0 } else { 3 }].elect("boss").expect("added");
+        let heir = all[heir_host].elect("boss").expect("added");
         world.now_goes_wrong().partition([1], [0, 2, 3]);
         let give = async {
             lease.ending().await;

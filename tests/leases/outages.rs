@@ -1,9 +1,12 @@
 //! State survives outages, load and slow links, and reaches only the lease that follows directly.
 
+use std::time::Duration;
+
 use chinwag::{Node, NodeRuntime, Raw};
 use chinwag_leases::Leases;
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::cases::{case, check_cases, combine, in_turn};
 use chinwag_tests::log::Log;
 use futures_lite::future::zip;
 
@@ -14,12 +17,21 @@ use crate::stories::{cluster, elect, host};
 #[test]
 #[ignore = "slow"]
 fn a_stall_of_the_network_or_of_two_voters_loses_nothing() {
-    check(0..8, |world| async move {
+    #[derive(Clone, Copy)]
+    struct Setup {
+        is_network: bool,
+        length: Duration,
+    }
+
+    let stalls = [case("the network", [0], true), case("two voters", [1], false)];
+    let lengths = in_turn("for", [4, 4, 5, 5, 12, 12, 30, 30].map(secs));
+    let cases = combine(&stalls, &lengths, |is_network, length| Setup { is_network, length });
+
+    check_cases(0..8, &cases, |world, Setup { is_network, length }| async move {
         let mut caller = Caller::new(&world, 5).await;
         world.run_for(millis(world.choose(2_000).into())).await;
-        let length = secs([4, 5, 12, 30][usize::try_from(world.seed() / 2 % 4).expect("small")]);
         let fault = || world.now_goes_wrong().lasting(length);
-        if world.seed().is_multiple_of(2) {
+        if is_network {
             (1..5).for_each(|host| fault().partition([host], 0..host));
         } else {
             (0..2).for_each(|host| fault().pause(host));
@@ -151,8 +163,8 @@ fn an_old_offer_does_not_undo_a_later_lease() {
 #[test]
 #[ignore = "slow"]
 fn a_call_that_begins_three_seconds_after_the_loss_of_a_host_reaches_the_next_holder() {
-    check(0..10, |world| async move {
-        let count = [3, 5, 8][usize::try_from(world.seed() % 3).expect("small")];
+    let cases = in_turn("nodes", [3, 5, 8]);
+    check_cases(0..10, &cases, |world, count| async move {
         let (caller, lost) = (Caller::new(&world, count as usize).await, world.choose(count));
         world.run_for(millis(world.choose(5_000).into())).await;
         world.now_goes_wrong().power_off(lost);

@@ -3,6 +3,7 @@
 use chinwag::Code;
 use chinwag_leases::Leases;
 use chinwag_sim::{World, check, millis, secs, step, step_back};
+use chinwag_tests::cases::{Case, case, check_cases, combine, in_turn};
 use chinwag_tests::log::Log;
 
 use crate::caller::Caller;
@@ -32,9 +33,10 @@ async fn assert_one_holder(world: &World, caller: &Caller, count: u32) {
 #[test]
 #[ignore = "slow"]
 fn a_rolling_update_to_four_or_five_voters_and_back_loses_nothing() {
-    check(0..2, |world| async move {
+    let cases = in_turn("voters", [4, 5]);
+    check_cases(0..2, &cases, |world, most_voters| async move {
         let (warnings, mut caller) = (Log::warnings(), Caller::new(&world, 5).await);
-        for count in [4 + world.seed() % 2, 3] {
+        for count in [most_voters, 3] {
             caller.configure(Leases::voters(1..=count));
             for host in (0..5).rev() {
                 caller.stop(host).await;
@@ -202,9 +204,9 @@ fn a_listed_voter_that_never_runs_gets_a_warning_and_shows_in_the_gauges() {
 #[ignore = "slow"]
 fn a_voter_that_lists_strangers_hurts_only_itself() {
     const LISTS: [&[u64]; 4] = [&[3, 8, 9], &[3, 9], &[1, 2, 3, 7, 8, 9], &[7, 8, 9]];
-    check(0..4, |world| async move {
+    let cases = in_turn("list", LISTS);
+    check_cases(0..4, &cases, |world, list| async move {
         let mut caller = Caller::new(&world, 4).await;
-        let list = LISTS[usize::try_from(world.seed() % 4).expect("small")];
         caller.configure(Leases::voters(list.iter().copied()));
         caller.stop(2).await;
         world.start(2).await;
@@ -223,22 +225,41 @@ fn a_voter_that_lists_strangers_hurts_only_itself() {
 #[test]
 #[ignore = "slow"]
 fn an_eviction_ends_the_outage_after_a_voter_that_its_wrong_list_needs() {
-    check(0..12, |world| async move {
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum Fate {
+        Stops,
+        IsKilled,
+        LosesPower,
+        Runs,
+    }
+
+    #[derive(Clone, Copy)]
+    struct Setup {
+        list: &'static [u64],
+        fate: Fate,
+    }
+    let lists: [Case<&[u64]>; 3] = [
+        case("it lists itself", 0..4, &[3]),
+        case("it lists a member without a vote", 4..8, &[3, 4, 9]),
+        case("it lists another voter", 8..12, &[2, 3, 9]),
+    ];
+    let fates = in_turn("it", [Fate::Stops, Fate::IsKilled, Fate::LosesPower, Fate::Runs]);
+    let cases = combine(&lists, &fates, |list, fate| Setup { list, fate });
+
+    check_cases(0..12, &cases, |world, Setup { list, fate }| async move {
         let caller = Caller::new(&world, 4).await;
-        let lists = [vec![3], vec![3, 4, 9], vec![2, 3, 9]];
-        let list = &lists[usize::try_from(world.seed() / 4 % 3).expect("small")];
-        caller.configure(Leases::voters(list.clone()));
+        caller.configure(Leases::voters(list.iter().copied()));
         caller.stop(2).await;
         caller.start(2).await;
         world.run_for(secs(6)).await;
-        match world.seed() % 4 {
-            0 => caller.stop(2).await,
-            1 => world.now_goes_wrong().kill(2),
-            2 => world.now_goes_wrong().power_off(2),
-            _ => {}
+        match fate {
+            Fate::Stops => caller.stop(2).await,
+            Fate::IsKilled => world.now_goes_wrong().kill(2),
+            Fate::LosesPower => world.now_goes_wrong().power_off(2),
+            Fate::Runs => {}
         }
         world.run_for(secs(15)).await;
-        if world.seed() % 4 != 3 {
+        if fate != Fate::Runs {
             assert_ne!(readiness(&world, 0), "ready", "the stopped voter causes an outage");
         }
         world.node(0).expect("it runs").evict(3).expect("it is known");

@@ -7,8 +7,10 @@ use std::time::Duration;
 use chinwag::{Metadata, Node, NodeId};
 use chinwag_leases::limits::SLOTS_MAX;
 use chinwag_leases::{HandOverError, Lease, Leases, Slots};
+use chinwag_sim::check::At;
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{case, check_cases, in_turn};
 use chinwag_tests::log::Log;
 
 use crate::scheduler;
@@ -50,20 +52,27 @@ pub(crate) async fn succession(world: &World, slots: &[Slots], old: u32) -> Dura
 #[test]
 #[ignore = "slow"]
 fn a_slot_has_a_new_holder_soon_after_a_leave_a_kill_and_a_lost_host() {
-    check(0..6, |world| async move {
+    #[derive(Clone, Copy)]
+    struct Setup {
+        end: fn(At, u32),
+        limit: Duration,
+    }
+
+    let cases = [
+        case("a leave", [0, 3], Setup { end: At::leave, limit: millis(200) }),
+        case("a kill", [1, 4], Setup { end: At::kill, limit: secs(6) }),
+        case("a lost host", [2, 5], Setup { end: At::power_off, limit: secs(6) }),
+    ];
+
+    check_cases(0..6, &cases, |world, Setup { end, limit }| async move {
         let (_, all) = cluster(&world, 5).await;
         let (slots, leader, lease) = elect(&world, &all).await;
         let node = world.node(leader).expect("it runs");
         node.spawn(async move { _ = lease.ending().await });
         world.run_for(millis(world.choose(500).into())).await;
-        let (fault, kind) = (world.now_goes_wrong(), world.seed() % 3);
-        match kind {
-            0 => fault.leave(leader),
-            1 => fault.kill(leader),
-            _ => fault.power_off(leader),
-        }
+        end(world.now_goes_wrong(), leader);
         let time = succession(&world, &slots, leader).await;
-        assert!(time <= if kind == 0 { millis(200) } else { secs(6) }, "{time:?}");
+        assert!(time <= limit, "{time:?}");
     });
 }
 
@@ -72,7 +81,16 @@ fn a_slot_has_a_new_holder_soon_after_a_leave_a_kill_and_a_lost_host() {
 #[test]
 #[ignore = "slow"]
 fn a_short_term_gives_a_quick_failover_and_forgives_only_short_pauses() {
-    check(0..3, |world| async move {
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum End {
+        Kill,
+        PowerOff,
+        LongPause,
+    }
+
+    let cases = in_turn("end", [End::Kill, End::PowerOff, End::LongPause]);
+
+    check_cases(0..3, &cases, |world, end| async move {
         let settings = || Leases::voters([1, 2, 3]).term(millis(500));
         let boot = move |node: Node| async move { node.add_extension(settings()).await };
         let (nodes, all) = world.cluster_of(5, boot).await;
@@ -82,18 +100,18 @@ fn a_short_term_gives_a_quick_failover_and_forgives_only_short_pauses() {
         world.now_goes_wrong().lasting(millis(250)).pause(leader);
         world.run_for(secs(2) + millis(world.choose(1_000).into())).await;
         assert!(futures_lite::future::poll_once(lease.ending()).await.is_none());
-        let (fault, kind) = (world.now_goes_wrong(), world.seed() % 3);
-        match kind {
-            0 => fault.kill(leader),
-            1 => fault.power_off(leader),
-            _ => {
+        let fault = world.now_goes_wrong();
+        match end {
+            End::Kill => fault.kill(leader),
+            End::PowerOff => fault.power_off(leader),
+            End::LongPause => {
                 fault.lasting(millis(500)).pause(leader);
                 world.run_for(millis(600)).await;
                 return assert!(!lease.is_held());
             }
         }
         let time = succession(&world, &slots, leader).await;
-        assert!(time <= if kind == 0 { millis(700) } else { secs(3) }, "{time:?}");
+        assert!(time <= if end == End::Kill { millis(700) } else { secs(3) }, "{time:?}");
     });
 }
 

@@ -9,6 +9,7 @@ use chinwag_leases::Leases;
 use chinwag_share::{Item, TopicsExtension};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, secs};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::life::Error;
 use chinwag_tests::life::parts::Parts;
 use futures_util::future::{join, try_join, try_join_all};
@@ -36,7 +37,9 @@ fn a_hand_over_gets_the_eight_seconds_that_it_needs() {
 #[test]
 #[ignore = "slow"]
 fn the_last_work_under_a_lease_still_publishes_and_writes() {
-    check(0..2, |world| async move {
+    let cases =
+        [case("the work drops its lease", [0], false), case("the work keeps its lease", [1], true)];
+    check_cases(0..2, &cases, |world, keeps_lease| async move {
         let (nodes, parts) = with_extensions(&world, 4, secs(0)).await;
         let [stayer, leaver] = [0, 3].map(|host| parts.get(host).expect("it runs"));
         let mut news = stayer.topics.subscribe::<u64>("last").await.expect("subscribed");
@@ -46,7 +49,7 @@ fn the_last_work_under_a_lease_still_publishes_and_writes() {
             world.run_for(secs(8)).await;
             leaver.topics.publish("last", &7_u64).await.expect("the topics still work");
             leaver.documents.put("last", "1", Consistency::None).await.expect("kept");
-            (world.seed() == 1).then_some(lease)
+            keeps_lease.then_some(lease)
         };
         join(work, time_of_leave(&world, &nodes[3])).await;
         world.shut_down(3).await;

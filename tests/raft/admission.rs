@@ -3,6 +3,7 @@
 use chinwag::Node;
 use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 
 use crate::group::{Group, VOTERS, drop_entries, restart_empty};
 use crate::machine::{Map, put};
@@ -10,9 +11,9 @@ use crate::machine::{Map, put};
 #[test]
 #[ignore = "slow"]
 fn a_follower_and_then_the_leader_catch_up_after_losing_their_disks() {
-    check(0..2, |world| async move {
-        let settings =
-            Settings::default().snapshot_every(if world.seed() % 2 == 0 { 5 } else { 5_000 });
+    let cases = [case("from a snapshot", [0], 5), case("from the log", [1], 5_000)];
+    check_cases(0..2, &cases, |world, snapshot_every| async move {
+        let settings = Settings::default().snapshot_every(snapshot_every);
         let group = Group::start(&world, 3, settings).await;
         let [leader, one, other] = group.hosts().await;
         for key in 0..8 {

@@ -6,6 +6,7 @@ use std::path::Path;
 use chinwag::Node;
 use chinwag_openraft::{BackupError, RedbLog, Replicated, StateMachine};
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::cases::{case, check_cases, in_turn};
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::group::{FILE, Group, id, limit_batches, restart_empty, throttle};
@@ -19,7 +20,8 @@ async fn refusal(group: &Group, host: u32) -> String {
 #[test]
 #[ignore = "slow"]
 fn a_replica_that_refills_after_a_lost_file_gives_no_backup() {
-    check(0..2, |world| async move {
+    let cases = [case("the others run", [0], false), case("the others die", [1], true)];
+    check_cases(0..2, &cases, |world, others_die| async move {
         let (group, [leader, emptied, other]) = Group::formed(&world).await;
         for key in ["a", "b", "c"] {
             group.on(leader).write(put(key, &"x".repeat(600_000))).await.expect("written");
@@ -30,7 +32,7 @@ fn a_replica_that_refills_after_a_lost_file_gives_no_backup() {
         while group.map(emptied).get("a").is_none() {
             world.run_for(millis(100)).await;
         }
-        if world.seed() == 1 {
+        if others_die {
             [leader, other].into_iter().for_each(|host| world.now_goes_wrong().kill(host));
             world.run_for(millis(1)).await;
         }
@@ -56,11 +58,20 @@ fn a_follower_gives_a_backup_only_with_the_latest_write() {
 #[test]
 #[ignore = "slow"]
 fn a_removed_voter_gives_no_backup() {
-    check(0..3, |world| async move {
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum Voter {
+        Leader,
+        Follower,
+        DeadFollower,
+    }
+
+    let cases = in_turn("removed", [Voter::Leader, Voter::Follower, Voter::DeadFollower]);
+
+    check_cases(0..3, &cases, |world, voter| async move {
         let (group, [leader, follower, stays]) = Group::formed(&world).await;
-        let removed = if world.seed() == 0 { leader } else { follower };
+        let removed = if voter == Voter::Leader { leader } else { follower };
         group.on(stays).write(put("a", "1")).await.expect("written");
-        if world.seed() == 2 {
+        if voter == Voter::DeadFollower {
             world.now_goes_wrong().kill(removed);
         }
         let voters = (0..3).filter(|&host| host != removed).map(id);
@@ -80,18 +91,19 @@ fn a_removed_voter_gives_no_backup() {
 /// With the second seed, the replica was removed while it was down.
 #[test]
 fn a_backup_right_after_a_start_waits_for_the_other_replicas() {
-    check(0..2, |world| async move {
+    let cases = [case("it still votes", [0], false), case("it was removed", [1], true)];
+    check_cases(0..2, &cases, |world, is_removed| async move {
         let (group, [leader, away, other]) = Group::formed(&world).await;
         world.now_goes_wrong().kill(away);
         group.on(leader).write(put("a", "1")).await.expect("two of three");
-        if world.seed() == 1 {
+        if is_removed {
             group.on(leader).set_voters([id(leader), id(other)]).await.expect("changed");
         }
         world.now_goes_wrong().delay(millis(40), millis(0));
         world.start(away).await;
         world.run_for(millis(20)).await;
-        match (world.seed(), group.on(away).backup("data/backup").await) {
-            (0, Ok(2)) | (1, Err(BackupError::NotAVoter { .. })) => {}
+        match (is_removed, group.on(away).backup("data/backup").await) {
+            (false, Ok(2)) | (true, Err(BackupError::NotAVoter { .. })) => {}
             (_, result) => panic!("{result:?}"),
         }
     });
@@ -99,9 +111,11 @@ fn a_backup_right_after_a_start_waits_for_the_other_replicas() {
 
 #[test]
 fn a_backup_during_a_change_of_the_leader_has_the_latest_write() {
-    check(0..2, |world| async move {
+    let cases = [case("from the old leader", [0], true), case("from a follower", [1], false)];
+    check_cases(0..2, &cases, |world, is_from_old| async move {
         let (group, [old, one, _]) = Group::formed(&world).await;
-        let (source, began) = (if world.seed() % 2 == 0 { old } else { one }, world.now());
+        let source = if is_from_old { old } else { one };
+        let began = world.now();
         if source == old {
             world.now_goes_wrong().lasting(secs(3)).pause(old);
             world.run_for(millis(2_500)).await;

@@ -7,7 +7,9 @@ use chinwag::Node;
 use chinwag::codec::CborCodec;
 use chinwag_openraft::bridge::{self, Machine, Proposal};
 use chinwag_openraft::{RedbLog, StartError};
+use chinwag_sim::check::At;
 use chinwag_sim::{Handles, World, check, millis, secs};
+use chinwag_tests::cases::{Case, case, check_cases, combine};
 use chinwag_tokio::Guest;
 use openraft::async_runtime::WatchReceiver;
 use openraft::entry::RaftEntry;
@@ -76,12 +78,11 @@ fn a_follower_with_an_empty_disk_catches_up() {
 
 #[test]
 fn a_voter_that_must_not_lead_helps_another_one() {
-    check(0..2, |world| async move {
+    let cases: [Case<fn(At, u32)>; 2] =
+        [case("a kill", [0], At::kill), case("a leave", [1], At::leave)];
+    check_cases(0..2, &cases, |world, end| async move {
         let members = group(&world, |id| Config { enable_elect: id != 2, ..config() }).await;
-        match world.seed() % 2 {
-            0 => world.now_goes_wrong().kill(0),
-            _ => world.now_goes_wrong().leave(0),
-        }
+        end(world.now_goes_wrong(), 0);
         world.run_for(millis(200)).await;
         let metrics = members.get(1).expect("it runs").0.metrics().borrow_watched().clone();
         assert_eq!((metrics.current_leader, metrics.current_term), (Some(3), 2));
@@ -111,17 +112,30 @@ fn a_leader_that_leaves_reads_by_its_lease_no_more() {
 /// is saved, and whether the voters change.
 #[test]
 fn a_snapshot_installs_over_conflicting_entries_after_a_restart() {
-    check(0..4, |world| async move {
+    #[derive(Clone, Copy)]
+    struct Setup {
+        ends_with_membership: bool,
+        knows_commit: bool,
+    }
+
+    let logs = [case("a blank entry is last", [0], false), case("a membership is last", [1], true)];
+    let commits =
+        [case("no commit is known", [0, 1], false), case("a commit is known", [2, 3], true)];
+    let cases = combine(&logs, &commits, |ends_with_membership, knows_commit| Setup {
+        ends_with_membership,
+        knows_commit,
+    });
+
+    check_cases(0..4, &cases, |world, Setup { ends_with_membership, knows_commit }| async move {
         let members = members(&world, 1, |_| config()).await;
         let voters = |ids: [u64; 3]| Membership::new_with_defaults(vec![BTreeSet::from(ids)], []);
         let at = |index| log_id::<Types>(1, 2, index);
         let mut entries =
             vec![EntryOf::<Types>::new_membership(log_id::<Types>(0, 2, 0), voters(VOTERS))];
         entries.extend((1..6).map(|index| EntryOf::<Types>::new_blank(at(index))));
-        if world.seed() % 2 == 1 {
+        if ends_with_membership {
             entries.push(EntryOf::<Types>::new_membership(at(6), voters(VOTERS)));
         }
-        let knows_commit = world.seed() / 2 % 2 == 1;
         let (vote, leader_commit) = (Vote::new_committed(1, 2), knows_commit.then(|| at(1)));
         let raft = members.get(0).expect("it runs").0;
         let append = AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit };

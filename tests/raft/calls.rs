@@ -7,6 +7,7 @@ use chinwag::{
 use chinwag_openraft::RedbLog;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis};
+use chinwag_tests::cases::{case, check_cases};
 use openraft::Vote;
 use openraft::entry::RaftEntry;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
@@ -103,7 +104,8 @@ fn an_old_vote_with_the_commit_of_a_later_term_is_refused() {
 /// sync.
 #[test]
 fn an_entry_is_confirmed_only_when_it_is_synced() {
-    check(0..2, |world| async move {
+    let cases = [case("by a snapshot", [0], true), case("by a heartbeat", [1], false)];
+    check_cases(0..2, &cases, |world, is_snapshot| async move {
         let (raft, leader) = follower(&world).await;
         world.now_goes_wrong().disk(0, DiskFault::Slow(millis(100)));
         world.run_for(millis(1)).await;
@@ -111,7 +113,7 @@ fn an_entry_is_confirmed_only_when_it_is_synced() {
         hasty.call_method::<Append>(&append(1).into()).await.expect_err("the disk is slow");
         let heartbeat = AppendEntriesRequest { entries: Vec::new(), ..append(2) };
         let (vote, last_log_id) = (heartbeat.vote, heartbeat.prev_log_id);
-        if world.seed() == 0 {
+        if is_snapshot {
             let meta = SnapshotMetaOf::<Types> { last_log_id, ..Default::default() };
             let call = leader.open_with::<Install>(&(vote, meta).into(), &[]).await;
             assert_eq!(call.expect("opened").reply().await.expect("skipped").body.vote, vote);

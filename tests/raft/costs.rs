@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use chinwag_openraft::Settings;
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 
 use crate::group::{FILE, Group, throttle};
 use crate::machine::{Command, put};
@@ -48,16 +49,16 @@ fn large_writes_to_one_key_leave_a_small_file_and_snapshots_to_compare() {
     });
 }
 
-/// The links to two of five voters carry only a twentieth of the write rate. With odd seeds, one of
-/// these links is far slower still.
+/// The links to two of five voters carry only a twentieth of the write rate, or less.
 #[test]
 #[ignore = "slow"]
 fn followers_that_cannot_keep_up_do_not_fill_the_leaders_disk() {
-    check(0..2, |world| async move {
+    let cases = [case("two slow links", [0], 100_000), case("one link is far slower", [1], 1_000)];
+    check_cases(0..2, &cases, |world, bandwidth| async move {
         let group = Group::start(&world, 5, Settings::default()).await;
         let [leader, one, _] = group.hosts().await;
         group.on(leader).set_voters(1..=5).await.expect("changed");
-        throttle(&world, leader, one, if world.seed() % 2 == 0 { 100_000 } else { 1_000 });
+        throttle(&world, leader, one, bandwidth);
         for number in 0..250 {
             if number == 25 {
                 throttle(&world, leader, 4, 100_000);

@@ -1,8 +1,12 @@
 //! The leader dies, leaves, or only seems to be gone.
 
+use std::ops::Range;
+use std::time::Duration;
+
 use chinwag_openraft::Settings;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 
 use crate::group::{Group, drop_entries, is_ready};
 use crate::machine::put;
@@ -10,11 +14,15 @@ use crate::machine::put;
 #[test]
 #[ignore = "slow"]
 fn a_killed_leader_is_replaced_long_before_the_election_timeout() {
-    check(0..4, |world| async move {
+    let cases = [
+        case("equal logs", [0, 2], false),
+        case("the first candidate has the shorter log", [1, 3], true),
+    ];
+    check_cases(0..4, &cases, |world, first_lags| async move {
         let (group, [leader, ..]) = Group::formed(&world).await;
-        // With odd seeds, the follower that campaigns first has the shorter log.
+        // This follower campaigns first.
         let first = u32::from(leader == 0);
-        if world.seed() % 2 == 1 {
+        if first_lags {
             drop_entries(&world, leader, first);
             group.on(leader).write(put("a", "1")).await.expect("two of three");
             assert_eq!(group.map(first).get("a"), None);
@@ -57,13 +65,15 @@ fn followers_that_were_cut_off_return_without_an_election() {
 #[test]
 #[ignore = "slow"]
 fn a_leader_that_leaves_or_stops_fails_no_write() {
-    check(0..4, |world| async move {
+    let cases = [case("its node leaves", 0..3, false), case("its replica stops", [3], true)];
+    check_cases(0..4, &cases, |world, stops| async move {
         let (group, [leader, one, other]) = Group::formed(&world).await;
         let writers = [one, other].map(|host| group.writer(host, millis(1)));
         world.run_for(millis(5 + u64::from(world.choose(10)))).await;
-        match world.seed() % 4 {
-            3 => group.on(leader).stop().await,
-            _ => world.now_goes_wrong().leave(leader),
+        if stops {
+            group.on(leader).stop().await;
+        } else {
+            world.now_goes_wrong().leave(leader);
         }
         world.run_for(millis(30)).await;
         writers.iter().for_each(|writer| writer.slow_down(millis(300)));
@@ -146,11 +156,27 @@ fn a_leader_that_reaches_only_one_follower_is_replaced() {
 #[test]
 #[ignore = "slow"]
 fn a_silent_leader_is_replaced_within_two_seconds() {
-    check(0..4, |world| async move {
-        let (settings, expected) = match world.seed() {
-            3 => (Settings::default().election_timeout(secs(1)), secs(3)..millis(4_300)),
-            _ => (Settings::default(), millis(1_500)..secs(2)),
-        };
+    #[derive(Clone)]
+    struct Setup {
+        settings: Settings,
+        expected: Range<Duration>,
+    }
+
+    let patient = Settings::default().election_timeout(secs(1));
+    let cases = [
+        case(
+            "the default timeout",
+            0..3,
+            Setup { settings: Settings::default(), expected: millis(1_500)..secs(2) },
+        ),
+        case(
+            "a longer timeout",
+            [3],
+            Setup { settings: patient, expected: secs(3)..millis(4_300) },
+        ),
+    ];
+
+    check_cases(0..4, &cases, |world, Setup { settings, expected }| async move {
         let group = Group::start(&world, 3, settings).await;
         let [leader, one, _] = group.hosts().await;
         group.on(one).write(put("a", "1")).await.expect("written");

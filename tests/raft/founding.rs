@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
 
 use chinwag::{CallInfo, Node, NodeId, Role};
 use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{case, check_cases, combine, in_turn};
 
 use crate::group::{FILE, Group, Refuse, VOTERS, load_slowly};
 use crate::machine::{Map, put};
@@ -231,11 +233,26 @@ fn a_replica_that_meant_to_found_its_own_group_uses_no_other_until_it_votes_ther
 #[test]
 #[ignore = "slow"]
 fn replicas_that_start_together_and_name_only_themselves_share_no_write() {
-    check(0..12, |world| async move {
+    #[derive(Clone, Copy)]
+    struct Setup {
+        disk_time: Duration,
+        head_start: Duration,
+    }
+
+    let disks = in_turn("disk", [0, 10, 20].map(millis));
+    let starts = [
+        case("no head start", 0..3, millis(0)),
+        case("1 ms ahead", 3..6, millis(1)),
+        case("2 ms ahead", 6..9, millis(2)),
+        case("3 ms ahead", 9..12, millis(3)),
+    ];
+    let cases = combine(&disks, &starts, |disk_time, head_start| Setup { disk_time, head_start });
+
+    check_cases(0..12, &cases, |world, Setup { disk_time, head_start }| async move {
         nodes(&world, 2).await;
-        world.now_goes_wrong().disk(1, DiskFault::Slow(millis(world.seed() % 3 * 10)));
+        world.now_goes_wrong().disk(1, DiskFault::Slow(disk_time));
         let (second, _) = start(&world, 1, open(&world, 1), &[2]).await;
-        world.run_for(millis(world.seed() / 3)).await;
+        world.run_for(head_start).await;
         let (first, _) = start(&world, 0, open(&world, 0), &[1]).await;
         let written = [second.write(put("a", "2")).await, first.write(put("a", "1")).await];
         assert!(written.iter().any(Result::is_ok), "{written:?}");

@@ -8,16 +8,20 @@ use chinwag::{CallInfo, Code, Interceptor, Node, Role, Status};
 use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_sim::fault::{DiskFault, Fault, Quality};
 use chinwag_sim::{Handles, World, millis, secs};
+use chinwag_tests::cases::{Case, case};
 
 use crate::machine::{Map, put};
 
 pub(crate) const VOTERS: [u64; 3] = [1, 2, 3];
 pub(crate) const FILE: &str = "data/raft";
 
-/// Returns the founders of a seeded program's group. Any three seeds in a row have three, one and
-/// two of them.
-pub(crate) fn voters_of(seed: u64) -> &'static [u64] {
-    &VOTERS[..[3, 1, 2][(seed % 3) as usize]]
+/// Returns the cases for the founders of a group.
+pub(crate) fn founders() -> [Case<&'static [u64]>; 3] {
+    [
+        case("three voters", [0], &VOTERS),
+        case("one voter", [1], &VOTERS[..1]),
+        case("two voters", [2], &VOTERS[..2]),
+    ]
 }
 
 /// A replica on each host. By default, the first three vote.

@@ -8,6 +8,7 @@ use chinwag::{Code, Guest, Node};
 use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::cases::{check_cases, in_turn};
 
 use crate::group::{FILE, Group, VOTERS};
 use crate::machine::{Command, Map, Route, put};
@@ -176,9 +177,10 @@ async fn a_panic_fails_a_read_and_stops_a_replica_that_applies() {
 #[test]
 #[ignore = "slow"]
 fn s5_15_8_a_guest_that_follows_the_minority_of_a_partition_reaches_the_majority() {
-    check(0..3, |world| async move {
-        // Members without a vote can make the minority's side the larger one.
-        let count = 5 + (world.seed() % 3) as u32;
+    // Members without a vote can make the minority's side the larger one.
+    let cases = in_turn("nodes", 5..=7_u32);
+
+    check_cases(0..3, &cases, |world, count| async move {
         world.spare_hosts(1);
         let (voters, disks) = ([1, 2, 3, 4, 5], world.clone());
         let boot = move |node: Node| {

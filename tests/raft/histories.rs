@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use chinwag_openraft::{BackupError, Once, Replicated, Settings};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{Case, case, check_cases, combine, in_turn};
 use chinwag_tests::log::Log;
 use chinwag_tests::seeds;
 
@@ -36,14 +37,33 @@ struct Story {
     backup: Option<Source>,
 }
 
+#[derive(Clone)]
+struct Setup {
+    settings: Settings,
+    /// The hosts that begin with the new command type.
+    upgraded: BTreeSet<u32>,
+    ends_with_mistake: bool,
+}
+
+fn setups() -> Vec<Case<Setup>> {
+    let snapshots = in_turn("snapshot every", [3, 7, 5_000]);
+    let subset = |bits: u32| BTreeSet::from_iter((0..HOSTS).filter(|host| (bits >> host) & 1 == 1));
+    let upgrades = in_turn("upgraded", (0..1 << HOSTS).map(subset));
+    let endings = [case("a mistake", [0], true), case("no mistake", 1..4, false)];
+
+    let starts = combine(&snapshots, &upgrades, |entries, upgraded| (entries, upgraded));
+    combine(&starts, &endings, |(entries, upgraded), ends_with_mistake| Setup {
+        settings: Settings::default().snapshot_every(entries),
+        upgraded,
+        ends_with_mistake,
+    })
+}
+
 #[test]
 #[ignore = "slow"]
 fn no_write_is_lost_and_no_histories_mix() {
-    check(seeds!(quick: 16, whole: 200), |world| async move {
-        let seed = world.seed();
-        let settings = Settings::default().snapshot_every([3, 7, 5_000][(seed % 3) as usize]);
-        let upgraded = (0..HOSTS).filter(|host| (seed >> host) & 1 == 1).collect();
-        let fleet = Fleet::start(&world, settings, upgraded).await;
+    check_cases(seeds!(quick: 16, whole: 200), &setups(), |world, setup| async move {
+        let fleet = Fleet::start(&world, setup.settings, setup.upgraded).await;
         let mut story = Story { world: world.clone(), fleet, voters: VOTERS.into(), backup: None };
         story.write().await;
         if world.choose(5) == 4 {
@@ -56,7 +76,7 @@ fn no_write_is_lost_and_no_histories_mix() {
             }
         }
         story.check_all_writes().await;
-        if seed % 4 == 0 {
+        if setup.ends_with_mistake {
             story.make_a_mistake().await;
         }
     });

@@ -8,6 +8,7 @@ use chinwag::{CallInfo, Role};
 use chinwag_openraft::{Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{case, check_cases, in_turn};
 use chinwag_tests::log::Log;
 use chinwag_tests::seeds;
 use futures_util::future::join_all;
@@ -102,11 +103,12 @@ fn syncs_that_are_too_slow_for_an_election_are_named_before_and_during_it() {
 #[test]
 #[ignore = "slow"]
 fn a_leader_whose_disk_hangs_and_that_loses_a_link_is_replaced() {
-    check(0..3, |world| async move {
+    let cases = in_turn("the link fails after", [0, 4, 8].map(secs));
+    check_cases(0..3, &cases, |world, cut_after| async move {
         let (group, [leader, one, other]) = Group::formed(&world).await;
         load(&world, &group);
         world.now_goes_wrong().disk(leader, HANGS);
-        world.run_for(secs(4 * (world.seed() % 3))).await;
+        world.run_for(cut_after).await;
         world.now_goes_wrong().partition([leader], [one]);
         world.run_for(secs(14)).await;
         for host in [one, other] {
@@ -118,7 +120,10 @@ fn a_leader_whose_disk_hangs_and_that_loses_a_link_is_replaced() {
 #[test]
 #[ignore = "slow"]
 fn a_leader_whose_link_drops_large_packets_is_replaced() {
-    check(17..20, |world| async move {
+    let times = (0..30).map(|step| millis(3_000 + 350 * step));
+    let cases = in_turn("the second write after", times);
+
+    check_cases(17..20, &cases, |world, write_after| async move {
         let (group, [leader, one, other]) = Group::formed(&world).await;
         let large = || put("b", &"1".repeat(4_000));
         load(&world, &group);
@@ -126,7 +131,7 @@ fn a_leader_whose_link_drops_large_packets_is_replaced() {
         world.now_goes_wrong().lasting(millis(500)).partition([leader], [one]);
         group.on(leader).write(large()).await.expect("it has a majority");
         world.now_goes_wrong().lose_packets_over(leader, 1_400);
-        world.run_for(millis(3_000 + 350 * (world.seed() % 30))).await;
+        world.run_for(write_after).await;
         let _no_follower_gets_it = group.on(leader).timeout(millis(300)).write(large()).await;
         world.run_for(secs(18)).await;
         for host in [one, other] {
@@ -138,11 +143,12 @@ fn a_leader_whose_link_drops_large_packets_is_replaced() {
 #[test]
 #[ignore = "slow"]
 fn a_leader_that_commits_only_small_entries_is_replaced_once_a_replica_is_stuck() {
-    check(0..2, |world| async move {
+    let cases = [case("a voter is stuck", [0], false), case("a joiner is stuck", [1], true)];
+    check_cases(0..2, &cases, |world, is_joiner_stuck| async move {
         let group = Group::start(&world, 4, Settings::default()).await;
         let [leader, one, other] = group.hosts().await;
         let joiner = 3;
-        let stuck = if world.seed().is_multiple_of(2) { one } else { joiner };
+        let stuck = if is_joiner_stuck { joiner } else { one };
         let large = || put("b", &"1".repeat(4_000));
         load(&world, &group);
         world.now_goes_wrong().lasting(millis(500)).partition([leader], [stuck]);

@@ -9,15 +9,48 @@ use chinwag_sim::disk::Disk;
 use chinwag_sim::fault::{DiskFault, HostFault};
 use chinwag_sim::history::{Completion, History, KeyValue, KeyValueOp};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{Case, case, check_cases, combine, in_turn};
 use chinwag_tests::{chaos, seeds};
 
-use crate::group::{VOTERS, host, id, voters_of};
+use crate::group::{VOTERS, founders, host, id};
 use crate::links::{MBIT, Sink, flood, set_links};
 use crate::log::open_either;
 use crate::machine::{Command, Map};
 
 const HOSTS: u32 = 4;
 const KEYS: u32 = 4;
+
+/// The replicas with which a run begins.
+#[derive(Clone, Copy)]
+struct Replicas {
+    voters: &'static [u64],
+    /// Whether the file of node 1 has the format of release 0.1.6.
+    has_old_file: bool,
+}
+
+impl Replicas {
+    fn cases() -> Vec<Case<Self>> {
+        let files = [case("new files", [0], false), case("one old file", [1], true)];
+        combine(&founders(), &files, |voters, has_old_file| Self { voters, has_old_file })
+    }
+
+    fn has_journal(self, node: &Node) -> bool {
+        !self.has_old_file || node.id().get() != 1
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Links {
+    Quick,
+    Delayed,
+    DelayedAndFull,
+}
+
+#[derive(Clone, Copy)]
+struct Setup {
+    replicas: Replicas,
+    links: Links,
+}
 
 /// Runs the replica of a node, and starts it again after a failure of the disk.
 async fn run_replica(
@@ -54,14 +87,17 @@ async fn run_replica(
 
 /// Runs a client on every host under scripted and random faults, and returns their history. With
 /// `reads_locally`, clients read their own replica's map, and the run ends after the first fault.
-async fn clients_under_faults(world: &World, reads_locally: bool) -> History<KeyValue> {
+async fn clients_under_faults(
+    world: &World,
+    setup: Setup,
+    reads_locally: bool,
+) -> History<KeyValue> {
     let workload = Workload { reads_locally, ..Workload::default() };
     let (own, each) = (world.clone(), workload.clone());
     let boot = move |node: &Node| {
         let map = Map::default();
-        // In every other seed, one replica has the format of release 0.1.6.
-        let has_journal = own.seed().is_multiple_of(2) || node.id().get() != 1;
-        let voters = voters_of(own.seed());
+        let has_journal = setup.replicas.has_journal(node);
+        let voters = setup.replicas.voters;
         node.spawn(run_replica(
             node.downgrade(),
             voters,
@@ -93,11 +129,11 @@ async fn clients_under_faults(world: &World, reads_locally: bool) -> History<Key
     };
 
     let first = leader().await.expect("the group forms");
-    if world.seed() % 2 == 1 {
+    if setup.links != Links::Quick {
         // Delay the links, so that the leader has several batches in flight.
         world.now_goes_wrong().delay(millis(30), millis(15));
     }
-    if world.seed() % 4 == 3 {
+    if setup.links == Links::DelayedAndFull {
         // Fill the links, so that answers are late.
         set_links(world, Some(10 * MBIT), millis(40)).await;
         workload.has_bulk.store(true, Ordering::SeqCst);
@@ -214,8 +250,12 @@ impl Workload {
 #[test]
 #[ignore = "slow"]
 fn clients_see_one_order_whatever_goes_wrong() {
-    check(0..4, |world| async move {
-        let history = clients_under_faults(&world, false).await;
+    let links =
+        in_turn("links", [Links::Quick, Links::Delayed, Links::Quick, Links::DelayedAndFull]);
+    let cases = combine(&Replicas::cases(), &links, |replicas, links| Setup { replicas, links });
+
+    check_cases(0..4, &cases, |world, setup| async move {
+        let history = clients_under_faults(&world, setup, false).await;
         history.check().unwrap_or_else(|error| panic!("{error}"));
         let operations = history.operations();
         let answered = operations.iter().filter(|it| matches!(it.outcome, Completion::Ok(_)));
@@ -227,22 +267,24 @@ fn clients_see_one_order_whatever_goes_wrong() {
 #[ignore = "slow"]
 fn a_planted_stale_read_is_found() {
     check(0..1, |world| async move {
-        let history = clients_under_faults(&world, true).await;
+        let replicas = Replicas { voters: &VOTERS, has_old_file: false };
+        let setup = Setup { replicas, links: Links::Quick };
+        let history = clients_under_faults(&world, setup, true).await;
         let found = history.check().expect_err("a read of the local map is stale").to_string();
         assert!(found.contains("no order explains"), "{found}");
     });
 }
 
 /// Runs a client and a replica until the disk fails. Any other end of the replica fails the test.
-async fn serve(world: World, node: Node, workload: Workload) -> chaos::Failure {
+async fn serve(world: World, node: Node, replicas: Replicas, workload: Workload) -> chaos::Failure {
     let map = Map::default();
     let client = Replicated::client(&node, VOTERS).timeout(secs(1));
     node.spawn(workload.run(node.runtime(), client, map.clone()));
-    let has_journal = world.seed().is_multiple_of(2) || node.id().get() != 1;
+    let has_journal = replicas.has_journal(&node);
     let replica = async {
         let log = open_either(&world.disk_of(&node), has_journal)?;
         let settings = Settings::default().snapshot_every(20);
-        let voters = voters_of(world.seed()).iter().copied();
+        let voters = replicas.voters.iter().copied();
         let replica = Replicated::start_with(&node, voters, log, map, settings).await?;
         chaos::Failure::Err(replica.stopped().await.into())
     };
@@ -252,12 +294,13 @@ async fn serve(world: World, node: Node, workload: Workload) -> chaos::Failure {
 #[test]
 #[ignore = "slow"]
 fn clients_see_one_order_under_chaos() {
-    check(seeds!(quick: 3, whole: 30), |world| async move {
+    let cases = combine(&Replicas::cases(), &chaos::times(), |replicas, time| (replicas, time));
+    check_cases(seeds!(quick: 3, whole: 30), &cases, |world, (replicas, time)| async move {
         let workload = Workload::default();
         let own_world = world.clone();
         let own_workload = workload.clone();
-        let part = move |node| serve(own_world.clone(), node, own_workload.clone());
-        chaos::run(&world, HOSTS, part).await;
+        let part = move |node| serve(own_world.clone(), node, replicas, own_workload.clone());
+        chaos::run(&world, HOSTS, time, part).await;
         workload.is_done.store(true, Ordering::SeqCst);
         world.run_for(secs(3)).await;
         let node = world.node(0).expect("it runs");

@@ -8,6 +8,7 @@ use chinwag_openraft::{LogError, LogFault, RedbLog};
 use chinwag_sim::disk::Disk;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage, RaftLogStorageExt};
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -108,7 +109,8 @@ fn entries_that_wait_for_a_slow_disk_share_a_transaction() {
 /// The faults hit the creation of the file too.
 #[test]
 fn acknowledged_entries_outlive_failed_syncs_and_power_cuts() {
-    check(0..16, |world| async move {
+    let cases = [case("with a journal", 0..3, true), case("without a journal", [3], false)];
+    check_cases(0..16, &cases, |world, has_journal| async move {
         world.cluster(1, |_: &Node| Ok::<(), String>(())).await;
         let mut acknowledged = 0;
         for round in 0..5 {
@@ -120,7 +122,7 @@ fn acknowledged_entries_outlive_failed_syncs_and_power_cuts() {
                 _ => {}
             }
             world.run_for(millis(1)).await;
-            if let Ok(mut log) = open_either(&world.disk(0), world.seed() % 4 != 3) {
+            if let Ok(mut log) = open_either(&world.disk(0), has_journal) {
                 let next = ids_len(&mut log).await;
                 for index in next..next + 12 {
                     let entries =

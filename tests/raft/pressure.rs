@@ -8,19 +8,20 @@ mod plan;
 use std::time::Duration;
 
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::check_cases;
 use chinwag_tests::seeds;
 use futures_lite::future::{or, zip};
 use futures_util::future::join_all;
 
 use self::cluster::Cluster;
 use self::plan::{GivingUp, Part, Plan, Pressure, Route};
-use crate::group::VOTERS;
+use crate::group::{VOTERS, founders};
 
 #[test]
 #[ignore = "slow"]
 fn a_cluster_under_pressure_slows_down_and_keeps_working() {
-    check(seeds!(quick: 2, whole: 9), |world| async move {
-        apply(&world, Plan::draw(world.seed()), secs(10)).await;
+    check_cases(seeds!(quick: 2, whole: 9), &founders(), |world, voters| async move {
+        apply(&world, Plan::draw(world.seed(), voters), secs(10)).await;
     });
 }
 

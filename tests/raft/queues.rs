@@ -7,11 +7,19 @@ use chinwag::{Node, Status};
 use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{check_cases, in_turn};
 use futures_lite::future::{or, zip};
 use futures_util::future::join_all;
 
-use crate::group::{Group, VOTERS, host, is_ready, voters_of};
+use crate::group::{Group, VOTERS, founders, host, is_ready};
 use crate::machine::{Command, Map, put};
+
+/// The way in which a client gives a write up.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum GivingUp {
+    ByTimeout,
+    ByDropping,
+}
 
 /// A client that repeats one command.
 struct Client {
@@ -34,13 +42,18 @@ impl Client {
         join_all((0..count).map(write)).await.into_iter().flatten().collect()
     }
 
-    /// Like [`Client::stream`], but gives each write up after `time`: by its timeout in even seeds,
-    /// and by dropping it in odd ones.
-    async fn hasty_stream(&self, count: u32, interval: Duration, time: Duration) {
+    /// Like [`Client::stream`], but gives each write up after `time`.
+    async fn hasty_stream(
+        &self,
+        count: u32,
+        interval: Duration,
+        time: Duration,
+        giving_up: GivingUp,
+    ) {
         let write = async |number| {
             self.world.run_for(interval * number).await;
             let command = self.command.clone();
-            if self.world.seed() % 2 == 1 {
+            if giving_up == GivingUp::ByDropping {
                 let write = async { drop(self.handle.write(command).await) };
                 or(write, self.world.run_for(time)).await;
             } else {
@@ -90,7 +103,7 @@ fn ten_hasty_writes_fail_no_worker_of_a_far_shard() {
         let client = Client::new(&world, group.on(leader), put("a", "1"));
         let hasty = async {
             world.run_for(secs(1)).await;
-            client.hasty_stream(10, Duration::ZERO, millis(250)).await;
+            client.hasty_stream(10, Duration::ZERO, millis(250), GivingUp::ByTimeout).await;
         };
         assert_none(&zip(client.workers(160, secs(12)), hasty).await.0);
     });
@@ -99,7 +112,8 @@ fn ten_hasty_writes_fail_no_worker_of_a_far_shard() {
 #[test]
 #[ignore = "slow"]
 fn a_hasty_client_fails_no_write_of_a_burst() {
-    check(0..2, |world| async move {
+    let cases = in_turn("giving up", [GivingUp::ByTimeout, GivingUp::ByDropping]);
+    check_cases(0..2, &cases, |world, giving_up| async move {
         let (group, [leader, ..]) = Group::formed(&world).await;
         slow_down(&world).await;
         let client = Client::new(&world, group.on(leader), Command::Work(50));
@@ -107,7 +121,8 @@ fn a_hasty_client_fails_no_write_of_a_burst() {
             world.run_for(millis(700)).await;
             client.stream(160, Duration::ZERO).await
         };
-        assert_none(&zip(burst, client.hasty_stream(110, millis(100), millis(50))).await.0);
+        let hasty = client.hasty_stream(110, millis(100), millis(50), giving_up);
+        assert_none(&zip(burst, hasty).await.0);
     });
 }
 
@@ -151,8 +166,7 @@ fn one_stall_of_all_disks_fails_no_worker() {
 #[test]
 #[ignore = "slow"]
 fn a_group_of_any_size_is_normal_10_s_after_its_disks_have_hung() {
-    check(0..3, |world| async move {
-        let voters = voters_of(world.seed());
+    check_cases(0..3, &founders(), |world, voters| async move {
         let group = Group::with_voters(&world, voters.len(), voters, Settings::default()).await;
         group.on(0).write(put("a", "0")).await.expect("the group forms");
         for host in voters.iter().copied().map(host) {

@@ -2,7 +2,8 @@
 
 use chinwag::Health;
 use chinwag_openraft::{Replicated, Settings};
-use chinwag_sim::{World, check, millis, secs};
+use chinwag_sim::{World, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::log::Log;
 
 use crate::group::{FILE, Group, id, is_ready};
@@ -34,12 +35,14 @@ async fn recover(world: &World, host: u32, backup: &[u8]) {
 #[test]
 #[ignore = "slow"]
 fn groups_from_one_backup_fail_their_readiness_until_one_is_left() {
-    check(0..2, |world| async move {
+    let cases =
+        [case("recovered at once", [0], secs(0)), case("recovered one by one", [1], secs(3))];
+    check_cases(0..2, &cases, |world, gap| async move {
         let (group, [leader, ..]) = Group::formed(&world).await;
         let (backup, log) = (backup(&world, &group, leader).await, Log::infos());
         destroy(&world, [0, 1, 2]).await;
         for host in 0..3 {
-            world.run_for(secs(3 * (world.seed() % 2))).await;
+            world.run_for(gap).await;
             recover(&world, host, &backup).await;
         }
         world.run_for(secs(2)).await;
@@ -62,10 +65,11 @@ fn groups_from_one_backup_fail_their_readiness_until_one_is_left() {
 #[test]
 #[ignore = "slow"]
 fn an_old_leader_without_a_majority_is_refused_after_a_recovery() {
-    check(0..2, |world| async move {
-        let settings = Settings::default();
-        let settings =
-            if world.seed() == 1 { settings.election_timeout(secs(10)) } else { settings };
+    let cases = [
+        case("the default timeout", [0], Settings::default()),
+        case("a long timeout", [1], Settings::default().election_timeout(secs(10))),
+    ];
+    check_cases(0..2, &cases, |world, settings| async move {
         let group = Group::start(&world, 4, settings).await;
         let [old, one, other] = group.hosts().await;
         let (backup, new) = (backup(&world, &group, old).await, [one, other, 3]);

@@ -9,6 +9,7 @@ use chinwag::{Guest, Health, Node, Role};
 use chinwag_openraft::{Once, RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{case, check_cases, in_turn};
 use chinwag_tests::wait::{holds_by, until};
 
 use crate::founding::nodes;
@@ -160,9 +161,10 @@ fn a_shard_has_its_own_condition_and_metrics_until_it_is_stopped() {
 #[test]
 #[ignore = "slow"]
 fn a_shard_that_was_moved_away_leaves_its_node_ready() {
-    check(0..3, |world| async move {
+    let cases = in_turn("shard", 0..3);
+    check_cases(0..3, &cases, |world, shard| async move {
         nodes(&world, 5).await;
-        let (shard, mut replicas) = (world.seed(), Vec::new());
+        let mut replicas = Vec::new();
         for host in 0..5 {
             replicas.push(start(&world, host, shard, if host < 3 { &VOTERS } else { &[] }).await);
         }
@@ -231,7 +233,18 @@ fn a_shard_that_was_moved_away_and_has_no_majority_leaves_its_node_ready() {
 #[test]
 #[ignore = "slow"]
 fn a_flood_of_writes_to_a_hanging_shard_delays_no_other() {
-    check(0..2, |world| async move {
+    #[derive(Clone, Copy)]
+    struct Flood {
+        count: usize,
+        len: usize,
+    }
+
+    let cases = [
+        case("many small writes", [0], Flood { count: 1_500, len: 1 }),
+        case("large writes", [1], Flood { count: 80, len: 1 << 20 }),
+    ];
+
+    check_cases(0..2, &cases, |world, Flood { count, len }| async move {
         nodes(&world, 3).await;
         for host in 0..3 {
             start(&world, host, 0, &VOTERS).await;
@@ -243,7 +256,6 @@ fn a_flood_of_writes_to_a_hanging_shard_delays_no_other() {
         (0..3).for_each(|host| world.now_goes_wrong().disk(host, DiskFault::Slow(secs(60))));
         world.run_for(millis(1)).await;
         let client = Replicated::<Map>::client(&node(&world, 1), VOTERS);
-        let (count, len) = if world.seed() % 2 == 0 { (1_500, 1) } else { (80, 1 << 20) };
         for _ in 0..count {
             let hanging = client.shard(0);
             node(&world, 1)

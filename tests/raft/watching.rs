@@ -6,6 +6,7 @@ use chinwag::{CallInfo, Health, Role};
 use chinwag_openraft::Settings;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::log::Log;
 use chinwag_tests::wait::until;
 
@@ -181,11 +182,16 @@ fn a_node_is_ready_when_its_replica_has_a_leader_and_the_log() {
 #[test]
 #[ignore = "slow"]
 fn a_replica_that_returns_right_after_a_burst_is_ready_only_with_all_of_it() {
-    check(0..3, |world| async move {
+    let cases = [
+        case("cut off", [0], None),
+        case("killed after 100 ms", [1], Some(millis(100))),
+        case("killed after 200 ms", [2], Some(millis(200))),
+    ];
+    check_cases(0..3, &cases, |world, kill_after| async move {
         let (group, [leader, late, other]) = Group::formed(&world).await;
-        if world.seed() > 0 {
+        if let Some(time) = kill_after {
             // The call must come before the next heartbeat.
-            world.run_for(millis(100 * world.seed())).await;
+            world.run_for(time).await;
             world.now_goes_wrong().kill(late);
         } else {
             world.now_goes_wrong().lasting(secs(3)).partition([late], [leader, other]);

@@ -9,6 +9,7 @@ use chinwag_share::GapReason::Disconnected;
 use chinwag_share::{Change, SetError};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 use futures_lite::future::zip;
 
 use crate::cluster::Cluster;
@@ -40,14 +41,26 @@ async fn join(world: &World, host: u32) {
 
 #[test]
 fn a_node_that_joins_during_a_drain_gets_a_gap_after_the_last_message() {
-    check(0..3, |world| async move {
+    #[derive(Clone, Copy)]
+    struct Setup {
+        join_after: Duration,
+        publish_after: Duration,
+    }
+
+    let cases = [
+        case("at once", [0], Setup { join_after: secs(0), publish_after: secs(0) }),
+        case("soon", [1], Setup { join_after: secs(1), publish_after: secs(5) }),
+        case("late", [2], Setup { join_after: secs(2), publish_after: secs(10) }),
+    ];
+
+    check_cases(0..3, &cases, |world, setup| async move {
         world.spare_hosts(1);
         let cluster = Cluster::start(&world, 3).await;
         let mut numbers = in_drain(&world, 1, async {
-            world.run_for(secs(world.seed())).await;
+            world.run_for(setup.join_after).await;
             join(&world, 3).await;
             let mut numbers = cluster.at(3).topics.subscribe("t").await.expect("subscribed");
-            world.run_for(secs(5 * world.seed())).await;
+            world.run_for(setup.publish_after).await;
             assert_eq!(due(&mut numbers), []);
             cluster.at(1).topics.publish("t", &1_u64).await.expect("published");
             numbers

@@ -8,6 +8,7 @@ use chinwag_share::GapReason::Disconnected;
 use chinwag_share::{Change, Item, RegistryExtension, Topics, TopicsExtension};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{case, check_cases, in_turn};
 use futures_lite::future::zip;
 
 use crate::cluster::{Cluster, lock};
@@ -138,14 +139,15 @@ fn a_leaver_that_publishes_behind_a_broken_link_gives_a_gap_after_its_last_messa
 
 #[test]
 fn a_subscription_that_meets_a_leave_gets_no_gap() {
-    check(0..12, |world| async move {
+    let cases = in_turn("a last job of", [millis(0), millis(30)]);
+    check_cases(0..12, &cases, |world, job_time| async move {
         let cluster = Cluster::start(&world, 3).await;
         world.now_goes_wrong().delay(millis(5), millis(5));
         let (node, leaver) = (cluster.node(1), cluster.at(1).topics);
         leaver.publish("t", &1_u64).await.expect("published");
         let guard = node.work_guard("last job").expect("in time");
         let job = async {
-            world.run_for(millis(30 * (world.seed() % 2))).await;
+            world.run_for(job_time).await;
             drop(guard);
         };
         let subscribe = async {
@@ -224,10 +226,22 @@ fn a_paused_member_without_topics_delays_only_the_first_subscription() {
 #[test]
 #[ignore = "slow"]
 fn a_gap_comes_although_both_ends_restart_in_a_partition() {
+    #[derive(Clone, Copy)]
+    struct Setup {
+        /// The subscriber's host.
+        near: u32,
+        /// The publisher's host.
+        far: u32,
+    }
+
+    let cases = [
+        case("host 0 subscribes", [0], Setup { near: 0, far: 1 }),
+        case("host 0 publishes", [1], Setup { near: 1, far: 0 }),
+    ];
+
     for (hosts, away) in [(3, 1), (3, 25), (2, 1), (2, 25)] {
-        check(0..2, move |world| async move {
+        check_cases(0..2, &cases, move |world, Setup { near, far }| async move {
             let cluster = Cluster::start(&world, hosts).await;
-            let (near, far) = if world.seed() % 2 == 0 { (0, 1) } else { (1, 0) };
             let others = (0..hosts).filter(|host| *host != far);
             world.now_goes_wrong().lasting(secs(60)).partition([far], others);
             world.run_for(secs(25)).await;
@@ -273,14 +287,18 @@ fn an_evicted_publisher_stops_being_missing_after_a_last_gap() {
 #[test]
 #[ignore = "slow"]
 fn a_publisher_that_has_left_on_the_other_side_stops_being_missing_after_a_last_gap() {
-    check(0..8, |world| async move {
+    let cases = [
+        case("it leaves", [0, 2, 4, 6], false),
+        case("it restarts and leaves", [1, 3, 5, 7], true),
+    ];
+    check_cases(0..8, &cases, |world, restarts| async move {
         let cluster = Cluster::start(&world, 5).await;
         let subscriber = cluster.at(0).topics;
         let mut numbers = subscriber.subscribe("t").await.expect("subscribed");
         world.now_goes_wrong().lasting(secs(60)).partition([0, 1], [2, 3, 4]);
         world.run_for(secs(40)).await;
         assert_eq!(due(&mut numbers), [Err(Disconnected); 3]);
-        if world.seed() % 2 == 1 {
+        if restarts {
             world.now_goes_wrong().lasting(secs(1)).kill(4);
             world.run_for(secs(8)).await;
         }

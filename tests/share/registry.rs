@@ -8,6 +8,7 @@ use chinwag_share::limits::{ENTRY_LEN_MAX, MEMBER_LEN_DEFAULT};
 use chinwag_share::{Change, Changes, InitError, Registry, RegistryExtension, SetError, SyncError};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::log::Log;
 use chinwag_tests::wait::until;
 use futures_lite::future::zip;
@@ -296,11 +297,12 @@ fn watches_see_the_value_that_a_member_sets_just_before_it_leaves() {
 
 #[test]
 fn a_stalled_reader_delays_a_leave_only_briefly_and_only_if_it_lacks_a_change() {
-    check(0..2, |world| async move {
+    let cases = [case("it has all changes", [0], false), case("it lacks a change", [1], true)];
+    check_cases(0..2, &cases, |world, lacks_change| async move {
         let cluster = Cluster::start(&world, 3).await;
         world.now_goes_wrong().pause(2);
         let mut limit = millis(500);
-        if world.seed() % 2 == 1 {
+        if lacks_change {
             cluster.at(0).registry.set("state", "retired").expect("it fits");
             limit += secs(2);
         }

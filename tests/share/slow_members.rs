@@ -7,6 +7,7 @@ use chinwag::Raw;
 use chinwag_share::Item;
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{case, check_cases, combine, in_turn};
 use chinwag_tests::log::Log;
 use futures_lite::future::{poll_once, zip};
 use futures_util::future::join_all;
@@ -76,11 +77,21 @@ fn a_pause_of_the_publisher_is_not_held_against_a_subscriber() {
 #[test]
 #[ignore = "slow"]
 fn a_new_key_during_a_burst_to_a_distant_member_loses_nothing() {
-    check(0..6, |world| async move {
+    #[derive(Clone, Copy)]
+    struct Setup {
+        delay: Duration,
+        is_thin: bool,
+    }
+
+    let delays = in_turn("delay", [millis(100), millis(150)]);
+    let links = [case("a wide link", 0..4, false), case("a thin link", 4..6, true)];
+    let cases = combine(&delays, &links, |delay, is_thin| Setup { delay, is_thin });
+
+    check_cases(0..6, &cases, |world, Setup { delay, is_thin }| async move {
         let cluster = Cluster::start(&world, 2).await;
         let tally = count(&cluster, 1, "t").await;
-        world.now_goes_wrong().delay(millis(100 + 50 * (world.seed() % 2)), millis(0));
-        if world.seed() % 6 >= 4 {
+        world.now_goes_wrong().delay(delay, millis(0));
+        if is_thin {
             thin_link(&world);
         }
         zip(burst(&cluster, "t", 80), cluster.rotate_key(millis(100))).await;

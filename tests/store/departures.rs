@@ -11,6 +11,7 @@ use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::ReplicaState::{Left, Removed};
 use chinwag_store::{ForgetError, StoreExtension, WriteError};
+use chinwag_tests::cases::{Case, case, check_cases};
 use chinwag_tests::failing::{DiskFault, failing};
 use chinwag_tests::wait::holds_by;
 use futures_lite::future::{or, zip};
@@ -88,13 +89,17 @@ async fn three_with_one_behind(world: &World) -> Deployment {
     deployment
 }
 
+/// Returns the cases for the host that runs the first `forget`.
+fn first_survivors() -> [Case<u32>; 2] {
+    [case("the lagging host forgets", [0], 0), case("the other host forgets", [1], 1)]
+}
+
 #[test]
 #[ignore = "slow"]
 fn shrinking_to_one_by_leave_and_forget_loses_no_write() {
-    check(0..2, |world| async move {
+    check_cases(0..2, &first_survivors(), |world, first_survivor| async move {
         let deployment = three_with_one_behind(&world).await;
-        // The seed decides whether the first `forget` runs on the lagging host 0 or on host 1.
-        for (host, survivor) in [(2, u32::from(world.seed() == 1)), (1, 0)] {
+        for (host, survivor) in [(2, first_survivor), (1, 0)] {
             let leaver = leave(&deployment, host, survivor).await;
             deployment.store(survivor).forget(leaver).await.expect("it has left");
         }
@@ -106,13 +111,13 @@ fn shrinking_to_one_by_leave_and_forget_loses_no_write() {
 #[test]
 #[ignore = "slow"]
 fn forget_waits_for_a_survivor_that_is_behind_without_a_restart() {
-    check(0..2, |world| async move {
+    check_cases(0..2, &first_survivors(), |world, first_survivor| async move {
         let deployment = Deployment::start(&world, Shape::new(3, 3)).await;
         wait(&world, 1).await;
         world.now_goes_wrong().fault(narrow(&[1, 2], &[0], 250_000));
         write(&deployment, 2, 10_000, Quorum).await;
         assert!(deployment.keyspace(0).len() < 1_000, "there is no backlog");
-        for (host, survivor) in [(2, u32::from(world.seed() == 1)), (1, 0)] {
+        for (host, survivor) in [(2, first_survivor), (1, 0)] {
             let leaver = leave(&deployment, host, survivor).await;
             deployment.store(survivor).forget(leaver).await.expect("it has left");
         }
@@ -200,7 +205,9 @@ fn a_leaver_repeats_a_hand_over_that_has_failed() {
 #[test]
 #[ignore = "slow"]
 fn a_site_that_leaves_with_a_backlog_has_it_an_hour_later() {
-    check(0..2, |world| async move {
+    let cases =
+        [case("both return at once", [0], false), case("the removed one returns first", [1], true)];
+    check_cases(0..2, &cases, |world, is_removed_first| async move {
         let shape = Shape { site: two_sites, configure: seldom_comparing, ..Shape::new(5, 5) };
         let deployment = Deployment::start(&world, shape).await;
         world.now_goes_wrong().lasting(5 * MINUTE).fault(narrow(&[3, 4], &[0, 1, 2], 10_000));
@@ -214,7 +221,7 @@ fn a_site_that_leaves_with_a_backlog_has_it_an_hour_later() {
         assert_eq!(deployment.state(0, 4), Some(Removed));
         wait(&world, 65).await;
         // The replica that was removed may also return first, and replace the one that was kept.
-        if world.seed() == 1 {
+        if is_removed_first {
             deployment.up([4]).await;
             wait(&world, 5).await;
             assert_eq!(deployment.state(0, 3), Some(Removed));
@@ -393,11 +400,11 @@ fn new_ids_on_old_disks_work_once_any_replica_has_forgotten_the_old_ids() {
 #[test]
 #[ignore = "slow"]
 fn each_quorum_fails_for_a_stopped_site_although_another_voter_restarts() {
-    check(0..2, |world| async move {
+    let cases = [case("the site returns", [0], false), case("the site is given up", [1], true)];
+    check_cases(0..2, &cases, |world, is_given_up| async move {
         let site = |host: u32| ["a", "a", "b", "b", "c"][host as usize];
         let shape = Shape { site, configure: seldom_comparing, ..Shape::new(5, 5) };
         let deployment = Deployment::start(&world, shape).await;
-        let is_given_up = world.seed() == 1;
         let count = if is_given_up { 10 } else { 10_000 };
         world.now_goes_wrong().fault(narrow(&[0, 1], &[2, 3, 4], 500_000));
         write(&deployment, 0, count, LocalQuorum).await;

@@ -8,6 +8,7 @@ use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{check, millis, secs};
 use chinwag_store::limits::{KEYSPACES_MAX, SCANNED_LEN_MAX};
 use chinwag_store::{ReadError, ReplicaState, Store, StoreExtension};
+use chinwag_tests::cases::{case, check_cases, combine, in_turn};
 use futures_lite::future::zip;
 
 use crate::cluster::open_disk;
@@ -90,11 +91,14 @@ fn a_replica_that_closes_at_once_does_not_hold_up_one_that_starts() {
 
 #[test]
 fn the_first_write_counts_all_replicas_that_were_added() {
-    check(0..4, |world| async move {
+    let cases = [
+        case("all are added at once", [0, 2], millis(0)),
+        case("host 0 has searched and found no other store", [1, 3], millis(100)),
+    ];
+    check_cases(0..4, &cases, |world, head_start| async move {
         let deployment = Deployment::with_idle(&world, 4, 0, |it| it).await;
         deployment.add(0).await;
-        // With odd seeds, host 0 has already searched for other stores and found none.
-        world.run_for(millis(100 * (world.seed() % 2))).await;
+        world.run_for(head_start).await;
         zip(deployment.add(1), deployment.add(2)).await;
         let written = deployment.keyspace(0).put(1, "x", All).await.expect("all are there");
         assert_eq!(written.replicas.len(), 3);
@@ -103,14 +107,23 @@ fn the_first_write_counts_all_replicas_that_were_added() {
 
 #[test]
 fn a_new_store_survives_a_death_right_after_its_first_write() {
-    check(0..6, |world| async move {
+    #[derive(Clone, Copy)]
+    struct Setup {
+        dead: u32,
+        is_delayed: bool,
+    }
+
+    let hosts = in_turn("dead host", 0..3);
+    let times = [case("at once", 0..3, false), case("within 40 ms", 3..6, true)];
+    let cases = combine(&hosts, &times, |dead, is_delayed| Setup { dead, is_delayed });
+
+    check_cases(0..6, &cases, |world, Setup { dead, is_delayed }| async move {
         let deployment = Deployment::with_idle(&world, 3, 0, |it| it).await;
         for host in 0..3 {
             deployment.add(host).await;
         }
         deployment.keyspace(0).put(1, "first", Quorum).await.expect("all are there");
-        world.run_for(millis(u64::from(world.choose(40))) * u32::from(world.seed() >= 3)).await;
-        let dead = u32::try_from(world.seed() % 3).expect("small");
+        world.run_for(millis(u64::from(world.choose(40))) * u32::from(is_delayed)).await;
         deployment.stop(dead, End::Crash, None).await;
         for host in (0..3).filter(|host| *host != dead) {
             let read = deployment.keyspace(host).get(1, Quorum).await;
@@ -124,7 +137,9 @@ fn a_new_store_survives_a_death_right_after_its_first_write() {
 #[test]
 #[ignore = "slow"]
 fn an_emptied_replica_and_one_that_lags_are_no_quorum() {
-    check(0..2, |world| async move {
+    let cases =
+        [case("the holder returns", [0], true), case("the holder is forgotten", [1], false)];
+    check_cases(0..2, &cases, |world, holder_returns| async move {
         let deployment = Deployment::with_idle(&world, 3, 3, |it| it).await;
         deployment.stop(2, End::Crash, Some(secs(2))).await;
         deployment.keyspace(0).put(1, "acknowledged", Quorum).await.expect("two of three");
@@ -146,7 +161,7 @@ fn an_emptied_replica_and_one_that_lags_are_no_quorum() {
         }
         deployment.keyspace(1).put(2, "x", Quorum).await.expect_err("one of three voters is live");
         deployment.keyspace(1).put(2, "x", One).await.expect("a joining replica takes writes");
-        if world.seed() == 0 {
+        if holder_returns {
             deployment.caught_up(1).await;
             assert_eq!(
                 deployment.keyspace(1).get(1, Local).await.expect("local"),
@@ -179,12 +194,12 @@ fn a_replica_that_dies_while_it_joins_holds_up_no_read() {
 #[test]
 #[ignore = "slow"]
 fn joining_replicas_wait_for_the_only_voter_while_it_restarts() {
-    check(0..2, |world| async move {
+    let cases = [case("one joiner", [0], 1..2_u32), case("two joiners", [1], 1..3)];
+    check_cases(0..2, &cases, |world, joining| async move {
         let deployment = Deployment::with_idle(&world, 3, 0, |it| it).await;
         deployment.fill(0, "k", 1_000, 3_000).await;
         deployment.add(0).await;
         world.now_goes_wrong().lasting(secs(10)).links(narrow());
-        let joining = 1..2 + u32::from(world.seed() == 1);
         for host in joining.clone() {
             deployment.add(host).await;
         }
@@ -242,8 +257,8 @@ fn an_emptied_replica_that_finds_the_others_late_asks_them_who_counts() {
 #[test]
 #[ignore = "slow"]
 fn replicas_in_memory_survive_restarts() {
-    check(0..2, |world| async move {
-        let how = if world.seed() == 0 { End::Leave } else { End::Crash };
+    let cases = [case("leaves", [0], End::Leave), case("crashes", [1], End::Crash)];
+    check_cases(0..2, &cases, |world, how| async move {
         let deployment = Deployment::with_idle(&world, 3, 3, |it| it).await;
         deployment.keyspace(0).put(1, "kept", Quorum).await.expect("all are there");
         for host in 0..3 {

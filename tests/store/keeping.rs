@@ -8,6 +8,7 @@ use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::ReplicaState::{Left, Removed};
 use chinwag_store::{MemoryStorage, Storage, StoreExtension};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::log::Log;
 use futures_lite::future::or;
 use futures_util::future::join_all;
@@ -429,7 +430,8 @@ fn replicas_that_may_not_found_wait_for_one_that_may() {
 #[test]
 #[ignore = "slow"]
 fn writes_beside_the_last_hand_over_are_not_lost() {
-    check(0..2, |world| async move {
+    let cases = [case("it retires", [0], true), case("it leaves", [1], false)];
+    check_cases(0..2, &cases, |world, retires| async move {
         let deployment = Deployment::start(&world, Shape::new(4, 4)).await;
         world.now_goes_wrong().fault(narrow(&[3], &[0, 1, 2], 100_000));
         let (keyspace, mut count) = (deployment.keyspace(3), 0);
@@ -439,9 +441,10 @@ fn writes_beside_the_last_hand_over_are_not_lost() {
             }
         };
         let departure = async {
-            match world.seed() % 2 {
-                0 => deployment.store(3).retire().await.expect("others stay"),
-                _ => deployment.down([3], End::Leave).await,
+            if retires {
+                deployment.store(3).retire().await.expect("others stay");
+            } else {
+                deployment.down([3], End::Leave).await;
             }
         };
         or(departure, writer).await;

@@ -48,6 +48,7 @@ mod changes;
 mod deaths;
 mod excuses;
 mod faults;
+mod setups;
 mod sickness;
 mod sites;
 mod users;
@@ -61,6 +62,7 @@ use chinwag::Consistency::{EachQuorum, LocalQuorum};
 use chinwag::{Config, NodeId};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{ReplicaState, Store, StoreExtension};
+use chinwag_tests::cases::check_cases;
 use chinwag_tests::log::Log;
 use chinwag_tests::seeds;
 use futures_lite::future::{or, zip};
@@ -71,6 +73,7 @@ use super::deployment::{Deployment, Shape, id_of};
 use changes::Change;
 use excuses::Excuses;
 use faults::Fault;
+use setups::{Setup, setups};
 use sites::SiteUsers;
 use users::Users;
 
@@ -345,29 +348,12 @@ fn votes(store: &Store, host: u32) -> bool {
     store.roster().get(&id_of(host)) == Some(&ReplicaState::Ready)
 }
 
-async fn run(world: &World, size: Size, met: &Mutex<Met>) {
-    let first = match size {
-        Size::Usual => [3, 5, 4, 3, 7][(world.seed() % 5) as usize],
-        Size::Small => [1, 3, 2, 1][(world.seed() % 4) as usize],
-        Size::Sick => [3, 5, 3, 5, 4][(world.seed() % 5) as usize],
-        Size::TwoSites => 4,
-        Size::NewWriters => 3,
-        Size::Wan => [3, 3, 5][(world.seed() / 3 % 3) as usize],
-    };
-    let two_sites = |host| ["east", "west"][host as usize % 2];
-    let mut shape = Shape { configure: hurried, ..Shape::new(first, HOSTS) };
-    match world.seed() % 7 {
-        _ if size == Size::TwoSites => shape.site = two_sites,
-        1 => shape.site = two_sites,
-        2 => shape.site = |host| ["east", "west", "east"][host as usize % 3],
-        3 => shape.site = |host| ["east", "west", "north"][host as usize % 3],
-        6 => shape.site = |host| ["east", "west", "east", "west", "north"][host as usize % 5],
-        _ => {}
-    }
+async fn run(world: &World, setup: Setup, met: &Mutex<Met>) {
+    let Setup { size, replicas: first, site, fewest } = setup;
+    let mut shape = Shape { configure: hurried, site, ..Shape::new(first, HOSTS) };
     if size == Size::Wan {
         shape.preset = Config::wan;
     }
-    let fewest = if world.seed() % 3 == 2 || first < 3 { 1 } else { 2 };
     if fewest > 1 {
         shape.configure = |extension| hurried(extension).replicas_at_least(3);
     }
@@ -456,10 +442,11 @@ async fn run(world: &World, size: Size, met: &Mutex<Met>) {
 #[test]
 #[ignore = "slow"]
 fn quorum_holds_whatever_an_operator_does() {
+    let cases = setups(Size::Usual);
     let met = Mutex::default();
-    check(seeds!(quick: 2, whole: 25), |world| {
+    check_cases(seeds!(quick: 2, whole: 25), &cases, |world, setup| {
         let met = &met;
-        async move { run(&world, Size::Usual, met).await }
+        async move { run(&world, setup, met).await }
     });
     let met: Met = met.into_inner().expect("whole");
     println!("{met:?}");
@@ -473,8 +460,11 @@ fn quorum_holds_whatever_an_operator_does() {
 #[test]
 #[ignore = "slow"]
 fn a_healthy_majority_serves_and_admits_replicas_beside_sick_voters() {
+    let cases = setups(Size::Sick);
     let met = &Mutex::default();
-    check(seeds!(quick: 2, whole: 20), |world| async move { run(&world, Size::Sick, met).await });
+    check_cases(seeds!(quick: 2, whole: 20), &cases, |world, setup| async move {
+        run(&world, setup, met).await
+    });
     let met = met.lock().expect("whole");
     println!("{met:?}");
     assert!(met.judged > 0 && (met.episodes < 10 || met.waits > 0), "{met:?}");
@@ -483,8 +473,11 @@ fn a_healthy_majority_serves_and_admits_replicas_beside_sick_voters() {
 #[test]
 #[ignore = "slow"]
 fn a_small_store_loses_nothing_and_new_replicas_are_complete_when_ready() {
+    let cases = setups(Size::Small);
     let met = &Mutex::default();
-    check(seeds!(quick: 2, whole: 8), |world| async move { run(&world, Size::Small, met).await });
+    check_cases(seeds!(quick: 2, whole: 8), &cases, |world, setup| async move {
+        run(&world, setup, met).await
+    });
     let met = met.lock().expect("whole");
     println!("{met:?}");
     assert!(met.judged > 0 && (met.episodes < 30 || met.merges > 0), "{met:?}");
@@ -493,8 +486,11 @@ fn a_small_store_loses_nothing_and_new_replicas_are_complete_when_ready() {
 #[test]
 #[ignore = "slow"]
 fn dead_hosts_are_replaced_before_their_deaths_are_seen() {
+    let cases = setups(Size::Wan);
     let met = &Mutex::default();
-    check(seeds!(quick: 1, whole: 2), |world| async move { run(&world, Size::Wan, met).await });
+    check_cases(seeds!(quick: 1, whole: 2), &cases, |world, setup| async move {
+        run(&world, setup, met).await
+    });
     let met = met.lock().expect("whole");
     assert!(met.judged > 0 && met.changes.contains(&Change::RepeatedDeaths), "{met:?}");
 }
@@ -502,11 +498,11 @@ fn dead_hosts_are_replaced_before_their_deaths_are_seen() {
 #[test]
 #[ignore = "slow"]
 fn a_site_that_stops_leaves_the_other_a_majority() {
+    let cases = setups(Size::TwoSites);
     let met = &Mutex::default();
-    check(
-        seeds!(quick: 2, whole: 3),
-        |world| async move { run(&world, Size::TwoSites, met).await },
-    );
+    check_cases(seeds!(quick: 2, whole: 3), &cases, |world, setup| async move {
+        run(&world, setup, met).await
+    });
     let met = met.lock().expect("whole");
     assert!(met.judged > 0, "{met:?}");
 }
@@ -514,8 +510,9 @@ fn a_site_that_stops_leaves_the_other_a_majority() {
 #[test]
 #[ignore = "slow"]
 fn new_replicas_that_write_while_they_are_cut_off_undo_no_delete() {
+    let cases = setups(Size::NewWriters);
     let met = &Mutex::default();
-    check(0..1, |world| async move { run(&world, Size::NewWriters, met).await });
+    check_cases(0..1, &cases, |world, setup| async move { run(&world, setup, met).await });
     let met = met.lock().expect("whole");
     assert!(met.judged > 0, "{met:?}");
 }

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use chinwag::Consistency::{self, Quorum};
 use chinwag::Node;
-use chinwag_sim::{World, check, millis, secs};
+use chinwag_sim::{World, millis, secs};
 use chinwag_store::{Keyspace, StoreExtension, WriteError, Written};
+use chinwag_tests::cases::{Case, case, check_cases};
 use chinwag_tests::timed_disk::{Commits, Speed, TimedDisk};
 use futures_lite::future::{or, poll_once};
 use futures_util::future::join_all;
@@ -31,8 +32,24 @@ struct Load {
     patience: Duration,
 }
 
+/// The disk that the replicas have measured before their disks get slow.
+#[derive(Clone, Copy, PartialEq)]
+enum Past {
+    NoDisk,
+    FastDisk,
+}
+
+impl Past {
+    fn cases() -> [Case<Self>; 2] {
+        [
+            case("no write before", [0], Self::NoDisk),
+            case("a fast disk before", [1], Self::FastDisk),
+        ]
+    }
+}
+
 impl Cluster {
-    async fn start(world: &World, speed: Speed) -> Self {
+    async fn start(world: &World, speed: Speed, past: Past) -> Self {
         let boot = |node: Node| async move {
             let disk = Arc::<TimedDisk>::default();
             let store = StoreExtension::new(disk.clone()).replicas_at_least(3);
@@ -47,8 +64,7 @@ impl Cluster {
         let mut keyspaces = Vec::new();
         for host in 0..3 {
             let (disk, keyspace) = replicas.get(host).expect("it runs");
-            // In every other seed, the replica has measured a fast disk before.
-            if world.seed() % 2 == 1 {
+            if past == Past::FastDisk {
                 keyspace.put("first", "1", Consistency::None).await.expect("written");
             }
             disk.set_speed(speed);
@@ -91,8 +107,9 @@ impl Cluster {
 #[ignore = "slow"]
 fn a_burst_of_batches_succeeds_whole() {
     for (commits, writers) in [(Commits::InTurn, 1), (Commits::Grouped, 3)] {
-        check(1..2, move |world| async move {
-            let cluster = Cluster::start(&world, Speed::keys_per_second(5_000, commits)).await;
+        check_cases(1..2, &Past::cases(), move |world, past| async move {
+            let cluster =
+                Cluster::start(&world, Speed::keys_per_second(5_000, commits), past).await;
             let interval = Duration::ZERO;
             let load = Load { writes: 60, interval, keys: 1_000, writers, patience: secs(20) };
             assert_eq!(cluster.successes(load).await, 60, "{commits:?} under {load:?}");
@@ -105,8 +122,9 @@ fn a_burst_of_batches_succeeds_whole() {
 fn at_twice_the_capacity_most_of_it_does_useful_work() {
     for commits in [Commits::InTurn, Commits::Grouped] {
         for writers in [1, 3] {
-            check(1..2, move |world| async move {
-                let cluster = Cluster::start(&world, Speed::keys_per_second(100, commits)).await;
+            check_cases(1..2, &Past::cases(), move |world, past| async move {
+                let cluster =
+                    Cluster::start(&world, Speed::keys_per_second(100, commits), past).await;
                 let interval = millis(50);
                 let load = Load { writes: 1_200, interval, keys: 10, writers, patience: secs(5) };
                 let count = cluster.successes(load).await;
@@ -123,9 +141,9 @@ fn at_twice_the_capacity_most_of_it_does_useful_work() {
 #[ignore = "slow"]
 fn slow_syncs_on_all_replicas_fail_no_write() {
     for commits in [Commits::Grouped, Commits::Parallel] {
-        check(0..1, move |world| async move {
+        check_cases(0..1, &Past::cases(), move |world, past| async move {
             let speed = Speed { sync: millis(1_500), key: Duration::ZERO, commits };
-            let cluster = Cluster::start(&world, speed).await;
+            let cluster = Cluster::start(&world, speed, past).await;
             let interval = millis(50);
             let load = Load { writes: 600, interval, keys: 10, writers: 3, patience: secs(8) };
             assert_eq!(cluster.successes(load).await, 600, "{commits:?}");
@@ -135,9 +153,10 @@ fn slow_syncs_on_all_replicas_fail_no_write() {
 
 #[test]
 fn a_write_that_is_cancelled_in_the_queue_is_not_stored() {
-    // With an even seed, the window is still smaller than the first batch.
-    check(0..1, |world| async move {
-        let cluster = Cluster::start(&world, Speed::keys_per_second(300, Commits::InTurn)).await;
+    // With no write before, the window is still smaller than the first batch.
+    check_cases(0..1, &Past::cases(), |world, past| async move {
+        let cluster =
+            Cluster::start(&world, Speed::keys_per_second(300, Commits::InTurn), past).await;
         let mut ahead = Box::pin(cluster.put(0, 100..400));
         assert!(poll_once(&mut ahead).await.is_none());
         // The first put waits alone, and the others in a group.
@@ -157,8 +176,9 @@ fn a_write_that_is_cancelled_in_the_queue_is_not_stored() {
 #[test]
 #[ignore = "slow"]
 fn a_patient_caller_gets_its_turn_while_others_give_up() {
-    check(0..1, |world| async move {
-        let cluster = Cluster::start(&world, Speed::keys_per_second(10, Commits::InTurn)).await;
+    check_cases(0..1, &Past::cases(), |world, past| async move {
+        let cluster =
+            Cluster::start(&world, Speed::keys_per_second(10, Commits::InTurn), past).await;
         let interval = millis(25);
         let load = Load { writes: 1_400, interval, keys: 1, writers: 1, patience: secs(5) };
         let patient = async {

@@ -11,6 +11,7 @@ use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::ReplicaState::{Away, Joining, Left, Ready, Removed};
 use chinwag_store::{StoreExtension, Version, WriteError};
+use chinwag_tests::cases::{check_cases, in_turn};
 use futures_lite::future::poll_once;
 
 use crate::cluster::id;
@@ -95,15 +96,16 @@ async fn keep_deleting(
 #[test]
 #[ignore = "slow"]
 fn writes_and_purges_go_on_if_each_successor_starts_before_the_death_is_seen() {
+    let cases = in_turn("a successor after", [secs(0), secs(3)]);
     for preset in [Config::lan, Config::wan] {
-        check(0..2, |world| async move {
+        check_cases(0..2, &cases, |world, gap| async move {
             let shape = Shape { configure: forgetting_soon, preset, ..Shape::new(3, 6) };
             let (deployment, mut deletes) = (Deployment::start(&world, shape).await, Vec::new());
             for dead in 0..3 {
                 // A partitioned host does not refuse connections, so its death is detected late.
                 deployment.split(&[dead], 60 * MINUTE);
                 deployment.down([dead], End::Crash).await;
-                world.run_for(secs(world.seed() % 2 * 3)).await;
+                world.run_for(gap).await;
                 deployment.up([dead + 3]).await;
                 let next = world.now() + secs(215);
                 keep_deleting(&deployment, dead + 1..dead + 4, next, &mut deletes).await;
@@ -207,7 +209,8 @@ fn a_forgotten_replica_joins_again_without_the_keys_that_were_purged() {
 #[test]
 #[ignore = "slow"]
 fn the_forgotten_replicas_of_a_site_join_again_at_once() {
-    check(0..8, |world| async move {
+    let cases = in_turn("the second start after", (0..8).map(|step| millis(100 * step)));
+    check_cases(0..8, &cases, |world, gap| async move {
         let configure = |it| seldom_comparing(purging_soon(it));
         let shape = Shape { site: two_sites, configure, ..Shape::new(5, 5) };
         let deployment = Deployment::start(&world, shape).await;
@@ -217,7 +220,7 @@ fn the_forgotten_replicas_of_a_site_join_again_at_once() {
         deployment.store(0).forget(id(3)).await.expect("it has left");
         assert!(purges(&deployment, 0).await);
         deployment.up([3]).await;
-        world.run_for(millis(100 * (world.seed() % 8))).await;
+        world.run_for(gap).await;
         deployment.up([4]).await;
         deployment.until(secs(5), "both vote", || (3..5).all(|it| deployment.is_ready(it))).await;
     });

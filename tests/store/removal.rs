@@ -4,6 +4,7 @@ use chinwag::Consistency::{All, Quorum};
 use chinwag_sim::{check, secs};
 use chinwag_store::ReplicaState::{Away, Left, Ready, Removed};
 use chinwag_store::{ForgetError, Storage, WriteError};
+use chinwag_tests::cases::{case, check_cases};
 
 use crate::cluster::quick;
 use crate::deployment::{Deployment, End, id_of};
@@ -97,7 +98,11 @@ fn a_replica_that_misses_a_replacement_learns_of_it_at_once() {
 #[test]
 #[ignore = "slow"]
 fn hosts_are_replaced_in_quick_succession() {
-    check(0..2, |world| async move {
+    let cases = [
+        case("the old host leaves first", [0], true),
+        case("the new host joins first", [1], false),
+    ];
+    check_cases(0..2, &cases, |world, leaves_first| async move {
         let deployment = Deployment::with_idle(&world, 8, 3, |it| it).await;
         deployment.keyspace(0).put(1, "kept", Quorum).await.expect("all are there");
         for host in 0..5 {
@@ -109,7 +114,7 @@ fn hosts_are_replaced_in_quick_succession() {
                 deployment.add(host + 3).await;
                 deployment.caught_up(host + 3).await;
             };
-            if world.seed() == 0 {
+            if leaves_first {
                 (leave().await, add().await)
             } else {
                 (add().await, leave().await)
@@ -169,9 +174,11 @@ struct Roster {
 /// the first upgrade, and seed 1 an upgrade after a rollback.
 #[test]
 fn the_leavers_of_an_upgraded_roster_are_removed() {
-    check(0..2, |world| async move {
+    let cases =
+        [case("an unused disk", [0], false), case("this release has run before", [1], true)];
+    check_cases(0..2, &cases, |world, has_run| async move {
         let deployment = Deployment::with_idle(&world, 1, 0, |it| it).await;
-        if world.seed() == 1 {
+        if has_run {
             deployment.add(0).await.close().await;
         }
         let roster = Roster { members: vec![(7, 0, 0, 1), (8, 0, 0, 1)], ..Roster::default() };

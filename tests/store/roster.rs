@@ -6,6 +6,7 @@ use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{check, millis, secs};
 use chinwag_store::ReplicaState::{Ready, Removed};
 use chinwag_store::{RetireError, StoreExtension};
+use chinwag_tests::cases::{check_cases, in_turn};
 use futures_lite::future::or;
 use futures_util::future::join_all;
 
@@ -125,13 +126,14 @@ fn leaving_and_forgetting_loses_no_write_while_a_minority_is_behind() {
 #[test]
 #[ignore = "slow"]
 fn of_two_halves_that_start_apart_at_most_one_writes() {
-    check(0..4, |world| async move {
+    let cases = in_turn("odd hosts leave after", [0, 40, 80, 120].map(millis));
+    check_cases(0..4, &cases, |world, gap| async move {
         let shape = Shape { configure: |it| it.replicas_at_least(3), ..Shape::new(4, 4) };
         let deployment = Deployment::start(&world, shape).await;
         // The halves will be hosts 0 and 1, and hosts 2 and 3. Alternate the leaves, so that each
         // half sees a replica of the other half leave.
         for host in [0, 2, 1, 3] {
-            world.at(world.now() + millis(world.seed() * 40 * u64::from(host % 2))).leave(host);
+            world.at(world.now() + gap * (host % 2)).leave(host);
         }
         deployment.until(secs(30), "all stop", || (0..4).all(|it| world.node(it).is_none())).await;
         deployment.split(&[0, 1], secs(60));
@@ -183,8 +185,8 @@ fn a_joining_replica_alone_in_its_site_is_no_local_quorum() {
 #[test]
 #[ignore = "slow"]
 fn replicas_in_memory_write_as_soon_as_they_are_ready() {
-    check(0..2, |world| async move {
-        let count = 3 + 2 * u32::from(world.seed() == 1);
+    let cases = in_turn("replicas", [3, 5]);
+    check_cases(0..2, &cases, |world, count| async move {
         let configure = |it: StoreExtension| it.purge_interval(secs(1)).purge_after(secs(2));
         let shape = Shape { configure, ..Shape::new(count, count) };
         let deployment = Deployment::start(&world, shape).await;

@@ -9,6 +9,7 @@ use chinwag::protocol::rng::Rng;
 use chinwag::{Bytes, Consistency, Node, NodeId};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Document, Keyspace, Storage, StoreExtension};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::failing::{DiskFault, Failing, failing};
 use chinwag_tests::seeds;
 
@@ -271,11 +272,11 @@ async fn reads_agree(stores: &Stores, hosts: &[usize]) {
 #[test]
 #[ignore = "slow"]
 fn nothing_acknowledged_is_lost_and_all_become_equal() {
+    let cases = [case("all disks stay", [0], false), case("disks are lost", [1], true)];
     let all = Mutex::new(Vec::new());
-    check(seeds!(quick: 2, whole: 36), |world| {
+    check_cases(seeds!(quick: 2, whole: 36), &cases, |world, loses_disks| {
         let all = &all;
         async move {
-            let loses_disks = world.seed() % 2 == 1;
             let scene = Scene { loses_disks, ..Scene::new(swarm, |disk| disk) };
             let met = users_write_and_things_go_wrong(&world, scene).await;
             all.lock().expect("whole").push(met);

@@ -11,6 +11,7 @@ use chinwag_sim::{World, check, millis, secs, step};
 use chinwag_store::{
     Document, Key, MemoryStorage, RedbStorage, Storage, Store, StoreExtension, Version,
 };
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::hooked::Hooked;
 use chinwag_tests::seeds;
 use chinwag_tests::wait::until;
@@ -146,16 +147,15 @@ async fn start_all(world: World, files: Arc<[Saved; 3]>, release: &str) {
 #[test]
 #[ignore = "slow"]
 fn a_forgotten_replica_of_any_release_revives_no_key() {
-    let releases = RELEASES.map(|release| {
+    let case_of = |(seed, release)| {
         let files = [1, 2, 3].map(|id| Saved::of_release(release, id));
         let has_key = |file: &Saved| file.documents.contains_key(&deleted_key());
         assert_eq!(files.each_ref().map(has_key), [false, false, true], "{release}");
-        (release, Arc::new(files))
-    });
+        case(release, [seed], (release, Arc::new(files)))
+    };
+    let cases = Vec::from_iter((0..).zip(RELEASES).map(case_of));
 
-    check(seeds!(quick: 40, whole: 400), |world| {
-        let turn = usize::try_from(world.seed()).expect("small") % RELEASES.len();
-        let (release, files) = releases[turn].clone();
+    check_cases(seeds!(quick: 40, whole: 400), &cases, |world, (release, files)| {
         start_all(world, files, release)
     });
 }

@@ -3,12 +3,14 @@
 use std::convert::Infallible;
 use std::error::Error;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chinwag::Node;
 use chinwag::runtime::BoxFuture;
 use chinwag_sim::{Chaos, Process, Supervisor, World, secs};
 use futures_util::future::{Either, select};
 
+use crate::cases::{Case, case};
 use crate::wait::holds_by;
 
 /// The result of a part, which runs until it fails.
@@ -16,16 +18,21 @@ pub type Failure = Result<Infallible, Box<dyn Error + Send + Sync>>;
 
 type Part = Arc<dyn Fn(Node) -> BoxFuture<Failure> + Send + Sync>;
 
+/// Returns the cases for the `time` of [`run`]. Only long chaos has long outages.
+pub fn times() -> [Case<Duration>; 2] {
+    [case("short chaos", 0..9, secs(30)), case("long chaos", [9], secs(180))]
+}
+
 /// Runs `part` on the node of each process of `hosts` hosts, whose ids count from 1. Returns when
-/// the faults are over and the views have converged. Every tenth seed has long outages.
+/// the faults, which last for `time`, are over and the views have converged.
 pub async fn run<F: Future<Output = Failure> + Send + 'static>(
     world: &World,
     hosts: u32,
+    time: Duration,
     part: impl Fn(Node) -> F + Send + Sync + 'static,
 ) {
     world.strict();
     world.name("all", 0..hosts);
-    let time = if world.seed() % 10 == 9 { secs(180) } else { secs(30) };
     world.chaos(Chaos::lasting(time));
     let own = world.clone();
     let part: Part = Arc::new(move |node| Box::pin(part(node)));

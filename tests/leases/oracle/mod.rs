@@ -10,6 +10,7 @@ use chinwag::{Builder, Config, Node, NodeRuntime, OnRuntime};
 use chinwag_leases::Leases;
 use chinwag_sim::fault::Fault;
 use chinwag_sim::{World, check, millis, secs, step};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::keys::secret;
 use chinwag_tests::{chaos, seeds};
 
@@ -125,10 +126,10 @@ fn no_slot_is_held_twice_under_chaos() {
             node.spawn(ledger.clone().hold(slots.next().await.expect("the node runs")));
         }
     }
-    check(seeds!(quick: 3, whole: 30), |world| async move {
+    check_cases(seeds!(quick: 3, whole: 30), &chaos::times(), |world, time| async move {
         let ledger = Ledger::default();
         let own = ledger.clone();
-        chaos::run(&world, HOSTS, move |node| compete(node, own.clone())).await;
+        chaos::run(&world, HOSTS, time, move |node| compete(node, own.clone())).await;
         settles(&world, &ledger).await;
     });
 }
@@ -207,12 +208,13 @@ fn no_slot_is_held_twice_while_clocks_are_skewed_and_a_voter_is_added() {
 #[test]
 #[ignore = "slow"]
 fn a_slewed_clock_and_a_suspend_give_no_second_holder() {
-    check(0..2, |world| async move {
+    let cases = [case("a slewed clock", [0], true), case("a suspend", [1], false)];
+    check_cases(0..2, &cases, |world, is_slewed| async move {
         let ledger = cluster(&world).await;
         let (_, _, id) = ledger.held()[world.choose(SLOTS) as usize];
         let node = u32::try_from(id - 1).expect("a small id");
         let fault = || world.now_goes_wrong().lasting(secs(8));
-        if world.seed().is_multiple_of(2) {
+        if is_slewed {
             fault().clock(node, step(Duration::ZERO).drift_ppm(-83_333));
             world.run_for(secs(1)).await;
             fault().partition([node], (0..HOSTS).filter(|other| *other != node));

@@ -10,6 +10,7 @@ use chinwag::{Node, Role};
 use chinwag_openraft::{Once, RedbLog, Replicated, Settings};
 use chinwag_sim::disk::Disk;
 use chinwag_sim::{World, check, secs};
+use chinwag_tests::cases::{Case, case, check_cases};
 use chinwag_tests::reports::nothing;
 use redb::backends::InMemoryBackend;
 use redb::{Database, Key, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition};
@@ -20,12 +21,12 @@ use crate::rollout::WithoutVerbatim;
 
 #[test]
 fn a_group_keeps_its_bytes() {
-    check(0..2, add_a_voter_and_write::<Shapes>);
+    check_cases(0..2, &new_voters(), add_a_voter_and_write::<Shapes>);
 }
 
 #[test]
 fn a_group_in_once_keeps_its_bytes() {
-    check(0..2, add_a_voter_and_write::<Once<Shapes>>);
+    check_cases(0..2, &new_voters(), add_a_voter_and_write::<Once<Shapes>>);
 }
 
 #[test]
@@ -45,13 +46,17 @@ fn writes_of_the_release_are_repeated_with_their_saved_outputs() {
     });
 }
 
-/// With an odd seed, the new voter lacks the verbatim methods.
-async fn add_a_voter_and_write<S: Kind>(world: World) {
+/// Returns the cases of whether the new voter has the verbatim methods.
+fn new_voters() -> [Case<bool>; 2] {
+    [case("with the verbatim methods", [0], true), case("without them", [1], false)]
+}
+
+async fn add_a_voter_and_write<S: Kind>(world: World, has_verbatim: bool) {
     let nodes = hosts::<S>(&world, 2).await;
     let transcript = Transcript::default();
     nodes[0].add_service(Relay::<true, false>(transcript.clone())).expect("added");
     nodes[1].add_service(Relay::<false, true>(transcript.clone())).expect("added");
-    let append = if world.seed().is_multiple_of(2) {
+    let append = if has_verbatim {
         "append verbatim"
     } else {
         nodes[1].add_interceptor(Role::Inbound, WithoutVerbatim);

@@ -7,6 +7,7 @@ use chinwag_openraft::{Replicated, Settings};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::history::{History, KeyValue, KeyValueOp};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{check_cases, in_turn};
 use futures_lite::future::zip;
 use futures_util::future::join_all;
 
@@ -35,9 +36,9 @@ async fn record(history: &History<KeyValue>, handle: &Replicated<Map>, value: Op
 #[test]
 #[ignore = "slow"]
 fn reads_are_linearizable_while_answers_are_late_and_the_leader_is_cut_off() {
-    check(0..4, |world| async move {
+    let cases = in_turn("delay", [0, 350, 500, 700].map(millis));
+    check_cases(0..4, &cases, |world, delay| async move {
         let (group, [leader, one, other]) = Group::formed(&world).await;
-        let delay = millis([0, 350, 500, 700][(world.seed() % 4) as usize]);
         let quality = Quality { delay, ..Quality::default() };
         let late = Fault::Link { from: vec![one, other], to: vec![leader], quality };
         world.now_goes_wrong().fault(late);

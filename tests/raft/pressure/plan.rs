@@ -5,8 +5,6 @@ use std::time::Duration;
 use chinwag::protocol::rng::Rng;
 use chinwag_sim::{millis, secs};
 
-use crate::group::voters_of;
-
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Plan {
     pub(super) part: Part,
@@ -54,7 +52,7 @@ pub(super) enum GivingUp {
 }
 
 impl Plan {
-    pub(super) fn draw(seed: u64) -> Self {
+    pub(super) fn draw(seed: u64, voters: &'static [u64]) -> Self {
         let rng = &mut Rng::new(seed);
         let host = pick(rng, [0, 1, 2]);
         let pressures = [
@@ -69,7 +67,7 @@ impl Plan {
             rate: pick(rng, [10, 20, 25]),
             route: pick(rng, [Route::Node(host), Route::AllNodes, Route::Service]),
             giving_up: pick(rng, [GivingUp::ByDeadline, GivingUp::ByCancelling]),
-            voters: voters_of(seed),
+            voters,
         }
     }
 

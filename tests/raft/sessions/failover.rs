@@ -4,6 +4,7 @@ use chinwag::{Code, Status};
 use chinwag_openraft::{Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::cases::{check_cases, in_turn};
 use futures_lite::future::zip;
 use futures_util::future::join_all;
 
@@ -51,7 +52,31 @@ fn a_repeated_write_is_applied_once_and_returns_its_first_output() {
 #[test]
 #[ignore = "slow"]
 fn no_write_fails_however_the_leader_ends() {
-    check(0..7, |world| async move {
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum End {
+        Kill,
+        PowerOff,
+        Pause,
+        Leave,
+        Partition,
+        FailingDisk,
+        Stop,
+    }
+
+    let cases = in_turn(
+        "end",
+        [
+            End::Kill,
+            End::PowerOff,
+            End::Pause,
+            End::Leave,
+            End::Partition,
+            End::FailingDisk,
+            End::Stop,
+        ],
+    );
+
+    check_cases(0..7, &cases, |world, end| async move {
         let group = Group::start(&world).await;
         let leader = group.leader;
         let client = group.on(CLIENT);
@@ -64,14 +89,14 @@ fn no_write_fails_however_the_leader_ends() {
         let fault = async {
             world.run_for(millis(200 + u64::from(world.choose(100)))).await;
             let now = world.now_goes_wrong();
-            match world.seed() % 7 {
-                0 => now.kill(leader),
-                1 => now.power_off(leader),
-                2 => now.pause(leader),
-                3 => now.leave(leader),
-                4 => now.partition([leader], (0..3).filter(|&host| host != leader)),
-                5 => now.disk(leader, DiskFault::Failing),
-                _ => group.on(leader).stop().await,
+            match end {
+                End::Kill => now.kill(leader),
+                End::PowerOff => now.power_off(leader),
+                End::Pause => now.pause(leader),
+                End::Leave => now.leave(leader),
+                End::Partition => now.partition([leader], (0..3).filter(|&host| host != leader)),
+                End::FailingDisk => now.disk(leader, DiskFault::Failing),
+                End::Stop => group.on(leader).stop().await,
             }
         };
         zip(join_all((0..8).map(writer)), fault).await;

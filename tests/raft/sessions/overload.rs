@@ -7,6 +7,7 @@ use chinwag::Status;
 use chinwag_openraft::Settings;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 use futures_lite::future::{poll_once, zip};
 use futures_util::future::join_all;
 
@@ -40,9 +41,11 @@ fn a_burst_that_just_fits_its_deadline_succeeds_whole() {
 #[test]
 #[ignore = "slow"]
 fn lasting_overload_causes_no_repetitions_and_leaves_the_capacity_useful() {
-    check(0..2, |world| async move {
-        let is_shard = world.seed() % 2 == 1;
-        let settings = if is_shard { Settings::default().shard(0) } else { Settings::default() };
+    let cases = [
+        case("a single group", [0], Settings::default()),
+        case("a shard", [1], Settings::default().shard(0)),
+    ];
+    check_cases(0..2, &cases, |world, settings| async move {
         let group = Group::start_with(&world, settings, usize::MAX).await;
         let failed = group.failures(900, secs(1) / 60).await;
         let successes = 900 - failed.len();

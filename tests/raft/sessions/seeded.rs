@@ -8,6 +8,7 @@ use chinwag::{Guest, Node, NodeRuntime};
 use chinwag_openraft::{Once, RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_sim::history::{History, Model, Pending};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::seeds;
 
 use super::{CLIENT, Counter, FOUR, add};
@@ -17,8 +18,8 @@ use crate::ledger::Ledger;
 #[test]
 #[ignore = "slow"]
 fn each_write_counts_as_its_result_says() {
-    check(seeds!(quick: 2, whole: 6), |world| async move {
-        let shard = (world.seed() % 2 == 1).then_some(7);
+    let cases = [case("a single group", [0], None), case("a shard", [1], Some(7))];
+    check_cases(seeds!(quick: 2, whole: 6), &cases, |world, shard| async move {
         let clients = Clients::default();
         world.spare_hosts(1);
         let boot = {

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use chinwag::{CallInfo, Node, Role};
 use chinwag_openraft::{RedbLog, Replicated};
+use chinwag_sim::check::At;
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{Case, case, check_cases};
 use chinwag_tests::wait::holds_by;
 
 use super::{node, start_on};
@@ -183,7 +185,9 @@ fn a_node_that_is_killed_every_20_s_for_ten_minutes_fails_at_most_two_writes() {
 #[test]
 #[ignore = "slow"]
 fn writes_go_on_when_the_target_of_a_transfer_is_killed() {
-    check(0..2, |world| async move {
+    let cases: [Case<fn(At, u32)>; 2] =
+        [case("a kill", [0], At::kill), case("a crash", [1], At::crash)];
+    check_cases(0..2, &cases, |world, end| async move {
         cluster(&world, 1).await;
         roll(&world, 0).await;
         let third = third_voter(&world).await;
@@ -192,10 +196,7 @@ fn writes_go_on_when_the_target_of_a_transfer_is_killed() {
             node(&world, host).add_interceptor(Role::Outbound, refuse);
         }
         assert!(until_called(&world, 0, "transfer leader", secs(15)).await);
-        match world.seed() % 2 {
-            0 => world.now_goes_wrong().kill(0),
-            _ => world.now_goes_wrong().crash(0),
-        }
+        end(world.now_goes_wrong(), 0);
         world.run_for(millis(1)).await;
         client(&world, 0).timeout(secs(1)).write(put("a", "1")).await.expect("two of three");
     });
@@ -206,7 +207,11 @@ fn writes_go_on_when_the_target_of_a_transfer_is_killed() {
 #[test]
 #[ignore = "slow"]
 fn no_write_fails_when_the_target_of_a_transfer_leaves() {
-    check(0..2, |world| async move {
+    let cases = [
+        case("before it hears of the transfer", [0], millis(3)),
+        case("after it has heard", [1], millis(7)),
+    ];
+    check_cases(0..2, &cases, |world, leave_after| async move {
         cluster(&world, 1).await;
         roll(&world, 0).await;
         let quality = Quality { delay: millis(5), ..Quality::default() };
@@ -216,7 +221,7 @@ fn no_write_fails_when_the_target_of_a_transfer_leaves() {
         assert!(until_called(&world, third, "transfer leader", secs(15)).await);
         let failures = Failures::default();
         (0..4).for_each(|pause| failures.add_writer(&world, 0, millis(200 + pause)));
-        world.run_for(millis([3, 7][usize::from(world.seed() % 2 == 1)])).await;
+        world.run_for(leave_after).await;
         let _slow_extension = node(&world, 0).leave_guard("slow").expect("it runs");
         world.now_goes_wrong().leave(0);
         world.run_for(millis(2_100)).await;

@@ -6,10 +6,13 @@ mod causes;
 mod registry;
 mod topics;
 
+use std::time::Duration;
+
 use chinwag::Node;
 use chinwag_share::{RegistryExtension, TopicsExtension};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, millis, secs};
+use chinwag_tests::cases::{Case, in_turn};
 use chinwag_tests::{chaos, clocks};
 use futures_lite::future::zip;
 
@@ -19,7 +22,7 @@ use super::drains::in_drain;
 const HOSTS: u32 = 4;
 
 /// The faults and changes that one seed injects.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Trouble {
     /// Two key rotations, and no fault.
     Keys,
@@ -42,10 +45,10 @@ enum Trouble {
 }
 
 impl Trouble {
-    fn of_seed(seed: u64) -> Self {
+    fn cases() -> Vec<Case<Self>> {
         use Trouble::*;
         let all = [Keys, Restarts, Resets, Splits, Swarm, Odd, Pauses, ThinLinks, Swarm, Drains];
-        all[usize::try_from(seed % 10).expect("it is small")]
+        in_turn("trouble", all)
     }
 
     /// Returns whether the faults can move wall clocks further apart than `drift_max`.
@@ -115,9 +118,10 @@ impl Trouble {
     }
 }
 
-/// Runs `program` in each process under chaos, and returns when that is over.
+/// Runs `program` in each process under chaos for `time`, and returns when that is over.
 async fn run_under_chaos(
     world: &World,
+    time: Duration,
     program: impl Fn(&Process) + Clone + Send + Sync + 'static,
 ) {
     async fn part(node: Node, program: impl Fn(&Process)) -> chaos::Failure {
@@ -127,7 +131,7 @@ async fn run_under_chaos(
         program(&Process { node: node.downgrade(), registry, topics });
         std::future::pending().await
     }
-    chaos::run(world, HOSTS, move |node| part(node, program.clone())).await;
+    chaos::run(world, HOSTS, time, move |node| part(node, program.clone())).await;
 }
 
 fn thin_links(world: &World) -> Fault {

@@ -15,7 +15,9 @@ use chinwag::cluster::{Epoch, NodeRuntime};
 use chinwag::{NodeId, Timestamp};
 use chinwag_share::TopicsExtension;
 use chinwag_share::{Change, Entry, SetError};
-use chinwag_sim::{check, millis, secs};
+use chinwag_sim::{millis, secs};
+use chinwag_tests::cases::check_cases;
+use chinwag_tests::chaos;
 use chinwag_tests::seeds;
 use futures_lite::future::or;
 
@@ -222,8 +224,8 @@ fn program(oracle: &Shared, process: &Process, trouble: Trouble) {
 #[test]
 #[ignore = "slow"]
 fn the_registry_keeps_its_promises() {
-    check(seeds!(quick: 4, whole: 42), |world| async move {
-        let (oracle, trouble) = (Shared::default(), Trouble::of_seed(world.seed()));
+    check_cases(seeds!(quick: 4, whole: 42), &Trouble::cases(), |world, trouble| async move {
+        let oracle = Shared::default();
         let shared = oracle.clone();
         let cluster = Cluster::running(&world, HOSTS, TopicsExtension::new(), move |it| {
             program(&shared, it, trouble);
@@ -239,10 +241,10 @@ fn the_registry_keeps_its_promises() {
 #[test]
 #[ignore = "slow"]
 fn the_registry_keeps_its_promises_under_chaos() {
-    check(seeds!(quick: 3, whole: 30), |world| async move {
+    check_cases(seeds!(quick: 3, whole: 30), &chaos::times(), |world, time| async move {
         let oracle = Shared::default();
         let shared = oracle.clone();
-        run_under_chaos(&world, move |it| program(&shared, it, Trouble::Swarm)).await;
+        run_under_chaos(&world, time, move |it| program(&shared, it, Trouble::Swarm)).await;
         lock(&oracle).is_over = true;
         world.run_for(secs(SETTLES_WITHIN)).await;
         lock(&oracle).assert_settled();

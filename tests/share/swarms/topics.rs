@@ -11,11 +11,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use chinwag::cluster::{Epoch, State};
 use chinwag::{Member, NodeId, Timestamp, Watch, message};
 use chinwag_share::{Item, TopicsExtension};
-use chinwag_sim::{check, millis, secs};
+use chinwag_sim::{millis, secs};
+use chinwag_tests::cases::{case, check_cases, combine};
+use chinwag_tests::chaos;
 use chinwag_tests::seeds;
 
 use super::super::cluster::{Cluster, Process, lock};
@@ -240,8 +243,8 @@ fn program(oracle: &Shared, process: &Process, trouble: Trouble) {
 #[test]
 #[ignore = "slow"]
 fn the_topics_keep_their_promises() {
-    check(seeds!(quick: 4, whole: 42), |world| async move {
-        let (oracle, trouble) = (Shared::default(), Trouble::of_seed(world.seed()));
+    check_cases(seeds!(quick: 4, whole: 42), &Trouble::cases(), |world, trouble| async move {
+        let oracle = Shared::default();
         let shared = oracle.clone();
         let settings = TopicsExtension::new().lag_len_max(256 << 10);
         let cluster =
@@ -261,11 +264,21 @@ fn the_topics_keep_their_promises() {
 #[test]
 #[ignore = "slow"]
 fn the_topics_keep_their_promises_under_chaos() {
-    check(seeds!(quick: 3, whole: 30), |world| async move {
+    #[derive(Clone, Copy)]
+    struct Setup {
+        time: Duration,
+        has_begun: bool,
+    }
+
+    let publishers = [case("all processes publish", [0], false), case("some are quiet", [1], true)];
+    let cases = combine(&chaos::times(), &publishers, |time, has_begun| Setup { time, has_begun });
+
+    let seeds = seeds!(quick: 3, whole: 30);
+    check_cases(seeds, &cases, |world, Setup { time, has_begun }| async move {
         let oracle = Shared::default();
         let shared = oracle.clone();
-        lock(&oracle).has_begun = world.seed() % 2 == 1;
-        run_under_chaos(&world, move |it| program(&shared, it, Trouble::Swarm)).await;
+        lock(&oracle).has_begun = has_begun;
+        run_under_chaos(&world, time, move |it| program(&shared, it, Trouble::Swarm)).await;
         lock(&oracle).is_over = true;
         world.run_for(secs(SETTLES_WITHIN)).await;
         lock(&oracle).assert_no_cache_is_stale();
