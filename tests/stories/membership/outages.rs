@@ -4,15 +4,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use chinwag::{Event, Health, Member, Node, Watch};
-use chinwag_sim::check::{World, check, millis, secs};
+use chinwag_sim::check::{World, millis, secs};
 use chinwag_sim::fault::{Fault, Quality};
+use chinwag_tests::cases::{Case, case, check_cases, combine, in_turn};
 use chinwag_tests::keys::secret;
 use chinwag_tests::seeds;
 
-/// Starts `count` nodes in one data centre, encrypted for odd seeds. Waits until their observers
-/// have connected.
-async fn cluster(world: &World, count: u32) -> Vec<Node> {
-    let is_encrypted = world.seed() % 2 == 1;
+/// Starts `count` nodes in one data centre. Waits until their observers have connected.
+async fn cluster(world: &World, count: u32, is_encrypted: bool) -> Vec<Node> {
     let configure = move |builder: chinwag::Builder<_>, _| {
         let builder = builder.data_center("eu");
         if is_encrypted { builder.secret(secret(1)) } else { builder }
@@ -23,9 +22,23 @@ async fn cluster(world: &World, count: u32) -> Vec<Node> {
     nodes
 }
 
-/// Returns a cluster size from 3 to 7.
-fn size_for(world: &World) -> u32 {
-    3 + u32::try_from(world.seed() % 5).expect("small")
+/// Returns the cases of whether a cluster is encrypted.
+fn encryptions() -> [Case<bool>; 2] {
+    [case("plain", [0], false), case("encrypted", [1], true)]
+}
+
+fn sizes() -> Vec<Case<u32>> {
+    in_turn("nodes", 3..=7)
+}
+
+#[derive(Clone, Copy)]
+struct Setup {
+    count: u32,
+    is_encrypted: bool,
+}
+
+fn setups() -> Vec<Case<Setup>> {
+    combine(&sizes(), &encryptions(), |count, is_encrypted| Setup { count, is_encrypted })
 }
 
 /// Draws `lost` of `count` hosts. Returns the survivors, and those hosts.
@@ -60,8 +73,9 @@ const OUTAGES: [(u32, u32); 5] = [(2, 3), (2, 5), (3, 5), (4, 5), (6, 7)];
 #[ignore = "slow"]
 fn nodes_that_are_killed_together_are_known_within_two_seconds() {
     for (lost, count) in OUTAGES {
-        check(seeds!(quick: 2, whole: 10), move |world| async move {
-            let nodes = cluster(&world, count).await;
+        let seeds = seeds!(quick: 2, whole: 10);
+        check_cases(seeds, &encryptions(), move |world, is_encrypted| async move {
+            let nodes = cluster(&world, count, is_encrypted).await;
             let (survivors, lost) = draw(&world, lost, count);
             lost.iter().for_each(|&host| world.now_goes_wrong().kill(host));
             world.run_for(secs(2)).await;
@@ -77,8 +91,9 @@ fn nodes_that_are_killed_together_are_known_within_two_seconds() {
 fn a_kill_just_before_a_stall_of_the_survivors_is_known_two_seconds_after_it() {
     for stall in [millis(600), secs(2), secs(5)] {
         for (lost, count) in [(1, 2), (1, 3), (1, 5), (1, 7), (2, 5)] {
-            check(seeds!(quick: 2, whole: 6), move |world| async move {
-                let nodes = cluster(&world, count).await;
+            let seeds = seeds!(quick: 2, whole: 6);
+            check_cases(seeds, &encryptions(), move |world, is_encrypted| async move {
+                let nodes = cluster(&world, count, is_encrypted).await;
                 let (survivors, lost) = draw(&world, lost, count);
                 lost.iter().for_each(|&host| world.now_goes_wrong().kill(host));
                 world.run_for(millis([0, 1, 2, 10, 27][world.choose(5) as usize])).await;
@@ -96,8 +111,9 @@ fn a_kill_just_before_a_stall_of_the_survivors_is_known_two_seconds_after_it() {
 #[ignore = "slow"]
 fn hosts_that_vanish_are_known_within_eleven_seconds_or_fifteen_after_the_last() {
     for (lost, count) in OUTAGES {
-        check(seeds!(quick: 2, whole: 10), move |world| async move {
-            let nodes = cluster(&world, count).await;
+        let seeds = seeds!(quick: 2, whole: 10);
+        check_cases(seeds, &encryptions(), move |world, is_encrypted| async move {
+            let nodes = cluster(&world, count, is_encrypted).await;
             let (survivors, lost) = draw(&world, lost, count);
             let gap = millis((world.choose(2) * world.choose(1_000)).into());
             for host in lost {
@@ -125,9 +141,9 @@ fn reject_everything(world: &World, count: u32, time: Duration) {
 #[test]
 #[ignore = "slow"]
 fn behind_a_firewall_that_resets_everything_nobody_dies_within_the_forgiven_pause() {
-    check(seeds!(quick: 4, whole: 30), |world| async move {
-        let count = size_for(&world);
-        let nodes = cluster(&world, count).await;
+    check_cases(seeds!(quick: 4, whole: 30), &setups(), |world, setup| async move {
+        let Setup { count, is_encrypted } = setup;
+        let nodes = cluster(&world, count, is_encrypted).await;
         let mut watches: Vec<Watch> = nodes.iter().map(Node::watch).collect();
         let time = millis(world.choose(16_000).into());
         reject_everything(&world, count, time);
@@ -145,9 +161,9 @@ fn behind_a_firewall_that_resets_everything_nobody_dies_within_the_forgiven_paus
 #[test]
 #[ignore = "slow"]
 fn a_stall_of_the_whole_network_empties_every_view_unless_it_is_short() {
-    check(seeds!(quick: 2, whole: 10), |world| async move {
-        let count = size_for(&world);
-        let nodes = cluster(&world, count).await;
+    check_cases(seeds!(quick: 2, whole: 10), &setups(), |world, setup| async move {
+        let Setup { count, is_encrypted } = setup;
+        let nodes = cluster(&world, count, is_encrypted).await;
         let mut watches: Vec<Watch> = nodes.iter().map(Node::watch).collect();
         for (time, died) in [(millis(7_500), 0), (secs(12), count as usize - 1)] {
             for host in 1..count {
@@ -174,8 +190,7 @@ fn list_each_other(nodes: &[Node]) -> bool {
 #[test]
 #[ignore = "slow"]
 fn replacements_at_new_addresses_are_in_every_view_within_twelve_seconds() {
-    check(seeds!(quick: 5, whole: 100), |world| async move {
-        let count = size_for(&world);
+    check_cases(seeds!(quick: 5, whole: 100), &sizes(), |world, count| async move {
         world.spare_hosts(count as usize);
         world.regions(&[("eu", &Vec::from_iter(0..2 * count))], &[]);
         world.name("seeds", 0..count);

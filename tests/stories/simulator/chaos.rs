@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use chinwag_sim::FaultKind::{self, *};
 use chinwag_sim::{Chaos, Handles, Process, Supervisor, World, check, check_bytes, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::reports::{assert_says, is_replay, nothing, replay, report};
 use chinwag_tests::seeds;
 
@@ -142,8 +143,9 @@ fn hosts_start_in_every_order() {
 #[test]
 #[ignore = "slow"]
 fn the_calm_ends_every_kind_and_an_exempt_host_gets_none() {
-    check(0..100, |world| async move {
-        if world.seed() % 2 == 1 {
+    let cases = [case("a lenient world", [0], false), case("a strict world", [1], true)];
+    check_cases(0..100, &cases, |world, is_strict| async move {
+        if is_strict {
             world.strict();
         }
         world.spare_hosts(2);
@@ -173,8 +175,9 @@ fn the_calm_ends_every_kind_and_an_exempt_host_gets_none() {
 
 #[test]
 fn clocks_stay_within_the_drift_max_of_the_program() {
-    check(0..4, |world| async move {
-        let drift_max = millis(if world.seed() < 2 { 500 } else { 50 });
+    let cases =
+        [case("a wide limit", [0, 1], millis(500)), case("a narrow limit", [2, 3], millis(50))];
+    check_cases(0..4, &cases, |world, drift_max| async move {
         let program = move |host| async move {
             let builder = chinwag_tokio::Node::builder(u64::from(host), "127.0.0.1:0".parse()?);
             builder.drift_max(drift_max).start().await?;
@@ -260,13 +263,26 @@ fn a_rolling_restart_stops_one_host_at_a_time() {
 #[test]
 #[ignore = "slow"]
 fn nodes_pass_the_oracles_however_they_are_started() {
-    check(seeds!(quick: 4, whole: 30), |world| async move {
-        if world.seed() % 4 >= 2 {
+    #[derive(Clone, Copy)]
+    struct Setup {
+        is_cluster: bool,
+        is_strict: bool,
+    }
+
+    let cases = [
+        case("a cluster", [0], Setup { is_cluster: true, is_strict: false }),
+        case("programs", [1], Setup { is_cluster: false, is_strict: false }),
+        case("a strict cluster", [2], Setup { is_cluster: true, is_strict: true }),
+        case("strict programs", [3], Setup { is_cluster: false, is_strict: true }),
+    ];
+
+    check_cases(seeds!(quick: 4, whole: 30), &cases, |world, setup| async move {
+        if setup.is_strict {
             world.strict();
         }
         world.spare_hosts(2);
         world.chaos(Chaos::lasting(secs(60)).with(FaultKind::all()));
-        if world.seed().is_multiple_of(2) {
+        if setup.is_cluster {
             assert_eq!(world.cluster(4, nothing).await.len(), 4);
         } else {
             world.programs(4, |_| start_node()).await;

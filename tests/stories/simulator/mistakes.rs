@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use chinwag::{AddServiceError, Node, View, message, service};
 use chinwag_sim::{World, check, secs};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::reports::{assert_says, is_replay, nothing, replay, report};
 
 /// The hints that every report of a nondeterministic run must contain.
@@ -298,28 +299,78 @@ fn a_panic_of_a_services_end_is_reported() {
 /// process to read them.
 #[test]
 fn a_fault_that_cannot_happen_gets_a_warning() {
-    type Case = (&'static str, fn(&World));
-    let cases: [Case; 7] = [
-        ("at 100s never begins, because the run ends first", |it| it.at(secs(100)).kill(0)),
-        ("because `calm` ends all faults first", |world| {
-            world.at(world.now() + secs(1)).kill(0);
-            _ = world.calm();
-        }),
-        ("at 0ns is in the past", |world| world.at(secs(0)).pause(1)),
-        ("`loss 5` at", |world| world.now_goes_wrong().loss(5.0)),
-        ("has a host on both sides", |world| world.now_goes_wrong().partition([0, 1], [1])),
-        ("names a host that does not exist", |world| world.now_goes_wrong().partition([1], [2])),
-        ("", |world| world.now_goes_wrong().partition([0], [1])),
+    #[derive(Clone, Copy)]
+    struct Setup {
+        warning: &'static str,
+        schedule: fn(&World),
+    }
+
+    let cases = [
+        case(
+            "after the end",
+            [0],
+            Setup {
+                warning: "at 100s never begins, because the run ends first",
+                schedule: |world| world.at(secs(100)).kill(0),
+            },
+        ),
+        case(
+            "after the calm",
+            [1],
+            Setup {
+                warning: "because `calm` ends all faults first",
+                schedule: |world| {
+                    world.at(world.now() + secs(1)).kill(0);
+                    _ = world.calm();
+                },
+            },
+        ),
+        case(
+            "in the past",
+            [2],
+            Setup {
+                warning: "at 0ns is in the past",
+                schedule: |world| world.at(secs(0)).pause(1),
+            },
+        ),
+        case(
+            "no probability",
+            [3],
+            Setup { warning: "`loss 5` at", schedule: |world| world.now_goes_wrong().loss(5.0) },
+        ),
+        case(
+            "sides that overlap",
+            [4],
+            Setup {
+                warning: "has a host on both sides",
+                schedule: |world| world.now_goes_wrong().partition([0, 1], [1]),
+            },
+        ),
+        case(
+            "an unknown host",
+            [5],
+            Setup {
+                warning: "names a host that does not exist",
+                schedule: |world| world.now_goes_wrong().partition([1], [2]),
+            },
+        ),
+        case(
+            "no mistake",
+            [6],
+            Setup { warning: "", schedule: |world| world.now_goes_wrong().partition([0], [1]) },
+        ),
     ];
+
     if is_replay() {
-        return check(0..1, |world| async move {
+        return check_cases(0..1, &cases, |world, setup| async move {
             world.cluster(2, nothing).await;
-            cases[usize::try_from(world.seed()).expect("it is small")].1(&world);
+            (setup.schedule)(&world);
             world.run_for(secs(2)).await;
         });
     }
-    for (seed, (warning, _)) in cases.into_iter().enumerate() {
-        let text = replay(&seed.to_string());
+    for case in cases {
+        let warning = case.value.warning;
+        let text = replay(&case.seeds[0].to_string());
         assert_says(&text, &[warning, "did not fail"]);
         assert_eq!(text.matches("warning: ").count(), usize::from(!warning.is_empty()), "{text}");
     }

@@ -1,13 +1,15 @@
 //! The first starts under swarms, and the reports of mistakes around them.
 
 use chinwag_sim::{World, check, secs};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::reports::{assert_says, is_replay, nothing, replay, report};
 use chinwag_tokio::Node;
 
 #[test]
 fn a_swarm_before_slow_programs_fails_no_start() {
-    check(0..40, |world| async move {
-        world.swarm(secs(if world.seed().is_multiple_of(4) { 600 } else { 10 }));
+    let cases = [case("a long swarm", [0], secs(600)), case("a short swarm", 1..4, secs(10))];
+    check_cases(0..40, &cases, |world, time| async move {
+        world.swarm(time);
         let own = world.clone();
         let program = move |_| {
             let world = own.clone();

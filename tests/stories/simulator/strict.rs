@@ -7,6 +7,7 @@ use std::panic::catch_unwind;
 
 use chinwag::service;
 use chinwag_sim::{Process, Supervisor, World, check, secs};
+use chinwag_tests::cases::{Case, case, check_cases};
 use chinwag_tests::reports::{assert_says, is_replay, replay, report};
 
 use super::supervised::{Result, start_node};
@@ -94,15 +95,16 @@ fn a_crash_loop_is_awaited_and_leaves_room_in_the_report() {
 
 #[test]
 fn exits_that_stop_or_have_a_cause_are_no_crash_loop() {
-    check(0..2, |world| async move {
+    let cases = [case("the exits have a cause", [0], true), case("the exits stop", [1], false)];
+    check_cases(0..2, &cases, |world, has_cause| async move {
         world.strict();
         two(&world, fails_every_4_s).await;
         world.disk(1).write("poison", "").unwrap();
-        if world.seed() == 0 {
+        if has_cause {
             world.shut_down(0).await;
         }
         world.calm().lasts(secs(20)).await;
-        if world.seed() == 1 {
+        if !has_cause {
             world.disk(1).remove_file("poison").unwrap();
         }
         world.calm().converges_within(secs(60)).await;
@@ -135,12 +137,13 @@ fn a_shutdown_that_hangs_fails() {
 
 #[test]
 fn a_fault_or_a_missing_peer_excuses_a_shutdown() {
-    check(0..3, |world| async move {
-        match world.seed() {
-            0 => world.at(secs(2)).lasting(secs(1)).partition([0], [1]),
-            1 => world.at(secs(20)).lasting(secs(1)).pause(1),
-            _ => world.at(secs(11)).leave(0),
-        }
+    let cases: [Case<fn(&World)>; 3] = [
+        case("a partition", [0], |world| world.at(secs(2)).lasting(secs(1)).partition([0], [1])),
+        case("a pause", [1], |world| world.at(secs(20)).lasting(secs(1)).pause(1)),
+        case("a missing peer", [2], |world| world.at(secs(11)).leave(0)),
+    ];
+    check_cases(0..3, &cases, |world, schedule| async move {
+        schedule(&world);
         terminate(strict(world), 1).await;
     });
 }
@@ -149,27 +152,31 @@ fn a_fault_or_a_missing_peer_excuses_a_shutdown() {
 #[test]
 #[ignore = "slow"]
 fn a_task_that_spins_fails() {
-    async fn main(world: World, process: Process<()>) -> Result<()> {
+    async fn main<const IS_IN_TASK: bool>(_world: World, process: Process<()>) -> Result<()> {
         process.ready(());
         let spin = async {
             loop {
                 tokio::task::yield_now().await;
             }
         };
-        match (process.host(), world.seed()) {
-            (0, _) => pending().await,
-            (_, 0) => spin.await,
-            _ => tokio::spawn(spin).await?,
+        match process.host() {
+            0 => pending().await,
+            _ if IS_IN_TASK => tokio::spawn(spin).await?,
+            _ => spin.await,
         }
     }
-    let story = async |world: World| {
+    async fn story<const IS_IN_TASK: bool>(world: World) {
         world.strict();
         world.use_tokio().await;
-        two(&world, main).await;
+        two(&world, main::<IS_IN_TASK>).await;
         world.run_for(secs(60)).await;
-    };
-    assert_says(&report(0..1, story), &["spin: the main function or a handler of host 1"]);
-    assert_says(&report(1..2, story), &["spin: a task of host 1, spawned at", "strict.rs:"]);
+    }
+
+    let in_main = report(0..1, story::<false>);
+    assert_says(&in_main, &["spin: the main function or a handler of host 1"]);
+
+    let in_task = report(1..2, story::<true>);
+    assert_says(&in_task, &["spin: a task of host 1, spawned at", "strict.rs:"]);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use chinwag_sim::check::At;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{Handles, Process, Supervisor, World, check, millis, secs};
+use chinwag_tests::cases::{Case, case, check_cases, in_turn};
 use chinwag_tests::reports::{assert_says, is_replay, replay, report};
 use chinwag_tokio::{Identity, Node};
 
@@ -50,18 +51,29 @@ async fn needs_its_disk(world: World, process: Process<Duration>) -> Result<()> 
 
 #[test]
 fn a_flush_after_the_leave_completes_before_the_restart() {
-    check(0..3, |world| async move {
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum Meanwhile {
+        Nothing,
+        Start,
+        HungDisk,
+    }
+
+    let cases = in_turn("meanwhile", [Meanwhile::Nothing, Meanwhile::Start, Meanwhile::HungDisk]);
+
+    check_cases(0..3, &cases, |world, meanwhile| async move {
         let hosts = one(&world, Supervisor::default(), flushes_after_its_leave).await;
         world.at(secs(1)).lasting(secs(1)).leave(0);
         world.run_for(secs(3)).await;
-        match world.seed() {
-            1 => hosts.start(0).await,
-            2 => world.at(secs(4)).lasting(secs(5)).disk(0, DiskFault::SlowSyncs(Duration::MAX)),
-            _ => {}
+        match meanwhile {
+            Meanwhile::Start => hosts.start(0).await,
+            Meanwhile::HungDisk => {
+                world.at(secs(4)).lasting(secs(5)).disk(0, DiskFault::SlowSyncs(Duration::MAX));
+            }
+            Meanwhile::Nothing => {}
         }
         world.run_for(secs(10)).await;
         assert!(world.disk(0).exists("flushed").unwrap());
-        let restarted_at = if world.seed() == 2 { 9 } else { 6 };
+        let restarted_at = if meanwhile == Meanwhile::HungDisk { 9 } else { 6 };
         assert_eq!(hosts.get(0).expect("it is back").as_secs(), restarted_at);
     });
 }
@@ -195,11 +207,19 @@ fn a_program_that_is_never_ready_fails() {
 
 #[test]
 fn the_supervisor_does_not_restart_a_host_that_the_story_has_stopped() {
-    check(0..4, |world| async move {
+    type Stop = fn(At, u32);
+    let cases: [Case<Option<Stop>>; 4] = [
+        case("a kill", [0], Some(At::kill)),
+        case("a power cut", [1], Some(At::power_off)),
+        case("a leave", [2], Some(At::leave)),
+        case("a shutdown", [3], None),
+    ];
+
+    check_cases(0..4, &cases, |world, stop| async move {
         let hosts = one(&world, Supervisor::restarting_after(secs(5)), needs_its_disk).await;
         world.now_goes_wrong().lasting(millis(1_500)).disk(0, DiskFault::Failing);
         world.run_for(secs(2)).await;
-        match [At::kill, At::power_off, At::leave].get(usize::try_from(world.seed()).unwrap()) {
+        match stop {
             Some(stop) => stop(world.now_goes_wrong(), 0),
             None => world.shut_down(0).await,
         }

@@ -419,7 +419,8 @@ mod tests {
 
     use chinwag::protocol::rng::{Rng, mix};
     use chinwag::{Bytes, Node};
-    use chinwag_sim::{World, check, millis};
+    use chinwag_sim::{World, millis};
+    use chinwag_tests::cases::{check_cases, in_turn};
 
     use super::{DELETED_KEYS, Honest, KEYS};
     use crate::Consistency;
@@ -447,14 +448,15 @@ mod tests {
     #[test]
     #[ignore = "slow"]
     fn honest_replicas_outlive_a_liar() {
+        // The liar may be the one that all others join by, and the one with the lowest id.
+        let cases = in_turn("lying host", 0..=HONEST as usize);
+
         let met = Mutex::new((0, 0, 0));
-        check(0..8, |world| {
+        check_cases(0..8, &cases, |world, lying| {
             let met = &met;
             async move {
                 let boot = |_: &Node| Ok::<(), chinwag::AddServiceError>(());
                 let nodes = world.cluster(HONEST as usize + 1, boot).await;
-                // It may be the one that all others join by, and the one with the lowest id.
-                let lying = usize::try_from(world.seed()).expect("small") % nodes.len();
                 let mut rng = Rng::new(mix(world.seed()));
                 let draw = move |count| rng.below_u64(count);
                 let mut honest = Honest::beside_a_liar(nodes, lying, draw).await;

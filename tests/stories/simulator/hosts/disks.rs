@@ -9,6 +9,7 @@ use chinwag_conformance::probe::Hang;
 use chinwag_sim::disk::Disk;
 use chinwag_sim::fault::{DiskFault, HostFault};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 
 use super::wal::{CRASHES, Durability, no_acknowledged_entry_is_lost};
 use super::{assert_says, nothing, report};
@@ -224,8 +225,9 @@ fn a_sync_returns_when_its_own_faults_end() {
         ([(hang, 10, 15), (hang, 10, 18)], 18),
         ([(hang, 10, 15), (secs(1), 10, 13)], 15),
     ];
+    let callers = [case("in a blocking job", [0], true), case("in the process", [1], false)];
     for (faults, returns_at) in cases {
-        check(0..2, |world| async move {
+        check_cases(0..2, &callers, |world, is_in_job| async move {
             let nodes = world.cluster(1, nothing).await;
             for (time, at, until) in faults {
                 world.at(secs(at)).lasting(secs(until - at)).disk(0, DiskFault::SlowSyncs(time));
@@ -233,7 +235,7 @@ fn a_sync_returns_when_its_own_faults_end() {
             world.run_for(secs(11) - world.now()).await;
 
             let disk = world.disk(0);
-            if world.seed() == 0 {
+            if is_in_job {
                 disk.unblock(|| disk.sync_dir(".")).await.expect("synced");
             } else {
                 disk.sync_dir(".").expect("synced");

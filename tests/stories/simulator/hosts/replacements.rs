@@ -5,15 +5,17 @@ use std::net::SocketAddr;
 
 use chinwag::Node;
 use chinwag_sim::{check, secs};
+use chinwag_tests::cases::{case, check_cases};
 
 use super::nothing;
 
 #[test]
 fn a_node_that_has_left_by_itself_is_started_again() {
-    check(0..2, |world| async move {
+    let cases = [case("it has shut down", [0], true), case("it still runs", [1], false)];
+    check_cases(0..2, &cases, |world, shuts_down| async move {
         let nodes = world.cluster(3, nothing).await;
         nodes[1].leave().await.expect("it leaves");
-        if world.seed().is_multiple_of(2) {
+        if shuts_down {
             nodes[1].shutdown().await;
         }
         assert!(world.start(1).await.epoch() > nodes[1].epoch());
@@ -25,11 +27,15 @@ fn a_node_that_has_left_by_itself_is_started_again() {
 #[test]
 #[ignore = "slow"]
 fn hosts_are_replaced_one_by_one_beyond_the_last_seed() {
-    check(0..2, |world| async move {
+    let cases = [
+        case("the new host starts first", [0], true),
+        case("the old host stops first", [1], false),
+    ];
+    check_cases(0..2, &cases, |world, starts_first| async move {
         world.spare_hosts(10);
         world.cluster(3, nothing).await;
         for old in 0..10 {
-            if world.seed().is_multiple_of(2) {
+            if starts_first {
                 world.start(old + 3).await;
             }
             world.shut_down(old).await;

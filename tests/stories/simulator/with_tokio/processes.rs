@@ -5,10 +5,13 @@ use std::future::pending;
 use std::io::Write;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use chinwag::{Node, View, message, service};
 use chinwag_sim::check::Moment;
 use chinwag_sim::{World, millis, secs};
+use chinwag_tests::cases::{Case, case};
+use chinwag_tests::twice::cases_twice_with_tokio;
 use chinwag_tests::twice::twice_with_tokio;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
@@ -76,21 +79,44 @@ fn tasks_pause_with_their_process() {
 
 #[test]
 fn tasks_end_with_their_process_however_it_ends() {
-    twice_with_tokio(0..7, |world| async move {
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum End {
+        Kill,
+        PowerOff,
+        Leave,
+        Shutdown,
+        Restart,
+    }
+
+    #[derive(Clone, Copy)]
+    struct Setup {
+        end: End,
+        has_node: bool,
+    }
+    let cases = [
+        case("a kill", [0], Setup { end: End::Kill, has_node: true }),
+        case("a power cut", [1], Setup { end: End::PowerOff, has_node: true }),
+        case("a leave", [2], Setup { end: End::Leave, has_node: true }),
+        case("a shutdown", [3], Setup { end: End::Shutdown, has_node: true }),
+        case("a restart", [4], Setup { end: End::Restart, has_node: true }),
+        case("a kill without a node", [5], Setup { end: End::Kill, has_node: false }),
+        case("a restart without a node", [6], Setup { end: End::Restart, has_node: false }),
+    ];
+
+    cases_twice_with_tokio(0..7, &cases, |world, Setup { end, has_node }| async move {
         let nodes = world.cluster(2, nothing).await;
         let counter = count_on(&nodes[1]).await;
-        let ending = world.seed() % 7;
-        if ending >= 5 {
+        if !has_node {
             nodes[1].shutdown().await;
             sleep(secs(1)).await;
             assert!(counter.load(SeqCst) >= 99, "a program may go on without its node");
         }
-        match ending {
-            0 | 5 => world.now_goes_wrong().kill(1),
-            1 => world.now_goes_wrong().power_off(1),
-            2 => world.now_goes_wrong().leave(1),
-            3 => world.shut_down(1).await,
-            _ => drop(world.restart(1).await),
+        match end {
+            End::Kill => world.now_goes_wrong().kill(1),
+            End::PowerOff => world.now_goes_wrong().power_off(1),
+            End::Leave => world.now_goes_wrong().leave(1),
+            End::Shutdown => world.shut_down(1).await,
+            End::Restart => drop(world.restart(1).await),
         }
         sleep(secs(3)).await;
         assert_eq!(Arc::strong_count(&counter), 1, "the task is dropped");
@@ -187,9 +213,10 @@ fn a_kill_wakes_the_tasks_of_node_spawn_in_an_order_that_repeats() {
 
 #[test]
 fn a_power_cut_in_a_write_is_no_panic_of_the_task_or_job_that_writes() {
-    twice_with_tokio(0..4, |world| async move {
+    let cases = [case("a job writes", [0, 2], true), case("a task writes", [1, 3], false)];
+    cases_twice_with_tokio(0..4, &cases, |world, is_in_job| async move {
         let nodes = world.cluster(2, nothing).await;
-        let (disk, is_in_job) = (world.disk(1), world.seed() % 2 == 0);
+        let disk = world.disk(1);
         let append = move || disk.append("log").unwrap().write_all(b"entry").unwrap();
         let write = async move {
             loop {
@@ -207,7 +234,9 @@ fn a_power_cut_in_a_write_is_no_panic_of_the_task_or_job_that_writes() {
 #[test]
 #[ignore = "slow"]
 fn tasks_that_call_each_other_repeat_under_swarms() {
-    twice_with_tokio(0..12, |world| async move {
+    let cases: [Case<fn(&World, Duration)>; 2] =
+        [case("common faults", [0], World::swarm), case("rare faults", [1], World::odd_swarm)];
+    cases_twice_with_tokio(0..12, &cases, |world, swarm| async move {
         let answers = Arc::new(Mutex::new(Vec::new()));
         let noted = answers.clone();
         let boot = move |node: &Node| {
@@ -228,7 +257,6 @@ fn tasks_that_call_each_other_repeat_under_swarms() {
             Ok::<(), Infallible>(())
         };
         world.cluster(4, boot).await;
-        let swarm = if world.seed() % 2 == 0 { World::swarm } else { World::odd_swarm };
         swarm(&world, secs(20));
         sleep(secs(20)).await;
         let answers = answers.lock().unwrap().clone();

@@ -3,12 +3,14 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use chinwag_conformance::probe::{Probe, echo};
 use chinwag_sim::check::At;
 use chinwag_sim::fault::Fault;
 use chinwag_sim::net::{TcpListener, TcpStream};
 use chinwag_sim::{Handles, World, check, millis, secs};
+use chinwag_tests::cases::{Case, case, check_cases};
 use chinwag_tests::keys::secret;
 use chinwag_tests::reports::{assert_found_and_replayed, assert_says, is_replay, replay, report};
 use chinwag_tests::seeds;
@@ -62,14 +64,15 @@ fn an_id_comes_from_the_name_of_the_host_and_a_guest_finds_it() {
 
 #[test]
 fn an_id_returns_on_another_host() {
-    check(0..3, |world| async move {
+    let cases: [Case<fn(&World)>; 3] = [
+        case("after a power cut", [0], |world| world.now_goes_wrong().power_off(0)),
+        case("after a leave", [1], |world| world.now_goes_wrong().leave(0)),
+        case("before a kill", [2], |world| world.at(world.now() + secs(5)).kill(0)),
+    ];
+    check_cases(0..3, &cases, |world, end_old_host| async move {
         world.spare_hosts(1);
         let shops = shops(&world, |host| 30 - u64::from(host % 3)).await;
-        match world.seed() % 3 {
-            0 => world.now_goes_wrong().power_off(0),
-            1 => world.now_goes_wrong().leave(0),
-            _ => world.at(world.now() + secs(5)).kill(0),
-        }
+        end_old_host(&world);
         shops.start(3).await;
         world.run_for(secs(6)).await;
         world.calm().converges_within(secs(100)).await;
@@ -125,15 +128,27 @@ fn a_program_restarts_its_node_and_ends_it_by_a_drop() {
 #[test]
 #[ignore = "slow"]
 fn programs_with_old_or_new_ids_pass_the_oracles_in_swarms() {
-    check(seeds!(quick: 4, whole: 24), |world| async move {
-        let keeps_ids = world.seed().is_multiple_of(2);
+    #[derive(Clone, Copy)]
+    struct Setup {
+        keeps_ids: bool,
+        swarm: fn(&World, Duration),
+    }
+
+    let cases = [
+        case("old ids, common faults", [0], Setup { keeps_ids: true, swarm: World::swarm }),
+        case("new ids, common faults", [1], Setup { keeps_ids: false, swarm: World::swarm }),
+        case("old ids, rare faults", [2], Setup { keeps_ids: true, swarm: World::odd_swarm }),
+        case("new ids, rare faults", [3], Setup { keeps_ids: false, swarm: World::odd_swarm }),
+    ];
+
+    check_cases(seeds!(quick: 4, whole: 24), &cases, |world, setup| async move {
+        let Setup { keeps_ids, swarm } = setup;
         let next_id = AtomicU64::new(1_000);
         let id_of = move |host| match keeps_ids {
             true => 3 - u64::from(host),
             false => next_id.fetch_sub(1, Relaxed),
         };
         let shops = shops(&world, id_of).await;
-        let swarm = if world.seed() % 4 < 2 { World::swarm } else { World::odd_swarm };
         swarm(&world, secs(30));
         world.run_for(secs(30)).await;
         _ = world.calm();
@@ -335,7 +350,12 @@ fn the_real_disk_and_faults_of_the_builder_get_warnings() {
         assert_says(&text, &["did not fail"]);
         return assert!(!replay("1").contains("tokio::fs"));
     }
-    check(0..1, |world| async move {
+
+    let cases = [
+        case("the writer of a real file loses power", [0], 0),
+        case("the other host loses power", [1], 1),
+    ];
+    check_cases(0..1, &cases, |world, victim| async move {
         world.use_tokio().await;
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().to_owned();
@@ -353,7 +373,7 @@ fn the_real_disk_and_faults_of_the_builder_get_warnings() {
         };
         world.programs(2, program).await;
         world.now_goes_wrong().fault(Fault::Foreign(1));
-        world.now_goes_wrong().power_off(u32::from(world.seed() > 0));
+        world.now_goes_wrong().power_off(victim);
         world.run_for(secs(2)).await;
         assert_eq!(std::fs::read_dir(folder.path()).expect("it exists").count(), 1);
     });

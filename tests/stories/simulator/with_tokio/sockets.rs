@@ -4,8 +4,11 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use chinwag::Node;
+use chinwag_sim::check::At;
 use chinwag_sim::net::{TcpListener, TcpStream};
 use chinwag_sim::secs;
+use chinwag_tests::cases::{Case, case};
+use chinwag_tests::twice::cases_twice_with_tokio;
 use chinwag_tests::twice::twice_with_tokio;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -87,13 +90,14 @@ fn a_process_that_exits_closes_its_streams_in_order() {
 #[test]
 #[ignore = "slow"]
 fn a_dial_without_an_answer_ends_after_two_minutes() {
-    twice_with_tokio(0..3, |world| async move {
+    let cases: [Case<fn(At)>; 3] = [
+        case("the dial is lost", [0], |now| now.one_way([0], [1])),
+        case("the answer is lost", [1], |now| now.one_way([1], [0])),
+        case("all is lost", [2], |now| now.loss(1.0)),
+    ];
+    cases_twice_with_tokio(0..3, &cases, |world, cut| async move {
         let (nodes, _) = world.cluster_of(2, serve).await;
-        match world.seed() % 3 {
-            0 => world.now_goes_wrong().one_way([0], [1]),
-            1 => world.now_goes_wrong().one_way([1], [0]),
-            _ => world.now_goes_wrong().loss(1.0),
-        }
+        cut(world.now_goes_wrong());
         let dialled = timeout(secs(122), connect(&nodes[0], "node1:80")).await;
         assert_eq!(dialled.expect("it ends").err(), Some(ErrorKind::TimedOut));
     });

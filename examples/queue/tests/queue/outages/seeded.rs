@@ -4,7 +4,8 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use chinwag_admin::{Administration, SetVoters};
-use chinwag_sim::{World, check, secs};
+use chinwag_sim::{World, secs};
+use chinwag_tests::cases::{check_cases, in_turn};
 use chinwag_tests::seeds;
 use futures_util::future::{join, join_all, join3};
 
@@ -23,11 +24,11 @@ const RECOVERS_WITHIN: Duration = secs(60);
 #[test]
 #[ignore = "slow"]
 fn a_healthy_majority_serves_through_two_faults_and_an_operators_step() {
-    check(seeds!(quick: 1, whole: 4), story);
+    check_cases(seeds!(quick: 1, whole: 4), &in_turn("nodes", [3, 5]), story);
 }
 
-async fn story(world: World) {
-    let cluster = Cluster::start(&world, if world.seed().is_multiple_of(2) { 3 } else { 5 }).await;
+async fn story(world: World, count: u32) {
+    let cluster = Cluster::start(&world, count).await;
     let plan = Plan::draw(&cluster);
     world.note(&format!("host {} leads; {plan:?}", cluster.leader));
     let run = Run { cluster, plan, started_at: Cell::default(), is_step_done: Cell::default() };

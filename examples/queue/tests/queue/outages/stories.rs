@@ -5,6 +5,7 @@ use std::time::Duration;
 use chinwag::Code;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::cases::{Case, case, check_cases};
 use chinwag_tests::seeds;
 use futures_lite::future::zip;
 use queue::QueueClient;
@@ -197,13 +198,14 @@ fn calls_and_jobs_go_around_a_worker_that_is_cut_from_the_leader() {
 #[test]
 #[ignore = "slow"]
 fn calls_and_jobs_go_around_a_node_without_tcp_to_its_peers() {
-    check(seeds!(quick: 1, whole: 3), |world| async move {
+    let cases: [Case<fn(&Cluster) -> u32>; 3] = [
+        case("a follower", [0], |cluster| cluster.follower),
+        case("the leader", [1], |cluster| cluster.leader),
+        case("a node without a vote", [2], |_| 3),
+    ];
+    check_cases(seeds!(quick: 1, whole: 3), &cases, |world, host_in| async move {
         let cluster = Cluster::start(&world, 5).await;
-        let host = match world.seed() % 3 {
-            0 => cluster.follower,
-            1 => cluster.leader,
-            _ => 3,
-        };
+        let host = host_in(&cluster);
         Failure { host, kind: Kind::NoTcp }.begin(&cluster);
         cluster.assert_keeps_working_around_fault().await;
     });

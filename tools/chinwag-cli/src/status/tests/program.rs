@@ -7,7 +7,8 @@
 use std::time::Duration;
 
 use chinwag_openraft::Settings;
-use chinwag_sim::{World, check, millis, secs};
+use chinwag_sim::{World, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 use futures_util::future::join_all;
 
 use super::cluster::{Cluster, HANGS, PARTS};
@@ -22,8 +23,8 @@ const ROUNDS: u32 = 2;
 #[test]
 #[ignore = "slow"]
 fn status_is_right_under_hung_disks_cut_links_and_stops() {
-    check(0..1, |world| async move {
-        let voters = if world.seed() % 4 == 3 { 5 } else { 3 };
+    let cases = [case("three voters", 0..3, 3), case("five voters", [3], 5)];
+    check_cases(0..1, &cases, |world, voters| async move {
         let cluster = Cluster::start(&world, voters, Settings::default()).await;
         cluster.start_writes();
         for _ in 0..ROUNDS {

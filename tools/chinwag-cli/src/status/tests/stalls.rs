@@ -5,6 +5,7 @@ use std::time::Duration;
 use chinwag_openraft::Settings;
 use chinwag_sim::fault::{DiskFault, Fault, Quality};
 use chinwag_sim::{check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::log::Log;
 use chinwag_tokio::Consistency;
 
@@ -31,11 +32,12 @@ async fn assert_none_missing(cluster: &Cluster, time: Duration, excused: Option<
 #[test]
 #[ignore = "slow"]
 fn a_voter_whose_disk_hangs_is_missing_until_the_disk_returns() {
-    check(0..2, |world| async move {
+    let cases = [case("the leader", [0], true), case("a follower", [1], false)];
+    check_cases(0..2, &cases, |world, is_leader| async move {
         let log = Log::warnings();
         let cluster = Cluster::busy(&world).await;
         let [leader, follower, other] = cluster.by_role().await;
-        let hung = if world.seed() % 2 == 0 { leader } else { follower };
+        let hung = if is_leader { leader } else { follower };
         world.now_goes_wrong().lasting(secs(16)).disk(hung, HANGS);
         world.run_for(secs(8)).await;
         for _ in 0..7 {
@@ -67,10 +69,10 @@ fn a_voter_whose_disk_hangs_is_missing_until_the_disk_returns() {
 #[test]
 #[ignore = "slow"]
 fn status_fails_and_the_gauges_show_no_majority_while_most_disks_hang() {
-    check(0..2, |world| async move {
+    let cases = [case("all disks hang", [0], 0), case("the disk of the leader works", [1], 1)];
+    check_cases(0..2, &cases, |world, working| async move {
         let cluster = Cluster::busy(&world).await;
         let hosts @ [leader, ..] = cluster.by_role().await;
-        let working = world.seed() % 2;
         for &host in hosts.iter().skip(usize::from(working == 1)) {
             world.now_goes_wrong().lasting(secs(16)).disk(host, HANGS);
         }
