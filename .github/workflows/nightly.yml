@@ -10,6 +10,10 @@ on:
 permissions:
   contents: read
 
+env:
+  # The numbers of seeds below are for a whole test, not for each of its cases (tests/README.md).
+  TEST_CASE: by-seed
+
 jobs:
   simulation:
     runs-on: ubuntu-24.04
