@@ -78,8 +78,8 @@ fn a_follower_with_an_empty_disk_catches_up() {
 
 #[test]
 fn a_voter_that_must_not_lead_helps_another_one() {
-    let cases: [Case<fn(At, u32)>; 2] =
-        [case("a kill", [0], At::kill), case("a leave", [1], At::leave)];
+    type End = fn(At, u32);
+    let cases: [Case<End>; 2] = [case("a kill", [0], At::kill), case("a leave", [1], At::leave)];
     check_cases(0..2, &cases, |world, end| async move {
         let members = group(&world, |id| Config { enable_elect: id != 2, ..config() }).await;
         end(world.now_goes_wrong(), 0);

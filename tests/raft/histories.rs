@@ -9,7 +9,7 @@ mod mistakes;
 use std::collections::BTreeSet;
 
 use chinwag_openraft::{BackupError, Once, Replicated, Settings};
-use chinwag_sim::{World, check, millis, secs};
+use chinwag_sim::{World, millis, secs};
 use chinwag_tests::cases::{Case, case, check_cases, combine, in_turn};
 use chinwag_tests::log::Log;
 use chinwag_tests::seeds;

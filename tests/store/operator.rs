@@ -60,7 +60,7 @@ use std::time::Duration;
 
 use chinwag::Consistency::{EachQuorum, LocalQuorum};
 use chinwag::{Config, NodeId};
-use chinwag_sim::{World, check, millis, secs};
+use chinwag_sim::{World, millis, secs};
 use chinwag_store::{ReplicaState, Store, StoreExtension};
 use chinwag_tests::cases::check_cases;
 use chinwag_tests::log::Log;
@@ -463,7 +463,7 @@ fn a_healthy_majority_serves_and_admits_replicas_beside_sick_voters() {
     let cases = setups(Size::Sick);
     let met = &Mutex::default();
     check_cases(seeds!(quick: 2, whole: 20), &cases, |world, setup| async move {
-        run(&world, setup, met).await
+        run(&world, setup, met).await;
     });
     let met = met.lock().expect("whole");
     println!("{met:?}");
@@ -476,7 +476,7 @@ fn a_small_store_loses_nothing_and_new_replicas_are_complete_when_ready() {
     let cases = setups(Size::Small);
     let met = &Mutex::default();
     check_cases(seeds!(quick: 2, whole: 8), &cases, |world, setup| async move {
-        run(&world, setup, met).await
+        run(&world, setup, met).await;
     });
     let met = met.lock().expect("whole");
     println!("{met:?}");
@@ -489,7 +489,7 @@ fn dead_hosts_are_replaced_before_their_deaths_are_seen() {
     let cases = setups(Size::Wan);
     let met = &Mutex::default();
     check_cases(seeds!(quick: 1, whole: 2), &cases, |world, setup| async move {
-        run(&world, setup, met).await
+        run(&world, setup, met).await;
     });
     let met = met.lock().expect("whole");
     assert!(met.judged > 0 && met.changes.contains(&Change::RepeatedDeaths), "{met:?}");
@@ -501,7 +501,7 @@ fn a_site_that_stops_leaves_the_other_a_majority() {
     let cases = setups(Size::TwoSites);
     let met = &Mutex::default();
     check_cases(seeds!(quick: 2, whole: 3), &cases, |world, setup| async move {
-        run(&world, setup, met).await
+        run(&world, setup, met).await;
     });
     let met = met.lock().expect("whole");
     assert!(met.judged > 0, "{met:?}");

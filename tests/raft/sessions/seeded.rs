@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use chinwag::{Guest, Node, NodeRuntime};
 use chinwag_openraft::{Once, RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_sim::history::{History, Model, Pending};
-use chinwag_sim::{World, check, millis, secs};
+use chinwag_sim::{World, millis, secs};
 use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::seeds;
 

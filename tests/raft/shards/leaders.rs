@@ -185,8 +185,8 @@ fn a_node_that_is_killed_every_20_s_for_ten_minutes_fails_at_most_two_writes() {
 #[test]
 #[ignore = "slow"]
 fn writes_go_on_when_the_target_of_a_transfer_is_killed() {
-    let cases: [Case<fn(At, u32)>; 2] =
-        [case("a kill", [0], At::kill), case("a crash", [1], At::crash)];
+    type End = fn(At, u32);
+    let cases: [Case<End>; 2] = [case("a kill", [0], At::kill), case("a crash", [1], At::crash)];
     check_cases(0..2, &cases, |world, end| async move {
         cluster(&world, 1).await;
         roll(&world, 0).await;

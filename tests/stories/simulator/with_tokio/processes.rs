@@ -234,7 +234,8 @@ fn a_power_cut_in_a_write_is_no_panic_of_the_task_or_job_that_writes() {
 #[test]
 #[ignore = "slow"]
 fn tasks_that_call_each_other_repeat_under_swarms() {
-    let cases: [Case<fn(&World, Duration)>; 2] =
+    type Swarm = fn(&World, Duration);
+    let cases: [Case<Swarm>; 2] =
         [case("common faults", [0], World::swarm), case("rare faults", [1], World::odd_swarm)];
     cases_twice_with_tokio(0..12, &cases, |world, swarm| async move {
         let answers = Arc::new(Mutex::new(Vec::new()));

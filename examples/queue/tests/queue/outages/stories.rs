@@ -198,7 +198,8 @@ fn calls_and_jobs_go_around_a_worker_that_is_cut_from_the_leader() {
 #[test]
 #[ignore = "slow"]
 fn calls_and_jobs_go_around_a_node_without_tcp_to_its_peers() {
-    let cases: [Case<fn(&Cluster) -> u32>; 3] = [
+    type HostIn = fn(&Cluster) -> u32;
+    let cases: [Case<HostIn>; 3] = [
         case("a follower", [0], |cluster| cluster.follower),
         case("the leader", [1], |cluster| cluster.leader),
         case("a node without a vote", [2], |_| 3),
