@@ -108,13 +108,20 @@ pub struct Story {
 struct Line {
     topic: Topic,
     text: String,
-    /// The number of later lines with the same message that were dropped.
+    /// The number of lines with the same message that were dropped.
     repeats: u64,
 }
 
 impl Line {
     fn message(&self) -> &str {
         self.text.trim_start().split_once(' ').map_or(&self.text, |(_, message)| message)
+    }
+
+    /// Returns the part of a failed call's line that its retries share: the call, and its error
+    /// without numbers such as times and counts.
+    fn failure(&self) -> (&str, String) {
+        let (call, error) = self.message().split_once(": ").unwrap_or((self.message(), ""));
+        (call, error.replace(|letter: char| letter.is_ascii_digit() || letter == '.', ""))
     }
 }
 
@@ -134,7 +141,11 @@ impl Story {
 
     /// Adds a line like [`Story::record`], but it can replace only a line about the same `topic`.
     pub(crate) fn record_about(&mut self, topic: Topic, text: String) {
-        self.lines.push_back(Line { topic, text, repeats: 0 });
+        let mut line = Line { topic, text, repeats: 0 };
+        if topic == Topic::FailedCall {
+            line.repeats = self.remove_earlier_failure(&line);
+        }
+        self.lines.push_back(line);
 
         let lines_max = if topic == Topic::Cluster { self.lines_max } else { ACTIVITY_LINES_MAX };
         let is_about_topic = |line: &Line| line.topic == topic;
@@ -145,6 +156,16 @@ impl Story {
         {
             self.lines.remove(oldest);
         }
+    }
+
+    /// Removes the line about a failed call that `line` repeats. Returns the number of calls that
+    /// it stood for, or 0 if there is none.
+    fn remove_earlier_failure(&mut self, line: &Line) -> u64 {
+        let failure = line.failure();
+        let is_alike = |earlier: &Line| earlier.topic == line.topic && earlier.failure() == failure;
+        let position = self.lines.iter().position(is_alike);
+        let earlier = position.and_then(|position| self.lines.remove(position));
+        earlier.map_or(0, |earlier| earlier.repeats + 1)
     }
 
     /// Drops the second line of a frequent message, and counts it in the first. It looks only at

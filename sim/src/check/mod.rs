@@ -32,7 +32,8 @@
 //!
 //! | version | printed for | a token without it |
 //! |---|---|---|
-//! | `v3` | a run under strict chaos | draws the faults of 0.1.9, even if it is a bare seed |
+//! | `v4` | a run under strict chaos, or one whose story yields without tokio | has the faults of 0.1.10 at most, and each such yield lasts until the next event |
+//! | `v3` | a run under the strict chaos of 0.1.10 | draws the faults of 0.1.9, even if it is a bare seed |
 //! | `v2` | another run in which the story's own faults lose packets | gives the losses of 0.1.4, unless it is a bare seed |
 
 mod at;

@@ -77,6 +77,8 @@ pub(super) struct StoryOutcome {
     /// The numbers of the random ones among them that have not begun.
     pub(super) unused: BTreeSet<usize>,
     pub(super) is_strict: bool,
+    /// Whether the story has yielded, and time has stood still for it.
+    pub(super) has_free_yield: bool,
     /// The records of the run, or none if it was not traced.
     pub(super) trace: Vec<Record>,
     /// The last lines of the run's log.
@@ -100,8 +102,9 @@ pub(super) struct StoryOutcome {
 impl StoryOutcome {
     /// Returns `token`, which has given this run, with the lowest version that gives it too.
     pub(super) fn with_lowest_version(&self, token: &Token) -> Token {
-        let needed = if self.begun.keys().any(|kind| kind.needs_version_3()) {
-            Version::V3
+        let has_strict_chaos = self.is_strict && !self.begun.is_empty();
+        let needed = if has_strict_chaos || self.has_free_yield {
+            Version::V4
         } else if self.has_own_loss() {
             Version::V2
         } else {

@@ -85,12 +85,15 @@ impl Test {
         }
     }
 
-    /// Prints the faults under which `seeds` have passed, and the points that they have reached.
-    pub(super) fn report_coverage(&self, seeds: &Range<u64>, coverage: &Coverage) {
+    pub(super) fn warn_of_broken_shutdown(&self, coverage: &Coverage) {
         if let Some(warning) = coverage.describe_broken_shutdown() {
             let line = format!("chinwag-sim: warning: {}: {warning}\n", self.name);
             _ = std::io::stderr().write_all(line.as_bytes());
         }
+    }
+
+    /// Prints the faults under which `seeds` have passed, and the points that they have reached.
+    pub(super) fn report_coverage(&self, seeds: &Range<u64>, coverage: &Coverage) {
         if !coverage.is_empty() {
             say(&format!(
                 "{}: the seeds {seeds:?} pass, and have tested this{coverage}",
@@ -99,12 +102,14 @@ impl Test {
         }
     }
 
-    /// Reports that none of `seeds` has reached the `missed` points, and panics.
-    pub(super) fn report_missed_points(&self, seeds: &Range<u64>, missed: &[&str]) {
+    /// Reports that none of `seeds` has reached a demanded point, and panics.
+    pub(super) fn report_missed_points(&self, seeds: &Range<u64>, coverage: &Coverage) {
+        let missed = coverage.missed_points();
         let names = Vec::from_iter(missed.iter().map(|name| format!("{name:?}"))).join(", ");
         fail(format!(
             "{}: none of the seeds {seeds:?} reaches {names}, which `World::must_reach` demands\n  \
-             Check the name. Then let the story do what leads there, or run more seeds.\n",
+             Check the name. Then let the story do what leads there, or run more seeds.\n  \
+             The seeds have tested this{coverage}\n",
             self.name
         ));
     }

@@ -62,7 +62,7 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
     let test = Test::here();
     if let Some(token) = variable("SIM_REPLAY") {
         let token = Token::parse(&token).unwrap_or_else(|| {
-            panic!("SIM_REPLAY={token} is no token: 17, 17.v3, 17.0-3 or 17.0h2-3.calm-tasks")
+            panic!("SIM_REPLAY={token} is no token: 17, 17.v4, 17.0-3 or 17.0h2-3.calm-tasks")
         });
         return replay(&test, &RunInput { token, traces: true }, story);
     }
@@ -81,10 +81,11 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
     });
     match run_seeds(&test, &seeds, jobs, twice, story) {
         Ok(coverage) => {
-            test.report_coverage(&seeds, &coverage);
-            let missed = coverage.missed_points();
-            if !missed.is_empty() && count(&seeds) >= named_count {
-                test.report_missed_points(&seeds, &missed);
+            test.warn_of_broken_shutdown(&coverage);
+            if coverage.missed_points().is_empty() || count(&seeds) < named_count {
+                test.report_coverage(&seeds, &coverage);
+            } else {
+                test.report_missed_points(&seeds, &coverage);
             }
         }
         Err((token, first)) => {
@@ -106,14 +107,14 @@ fn replay(test: &Test, input: &RunInput, story: &BoxedStory<'_>) {
     let first = overrides::are_linked().then(|| isolated(silent));
     let outcome = isolated(|| run_story(input, story));
     test.warn(input.token.seed, &outcome);
-    let lacks_faults = outcome.is_strict && input.token.version < Version::V3;
+    let lacks_faults = outcome.is_strict && input.token.version < Version::V4;
     for outcome in [Some(outcome), first].iter().flatten() {
         if let Some(failed) = &outcome.failed {
             test.report(input, outcome, failed, None);
         }
     }
     if lacks_faults {
-        say("only a token that ends in `.v3` draws all faults of a strict world");
+        say("only a token that ends in `.v4` draws all faults of a strict world");
     }
     say(&format!(
         "{} did not fail. If the code is unchanged, look for state that differs between processes, \

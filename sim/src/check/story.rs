@@ -24,7 +24,7 @@ use crate::base::pool::isolated;
 use crate::base::system::{self, overrides};
 use crate::checker::{Check, Violation, ensure};
 use crate::fault::swarm;
-use crate::fault::{Concern, Fault, Mistake, Plan, Scheduled};
+use crate::fault::{Concern, Fault, Mistake, Plan, Rules, Scheduled};
 use crate::node::bridge::{BLOCKS_MAX, EventLoop, TokioFailure, enter_ended_runtime};
 use crate::node::{Cluster, Setup, Unended, owner};
 
@@ -164,6 +164,14 @@ fn run_in<F: Future<Output = ()>>(
     outcome
 }
 
+fn rules(world: &World, version: Version) -> Rules {
+    match world.orders(|orders| orders.is_strict) {
+        false => Rules::Plain,
+        true if version < Version::V4 => Rules::StrictV3,
+        true => Rules::StrictV4,
+    }
+}
+
 fn failed_before(violation: Violation, place: Option<String>) -> StoryOutcome {
     StoryOutcome { failed: Some(Failed { violation, place, at: 0 }), ..StoryOutcome::default() }
 }
@@ -211,7 +219,11 @@ impl<'a> StoryRun<'a> {
         };
         let mut cluster = Cluster::new(setup, Plan::default(), choices);
         let regions = world.orders(|orders| orders.regions.take()).unwrap_or_default();
-        cluster.engine.with(|state| state.network.regions = regions);
+        cluster.engine.with(|state| {
+            state.network.regions = regions;
+            state.rules = rules(world, input.token.version);
+            state.story_yields.take_time = input.token.version < Version::V4;
+        });
         cluster.spare_hosts = spare_hosts;
         cluster.oracles.views.allow_users();
         world.is_made(Arc::clone(cluster.engine.inner()));
@@ -454,6 +466,10 @@ impl<'a> StoryRun<'a> {
         self.world.orders(|orders| orders.is_strict)
     }
 
+    fn rules(&self) -> Rules {
+        self.cluster.engine.inner().state().rules
+    }
+
     /// Warns of the test's own faults that have not begun.
     fn warn_of_future_faults(&self, mistake: Mistake) {
         let now = self.cluster.engine.now();
@@ -537,6 +553,7 @@ impl<'a> StoryRun<'a> {
         StoryOutcome {
             failed,
             is_strict: self.is_strict(),
+            has_free_yield: self.cluster.engine.with(|state| state.story_yields.have_held_time),
             unused: unused.map(|(number, _)| *number).collect(),
             hash: self.cluster.engine.hash(),
             faults: std::mem::take(&mut self.faults),

@@ -11,6 +11,9 @@ impl World {
     /// a [sync that has not returned](crate::disk#a-slow-sync). When a release adds a kind, a
     /// strict world gains it, but a saved replay token keeps its faults.
     ///
+    /// Neither a [late start](crate::FaultKind::StartOrder) nor a brief sync excuses the suspicion
+    /// or the death of a running member.
+    ///
     /// These findings fail the seed, and are otherwise only warnings:
     ///
     /// - **`panic`:** A handler panics, or a state machine of Raft, or a storage of the store. A
@@ -26,8 +29,9 @@ impl World {
     ///   restarted in the last 10 s, or a node that is not ready. A broken connection that the
     ///   process still holds also excuses it, as does an earlier error of its disk.
     ///   [Stalled tasks](crate::FaultKind::StalledTask) and
-    ///   [brief syncs](crate::FaultKind::SyncLatency) do not. Instead, none begins while a program
-    ///   terminates.
+    ///   [brief syncs](crate::FaultKind::SyncLatency) do not. Instead, syncs have no such
+    ///   latency while a program terminates, and the stalls that begin then add up to 100 ms at
+    ///   most.
     ///
     /// # Panics
     /// After [`World::processes`], or another call that starts the hosts.

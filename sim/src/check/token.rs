@@ -157,12 +157,14 @@ pub(super) enum Version {
     V2,
     /// Strict chaos also draws the kinds from `FaultAtPoint` on.
     V3,
+    /// A strict world has the rules of `Rules::StrictV4`. A story's yields take no time.
+    V4,
 }
 
 impl Token {
     /// Returns the token of the whole run of `seed`.
     pub(super) const fn of(seed: u64) -> Self {
-        Self { seed, kept: None, calm: Vec::new(), version: Version::V3 }
+        Self { seed, kept: None, calm: Vec::new(), version: Version::V4 }
     }
 
     /// Formats the token as `SEED`, `SEED.FAULTS` or `SEED.FAULTS.calm-KINDS`, and its version.
@@ -185,6 +187,7 @@ impl Token {
             Version::V1 => "",
             Version::V2 => ".v2",
             Version::V3 => ".v3",
+            Version::V4 => ".v4",
         }
     }
 
@@ -193,6 +196,7 @@ impl Token {
             None => (text, Version::V2),
             Some((rest, "v2")) => (rest, Version::V2),
             Some((rest, "v3")) => (rest, Version::V3),
+            Some((rest, "v4")) => (rest, Version::V4),
             Some(_) => (text, Version::V1),
         };
         let mut parts = text.split('.');
@@ -227,6 +231,7 @@ mod tests {
             ("42.none", Some(vec![]), vec![]),
             ("42.4.v2", Some(vec![KeptFault::all_of(4)]), vec![]),
             ("42.v3", None, vec![]),
+            ("42.v4", None, vec![]),
             ("42.4.calm-tasks.v3", Some(vec![KeptFault::all_of(4)]), vec![Chance::Tasks]),
             ("42.4", Some(vec![KeptFault::all_of(4)]), vec![]),
             ("42.0-3h2w0w12", Some(vec![KeptFault::all_of(0), half]), vec![]),
@@ -237,6 +242,7 @@ mod tests {
             let version = match text {
                 "42" | "42.4.v2" => Version::V2,
                 "42.v3" | "42.4.calm-tasks.v3" => Version::V3,
+                "42.v4" => Version::V4,
                 _ => Version::V1,
             };
             let token = Token { seed: 42, kept, calm, version };
@@ -253,7 +259,7 @@ mod tests {
             "1.2h",
             "1.2w",
             "1.none.x",
-            "1.v4",
+            "1.v5",
             "1.none.calm-x",
             "1.2.calm-tasks.4",
         ] {

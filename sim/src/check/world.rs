@@ -146,8 +146,6 @@ impl World {
     pub(super) fn is_made(&self, engine: Arc<Inner>) {
         let preempts_tasks = self.orders(|orders| orders.preempts_tasks);
         engine.state().preempts_tasks = preempts_tasks;
-        let is_strict = self.orders(|orders| orders.is_strict);
-        engine.state().is_strict = is_strict;
         let was_new = self.shared.engine.set(engine);
         debug_assert!(was_new.is_ok(), "a world is made once");
     }

@@ -142,6 +142,16 @@ impl Deaths {
         self.judge_links();
     }
 
+    /// Records that a host starts late. It is no member before that, so this alone excuses nothing.
+    /// But any node may be waiting for it as a seed, and so cannot relay probes around a cut.
+    pub(crate) fn late_start(&mut self, timed: &Timed) {
+        let during = timed.at..timed.until.saturating_add(LINGERS);
+        for silenced in &mut self.silenced {
+            silenced.push(during.clone());
+        }
+        self.judge_links();
+    }
+
     /// Finds the cuts in `links` that can cause a false death: those without a relay, or all of
     /// them if fewer than four nodes run. Marks their ends as affected by a fault, so that their
     /// deaths are accepted. Runs when a fault begins or a node's state changes.

@@ -22,6 +22,9 @@ const TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 pub struct Chaos {
     pub(crate) time: Duration,
     pub(crate) kinds: BTreeSet<FaultKind>,
+    /// The kinds that stay without [`FaultKind::Kill`] and [`FaultKind::PowerOff`], because
+    /// [`Chaos::with`] has named them.
+    named_crashes: BTreeSet<FaultKind>,
     pub(crate) exempt: BTreeSet<u32>,
 }
 
@@ -37,20 +40,37 @@ impl Chaos {
             (Duration::from_secs(1)..=TIME_MAX).contains(&time),
             "`Chaos::lasting` takes a time from a second to a day, and not {time:?}"
         );
-        let all = Self { time, kinds: FaultKind::all().collect(), exempt: BTreeSet::new() };
+        let all = Self {
+            time,
+            kinds: FaultKind::all().collect(),
+            named_crashes: BTreeSet::new(),
+            exempt: BTreeSet::new(),
+        };
         all.without([FaultKind::ClockJump, FaultKind::LostHost, FaultKind::DamagedByte])
     }
 
     /// Adds `kinds` to those from which the seed picks.
     pub fn with(mut self, kinds: impl IntoIterator<Item = FaultKind>) -> Self {
-        self.kinds.extend(kinds);
+        for kind in kinds {
+            self.kinds.insert(kind);
+            if !kind.ways_of_crash().is_empty() {
+                self.named_crashes.insert(kind);
+            }
+        }
         self
     }
 
     /// Leaves out `kinds`. To keep only a few, write `without(FaultKind::all()).with([..])`.
+    ///
+    /// Three more kinds crash hosts: [`FaultKind::MassCrash`], [`FaultKind::CrashInSend`] and
+    /// [`FaultKind::PowerOffInWrite`]. In a [strict](crate::World::strict) world, they kill only if
+    /// [`FaultKind::Kill`] is allowed, and cut the power only if [`FaultKind::PowerOff`] is. A kind
+    /// that can do neither is left out, unless [`Chaos::with`] names it. In other worlds, leave out
+    /// these kinds yourself.
     pub fn without(mut self, kinds: impl IntoIterator<Item = FaultKind>) -> Self {
         for kind in kinds {
             self.kinds.remove(&kind);
+            self.named_crashes.remove(&kind);
         }
         self
     }
@@ -60,6 +80,35 @@ impl Chaos {
     pub fn exempt(mut self, hosts: impl IntoIterator<Item = u32>) -> Self {
         self.exempt.extend(hosts);
         self
+    }
+
+    /// Removes the kinds that crash hosts only in ways that are left out, unless they are named.
+    pub(crate) fn remove_unwanted_crashes(&mut self) {
+        for kind in self.kinds.clone() {
+            let ways = kind.ways_of_crash();
+            let is_possible = ways.is_empty() || ways.iter().any(|way| self.kinds.contains(way));
+            if !is_possible && !self.named_crashes.contains(&kind) {
+                self.kinds.remove(&kind);
+            }
+        }
+    }
+}
+
+/// The rules by which a world draws faults, carries them out, and excuses failures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Rules {
+    /// Those of a world that is not strict.
+    Plain,
+    /// Those of a strict world under a replay token up to version 3.
+    StrictV3,
+    /// Some draws concentrate, and tasks also stall at their start and during a shutdown. Crashes
+    /// come only in the allowed ways. Late starts and brief syncs excuse no suspicion.
+    StrictV4,
+}
+
+impl Rules {
+    pub(crate) fn are_strict(self) -> bool {
+        self > Self::Plain
     }
 }
 
@@ -140,14 +189,21 @@ pub enum FaultKind {
     /// happens only on one host, and once to each file.
     DamagedByte,
     /// A [point](chinwag::point) is the cue for a kill, a power cut or a partition of its host or
-    /// another, as far as those kinds are allowed. Rare points get their share beside hot ones.
+    /// another, as far as those kinds are allowed. Rare points get their share beside hot ones,
+    /// and some seeds aim at only one to three points.
     FaultAtPoint,
     /// A host crashes within 3 s after an operation of its disk has failed. It needs
     /// [`FaultKind::Kill`] or [`FaultKind::PowerOff`]. It may also cause that error, if
     /// [`FaultKind::DiskError`] is allowed.
     CrashAfterError,
-    /// Throughout the chaos, tasks stall for 1 to 128 ms at an awaited [point](chinwag::point), or
-    /// before they see the answer of a call. It needs [`FaultKind::Pause`].
+    /// Throughout the chaos, tasks stall for 1 to 128 ms at an awaited [point](chinwag::point),
+    /// before they see the answer of a call, or at their start. It needs [`FaultKind::Pause`].
+    ///
+    /// Only a task that a node or its runtime has spawned stalls at its start. To stall a task of
+    /// `tokio::spawn` there, begin it with an awaited point.
+    ///
+    /// While a program terminates, each new stall takes at most 8 ms, and all together at most
+    /// 100 ms.
     StalledTask,
     /// Throughout the chaos, each sync takes a random time of up to 32 ms. It needs
     /// [`FaultKind::SlowDisk`].
@@ -205,6 +261,15 @@ impl FaultKind {
     /// lasts for the whole chaos, and excuses no failed shutdown.
     pub(crate) const fn is_background(self) -> bool {
         matches!(self, Self::StalledTask | Self::SyncLatency)
+    }
+
+    /// Returns the plain crashes of which this kind is a special case.
+    const fn ways_of_crash(self) -> &'static [Self] {
+        match self {
+            Self::MassCrash | Self::CrashInSend => &[Self::Kill, Self::PowerOff],
+            Self::PowerOffInWrite => &[Self::PowerOff],
+            _ => &[],
+        }
     }
 
     /// Returns whether the `allowed` kinds include an effect that this kind can have.

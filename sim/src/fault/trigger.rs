@@ -26,6 +26,8 @@ pub(crate) struct Trigger {
 pub(crate) struct AtPoint {
     /// A random number that selects the points which count as cues.
     pub(crate) salt: u64,
+    /// The most points that fire faults in this chaos, if it concentrates on a few.
+    pub(crate) focus_len: Option<usize>,
     /// Whether the fault crashes the process that has reached the point.
     pub(crate) is_fatal: bool,
     /// The point that has fired the trigger.

@@ -143,7 +143,7 @@ impl State {
             self.record_disk_failure(host, is_of_process);
             return Err(io::Error::other("the simulated disk fails"));
         }
-        if self.is_strict && matches!(access, Access::Sync(_)) {
+        if self.rules.are_strict() && matches!(access, Access::Sync(_)) {
             self.begin_sync(host);
         }
         let result = act(&mut self.host_state(host).disk.files);

@@ -254,6 +254,8 @@ impl Engine {
         }
         let waker = self.inner.wakeups.story();
         let polled = self.enter(None, || story.poll(&mut Context::from_waker(&waker)));
+        let has_yielded = self.inner.wakeups.has_story();
+        self.inner.state().story_yields.record_poll(has_yielded);
         self.tidy();
         match polled {
             Poll::Ready(done) => Some(done),
@@ -276,6 +278,7 @@ impl Engine {
             Some(running) => self
                 .enter_for(Entry::Task(running.id), Some(running.host), || self.poll_task(running)),
             None if is_story_active => EngineStep::Happened,
+            None if self.inner.state().story_yields.hold_time() => EngineStep::Happened,
             None if self.inner.state().happen(until) => EngineStep::Happened,
             None => EngineStep::Idle,
         };

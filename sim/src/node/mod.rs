@@ -25,6 +25,7 @@
 //!   points      the counts of points, and the faults that they fire
 //!   stalls      delays of single tasks
 //!   activity    the program's lines in the report of a failure
+//!   yields      the time that a yield of the story takes
 //!   spin        the search for a task that never waits
 //!   moment      seed, host and time for log lines
 //!   faults      faults of hosts and of the network
@@ -88,6 +89,7 @@ mod udp;
 mod waiting;
 #[cfg(feature = "lab")]
 pub(crate) mod workload;
+mod yields;
 
 #[cfg(feature = "lab")]
 pub use at_node_level::{run, run_with};

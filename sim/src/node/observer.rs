@@ -8,8 +8,7 @@ use std::sync::{Arc, Weak};
 use chinwag::__private::simulated::{Observer, Stall, install_observer};
 
 use super::engine::Inner;
-use super::runtime::VirtualTimer;
-use crate::base::trace::Topic;
+use super::stalls::{Place, stall};
 
 thread_local! {
     static CURRENT: RefCell<Option<Scope>> = const { RefCell::new(None) };
@@ -65,7 +64,7 @@ impl Observer for CurrentWorld {
         if world.state().host_state(host).has_crashed_at_point {
             return Some(Box::pin(pending()));
         }
-        stall(&world, host, name, format_args!("at {name:?}"))
+        stall(&world, host, Place::Point(name))
     }
 
     fn reach_plain_point(&self, name: &'static str) {
@@ -82,12 +81,12 @@ impl Observer for CurrentWorld {
 
     fn stall_answer(&self, method: &'static str) -> Option<Stall> {
         let (world, host) = current()?;
-        stall(&world, host?, method, format_args!("at an answer of {method:?}"))
+        stall(&world, host?, Place::Answer(method))
     }
 
     fn report_failed_call(&self, phrase: fmt::Arguments<'_>) {
         if let Some((world, host)) = current() {
-            world.state().log_activity(host, Topic::FailedCall, phrase);
+            world.state().log_failed_call(host, phrase);
         }
     }
 }
@@ -95,21 +94,4 @@ impl Observer for CurrentWorld {
 fn current() -> Option<(Arc<Inner>, Option<u32>)> {
     let Scope { world, host } = Scope::current()?;
     Some((world.upgrade()?, host))
-}
-
-/// Returns the stall of the running task of `host` at `place`, if it draws one. The `phrase`
-/// describes that place.
-fn stall(
-    world: &Arc<Inner>,
-    host: u32,
-    place: &'static str,
-    phrase: fmt::Arguments<'_>,
-) -> Option<Stall> {
-    let time = world.state().draw_stall(host, place)?;
-    let timer = VirtualTimer::new(world, None);
-
-    let mut state = world.state();
-    state.begin_stall(host, place, time, timer.id());
-    state.log_activity(Some(host), Topic::Stall, format_args!("stalls for {time:?} {phrase}"));
-    Some(Box::pin(timer))
 }

@@ -1,24 +1,54 @@
 //! [`Points`]: counts the points that programs reach, and fires the faults that wait for one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chinwag::protocol::rng::mix;
 
 use super::state::State;
 use crate::base::trace::{Topic, digest};
-use crate::fault::Cue;
+use crate::fault::{AtPoint, Cue};
 
 /// The n-th time that a point is reached, it is a cue with odds of one in n times this number. A
 /// point that is reached a thousand times then gets only seven times the faults of one that is
 /// reached once. With equal odds, it would take them all.
 const FIRST_CUE_ONE_IN: u64 = 3;
+/// The number of times for which a point counts as new, and so can enter a focus.
+const NEW_COUNT_MAX: u64 = 2;
+/// The odds that it does so each time. A later one of several new points gets its chance too.
+const NEW_CUE_ONE_IN: u64 = 2;
 
 #[derive(Default)]
 pub(crate) struct Points {
     /// The number of times that each point was reached in this run.
     pub(crate) reached: BTreeMap<&'static str, u64>,
     /// The same, since the latest chaos began.
-    pub(crate) reached_in_chaos: BTreeMap<&'static str, u64>,
+    reached_in_chaos: BTreeMap<&'static str, u64>,
+    /// The points that have fired a fault since then.
+    fired: BTreeSet<&'static str>,
+}
+
+impl Points {
+    pub(crate) fn begin_chaos(&mut self) {
+        self.reached_in_chaos.clear();
+        self.fired.clear();
+    }
+
+    /// Returns whether a trigger with this `condition` selects the point `name` when it is reached
+    /// for the `count`-th time.
+    fn is_selected(&self, condition: AtPoint, name: &str, count: u64) -> bool {
+        // Other points do not change this number, so shrinking can remove them.
+        let random = mix(mix(condition.salt ^ digest(name.as_bytes())) ^ count);
+        let Some(focus_len) = condition.focus_len else {
+            return random.is_multiple_of(FIRST_CUE_ONE_IN * count);
+        };
+
+        // A point enters the focus with its first fault.
+        if self.fired.contains(name) {
+            return random.is_multiple_of(count);
+        }
+        let is_new = count <= NEW_COUNT_MAX;
+        is_new && self.fired.len() < focus_len && random.is_multiple_of(NEW_CUE_ONE_IN)
+    }
 }
 
 impl State {
@@ -46,21 +76,15 @@ impl State {
         if is_fatal && !self.host_state(host).can_crash {
             return;
         }
-        if !is_selected(trigger.at_point.salt, name, count) {
+        if !self.points.is_selected(trigger.at_point, name, count) {
             return;
         }
         let Some((number, _)) = self.cue(host, Cue::Point) else { return };
 
+        self.points.fired.insert(name);
         self.triggers.points.insert(number, name);
         let host_state = self.host_state(host);
         host_state.is_send_interrupted = true;
         host_state.has_crashed_at_point = is_fatal;
     }
-}
-
-/// Returns whether the trigger with this `salt` selects the point `name` when it is reached for the
-/// `count`-th time. Other points do not matter, so shrinking can remove them.
-fn is_selected(salt: u64, name: &str, count: u64) -> bool {
-    let random = mix(mix(salt ^ digest(name.as_bytes())) ^ count);
-    random.is_multiple_of(FIRST_CUE_ONE_IN * count)
 }

@@ -17,6 +17,7 @@ use rustls::crypto::CryptoProvider;
 
 use super::bridge::{Owner, is_in_tokio_task};
 use super::engine::Inner;
+use super::stalls::{Place, stall};
 use super::state::State;
 use super::tasks::Origin;
 use crate::fault::Answers;
@@ -83,6 +84,19 @@ impl Virtual {
         }
     }
 
+    /// Returns `task`, after a stall if it draws one.
+    fn with_stall(&self, task: BoxFuture<()>, place: &'static Location<'static>) -> BoxFuture<()> {
+        if !is_there(&self.world.state(), self.host, self.process) {
+            return task;
+        }
+        let Some(stall) = stall(&self.world, self.host, Place::Start(place)) else { return task };
+
+        Box::pin(async move {
+            stall.await;
+            task.await;
+        })
+    }
+
     /// Returns a future that runs `act` on the state. It fails with `NotConnected` if the process
     /// has ended.
     fn in_process<T: Send + 'static>(
@@ -132,7 +146,7 @@ impl Runtime for Virtual {
 
     // The driver calls this for the tasks of users (`Node::spawn`).
     fn spawn_from(&self, task: BoxFuture<()>, place: &'static Location<'static>) {
-        self.begin(task, Origin::User(place));
+        self.begin(self.with_stall(task, place), Origin::User(place));
     }
 
     // A paused process must not run a handler inline, even if the test calls it directly.

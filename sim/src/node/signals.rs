@@ -1,5 +1,7 @@
 //! [`Signals`]: the request to terminate, as a process sees it.
 
+use std::time::Duration;
+
 use super::state::State;
 
 /// The signals of the current process of a host.
@@ -27,12 +29,16 @@ impl State {
     }
 
     /// Returns whether some process has been asked to terminate, and has not ended. Background
-    /// faults rest meanwhile, because they must not be the reason why a shutdown fails.
+    /// faults are limited meanwhile, because they must not be the reason why a shutdown fails.
     pub(super) fn is_any_terminating(&self) -> bool {
         self.host_states.iter().any(|host_state| host_state.signals.must_terminate)
     }
 
     pub(super) fn ask_to_terminate(&mut self, host: u32) {
+        if !self.is_any_terminating() {
+            self.stalled_in_shutdown = Duration::ZERO;
+        }
+
         let signals = &mut self.host_state(host).signals;
         signals.must_terminate = true;
         for timer in std::mem::take(&mut signals.waiting_timers) {

@@ -6,8 +6,10 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::task::Waker;
+use std::time::Duration;
 
 use chinwag::__private::simulated::StartedMember;
+use chinwag::NodeId;
 use chinwag::protocol::rng::mix;
 use chinwag::protocol::time::{Instant, Now};
 use chinwag::runtime::BoxFuture;
@@ -22,6 +24,7 @@ use super::tasks::{PICKED_FROM_MAX, Running, Tasks, Wakeups, Woken};
 use super::tcp::{Conn, Listening};
 use super::triggers::Triggers;
 use super::udp::{Datagram, Udp};
+use super::yields::StoryYields;
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::base::clock::HostClock;
 use crate::base::panics::Panic;
@@ -29,8 +32,8 @@ use crate::base::queue::Queue;
 use crate::base::trace::TraceHash;
 use crate::base::trace::record::{RecordKind, Trace};
 use crate::checker::tally::Tally;
-use crate::fault::Concern;
 use crate::fault::conditions::Conditions;
+use crate::fault::{Concern, Rules};
 use crate::network::Network;
 
 /// The first ephemeral port, used when a socket binds port 0 (IANA's dynamic range).
@@ -213,9 +216,13 @@ pub(crate) struct State {
     pub(super) busy_for: u64,
     pub(super) triggers: Triggers,
     pub(crate) points: Points,
+    /// The sum of the stalls that have begun since the last moment at which no program terminated.
+    pub(super) stalled_in_shutdown: Duration,
     pub(super) activity: Vec<Activity>,
-    /// Whether the story has called `World::strict`.
-    pub(crate) is_strict: bool,
+    /// The host on which each id has last started.
+    pub(super) hosts_by_id: BTreeMap<NodeId, u32>,
+    pub(crate) story_yields: StoryYields,
+    pub(crate) rules: Rules,
     pub(super) uses_tokio: bool,
     pub(crate) preempts_tasks: bool,
 }
@@ -266,8 +273,11 @@ impl State {
             busy_for: 0,
             triggers: Triggers::default(),
             points: Points::default(),
+            stalled_in_shutdown: Duration::ZERO,
             activity: Vec::new(),
-            is_strict: false,
+            hosts_by_id: BTreeMap::new(),
+            story_yields: StoryYields::default(),
+            rules: Rules::Plain,
             uses_tokio: false,
             preempts_tasks: false,
         }
@@ -287,7 +297,7 @@ impl State {
 
     /// Returns the current seed, host and time for log lines. `None` means the test itself.
     pub(crate) fn moment(&self, host: Option<u32>) -> Moment {
-        Moment { seed: self.seed, host, time: std::time::Duration::from_nanos(self.now) }
+        Moment { seed: self.seed, host, time: Duration::from_nanos(self.now) }
     }
 
     /// Updates and returns the highest reading of any host's wall clock so far, in microseconds.

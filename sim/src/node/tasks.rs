@@ -60,6 +60,11 @@ impl Wakeups {
         into.has_grown |= std::mem::take(&mut woken.has_grown);
     }
 
+    /// Returns whether the test's future was woken since the last call of `take`.
+    pub(super) fn has_story(&self) -> bool {
+        lock(&self.woken).story
+    }
+
     /// Makes the calling thread the only one that may call wakers. Others are reported by
     /// `outside`.
     pub(crate) fn stay_here(&self) {

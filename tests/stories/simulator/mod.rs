@@ -25,6 +25,7 @@ mod swarms;
 #[cfg(tokio_unstable)]
 mod with_tokio;
 mod without_tokio;
+mod yields;
 
 #[cfg(not(tokio_unstable))]
 #[test]

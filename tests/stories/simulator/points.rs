@@ -1,7 +1,9 @@
 //! Points: their counts, a test's demand for one, and their lines in a report. `catalog` has the
 //! bugs that they find.
 
+mod failed_calls;
 mod faults;
+mod stalls;
 
 use std::process::Command;
 
@@ -57,6 +59,7 @@ fn a_demand_fails_only_a_whole_run_in_which_no_seed_reaches_the_point() {
         let (has_passed, text) = run_with_seeds(seeds);
         assert_eq!(has_passed, passes, "{text}");
         assert_says(&text, &texts);
+        assert_eq!(text.contains(" pass"), passes, "there is one verdict: {text}");
     }
     let replayed = replay("0");
     assert!(replayed.contains("did not fail") && !replayed.contains("rare"), "{replayed}");
@@ -107,7 +110,7 @@ fn a_report_shows_points_notes_and_failed_calls_among_the_faults() {
         "note: order 99",
         "host 1 reaches \"paying\"",
         "begins: host 1 paused",
-        "the story calls till.pay on node 2: ",
+        "the story calls till.pay on host 1: ",
     ] {
         rest = rest.split_once(line).unwrap_or_else(|| panic!("no {line:?} in order:\n{text}")).1;
     }

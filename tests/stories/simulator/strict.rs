@@ -1,5 +1,6 @@
 //! `World::strict`: the broken programs that it fails, and the correct ones that it lets pass.
 
+mod accuracy;
 mod faults;
 
 use std::future::pending;

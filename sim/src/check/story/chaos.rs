@@ -5,7 +5,7 @@ use crate::check::hosts::no_host;
 use crate::check::outcome::SWARM_FIRST;
 use crate::check::token::Version;
 use crate::checker::{Check, Violation, ensure};
-use crate::fault::{Action, Chaos, Concern, FaultKind, Scheduled, swarm};
+use crate::fault::{Action, Chaos, Concern, FaultKind, Rules, Scheduled, swarm};
 
 impl StoryRun<'_> {
     /// Draws the faults of the chaos that the story has asked for since the last call.
@@ -51,6 +51,9 @@ impl StoryRun<'_> {
     fn remove_impossible_kinds(&self, chaos: &mut Chaos) -> Check {
         let allowed = chaos.kinds.clone();
         chaos.kinds.retain(|kind| kind.has_effect_among(&allowed));
+        if self.rules() >= Rules::StrictV4 {
+            chaos.remove_unwanted_crashes();
+        }
         ensure(allowed.is_empty() || !chaos.kinds.is_empty(), "test", || {
             format!("a chaos has only {allowed:?}, without the kinds that their rustdoc asks for")
         })?;
@@ -75,11 +78,11 @@ impl StoryRun<'_> {
         })?;
         let call = self.chaos_calls;
         self.chaos_calls += 1;
-        let is_strict = self.is_strict();
+        let rules = self.rules();
         Ok(self
             .cluster
             .engine
-            .with(|it| swarm::chaos::plan(&mut *it.choices, chaos, &hosts, call, is_strict)))
+            .with(|it| swarm::chaos::plan(&mut *it.choices, chaos, &hosts, call, rules)))
     }
 
     /// Schedules the drawn faults from now on, unless the story waits for a cluster to form.
@@ -87,7 +90,7 @@ impl StoryRun<'_> {
         if self.held_faults.is_empty() || self.world.orders(|orders| orders.is_forming) {
             return;
         }
-        self.cluster.engine.with(|state| state.points.reached_in_chaos.clear());
+        self.cluster.engine.with(|state| state.points.begin_chaos());
         let now = self.cluster.engine.now();
         for fault in std::mem::take(&mut self.held_faults) {
             self.add(fault.delayed_by(now), true);

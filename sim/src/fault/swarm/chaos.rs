@@ -4,6 +4,7 @@
 //! restart also repairs a stale table. Each enabled kind then comes at least once, and keeps
 //! coming at a rate that the draw picks.
 
+mod focus;
 mod hosts;
 mod kinds;
 mod network;
@@ -11,13 +12,18 @@ mod triggered;
 
 use std::collections::BTreeSet;
 
+use self::focus::Focus;
 use super::{Draw, MILLI, SECOND};
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::base::clock::nanos;
-use crate::fault::{Action, Chaos, Fault, FaultKind, HostFault, Nodes, OfChaos, Scheduled, Timed};
+use crate::fault::{
+    Action, Chaos, Fault, FaultKind, HostFault, Nodes, OfChaos, Rules, Scheduled, Timed,
+};
 
 /// The family number of the choices that concern all kinds. Those of the kinds follow it.
 const FAMILY_FIRST: u32 = 200;
+/// The factor by which a kind in focus comes more often than if it were the only kind.
+const FOCUS_SPEED_UP: u64 = 2;
 
 /// The hosts of the world at the time of a draw.
 pub(crate) struct Hosts {
@@ -35,28 +41,35 @@ pub(crate) fn plan(
     chaos: &Chaos,
     hosts: &Hosts,
     call: u32,
-    is_strict: bool,
+    rules: Rules,
 ) -> Vec<Scheduled> {
     let draw = Draw { call, ..Draw::new(choices, hosts.count, 0, FAMILY_FIRST) };
     let mut planner = Planner {
         draw,
         hosts,
         span: nanos(chaos.time),
+        rules,
         allowed: chaos.kinds.clone(),
+        focus: Focus::None,
         kind: FaultKind::StartOrder,
         replacements: Vec::new(),
         faults: Vec::new(),
     };
     let background = planner.take_background_kinds();
-    let kinds = if is_strict { planner.strict_kinds() } else { planner.usual_kinds() };
+    let kinds = if rules.are_strict() { planner.strict_kinds() } else { planner.usual_kinds() };
     // Faults of any kind come about every 1 to 6 s. Those of a strict world come on top, because
     // most of them are brief, or never fire.
     let counted = kinds.iter().filter(|kind| !kind.needs_strict()).count().max(1);
-    let mean_gap = planner.draw.scale(SECOND, 6 * SECOND) * counted as u64;
+    let overall_gap = planner.draw.scale(SECOND, 6 * SECOND);
     // Losses are drawn first, so that later faults can hit the replacements.
     let (losses, others): (Vec<_>, Vec<_>) =
         kinds.into_iter().partition(|kind| *kind == FaultKind::LostHost);
     for kind in losses.into_iter().chain(others).chain(background) {
+        let mean_gap = if planner.focus.includes(kind) {
+            overall_gap / FOCUS_SPEED_UP
+        } else {
+            overall_gap * counted as u64
+        };
         planner.add_kind(kind, mean_gap);
     }
     planner.faults
@@ -80,8 +93,10 @@ struct Planner<'a> {
     draw: Draw<'a>,
     hosts: &'a Hosts,
     span: u64,
+    rules: Rules,
     /// The kinds that this draw may enable.
     allowed: BTreeSet<FaultKind>,
+    focus: Focus,
     /// The kind that is being drawn.
     kind: FaultKind,
     /// The planned replacements, earliest first.
@@ -116,8 +131,7 @@ impl Planner<'_> {
         };
         let mut edges = self.edges();
         edges.sort_by_key(|edge| edge.at);
-        let mut earliest = 0;
-        let mut latest = if begins_at_once(kind) { 0 } else { gap_max.min(self.span * 8 / 10) };
+        let (mut earliest, mut latest) = self.first_times(gap_max);
         loop {
             let first = edges.partition_point(|edge| edge.at < earliest);
             let end = edges.partition_point(|edge| edge.at <= latest);
@@ -127,6 +141,15 @@ impl Planner<'_> {
             }
             earliest = self.add_event(spot) + MILLI;
             latest = earliest + gap_max;
+        }
+    }
+
+    /// Returns the earliest and the latest time for the first fault of the current kind.
+    fn first_times(&self, gap_max: u64) -> (u64, u64) {
+        match self.focus {
+            Focus::Points { from, .. } if self.kind == FaultKind::FaultAtPoint => (from, from),
+            _ if begins_at_once(self.kind) => (0, 0),
+            _ => (0, gap_max.min(self.span * 8 / 10)),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::Cluster;
 use crate::base::trace::record::RecordKind;
-use crate::fault::{Action, Concern, DiskFault, HostFault, Scheduled};
+use crate::fault::{Action, Concern, DiskFault, HostFault, Rules, Scheduled};
 use crate::network::SEEDS;
 use crate::node::disks::SyncTime;
 use crate::node::state::Step;
@@ -105,12 +105,7 @@ impl Cluster {
     pub(super) fn begin_host_fault(&mut self, number: usize, host: u32, fault: HostFault) {
         let text = self.scheduled(number).to_string();
         self.record(|| format!("begins: {text}"));
-        let timed = &self.plan.faults[number];
-        // A slow disk is the only disk fault that excuses declaring the node dead.
-        let is_slow = |fault| matches!(fault, DiskFault::Slow(_) | DiskFault::SlowSyncs(_));
-        if !matches!(fault, HostFault::Disk(fault) if !is_slow(fault)) {
-            self.oracles.deaths.fault(timed, false);
-        }
+        self.record_excuse(number, fault);
         let family = match fault {
             HostFault::Disk(_) => "disk",
             HostFault::LosesPacketsOver(_) => "mtu",
@@ -130,6 +125,22 @@ impl Cluster {
                     .with(|state| state.begin_slow_syncs(host, number, SyncTime::UpTo(time)));
             }
             _ => self.apply_host_fault(number, host, fault),
+        }
+    }
+
+    /// Tells the oracle `accuracy` of fault `number`, as far as that can make a member seem dead.
+    fn record_excuse(&mut self, number: usize, fault: HostFault) {
+        let is_exact = self.engine.inner().state().rules >= Rules::StrictV4;
+        let timed = &self.plan.faults[number];
+        match (self.action_of(number), fault) {
+            (Action::LateStart, _) if is_exact => self.oracles.deaths.late_start(timed),
+            (Action::VarySyncs, _) if is_exact => {}
+            (_, HostFault::Disk(DiskFault::Slow(_) | DiskFault::SlowSyncs(_))) => {
+                self.oracles.deaths.fault(timed, false);
+            }
+            // The other faults of a disk delay nothing.
+            (_, HostFault::Disk(_)) => {}
+            _ => self.oracles.deaths.fault(timed, false),
         }
     }
 

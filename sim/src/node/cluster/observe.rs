@@ -129,6 +129,7 @@ impl Cluster {
         #[cfg(feature = "lab")]
         self.ledger.sees(host, self.hosts(), &node.members());
         self.engine.with(|state| state.record_clock(host));
+        self.engine.inner().state().hosts_by_id.insert(node.id(), host);
         let epoch = node.epoch().get();
         self.trace(host, || RecordKind::Start { epoch });
     }

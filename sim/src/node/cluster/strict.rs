@@ -14,7 +14,7 @@ const RESTART_EXCUSES_FOR: u64 = 10_000_000_000;
 impl Cluster {
     fn fail_if_strict(&self, oracle: &'static str, detail: String) -> Check {
         let mut state = self.engine.inner().state();
-        if state.is_strict {
+        if state.rules.are_strict() {
             return Err(Violation { oracle, detail });
         }
         let warning = || format!("{detail}\n  With `world.strict()`, this fails the seed.");

@@ -1,6 +1,6 @@
 //! [`Ledger`]: the story's record of what the service has promised, and its checks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use chinwag::NodeId;
@@ -16,6 +16,8 @@ struct Records {
     confirmed: Prices,
     /// For each shop, the highest prices whose evictions it has carried out.
     evicted: BTreeMap<NodeId, Prices>,
+    /// The shops that have begun to move their shelf, and have not finished.
+    moving: BTreeSet<NodeId>,
 }
 
 impl Ledger {
@@ -54,6 +56,18 @@ impl Ledger {
     pub(super) fn verify_cached(&self, shop: NodeId, item: usize, price: u64) {
         let evicted = self.records().evicted.entry(shop).or_default()[item];
         assert!(price >= evicted, "a stale price is cached: {price}, after {evicted}");
+    }
+
+    pub(super) fn begin_move(&self, shop: NodeId) {
+        self.records().moving.insert(shop);
+    }
+
+    pub(super) fn end_move(&self, shop: NodeId) {
+        self.records().moving.remove(&shop);
+    }
+
+    pub(super) fn has_unfinished_move(&self) -> bool {
+        !self.records().moving.is_empty()
     }
 
     fn records(&self) -> MutexGuard<'_, Records> {

@@ -5,15 +5,14 @@ use std::sync::Arc;
 
 use chinwag_sim::disk::Disk;
 use chinwag_tokio::{
-    Code, Incoming, Node, Raw, Status, View, WeakNode, message, plain_point, point, service,
+    Incoming, Node, Raw, Status, View, WeakNode, message, plain_point, point, service,
 };
 use tokio::sync::{Mutex, watch};
 
+use super::files::{Unfinished, disk_error, verify_upload};
+use super::shelf::Warehouse;
 use super::shop::CacheClient;
-use super::{Bug, Ledger, Prices, Result, SHOPS};
-
-pub(super) const PART_LEN: usize = 100;
-pub(super) const PART_COUNT: usize = 4;
+use super::{Bug, Ledger, Prices, Result, SHOPS, backup};
 
 #[message(name = "upload", reply = (), incoming = Raw)]
 pub(super) struct Upload;
@@ -26,13 +25,16 @@ pub(super) async fn set_up(
 ) -> Result<()> {
     let prices = disk.unblock(|| load(&disk)).await?;
     ledger.verify_loaded(prices);
-    if disk.exists("manual")? {
-        let len = disk.read("manual")?.len();
-        assert_eq!(len, PART_COUNT * PART_LEN, "only a part of the manual is there");
+    if verify_upload(&disk, "manual")? {
+        point("the origin finds its manual").await;
     }
+    point("the prices are loaded, but not served").await;
 
     let file =
         PriceFile { disk, writing: Mutex::default(), saved: watch::Sender::new(prices), bug };
+    backup::set_up_origin(node, file.saved.subscribe());
+    node.add_service(Warehouse)?;
+
     let origin = Origin {
         node: node.downgrade(),
         accepted: prices.into(),
@@ -62,7 +64,10 @@ impl Origin {
         let prices = self.accept(item.into(), price).await;
         // A task of its own saves the prices even if the caller gives up.
         let saved = tokio::spawn(self.file.clone().save(prices)).await.expect("no panic");
-        saved.map_err(disk_error)?;
+        if let Err(error) = saved {
+            point("a save has failed").await;
+            return Err(disk_error(error));
+        }
 
         point("a price is saved, but not evicted").await;
         self.evict(item, price);
@@ -91,34 +96,19 @@ impl Origin {
         }
 
         file.sync_all().map_err(disk_error)?;
+        plain_point("the manual is synced, but not renamed");
         disk.rename(path, "manual").map_err(disk_error)?;
         unfinished.path = None;
         disk.sync_dir(".").map_err(disk_error)
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
-fn disk_error(error: io::Error) -> Status {
-    Status::new(Code::AppError, error.to_string())
-}
-
-/// A guard that removes the file of an upload that fails or is cancelled.
-struct Unfinished<'a> {
-    disk: &'a Disk,
-    path: Option<&'a str>,
-}
-
-impl Drop for Unfinished<'_> {
-    fn drop(&mut self) {
-        if let Some(path) = self.path {
-            _ = self.disk.remove_file(path);
-        }
-    }
-}
-
 impl Origin {
     async fn accept(&self, item: usize, price: u64) -> Prices {
         let mut accepted = self.accepted.lock().await;
+        if price < accepted[item] {
+            plain_point("a price is lower than the accepted one");
+        }
         accepted[item] = price.max(accepted[item]);
         *accepted
     }
@@ -127,7 +117,11 @@ impl Origin {
         let Some(node) = self.node.upgrade() else { return };
         for shop in SHOPS {
             let cache = CacheClient(node.client(shop));
-            tokio::spawn(async move { _ = cache.evict(item, price).await });
+            tokio::spawn(async move {
+                if cache.evict(item, price).await.is_err() {
+                    point("an eviction has failed").await;
+                }
+            });
         }
     }
 }
@@ -157,13 +151,18 @@ impl PriceFile {
     fn write(&self, prices: Prices) -> io::Result<()> {
         let mut file = self.disk.create("prices.new")?;
         file.write_all(prices.map(u64::to_be_bytes).as_flattened())?;
-        match file.sync_all() {
-            Err(_) if self.bug == Some(Bug::TrustedRetry) => file.sync_all()?,
-            result => result?,
+        plain_point("the prices are written, but not synced");
+        if let Err(error) = file.sync_all() {
+            plain_point("a sync of the prices has failed");
+            if self.bug != Some(Bug::TrustedRetry) {
+                return Err(error);
+            }
+            file.sync_all()?;
         }
 
         plain_point("the prices are synced, but not renamed");
         self.disk.rename("prices.new", "prices")?;
+        plain_point("the prices are renamed, but the folder is not synced");
         self.disk.sync_dir(".")
     }
 }
@@ -177,6 +176,8 @@ fn load(disk: &Disk) -> io::Result<Prices> {
         for (price, bytes) in prices.iter_mut().zip(bytes.as_chunks().0) {
             *price = u64::from_be_bytes(*bytes);
         }
+    } else {
+        plain_point("the origin has no prices yet");
     }
     Ok(prices)
 }

@@ -1,14 +1,16 @@
 //! A shop. Its customers read prices through a cache, and its clerks raise them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use chinwag_sim::{millis, secs};
-use chinwag_tokio::{Node, NodeId, Status, plain_point, point, service};
+use chinwag_tokio::{Node, NodeId, NodeRuntime, Status, plain_point, point, service};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-use super::origin::{OriginClient, PART_COUNT, PART_LEN, Upload};
+use super::files::{PART_COUNT, PART_LEN};
+use super::origin::{OriginClient, Upload};
 use super::{Bug, ITEM_COUNT, Ledger, ORIGIN, Result, SHOPS};
 
 const ROUND: Duration = millis(500);
@@ -16,13 +18,20 @@ const REQUESTS_PER_ROUND: u32 = 4;
 
 pub(super) fn set_up(node: &Node, ledger: Ledger, bug: Option<Bug>) -> Result<()> {
     let origin = OriginClient(node.client(ORIGIN).timeout(secs(2)));
-    let shop = Arc::new(Shop { id: node.id(), origin, entries: Mutex::default(), ledger, bug });
+    let shop = Arc::new(Shop {
+        id: node.id(),
+        origin,
+        entries: Mutex::default(),
+        shown_count: AtomicU64::new(0),
+        ledger,
+        bug,
+    });
     if node.id().get() == SHOPS[0] {
         tokio::spawn(shop.clone().publish_manual());
     }
 
     node.add_service(Cache(shop.clone()))?;
-    tokio::spawn(shop.make_requests(node.runtime().rng()));
+    tokio::spawn(shop.make_requests(node.runtime().clone()));
     Ok(())
 }
 
@@ -30,6 +39,8 @@ struct Shop {
     id: NodeId,
     origin: OriginClient,
     entries: Mutex<[Entry; ITEM_COUNT as usize]>,
+    /// The number of requests that the shop's display shows.
+    shown_count: AtomicU64,
     ledger: Ledger,
     bug: Option<Bug>,
 }
@@ -59,7 +70,9 @@ impl Cache {
 
 impl Shop {
     /// Starts a few requests at about the same time, in each round.
-    async fn make_requests(self: Arc<Self>, mut rng: chinwag::protocol::rng::Rng) {
+    async fn make_requests(self: Arc<Self>, runtime: NodeRuntime) {
+        let mut rng = runtime.rng();
+        let mut count = 0;
         loop {
             sleep(ROUND).await;
             for _ in 0..REQUESTS_PER_ROUND {
@@ -67,16 +80,33 @@ impl Shop {
                 let item = u8::try_from(rng.below(ITEM_COUNT.into())).expect("few items");
                 let is_read = rng.below(2) == 0;
                 tokio::spawn(async move {
-                    _ = if is_read { shop.read(item).await } else { shop.raise(item).await };
+                    let result =
+                        if is_read { shop.read(item).await } else { shop.raise(item).await };
+                    if result.is_err() {
+                        point("a request has failed").await;
+                    }
                 });
+
+                count += 1;
+                let shop = self.clone();
+                drop(runtime.spawn(async move { shop.show(count) }));
                 sleep(millis(5)).await;
             }
         }
     }
 
+    fn show(&self, count: u64) {
+        let before = match self.bug {
+            Some(Bug::LateDisplay) => self.shown_count.swap(count, Relaxed),
+            _ => self.shown_count.fetch_max(count, Relaxed),
+        };
+        assert!(self.shown_count.load(Relaxed) >= before, "the display counts down");
+    }
+
     async fn raise(&self, item: u8) -> std::result::Result<u64, Status> {
         let price = self.ledger.next_price();
         self.origin.set(item, price).await?;
+        point("a price is set, but not confirmed").await;
         self.ledger.confirm(item.into(), price);
         Ok(price)
     }
@@ -102,6 +132,7 @@ impl Shop {
     async fn publish_manual(self: Arc<Self>) {
         sleep(secs(3)).await;
         while self.upload_manual().await.is_err() {
+            point("an upload of the manual has failed").await;
             sleep(secs(1)).await;
         }
     }

@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use chinwag::{NodeRuntime, service};
+use chinwag_sim::FaultKind::{CrashInSend, Kill, MassCrash, PowerOff, PowerOffInWrite};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{Chaos, FaultKind, Process, World, check, millis, secs};
-use chinwag_tests::reports::{assert_says, report};
+use chinwag_tests::reports::{assert_says, nothing, report};
 
 use super::super::chaos::{crashes, idle, only};
 use super::{Result, cannot_terminate, two};
@@ -74,6 +75,61 @@ fn many_seeds_crash_no_host() {
         crashes(&world, Chaos::lasting(secs(60)), secs(60)).await.is_empty()
     });
     assert!((35..70).contains(&found), "{found} %");
+}
+
+/// Runs two nodes that call each other and write to their disks. Returns whether `chaos` crashes
+/// one.
+async fn crashes_busy_node(world: World, chaos: Chaos) -> bool {
+    let own = world.clone();
+    let boot = move |node: &chinwag::Node| {
+        let disk = own.disk_of(node);
+        let peer = TransfersClient(node.client(3 - node.id().get()));
+        node.spawn(async move {
+            loop {
+                NodeRuntime::current().sleep(millis(200)).await;
+                _ = disk.write("file", "data");
+                _ = peer.run().await;
+            }
+        });
+        nothing(node)
+    };
+    world.cluster(2, boot).await;
+    !crashes(&world, chaos, secs(5)).await.is_empty()
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_chaos_without_kills_and_power_cuts_crashes_no_host_unless_it_names_a_kind() {
+    let without_crashes = Chaos::lasting(secs(5)).without([Kill, PowerOff]);
+    for (is_strict, named, may_crash) in [
+        (true, None, false),
+        (true, Some(MassCrash), true),
+        (true, Some(CrashInSend), true),
+        (true, Some(PowerOffInWrite), true),
+        (false, None, true),
+    ] {
+        let found = percent(async |world| {
+            if is_strict {
+                world.strict();
+            }
+            crashes_busy_node(world, without_crashes.clone().with(named)).await
+        });
+        assert_eq!(found > 0, may_crash, "strict: {is_strict}, with {named:?}: {found} %");
+    }
+}
+
+#[test]
+fn a_chaos_without_power_cuts_loses_no_unsynced_data() {
+    let found = percent(async |world| {
+        world.strict();
+        idle(&world).await;
+        world.disk(0).write("unsynced", "data").expect("no fault has begun");
+
+        let chaos = Chaos::lasting(secs(30)).without([PowerOff]);
+        crashes(&world, chaos, secs(31)).await;
+        world.disk(0).read("unsynced").ok().as_deref() != Some(b"data")
+    });
+    assert_eq!(found, 0);
 }
 
 #[test]

@@ -79,7 +79,8 @@ impl Planner<'_> {
         if self.draw.one_in(2) && hosts.len() > 2 {
             hosts.truncate(2 + self.index(hosts.len() - 2));
         }
-        let how = self.pick(&[HostFault::Kill, HostFault::PowerOff, HostFault::PowerOff]);
+        let drawn = self.pick(&[HostFault::Kill, HostFault::PowerOff, HostFault::PowerOff]);
+        let how = self.only_way_of_crash().unwrap_or(drawn);
         for host in hosts {
             self.crash(Spot { at, host }, how);
         }

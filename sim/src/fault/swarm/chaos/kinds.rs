@@ -56,8 +56,17 @@ impl Planner<'_> {
         }
         match self.index(10) {
             // A restart repairs damaged state before a story can notice it.
-            6 => self.forbid(&RESTARTS),
-            7 | 8 => {
+            6 => {
+                self.focus_on_points();
+                self.forbid(&RESTARTS);
+            }
+            7 => {
+                self.focus_on_points();
+                self.forbid(&RESTARTS);
+                self.forbid(&ERRORS);
+            }
+            8 => {
+                self.focus_on_mild_kinds();
                 self.forbid(&RESTARTS);
                 self.forbid(&ERRORS);
             }
@@ -82,6 +91,7 @@ impl Planner<'_> {
         let mut enabled = Vec::new();
         for kind in self.allowed.clone() {
             let share = match kind {
+                _ if self.focus.includes(kind) => 1_000_000,
                 // The order of the starts hides no other bug.
                 StartOrder => 900_000,
                 // A program reaches the most points in the seeds that have few other kinds.

@@ -1,8 +1,8 @@
 //! The faults of a chaos that wait for a [`Trigger`].
 
-use super::{MILLI, Planner, SECOND, Spot};
+use super::{Focus, MILLI, Planner, SECOND, Spot};
 use crate::fault::FaultKind::{DiskError, Kill, Partition, Pause, PowerOff};
-use crate::fault::{Action, AtPoint, Cue, Fault, FaultKind, HostFault, Scheduled, Trigger};
+use crate::fault::{Action, AtPoint, Cue, Fault, FaultKind, HostFault, Rules, Scheduled, Trigger};
 
 const SENDS: [Cue; 4] = [Cue::Send, Cue::SendInStream, Cue::SendAfterWrite, Cue::SendAfterConnect];
 
@@ -56,7 +56,10 @@ impl Planner<'_> {
     /// Lets a fault wait for a point of each host. An exempt host is watched too, but its points
     /// are cues only for faults of others.
     pub(super) fn fault_at_point(&mut self, at: u64) {
-        let kinds = self.allowed_of(&[Kill, PowerOff, Partition]);
+        let (kinds, focus_len) = match &self.focus {
+            Focus::Points { count, crashes, .. } => (crashes.clone(), Some(*count)),
+            _ => (self.allowed_of(&[Kill, PowerOff, Partition]), None),
+        };
         if kinds.is_empty() {
             return;
         }
@@ -64,12 +67,13 @@ impl Planner<'_> {
         let targets = self.targets(at);
         for watched in (0..).take(self.hosts.count) {
             let kind = self.pick(&kinds);
-            let hits_any = self.draw.one_in(4) || !targets.contains(&watched);
+            let is_random = focus_len.is_none() && self.draw.one_in(4);
+            let hits_any = is_random || !targets.contains(&watched);
             let host = if hits_any { self.pick(&targets) } else { watched };
 
             let salt = self.draw.number(0, 1 << 20);
             let is_fatal = host == watched && kind != Partition;
-            let at_point = AtPoint { salt, is_fatal, name: None };
+            let at_point = AtPoint { salt, focus_len, is_fatal, name: None };
             let trigger = Trigger { at_point, ..self.trigger(watched, Cue::Point) };
             self.add_with(trigger, |planner| planner.crash_or_cut_off(Spot { at, host }, kind));
         }
@@ -113,7 +117,7 @@ impl Planner<'_> {
         self.push(Scheduled::of_host(at, until, host, how), Action::Plain);
     }
 
-    fn allowed_of(&self, kinds: &[FaultKind]) -> Vec<FaultKind> {
+    pub(super) fn allowed_of(&self, kinds: &[FaultKind]) -> Vec<FaultKind> {
         kinds.iter().copied().filter(|kind| self.allowed.contains(kind)).collect()
     }
 
@@ -129,7 +133,20 @@ impl Planner<'_> {
 
     fn way_of_crash(&mut self) -> HostFault {
         let cuts_power = self.allowed.contains(&PowerOff) && self.draw.one_in(2);
-        if cuts_power { HostFault::PowerOff } else { HostFault::Kill }
+        let drawn = if cuts_power { HostFault::PowerOff } else { HostFault::Kill };
+        self.only_way_of_crash().unwrap_or(drawn)
+    }
+
+    /// Returns the way in which all hosts crash, if the story has left out only the other one.
+    pub(super) fn only_way_of_crash(&self) -> Option<HostFault> {
+        if self.rules < Rules::StrictV4 {
+            return None;
+        }
+        match self.allowed_of(&[Kill, PowerOff])[..] {
+            [Kill] => Some(HostFault::Kill),
+            [PowerOff] => Some(HostFault::PowerOff),
+            _ => None,
+        }
     }
 
     pub(super) fn disk_error(&mut self, spot: Spot) {
