@@ -49,8 +49,8 @@ impl State {
         }
     }
 
-    /// Returns `text` with `host 1` in place of each known `node 2`, `member 2` or `voter 2`. A long
-    /// id is replaced even without such a word, because it can be nothing else.
+    /// Returns `text` with `host 1` in place of each known `node 2`, `member 2` or `voter 2`. A
+    /// long id is replaced even without such a word, because it can be nothing else.
     fn with_hosts(&self, text: &str) -> String {
         let mut named = String::new();
         let mut rest = text;
