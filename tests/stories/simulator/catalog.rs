@@ -46,7 +46,7 @@ enum Bug {
     LateDisplay,
     /// A leaving shop hands over its stock while a handler is still adding to it.
     EarlyHandOver,
-    /// After a broken connection, a shop repeats a move only at the next membership event.
+    /// After a broken connection, the first shop repeats a move only at the next membership event.
     ForgottenMove,
 }
 

@@ -4,7 +4,7 @@ use chinwag_sim::{millis, secs};
 use chinwag_tokio::{Code, Node, point, service};
 use tokio::time::sleep;
 
-use super::{Bug, Ledger, ORIGIN};
+use super::{Bug, Ledger, ORIGIN, SHOPS};
 
 /// The origin's service.
 pub(super) struct Warehouse;
@@ -19,6 +19,7 @@ impl Warehouse {
 
 pub(super) fn spawn_move(node: &Node, ledger: Ledger, bug: Option<Bug>) {
     let shop = node.id();
+    let has_bug = bug == Some(Bug::ForgottenMove) && shop.get() == SHOPS[0];
     let warehouse = WarehouseClient(node.client(ORIGIN).timeout(secs(2)));
     let mut watch = node.watch();
     tokio::spawn(async move {
@@ -29,7 +30,7 @@ pub(super) fn spawn_move(node: &Node, ledger: Ledger, bug: Option<Bug>) {
             let Err(status) = warehouse.take_shelf().await else { break };
 
             point("a move has failed").await;
-            if status.code == Code::ConnectionLost && bug == Some(Bug::ForgottenMove) {
+            if status.code == Code::ConnectionLost && has_bug {
                 watch.next().await;
             }
             sleep(secs(1)).await;
