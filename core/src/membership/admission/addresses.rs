@@ -87,16 +87,19 @@ impl Addresses {
         let seq = cx.out.next_seq();
         let target = speaker.run;
         let addr = speaker.reply.addr;
+
         cx.pings.retain(|ping| !matches!(ping.purpose, Purpose::Address(_)) || ping.ends > cx.now);
         let is_known = cx.pings.addresses().any(|asked| asked == addr);
         if is_known || cx.pings.addresses().count() >= ADDRESSES_ASKED_MAX {
             return;
         }
+
         let messages = Vec::new();
         let broadcasts = Vec::new();
         let question = Question { addr, messages, broadcasts, is_accuser: false };
         let purpose = Purpose::Address(question.into());
         cx.pings.insert(Ping { seq, target, purpose, sent: cx.now, ends: cx.now + wait });
+
         self.answer_len_max = 0;
         cx.out.answer(speaker.reply, speaker.plane, Body::Ping { seq, target });
     }
@@ -114,6 +117,7 @@ impl Addresses {
         for payload in messages {
             cx.out.emit(Event::Message { from: subject.id, payload });
         }
+
         // Store nothing for a member that the table has forgotten since the ping was sent.
         if let Some(slot) = cx.table.find(subject.id) {
             self.proven.insert(subject.id, (subject.epoch, addr));

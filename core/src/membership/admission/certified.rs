@@ -72,24 +72,31 @@ fn needs_proof(table: &Table, config: &Config, update: &Update<'_>) -> bool {
     let Some(slot) = table.find(update.id) else { return false };
     let known = table.get(slot);
     let claim = rank(update);
+
+    // A claim that moves the run needs proof. For another member, only later details can do that.
+    // For the local node, any other address counts.
     let is_elsewhere = update.details.as_ref().is_some_and(|details| {
-        let is_later_word = slot == LOCAL || details.incarnation > known.details;
-        details.addr != table.addr(slot) && is_later_word
+        let is_announcement = slot == LOCAL || details.incarnation > known.details;
+        details.addr != table.addr(slot) && is_announcement
     });
     if update.epoch == known.epoch && is_elsewhere {
         return true;
     }
-    let is_end = match update.state {
+
+    let ends_run = match update.state {
         State::Alive | State::Suspect => false,
-        // A member's own claim to be in quarantine takes effect at once (§4.16).
+        // A death that is doubted only starts a suspicion, which the member can refute (§4.5.1). A
+        // member's own claim to be in quarantine takes effect at once (§4.16).
         State::Dead => {
             !config.second_hand_deaths_doubted
                 || is_own_word(update.id, update.cause, &update.accusers)
         }
         State::Left => true,
     };
+
     // A large jump could use up the run's incarnations, which also ends the run (§1.3).
     let ahead = claim.incarnation.get().saturating_sub(known.incarnation.get());
     let is_leap = ahead > INCARNATIONS_AHEAD_MAX;
-    claim > known.rank() && (claim.epoch != known.epoch || is_end || is_leap)
+
+    claim > known.rank() && (claim.epoch != known.epoch || ends_run || is_leap)
 }

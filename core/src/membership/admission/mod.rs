@@ -155,18 +155,22 @@ impl AddressChecks {
     ) {
         let table = cx.table;
         let run = Run { id: member.id, epoch: member.epoch };
+
         // Behind a proxy or NAT, several nodes can share one address.
         let is_own_host = table.local().versions & REFUSAL_COUNTS != 0;
-        if !is_own_host
-            || !member.state.is_live()
-            || table.has_left()
-            || self.open.len() >= CHECKS_MAX / 2
-            // The rate limit keeps two hosts that share one address from checking each other again
-            // and again.
-            || !self.reports.is_news(cx.now, run, member.addr, true)
-        {
+        if !is_own_host || !member.state.is_live() || table.has_left() {
             return;
         }
+        // The other half of the checks stays free for claims that cannot be applied without one.
+        if self.open.len() >= CHECKS_MAX / 2 {
+            return;
+        }
+        // The rate limit keeps two hosts that share one address from checking each other again and
+        // again.
+        if !self.reports.is_news(cx.now, run, member.addr, true) {
+            return;
+        }
+
         if let Some(slot) = table.find(run.id)
             && let Some(held) = cx.claims.update_of(slot, cx.now, true)
             && let Some(check) = self.ask(cx, wait, &held)
@@ -186,6 +190,7 @@ impl AddressChecks {
     ) -> Option<&mut Check> {
         let table = cx.table;
         let claim = Claim::of(update, update.details.as_ref()?);
+
         let claimed = update.state.is_live().then(|| Asked::new(cx, claim.run, claim.addr));
         let mut held = table
             .find(update.id)
@@ -197,12 +202,14 @@ impl AddressChecks {
             // The local node now has the held run's address, which counts as a refusal.
             held.refused_until = Some(cx.now + wait);
         }
+
         claimed.iter().chain(&held).for_each(|asked| asked.ping(Plane::Datagram, cx.out));
         // Dial the held run at once, because a refused connection is evidence. Dial the claimed run
         // only if it does not answer by datagram, or every member would connect on each restart.
         if let Some(held) = &held {
             held.ping(Plane::Stream, cx.out);
         }
+
         self.open.push(Check {
             // The node never dials its own address.
             is_dialled: claim.addr == table.addr(LOCAL),
@@ -319,25 +326,20 @@ impl AddressChecks {
     pub(crate) fn resolve(&mut self, cx: &mut Context<'_>, at: usize) -> Option<Settled> {
         let check = &mut self.open[at];
         if check.is_admitted || check.claim.run.id == cx.table.local().id {
-            let answer = check.answers().claimed;
-            if answer == Answer::Open {
-                self.refresh();
-                return None;
-            }
-            let check = self.remove(at, cx.pings);
-            let is_alive = answer == Answer::Alive;
-            return match check.is_admitted {
-                true => self.end_admission(cx, &check, is_alive),
-                false => self.end_rivalry(cx, &check.claim, is_alive),
-            };
+            return self.resolve_by_claimed_address(cx, at);
         }
+
         let decision = check.decide(cx.claims);
         // One ack may be read after the deadline, but before the timer has expired the other ping.
-        let may_ask = check.deadline > cx.now || check.asked().any(|it| it.answer == Answer::Open);
+        let may_ask =
+            check.deadline > cx.now || check.asked().any(|asked| asked.answer == Answer::Open);
         debug_assert!(
             decision != Decision::Ask || may_ask,
             "once both answers are known there is a decision"
         );
+
+        // The check stays open while it needs an answer, or waits for the held run to refute or
+        // die.
         if decision == Decision::Ask && may_ask {
             self.refresh();
             return None;
@@ -347,25 +349,39 @@ impl AddressChecks {
             self.refresh();
             return settled;
         }
+
         let check = self.remove(at, cx.pings);
         match decision {
             Decision::Take => return Some(Settled::Apply(Via::Decided, check)),
             Decision::Merge => return Some(Settled::Apply(check.via, check)),
             Decision::MovePast => return check.asker.map(Settled::MovePast),
             Decision::Conflict => self.notify_both(cx, &check),
-            Decision::HeldMovesPast => {
-                if let Some(held) = &check.held {
-                    let to = Destination::new(held.addr, Some(held.run.id));
-                    let Claim { run, incarnation, .. } = check.claim;
-                    let plane = cx.out.certified.plane();
-                    cx.out.answer(to, plane, Body::Over { run, incarnation });
-                }
-            }
+            Decision::HeldMovesPast => check.send_claim_to_held(cx.out),
             Decision::Refuse => {}
             Decision::Ask | Decision::Wait => return None,
         }
+
+        // The decisions that reach this point all refuse the claim.
         cx.out.stats.updates_refused += 1;
         None
+    }
+
+    /// Finishes the check at index `at` once its claimed address has a result. No other result
+    /// matters, because the checked run is already in the table, or is a rival of the local node.
+    fn resolve_by_claimed_address(&mut self, cx: &mut Context<'_>, at: usize) -> Option<Settled> {
+        let answer = self.open[at].answers().claimed;
+        if answer == Answer::Open {
+            self.refresh();
+            return None;
+        }
+
+        let check = self.remove(at, cx.pings);
+        let is_alive = answer == Answer::Alive;
+        if check.is_admitted {
+            self.end_admission(cx, &check, is_alive)
+        } else {
+            self.end_rivalry(cx, &check.claim, is_alive)
+        }
     }
 
     /// Finishes the address check of a member that is already in the table; `is_alive` says whether
@@ -380,11 +396,14 @@ impl AddressChecks {
         if is_alive {
             return None;
         }
+
+        // Only the check of a joiner has an asker.
         let Claim { run, addr, .. } = check.claim;
         if let Some(asker) = check.asker {
             cx.out.answer(asker.to, Plane::Stream, Body::Unreached { addr });
             return None;
         }
+
         // The run has ended if only the local node answers at its address. But if a waiting claim
         // puts the run elsewhere, that claim's check decides.
         let is_here = |slot| cx.table.addr(slot) == cx.table.addr(LOCAL);
@@ -420,6 +439,7 @@ impl AddressChecks {
         let Some(held) = &check.held else { return };
         let claimed = &check.claim;
         let is_news = self.reports.conflict(cx, claimed.run, held.addr, claimed.addr);
+
         let to_claimant = Body::Conflict { rival: held.run, addr: held.addr, is_awaited: false };
         if let Some(asker) = check.asker {
             cx.out.answer(asker.to, Plane::Stream, to_claimant);
@@ -427,6 +447,7 @@ impl AddressChecks {
             let to = Destination::new(claimed.addr, Some(claimed.run.id));
             cx.out.answer(to, Plane::Datagram, to_claimant);
         }
+
         if is_news {
             let to = Destination::new(held.addr, Some(held.run.id));
             let body = Body::Conflict { rival: claimed.run, addr: claimed.addr, is_awaited: false };
@@ -616,6 +637,17 @@ impl Check {
         Some(Settled::Suspect { held: held.run, addr: held.addr, asker: self.asker })
     }
 
+    /// Sends the held run the claim that a later run of its id is gone, which it refutes with an
+    /// even later epoch. Members that hold the later run's tombstone would otherwise never admit
+    /// the held run (§4.9.2).
+    fn send_claim_to_held(&self, out: &mut Outbox) {
+        let Some(held) = &self.held else { return };
+        let to = Destination::new(held.addr, Some(held.run.id));
+        let Claim { run, incarnation, .. } = self.claim;
+        let plane = out.certified.plane();
+        out.answer(to, plane, Body::Over { run, incarnation });
+    }
+
     /// Discounts an ack from the member's recorded address if it came from the process that made
     /// the claim: `run` is the claimed one, and its `incarnation` is no older than the claimed
     /// address. That process has moved and is still reachable at its old address, so it is no rival
@@ -644,6 +676,7 @@ impl Check {
     pub(crate) fn decide(&mut self, claims: &Claims) -> Decision {
         let table = claims.table();
         let record = table.find(self.claim.run.id).map(|slot| table.get(slot));
+
         if self.is_waiting
             && let Some(held) = &mut self.held
             && let Some(record) = record
@@ -653,19 +686,22 @@ impl Check {
             // The held run has refuted its suspicion, which counts as an answer.
             held.answer = Answer::Alive;
         }
+
         let case = claims.case(&self.claim.update(), self.via);
         // Whether the table still holds the run that it held when the check began.
-        let is_asked = match (&self.held, record) {
+        let is_holder_unchanged = match (&self.held, record) {
             (Some(held), Some(record)) => held.run.epoch == record.epoch,
             (None, Some(_)) => case.is_same_address,
             (_, None) => self.claimed.is_some(),
         };
+
         match (record, self.answers().claimed) {
+            // §4.9.1: a claim that a run lives is taken only after that run has answered.
             (_, Answer::Silent | Answer::Refused) => Decision::Refuse,
             // Wait even if the held run has ended by now: the claim may be long out of date.
             (_, Answer::Open) if self.claimed.is_some() => Decision::Ask,
             // The table has changed meanwhile, so treat the claim as newly arrived.
-            _ if !is_asked => Decision::Merge,
+            _ if !is_holder_unchanged => Decision::Merge,
             // §4.9.4: the member may have had a forgotten tombstone, but it has answered.
             (None, _) => Decision::Take,
             (Some(_), _) => match decide(case, self.answers()) {
@@ -684,8 +720,8 @@ impl Check {
     }
 
     pub(crate) fn due(&self) -> Instant {
-        let of_sides = [&self.claimed, &self.held].into_iter().flatten();
-        let refused = of_sides.filter_map(|asked| asked.refused_until).min();
+        let targets = [&self.claimed, &self.held].into_iter().flatten();
+        let refused = targets.filter_map(|asked| asked.refused_until).min();
         let next = if self.is_waiting { self.deadline } else { self.deadline.min(self.next_at) };
         refused.map_or(next, |refused| refused.min(next))
     }

@@ -78,16 +78,20 @@ impl Reports {
         addr: SocketAddr,
         is_awaited: bool,
     ) -> bool {
-        let what = (run, addr, is_awaited);
-        let known = self.0.iter().position(|&(known, _)| known == what);
-        if known.is_some_and(|at| now.since(self.0[at].1) < CONFLICT_QUIET) {
-            return false;
+        let key = (run, addr, is_awaited);
+        let known = self.0.iter().position(|&(known, _)| known == key);
+        if let Some(at) = known {
+            let (_, reported) = self.0[at];
+            if now.since(reported) < CONFLICT_QUIET {
+                return false;
+            }
         }
+
         // The new entry replaces its own expired one, or the oldest if the list is full.
         if let Some(at) = known.or((self.0.len() >= CHECKS_MAX).then_some(0)) {
             self.0.remove(at);
         }
-        self.0.push((what, now));
+        self.0.push((key, now));
         true
     }
 }

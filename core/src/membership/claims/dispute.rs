@@ -22,30 +22,33 @@ impl Claims {
         let slot = self.table.find(update.id);
         let record = slot.map(|slot| self.table.get(slot));
         let details = update.details.as_ref();
+
         let held = match record {
             None => IdHolder::Nobody,
             Some(record) if record.state.is_live() => IdHolder::Live,
             Some(_) => IdHolder::Gone,
         };
-        Case {
-            held,
-            order: record
-                .map_or(core::cmp::Ordering::Greater, |record| update.epoch.cmp(&record.epoch)),
-            is_same_address: slot
-                .zip(details)
-                .is_some_and(|(slot, details)| details.addr == self.table.addr(slot)),
-            is_live: update.state.is_live(),
-            is_later_word: record
-                .zip(details)
-                .is_some_and(|(record, details)| details.incarnation > record.details),
-            voice: match via {
-                Via::FirstHand => Voice::Claimant,
-                Via::MemberTransfer => Voice::Member,
-                Via::Gossip | Via::Link | Via::Transfer | Via::FirstTransfer | Via::Decided => {
-                    Voice::Anybody
-                }
-            },
-        }
+        let order = match record {
+            Some(record) => update.epoch.cmp(&record.epoch),
+            None => core::cmp::Ordering::Greater,
+        };
+        let is_same_address =
+            slot.zip(details).is_some_and(|(slot, details)| details.addr == self.table.addr(slot));
+        let is_later_word = record
+            .zip(details)
+            .is_some_and(|(record, details)| details.incarnation > record.details);
+
+        // §4.9 trusts only two sources more than gossip: the claimant's own request for the table,
+        // and an exchange over a live member's connection.
+        let voice = match via {
+            Via::FirstHand => Voice::Claimant,
+            Via::MemberTransfer => Voice::Member,
+            Via::Gossip | Via::Link | Via::Transfer | Via::FirstTransfer | Via::Decided => {
+                Voice::Anybody
+            }
+        };
+
+        Case { held, order, is_same_address, is_live: update.state.is_live(), is_later_word, voice }
     }
 
     /// Judges a claim that names another epoch (process start) or address than the record in
@@ -70,11 +73,13 @@ impl Claims {
             }
             return is_moved;
         }
-        let is_sound = match &update.details {
+
+        // A claim with malformed metadata is refused now, because no answer could make it valid.
+        let has_valid_details = match &update.details {
             Some(details) => self.sound_metadata(details, changed).is_some(),
             None => false,
         };
-        if is_sound && decision == Decision::Ask {
+        if has_valid_details && decision == Decision::Ask {
             changed.outcome = ClaimOutcome::Other;
             changed.effects.push(Effect::Ask(via));
         } else {

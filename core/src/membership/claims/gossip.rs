@@ -10,7 +10,6 @@ use crate::membership::gossip::rumors::{Broadcast, Rumor};
 use crate::membership::shared::speaker::Via;
 use crate::membership::table::ring::Slot;
 use crate::membership::table::{LOCAL, NOWHERE};
-use crate::membership::types::since::Since;
 use crate::membership::{Cause, Config, Plane, RELAYED_RUMORS_MAX, State};
 use crate::time::Instant;
 use crate::wire::datagram::encode;
@@ -82,17 +81,18 @@ impl Claims {
         with_details: bool,
     ) -> Option<Update<'_>> {
         let record = self.table.try_get(slot)?;
-        let running = self.suspicions.get(slot).filter(|_| record.state == State::Suspect);
+
+        // A suspect claim lists the accusers, and a dead claim lists the observers of the death.
+        let suspicion =
+            if record.state == State::Suspect { self.suspicions.get(slot) } else { None };
         let death = self.table.death(slot);
-        let accusers = match (running, death) {
+        let accusers = match (suspicion, death) {
             (Some(suspicion), _) => suspicion.accusers.clone(),
             (None, Some(death)) => Accusers::from_slice(&death.observers),
             (None, None) => Accusers::new(),
         };
-        let age = |since: Since| u32::try_from(since.age(now).as_secs()).unwrap_or(u32::MAX);
-        // The local node has no tombstone, so its departure gets the age 0. A peer that does not
-        // know the node needs an age to store a tombstone.
-        let departed = (slot == LOCAL && record.state == State::Left).then_some(0);
+        let age = if with_details { self.age_of(slot, record.state, now) } else { None };
+
         let details = Details {
             incarnation: record.details,
             versions: record.versions,
@@ -106,9 +106,21 @@ impl Claims {
             state: record.state,
             accusers,
             cause: death.map(|death| death.cause),
-            age: self.table.gone_since(slot).map(age).or(departed).filter(|_| with_details),
+            age,
             details: (with_details || record.state == State::Alive).then_some(details),
         })
+    }
+
+    /// Returns the whole seconds since the member in `slot`, which is in `state`, died or left;
+    /// `None` if it is live.
+    fn age_of(&self, slot: Slot, state: State, now: Instant) -> Option<u32> {
+        match self.table.gone_since(slot) {
+            Some(since) => Some(u32::try_from(since.age(now).as_secs()).unwrap_or(u32::MAX)),
+            // The local node has no tombstone, so its departure gets the age 0. A peer that does
+            // not know the node needs an age to store a tombstone.
+            None if slot == LOCAL && state == State::Left => Some(0),
+            None => None,
+        }
     }
 
     /// Fills `buf` up to `limit` bytes with queued rumours, and counts them as sent. Each queue
@@ -149,11 +161,12 @@ impl Claims {
         let mut written: SmallVec<[u32; 64]> = SmallVec::new();
         let mut next = queue.first();
         let mut misfits = 0;
+
         while let Some(entry) = next
             && misfits < MISFITS_MAX
         {
             next = queue.after(entry);
-            let len = buf.len();
+            let len_before = buf.len();
             if let Some(slot) = queue.member(entry) {
                 self.write_rumor(slot, now, plane, buf);
             } else if let Some(Broadcast { origin, seq, stamp, payload }) = queue.broadcast(entry) {
@@ -161,13 +174,18 @@ impl Claims {
             } else {
                 debug_assert!(false, "entries in the lists are taken");
             }
+
+            // Take back a rumour that does not fit. A shorter one after it may still fit.
             if buf.len() > limit {
-                buf.truncate(len);
+                buf.truncate(len_before);
                 misfits += 1;
             } else {
                 written.push(entry);
             }
         }
+
+        // Counting a transmission moves the entry back in the queue. Doing that in the loop above
+        // could write the same rumour twice.
         for entry in written {
             if let Some(Rumor::Member(slot)) = self.queues[at].sent(entry, sent_max)
                 && let Some(rumor) = self.table.rumor_mut(slot)

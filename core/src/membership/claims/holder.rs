@@ -104,18 +104,29 @@ pub(crate) enum Decision {
 pub(crate) fn decide(case: Case, answers: Answers) -> Decision {
     let Case { held, order, is_same_address, is_live, is_later_word, voice } = case;
     let is_elsewhere = !is_same_address;
+
+    // §4.9.1: a claim that a run lives is refused if that run does not answer at its address.
     if held != IdHolder::Nobody && is_live && answers.claimed.is_missing() {
         return Decision::Refuse;
     }
+
+    // The first matching arm decides, as in the table of §4.9.
     match (held, order) {
+        // No live run holds the id, so no two processes compete for it.
         (IdHolder::Nobody, _) | (IdHolder::Gone, Ordering::Less | Ordering::Greater) => {
             Decision::Merge
         }
+        // The claim is about the held run, or about an earlier run at the same address.
         (_, Ordering::Equal | Ordering::Less) if is_same_address => Decision::Merge,
+        // The claim puts the held run elsewhere, but has no later details. That matters only if the
+        // claimant itself says so while the held run is live: it is then a clone.
         (IdHolder::Gone, Ordering::Equal) if !is_later_word => Decision::Merge,
         (_, Ordering::Equal) if !is_later_word && voice != Voice::Claimant => Decision::Merge,
+        // A run that is gone cannot answer at the new address to confirm its move.
         (_, Ordering::Equal) if !is_live => Decision::Refuse,
+        // An earlier run competes only if it is live, and it or a member says so directly.
         (_, Ordering::Less) if voice == Voice::Anybody || !is_live => Decision::Merge,
+        // A later run has used the held run's address, so the held run has ended too.
         (_, Ordering::Greater) if !is_live && is_same_address => Decision::Merge,
         // The claimed run is gone, so only the held run can be pinged.
         (_, Ordering::Greater) if !is_live => match answers.held {
@@ -123,8 +134,12 @@ pub(crate) fn decide(case: Case, answers: Answers) -> Decision {
             Answer::Alive => Decision::HeldMovesPast,
             Answer::Silent | Answer::Refused => Decision::Take,
         },
+
+        // From here on the claim says that a run lives, so that run must answer first.
         _ if answers.claimed == Answer::Open => Decision::Ask,
+        // The member has restarted at the same address.
         (_, Ordering::Greater) if is_same_address => Decision::Take,
+        // A member holds an earlier run. If both runs answer, the earlier one keeps the id.
         (_, Ordering::Less) if voice == Voice::Member => match answers.held {
             Answer::Open => Decision::Ask,
             Answer::Alive => Decision::Take,
@@ -135,11 +150,15 @@ pub(crate) fn decide(case: Case, answers: Answers) -> Decision {
             match answers.held {
                 Answer::Open => Decision::Ask,
                 Answer::Alive => Decision::Conflict,
+                // The held run itself has moved to the claimed address.
                 Answer::Silent | Answer::Refused if order.is_eq() && is_later_word => {
                     Decision::Take
                 }
+                // The held run has ended. A claimant that is not later needs a new epoch to outrank
+                // it.
                 Answer::Refused if order.is_gt() => Decision::Take,
                 Answer::Refused => Decision::MovePast,
+                // Silence does not prove an end, so the held run gets time to refute.
                 Answer::Silent => Decision::Wait,
             }
         }

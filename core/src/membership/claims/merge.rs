@@ -33,12 +33,15 @@ impl Claims {
         let claim = rank(update);
         let known = self.table.get(slot).rank();
         changed.outcome = ClaimOutcome::Stale;
+
+        // §4.9: a claim of another run or address may be refused, or set aside for a check.
         if via != Via::Decided
             && self.is_disputed(slot, update)
             && self.dispute(slot, update, via, changed)
         {
             return;
         }
+
         // A run that has won its address check replaces any other, even a later one (§4.9.2).
         let is_decided = via == Via::Decided && claim.epoch != known.epoch;
         if claim <= known && !is_decided {
@@ -49,6 +52,8 @@ impl Claims {
             }
             return;
         }
+
+        // §4.2: another run cannot be recorded without its address and metadata.
         if claim.epoch != known.epoch && update.details.is_none() {
             return;
         }
@@ -60,6 +65,9 @@ impl Claims {
             None => None,
         };
         let details = update.details.as_ref().zip(metadata);
+
+        // §4.5.1: a death that another node reports usually only starts a suspicion, unless this
+        // node has itself suspected the member for long enough.
         let is_second_hand_death =
             claim.state == State::Dead && known.state.is_live() && !claim.is_eviction();
         if is_second_hand_death
@@ -67,14 +75,10 @@ impl Claims {
             && !self.suspicions.has_heard_out(slot, claim.life(), inputs.now)
         {
             self.doubt(inputs, slot, claim, details, changed);
-            if let Some(suspicion) = self.suspicions.get_mut(slot) {
-                suspicion.reported = suspicion.reported.take().or(update.death().map(Arc::new));
-                if update.cause == Some(Cause::Refused) {
-                    changed.effects.push(Effect::LookInto(slot));
-                }
-            }
+            self.note_reported_death(slot, update, changed);
             return;
         }
+
         changed.ended = self.ended(known, claim, slot);
         self.adopt(inputs, slot, claim, details);
         changed.outcome = ClaimOutcome::Applied;
@@ -87,15 +91,34 @@ impl Claims {
         } else {
             self.suspicions.cancel(slot);
         }
-        if let (false, Some(age)) = (claim.state.is_live(), update.age) {
+        if !claim.state.is_live()
+            && let Some(age) = update.age
+        {
             // Cap the age, so that the expiry is not in the past, which would look like a pause
             // (§4.4.1).
             let age = Duration::from_secs(u64::from(age)).min(inputs.config.tombstone_lifetime);
             self.table.backdate(slot, Since::ago(inputs.now, age));
         }
+
         self.settle(inputs, slot, known, via, changed);
+        // §4.15.5: a node that believes a reported crash passes it on at once.
         if is_second_hand_death && update.cause == Some(Cause::Refused) {
             changed.effects.push(Effect::PassOn(update.id));
+        }
+    }
+
+    /// Stores the death in `update` with the suspicion of the member in `slot`, to be recorded if
+    /// that expires (§4.14). The first report is kept.
+    #[inline]
+    fn note_reported_death(&mut self, slot: Slot, update: &Update<'_>, changed: &mut Changed) {
+        let Some(suspicion) = self.suspicions.get_mut(slot) else { return };
+        if suspicion.reported.is_none() {
+            suspicion.reported = update.death().map(Arc::new);
+        }
+
+        // §4.15.5: a node that doubts a reported crash dials and pings the member itself.
+        if update.cause == Some(Cause::Refused) {
+            changed.effects.push(Effect::LookInto(slot));
         }
     }
 
@@ -112,24 +135,28 @@ impl Claims {
     ) {
         let record = self.table.get(slot);
         let known = record.rank();
-        let is_of_run = update.epoch == known.epoch;
-        let later =
-            update.details.as_ref().filter(|said| is_of_run && said.incarnation > record.details);
-        let later = match later {
-            Some(said) => match self.sound_metadata(said, changed) {
-                Some(metadata) => Some((said, metadata)),
-                // Malformed details invalidate the whole claim, including its accusers.
-                None => return,
-            },
-            None => None,
+
+        let is_same_run = update.epoch == known.epoch;
+        let later_details = match &update.details {
+            Some(details) if is_same_run && details.incarnation > record.details => {
+                match self.sound_metadata(details, changed) {
+                    Some(metadata) => Some((details, metadata)),
+                    // Malformed details invalidate the whole claim, including its accusers.
+                    None => return,
+                }
+            }
+            _ => None,
         };
-        let is_accused = rank(update) == known && update.state == State::Suspect;
+        let is_same_suspicion = rank(update) == known && update.state == State::Suspect;
         // Most claims bring nothing new.
-        if later.is_none() && !is_accused {
+        if later_details.is_none() && !is_same_suspicion {
             return;
         }
-        let is_confirmed = is_accused && self.suspicions.confirm(slot, update.id, &update.accusers);
-        if self.learn(inputs, slot, later, changed) || is_confirmed {
+
+        let has_new_accuser =
+            is_same_suspicion && self.suspicions.confirm(slot, update.id, &update.accusers);
+        let has_new_details = self.learn(inputs, slot, later_details, changed);
+        if has_new_details || has_new_accuser {
             changed.outcome = ClaimOutcome::Applied;
             self.spread_via(slot, via, changed);
         }
@@ -146,7 +173,7 @@ impl Claims {
     ) -> bool {
         let record = self.table.get(slot);
         let known = record.rank();
-        if details.as_ref().is_none_or(|(said, _)| said.incarnation <= record.details) {
+        if details.as_ref().is_none_or(|(details, _)| details.incarnation <= record.details) {
             return false;
         }
         self.adopt(inputs, slot, known, details);
@@ -185,9 +212,10 @@ impl Claims {
         details: Option<(&Details<'_>, Metadata)>,
         changed: &mut Changed,
     ) {
-        let is_running =
+        // A suspicion of an earlier incarnation or run does not count, and is replaced below.
+        let is_suspected =
             self.suspicions.get(slot).is_some_and(|running| running.life == claim.life());
-        if is_running {
+        if is_suspected {
             if self.learn(inputs, slot, details, changed) {
                 changed.outcome = ClaimOutcome::Applied;
                 self.spread(slot, changed);
@@ -197,17 +225,21 @@ impl Claims {
             }
             return;
         }
+
+        // Record and gossip a suspicion in place of the death.
         let known = self.table.get(slot).rank();
         let suspicion = Suspicion::of_second_hand_death(claim.life(), inputs.config, inputs.now);
         let claim = Rank { state: State::Suspect, ..claim };
         changed.ended = self.ended(known, claim, slot);
         self.adopt(inputs, slot, claim, details);
         self.suspicions.start(slot, suspicion);
+
         changed.outcome = ClaimOutcome::Applied;
         self.settle(inputs, slot, known, Via::Gossip, changed);
         changed.effects.push(Effect::Warn(slot));
     }
 
+    /// Starts the timer for the member in `slot`, which the claim `update` has made a suspect.
     pub(super) fn begin_suspicion(
         &mut self,
         inputs: &ClaimInputs<'_>,
@@ -217,6 +249,7 @@ impl Claims {
         let life = (update.epoch, update.incarnation);
         let members = self.cluster_size();
         let config = inputs.config;
+
         // A claim without accusers does not come from a failed probe. Another node began that
         // suspicion because it heard a report of the member's death (§4.5.1). Record this origin,
         // or the same report could reach this node too and count as confirmation.
@@ -241,6 +274,7 @@ impl Claims {
         let known = self.table.get(slot).rank();
         let mut accusers: Accusers = [self.table.local().id].into_iter().collect();
         accusers.extend(witnesses.iter().copied());
+
         match known.state {
             State::Alive => {
                 self.suspect(inputs, slot, &accusers);
@@ -381,9 +415,12 @@ impl Claims {
         details: Option<(&Details<'_>, Metadata)>,
     ) {
         let epoch = self.table.get(slot).epoch;
-        let said = self.table.get(slot).details;
-        let newer =
-            details.filter(|(details, _)| claim.epoch != epoch || details.incarnation > said);
+        let details_incarnation = self.table.get(slot).details;
+        // Each run counts its incarnations from zero, so those of two runs cannot be compared.
+        let newer = details.filter(|(details, _)| {
+            claim.epoch != epoch || details.incarnation > details_incarnation
+        });
+
         if let Some((details, _)) = &newer {
             self.table.set_addr(slot, details.addr);
         }
@@ -435,13 +472,16 @@ impl Claims {
     ) {
         let was_gone = !known.state.is_live();
         changed.event = self.transition(known, slot);
+
         if was_gone && matches!(changed.event, Some(Event::Joined(_))) {
+            // The member has returned, so both sides may have missed much gossip.
             changed.effects.push(Effect::EndSolitude);
             changed.effects.push(Effect::SyncSoon(self.table.get(slot).id));
         }
         if !was_gone && self.table.live_count() == 0 {
             changed.effects.push(Effect::Isolate);
         }
+
         self.spread_via(slot, via, changed);
         changed.effects.push(Effect::Reconnect);
         self.trim_tombstones(inputs.config, changed);

@@ -271,31 +271,40 @@ impl Claims {
         changed.outcome = ClaimOutcome::Stale;
         // A record needs details, such as the address. A table exchange will bring them.
         let Some(details) = &update.details else { return };
-        let age = Duration::from_secs(u64::from(update.age.unwrap_or(0)));
         let is_live = update.state.is_live();
+
+        // §4.1: a tombstone needs its age, or its lifetime would restart at each node.
+        let age = Duration::from_secs(u64::from(update.age.unwrap_or(0)));
         // Compare ages, not instants: an instant saturates if the tombstone is older than the
         // clock.
         let is_long_gone = !is_live && age >= inputs.config.tombstone_lifetime;
         if is_long_gone || (!is_live && update.age.is_none()) {
             return;
         }
+
         // The member must first answer a ping in two cases. Its tombstone may have been removed, so
         // that an old claim would revive it (§4.9.4). Or the table is full (§4.1.1).
         let is_full = self.table.is_full();
-        let is_doubtful =
-            is_full || self.table.forgotten().is_some_and(|forgotten| update.epoch <= forgotten);
-        if is_live && is_doubtful && !matches!(via, Via::FirstHand | Via::Decided) {
+        let needs_answer = is_full || self.may_be_forgotten(update);
+        let is_verified = matches!(via, Via::FirstHand | Via::Decided);
+        if is_live && needs_answer && !is_verified {
             if update.state == State::Alive {
                 changed.outcome = ClaimOutcome::Other;
                 changed.effects.push(Effect::Ask(via));
             }
             return;
         }
+
         changed.outcome = ClaimOutcome::Refused;
         let Some(metadata) = self.metadata_read.decode(details.metadata) else { return };
-        if is_full && !(is_live && self.drop_phantom(inputs, changed)) {
-            return;
+        if is_full {
+            // §4.1.1: only a live member may take the slot of another.
+            let has_room = is_live && self.drop_phantom(inputs, changed);
+            if !has_room {
+                return;
+            }
         }
+
         let since = if is_live { Since::at(inputs.now) } else { Since::ago(inputs.now, age) };
         let entry = Entry {
             id: update.id,
@@ -314,6 +323,7 @@ impl Claims {
         if let Some(death) = update.death() {
             self.table.set_death(slot, Arc::new(death));
         }
+
         if is_live {
             changed.event = Some(Event::Joined(self.table.member(slot)));
             changed.effects.push(Effect::EndSolitude);
@@ -325,6 +335,12 @@ impl Claims {
             changed.effects.push(Effect::Reconnect);
         }
         self.trim_tombstones(inputs.config, changed);
+    }
+
+    /// Returns whether the run in `update` may have had a tombstone that is now forgotten. Only the
+    /// latest epoch of all forgotten tombstones is kept, so every run up to it may have (§4.9.4).
+    fn may_be_forgotten(&self, update: &Update<'_>) -> bool {
+        self.table.forgotten().is_some_and(|forgotten| update.epoch <= forgotten)
     }
 
     /// Frees a slot in a full table by removing a live member that has never answered a local probe

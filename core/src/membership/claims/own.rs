@@ -37,14 +37,13 @@ impl Claims {
     ) {
         let claim = rank(update);
         let own = self.table.local().rank();
+        // §4.2: a node that has left refutes nothing, and reports no rival.
         if own.state == State::Left {
             changed.outcome = ClaimOutcome::Stale;
             return;
         }
-        if let (true, Some(details)) = (claim.state.is_live(), &update.details)
-            && details.addr != self.table.addr(LOCAL)
-            && !(claim.epoch == own.epoch && self.homes_before.contains(&details.addr))
-        {
+
+        if self.is_at_other_address(update, own.epoch) {
             // §4.9.3: the claim puts this id at another address. With the same or a later epoch,
             // check whether a rival lives there. An earlier epoch is this node's own past.
             if claim.epoch >= own.epoch {
@@ -52,6 +51,7 @@ impl Claims {
             }
             return;
         }
+
         if claim <= own {
             // Answer an outdated accusation with the current record, or the accuser would never
             // learn of the refutation. In quarantine (§4.16), also answer a claim that the node is
@@ -63,13 +63,28 @@ impl Claims {
             }
             return;
         }
+
+        // §4.9.8: an eviction of this run is not refuted.
         if claim.is_eviction() && claim.epoch == own.epoch {
             self.depart(inputs);
             changed.effects.push(Effect::Evicted);
             return;
         }
+
         changed.effects.push(Effect::Refuted);
         self.raise(inputs, claim, changed);
+    }
+
+    /// Returns whether `update` says that the local id lives at another address. An address that
+    /// this run, of `own_epoch`, had before it moved does not count (§4.9.7).
+    fn is_at_other_address(&self, update: &Update<'_>, own_epoch: Epoch) -> bool {
+        let Some(details) = &update.details else { return false };
+        if !update.state.is_live() || details.addr == self.table.addr(LOCAL) {
+            return false;
+        }
+
+        let is_own_past = update.epoch == own_epoch && self.homes_before.contains(&details.addr);
+        !is_own_past
     }
 
     /// Refutes `claim`: makes the local node's record newer than it, and gossips the record. Takes
@@ -80,20 +95,7 @@ impl Claims {
     /// record is gossiped even then.
     fn raise(&mut self, inputs: &mut ClaimInputs<'_>, claim: Rank, changed: &mut Changed) {
         let own = self.table.local().rank();
-        let accused = if claim.epoch == own.epoch {
-            claim.incarnation.max(own.incarnation)
-        } else {
-            own.incarnation
-        };
-        // The last incarnation is reserved for evictions (§1.3).
-        let next = match accused.get().checked_add(1).filter(|&count| count < u32::MAX) {
-            Some(count) if claim.epoch <= own.epoch => Some((own.epoch, Incarnation::new(count))),
-            _ => {
-                let passed = claim.epoch.max(own.epoch);
-                passed.passed_by(own.epoch).map(|epoch| (epoch, Incarnation::ZERO))
-            }
-        };
-        match next {
+        match life_after(own, claim) {
             Some((epoch, incarnation)) => self.table.update(LOCAL, inputs.rng, inputs.now, |own| {
                 own.epoch = epoch;
                 own.incarnation = incarnation;
@@ -182,4 +184,26 @@ impl Claims {
         self.table.update(LOCAL, inputs.rng, inputs.now, |record| record.state = State::Left);
         self.table.set_own_death(None);
     }
+}
+
+/// Returns the epoch and incarnation with which the local record `own` outranks `claim`; `None` if
+/// that needs a later epoch and there is none (§4.2).
+fn life_after(own: Rank, claim: Rank) -> Option<(Epoch, Incarnation)> {
+    let highest = if claim.epoch == own.epoch {
+        claim.incarnation.max(own.incarnation)
+    } else {
+        own.incarnation
+    };
+
+    // The last incarnation is reserved for evictions (§1.3).
+    let next = highest.get().checked_add(1).filter(|&count| count < u32::MAX);
+    if claim.epoch <= own.epoch
+        && let Some(next) = next
+    {
+        return Some((own.epoch, Incarnation::new(next)));
+    }
+
+    // No incarnation of this epoch outranks the claim.
+    let epoch = claim.epoch.max(own.epoch).passed_by(own.epoch)?;
+    Some((epoch, Incarnation::ZERO))
 }
