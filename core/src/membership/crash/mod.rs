@@ -114,6 +114,22 @@ fn unless_few(table: &Table, wait: Duration) -> Duration {
     if table.live_count() <= FEW { Duration::ZERO } else { wait }
 }
 
+/// Pings `run` at `addr` by datagram. The ack is awaited for as long as a crash check can last.
+fn ping(cx: &mut Context<'_>, run: Run, addr: SocketAddr) {
+    let seq = cx.expect_ack(run, Purpose::Observe, cx.now + CASE_LIFETIME);
+    let to = Destination::new(addr, Some(run.id));
+    cx.out.answer(to, Plane::Datagram, Body::Ping { seq, target: run });
+}
+
+/// Sends the member `to` the local node's vote on whether `subject` has crashed. It uses a
+/// connection, because a vote in a datagram does not count (§4.15.3).
+fn send_vote(cx: &mut Context<'_>, to: NodeId, subject: Run, vote: Vote) {
+    if let Some(slot) = cx.table.find(to) {
+        let to = cx.table.destination(slot);
+        cx.out.answer(to, Plane::Stream, Body::Vote { subject, vote });
+    }
+}
+
 impl CrashDetector {
     pub(crate) fn due(&self) -> Option<Instant> {
         [self.refusals.due(), self.walk_at, self.outage.due()].into_iter().flatten().min()
@@ -237,12 +253,14 @@ impl CrashDetector {
     ) {
         let table = cx.table;
         let out = &mut *cx.out;
+
         if speaker.via(table) != Via::Link || !cx.config.counts_refusals() {
             return out.stats.misdirected += 1;
         }
         let Some(observer) = observer(table, speaker.run.id) else {
             return out.stats.misdirected += 1;
         };
+
         let Some(slot) = table.find_live(subject) else {
             // The subject is gone or replaced, and the accuser has missed that: send it the record.
             if vote == Vote::Dead && table.find(subject.id).is_some() {
@@ -250,12 +268,16 @@ impl CrashDetector {
             }
             return;
         };
-        let counts = table.get(slot).versions & REFUSAL_COUNTS != 0;
-        let is_observer =
+
+        // §4.15.7: a member that has switched crash detection off is not observed.
+        let is_observed = table.get(slot).versions & REFUSAL_COUNTS != 0;
+        // Views may differ, so the next member after the observers on each ring may accuse too.
+        let may_vote =
             vote != Vote::Dead || observers_of(table, subject.id, 1).contains(&observer.id);
-        if !counts || !is_observer {
+        if !is_observed || !may_vote {
             return out.stats.misdirected += 1;
         }
+
         let subject = (subject, table.addr(slot));
         self.refusals.voted(inputs(cx, ping_wait), subject, observer, vote, &mut self.effects);
     }
@@ -289,20 +311,12 @@ impl CrashDetector {
             // The list is short, so removing from the front is cheap.
             match self.effects.remove(0) {
                 Effect::Dial(addr) => self.dial(addr),
-                Effect::Ping(run, addr) => {
-                    let seq = cx.expect_ack(run, Purpose::Observe, cx.now + CASE_LIFETIME);
-                    let to = Destination::new(addr, Some(run.id));
-                    cx.out.answer(to, Plane::Datagram, Body::Ping { seq, target: run });
-                }
-                Effect::Vote(to, subject, vote) => {
-                    if let Some(slot) = table.find(to) {
-                        let to = table.destination(slot);
-                        cx.out.answer(to, Plane::Stream, Body::Vote { subject, vote });
-                    }
-                }
+                Effect::Ping(run, addr) => ping(cx, run, addr),
+                Effect::Vote(to, subject, vote) => send_vote(cx, to, subject, vote),
                 Effect::DeclareDead(run, death) => return Some(Finding::Dead(run, death)),
                 Effect::PassOn(id) => {
                     self.pass_on(cx, id, true);
+
                     // A further member may have crashed together with all nodes that watch it, so
                     // that no node accuses it. That is possible only with at least three other
                     // live members: that member, its second watcher, and the second accuser in the

@@ -235,8 +235,8 @@ impl Refusals {
     /// `Alive`, and reports the member as unreachable if it refused a connection (§4.15.8).
     #[cold]
     fn lives(&mut self, now: Instant, run: Run, out: &mut Vec<Effect>) {
-        let is_it = |case: &CrashCheck| case.subject == run && case.is_heard();
-        let Some(at) = self.cases.iter().position(is_it) else { return };
+        let is_disproved = |case: &CrashCheck| case.subject == run && case.is_heard();
+        let Some(at) = self.cases.iter().position(is_disproved) else { return };
         let case = self.cases.swap_remove(at);
         case.answer(Vote::Alive, out);
         if case.is_refused() && self.is_news(now, run) {

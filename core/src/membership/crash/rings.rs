@@ -89,11 +89,13 @@ impl Near {
 
     #[cold]
     fn insert(&mut self, member: (u64, NodeId, bool)) {
-        let at = self.members.partition_point(|other| other.0 < member.0);
+        let (distance, ..) = member;
+        let at = self.members.partition_point(|&(other, ..)| other < distance);
         if at < NEAR_MAX {
             self.members.truncate(NEAR_MAX - 1);
             self.members.insert(at, member);
-            self.distance_max = self.members.get(NEAR_MAX - 1).map_or(u64::MAX, |last| last.0);
+            let farthest = self.members.get(NEAR_MAX - 1);
+            self.distance_max = farthest.map_or(u64::MAX, |&(distance, ..)| distance);
         }
     }
 
@@ -148,28 +150,41 @@ fn count_hosts(table: &Table) -> usize {
     hosts.len()
 }
 
+/// A summary of the live members of another data centre.
+struct Center {
+    members: usize,
+    /// The distance and id of the first of them after the local node on ring 0. That member is
+    /// notified of deaths (§4.15.5).
+    nearest: (u64, NodeId),
+}
+
 impl Neighbours {
     /// Computes from `table` which members the local node watches for a crash, and which watch it.
     pub(crate) fn of(table: &Table) -> Self {
         let home = table.local().metadata.data_center_bytes();
         let own: [u64; RINGS] = core::array::from_fn(|ring| place(ring, table.local().id));
-        // Per other data centre: its number of live members, and the nearest of them on ring 0.
-        let mut centers: BTreeMap<&[u8], (usize, (u64, NodeId))> = BTreeMap::new();
+
+        // One scan of the table finds the nearest members, separately for the local data centre
+        // (`at_home`) and for all others (`abroad`).
+        let mut centers: BTreeMap<&[u8], Center> = BTreeMap::new();
         let mut home_count = 1;
         // Per ring: the nearest members before the node, and after it.
         let [mut at_home, mut abroad]: [[[Near; 2]; RINGS]; 2] = Default::default();
         for (_, record) in table.iter().skip(1).filter(|(_, record)| record.state.is_live()) {
             let ahead: [u64; RINGS] =
                 core::array::from_fn(|ring| place(ring, record.id).wrapping_sub(own[ring]));
-            let center = record.metadata.data_center_bytes();
+            let name = record.metadata.data_center_bytes();
+
             // Names are short, and a call of `memcmp` would cost more than the rest of this loop.
-            let rings = if center.iter().eq(home) {
+            let rings = if name.iter().eq(home) {
                 home_count += 1;
                 &mut at_home
             } else {
-                let (count, next) = centers.entry(center).or_insert((0, (ahead[0], record.id)));
-                *count += 1;
-                *next = (ahead[0], record.id).min(*next);
+                let candidate = (ahead[0], record.id);
+                let center =
+                    centers.entry(name).or_insert(Center { members: 0, nearest: candidate });
+                center.members += 1;
+                center.nearest = candidate.min(center.nearest);
                 &mut abroad
             };
             for ([before, after], ahead) in rings.iter_mut().zip(ahead) {
@@ -177,9 +192,11 @@ impl Neighbours {
                 after.add(ahead, record);
             }
         }
+
         let is_in_small_center = |id| {
-            let center = table.find(id).map(|slot| table.get(slot).metadata.data_center_bytes());
-            center.and_then(|center| centers.get(center)).map_or(home_count, |it| it.0) < LOCAL_MIN
+            let name = table.find(id).map(|slot| table.get(slot).metadata.data_center_bytes());
+            let other_center = name.and_then(|name| centers.get(name));
+            other_center.map_or(home_count, |center| center.members) < LOCAL_MIN
         };
         let mut found = Self { hosts: count_hosts(table), ..Self::default() };
         for (ring, count) in OBSERVERS.into_iter().enumerate() {
@@ -195,7 +212,9 @@ impl Neighbours {
             }
             before.and(before_abroad).observed(count, is_in_small_center, &mut found.subjects);
         }
-        found.abroad = centers.values().take(ABROAD_MAX).map(|&(_, (_, id))| id).collect();
+
+        let nearest = centers.values().take(ABROAD_MAX).map(|center| center.nearest);
+        found.abroad = nearest.map(|(_, id)| id).collect();
         found
     }
 }
@@ -206,18 +225,23 @@ impl Neighbours {
 pub(crate) fn observers_of(table: &Table, subject: NodeId, more: usize) -> Members {
     let mut observers = Members::new();
     let Some(slot) = table.find(subject) else { return observers };
+
+    // §4.15.1: the observers come from the subject's data centre, unless that is too small.
     let center = table.get(slot).metadata.data_center_bytes();
     let live = || table.iter().map(|(_, record)| record).filter(|record| record.state.is_live());
-    let is_there = |record: &&Record| record.metadata.data_center_bytes() == center;
-    let is_small = live().filter(is_there).take(LOCAL_MIN).count() < LOCAL_MIN;
+    let is_in_center = |record: &&Record| record.metadata.data_center_bytes() == center;
+    let is_small = live().filter(is_in_center).take(LOCAL_MIN).count() < LOCAL_MIN;
+
+    // Suspects count towards the size of a data centre, but do not observe.
     let mut rings: [Near; RINGS] = Default::default();
-    for record in live().filter(|record| is_small || is_there(record)) {
+    for record in live().filter(|record| is_small || is_in_center(record)) {
         if record.state == State::Alive && record.id != subject {
             for (ring, near) in rings.iter_mut().enumerate() {
                 near.add(place(ring, record.id).wrapping_sub(place(ring, subject)), record);
             }
         }
     }
+
     for (near, count) in rings.iter().zip(OBSERVERS) {
         near.observers(count + more, &mut observers);
     }

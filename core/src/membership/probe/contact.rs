@@ -160,19 +160,28 @@ impl Contact {
             self.stage = Stage::CutOff { ping_at: cx.now };
             return cx.out.emit(Event::CutOff);
         }
+
         let due = cx.now + 2 * cx.config.probe_timeout_max / ROUNDS;
         self.stage = Stage::InContact { due, rounds_left: rounds_left - 1 };
+        // The first round draws a new sequence number, which the later rounds share.
         if rounds_left == ROUNDS {
             self.seq = None;
         }
+
         let table = cx.table;
         let seq = *self.seq.get_or_insert_with(|| cx.out.next_seq());
-        let mut asked = table.draw_live(cx.rng, FANOUT, LOCAL);
-        let last = self.last.and_then(|id| table.find(id));
-        asked.extend(last.filter(|last| table.get(*last).state.is_live() && !asked.contains(last)));
+        let mut targets = table.draw_live(cx.rng, FANOUT, LOCAL);
+        // In a small part of a split cluster, random pings may miss every member that can answer.
+        if let Some(last) = self.last.and_then(|id| table.find(id))
+            && table.get(last).state.is_live()
+            && !targets.contains(&last)
+        {
+            targets.push(last);
+        }
+
         // The second round uses connections, in case only datagrams are blocked.
         let plane = if rounds_left == ROUNDS - 1 { Plane::Stream } else { Plane::Datagram };
-        for slot in asked {
+        for slot in targets {
             ping(cx, seq, table.run(slot), table.destination(slot), plane);
         }
     }

@@ -102,15 +102,24 @@ impl Fallback {
     /// connection, and ends the test if that ping times out.
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>) {
         let Some(test) = &mut self.test else { return };
-        let slot = cx.table.find_live(test.subject).filter(|_| test.by_stream.is_none());
-        let Some(slot) = slot else { return self.abandon() };
+        if test.by_stream.is_some() {
+            // The ping over a connection has timed out too, so this may be a partition.
+            return self.abandon();
+        }
+        let Some(slot) = cx.table.find_live(test.subject) else { return self.abandon() };
+
         if test.rounds == ROUNDS {
+            // No datagram was answered. An ack over a connection would show that they are blocked.
             test.by_stream = Some(ping(cx, slot, Plane::Stream));
             test.due = cx.now + cx.config.verdict_after();
             return;
         }
+
         test.rounds += 1;
         test.due = cx.now + 2 * cx.config.probe_timeout_max / ROUNDS;
+
+        // Other members are pinged until one answers. That shows whether datagrams are blocked only
+        // for the subject, or for all members.
         let last = self.last.and_then(|id| cx.table.find(id));
         let mut last = last.filter(|&last| last != LOCAL && cx.table.get(last).state.is_live());
         for _ in 0..PINGS_PER_ROUND {

@@ -98,6 +98,7 @@ impl Prober {
                 self.rest(cx);
                 return Some(ProbeStep::Heard(target));
             }
+            // §4.3.1: direct pings are repeated until it is time to ask helpers.
             Probe::Running(Round { stage: Stage::Direct, due, helped_at, .. })
                 if due < helped_at =>
             {
@@ -131,14 +132,9 @@ impl Prober {
         let table = cx.table;
         cx.pings.sweep(now);
         let Some(slot) = next else { return self.probe.abandon(now + config.probe_interval) };
+
         let wait = self.ping_wait(config);
-        // A stream retransmits by itself, so it gets one ping before the helpers are asked.
-        let direct = if cx.out.streams.is_used(table.get(slot).id) {
-            wait
-        } else {
-            let max = self.answer_wait(config);
-            wait * u32::try_from(max.as_nanos() / wait.as_nanos()).unwrap_or(1).max(1)
-        };
+        let direct = self.direct_time(cx, slot, wait);
         let target = table.run(slot);
         let ends = now + self.awareness.scale(config.verdict_after());
         let seq = cx.expect_ack(target, Purpose::Probe { is_timed: true }, ends);
@@ -154,9 +150,25 @@ impl Prober {
             is_heard: false,
             stage: Stage::Direct,
         });
+
         cx.out.stats.probes += 1;
         fallback::retry_datagram(cx, slot);
         cx.out.ping(table, slot, seq, Plane::Datagram);
+    }
+
+    /// Returns how long the member in `slot` is pinged directly, once per `wait`, before helpers
+    /// are asked (§4.3.2).
+    #[inline]
+    fn direct_time(&self, cx: &Context<'_>, slot: Slot, wait: Duration) -> Duration {
+        // A stream retransmits by itself, so it gets one ping before the helpers are asked.
+        if cx.out.streams.is_used(cx.table.get(slot).id) {
+            return wait;
+        }
+
+        // Only whole waits count, so that the last ping has as long as the others.
+        let max = self.answer_wait(cx.config);
+        let pings = u32::try_from(max.as_nanos() / wait.as_nanos()).unwrap_or(1).max(1);
+        wait * pings
     }
 
     /// Returns how long to wait for an ack before the ping is repeated (`docs/protocol.md` §4.3.1).
@@ -193,27 +205,34 @@ impl Prober {
         let config = cx.config;
         let table = cx.table;
         let slot = self.target(cx.table);
-        let drawn = match slot {
+        let helpers = match slot {
             Some(slot) => table.draw_live(cx.rng, config.indirect_probes, slot),
             None => SmallVec::new(),
         };
+
         let Probe::Running(round) = &mut self.probe else { return };
         round.due = round.ends;
         round.stage = Stage::Indirect {
-            relays: drawn.iter().map(|&relay| table.get(relay).id).collect(),
+            relays: helpers.iter().map(|&relay| table.get(relay).id).collect(),
             nacks: SmallVec::new(),
             witnesses: SmallVec::new(),
         };
+
         let seq = round.seq;
         let target = round.target;
-        let left = round.ends.since(cx.now);
+        let time_left = round.ends.since(cx.now);
+        // The ping over a connection may have to wait for a dial, so its ack is not timed.
         let by_stream = cx.expect_ack(target, Purpose::Probe { is_timed: false }, round.ends);
+
+        // If the target has gone or restarted meanwhile, the probe just runs out.
         let Some(slot) = slot else { return };
-        let budget_ms = if config.nacks { whole_millis(left) } else { 0 };
-        for relay in drawn {
+        // A budget of 0 requests no nack.
+        let budget_ms = if config.nacks { whole_millis(time_left) } else { 0 };
+        for relay in helpers {
             let body = Body::PingReq { seq, target, budget_ms };
             cx.out.send(Intent::to_member(table, relay, Plane::Datagram, body));
         }
+
         if cx.out.streams.is_used(target.id) {
             // §4.3.7: ping over a new connection. The unanswered first ping used the existing one,
             // which may be broken.
@@ -232,11 +251,11 @@ impl Prober {
         let life = round.life;
         let misses_nacks = cx.config.nacks && round.missing_nacks() > 0;
         let began = round.began;
-        let witnesses = match cx.config.probes_as_published {
-            true => SmallVec::new(),
-            false => round.witnesses().into(),
-        };
+        // In plain SWIM, only the probing node accuses.
+        let witnesses =
+            if cx.config.probes_as_published { SmallVec::new() } else { round.witnesses().into() };
         self.rest(cx);
+
         let slot = slot?;
         cx.out.stats.probes_failed += 1;
         // A failed probe worsens the score, and missing nacks worsen it again (Lifeguard §IV-A). A
@@ -247,6 +266,8 @@ impl Prober {
                 self.awareness.worse();
             }
         }
+
+        // §4.3.4: a target that has restarted or refuted since the probe began is not accused.
         let is_same_life = cx.table.get(slot).rank().life() == life;
         is_same_life.then_some(ProbeStep::Failed { slot, began, witnesses })
     }

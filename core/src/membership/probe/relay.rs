@@ -13,6 +13,7 @@ use crate::membership::shared::outbox::{Body, Plane};
 use crate::membership::shared::pings::{Purpose, Relay};
 use crate::membership::shared::speaker::Speaker;
 use crate::membership::table::LOCAL;
+use crate::membership::table::ring::Slot;
 use crate::membership::{RELAYS_MAX, State};
 use crate::time::Instant;
 use crate::wire::datagram::{NACK_LEN, Run};
@@ -34,18 +35,15 @@ pub(crate) fn ask(
     budget_ms: u32,
 ) {
     let table = cx.table;
-    // Serve only members, and ping only members. Otherwise anyone could make this node send to any
-    // address.
-    let is_member =
-        speaker.slot.is_some() && (speaker.is_proven || table.find_run(speaker.run).is_some());
-    let known = table.find_run(target).filter(|&slot| slot != LOCAL && is_member);
-    let Some(slot) = known.filter(|_| cx.pings.relays_len() < RELAYS_MAX) else {
+    let Some(slot) = accepted_target(cx, speaker, target) else {
         cx.out.stats.relays_refused += 1;
         if budget_ms > 0 && addresses.take_answer(speaker, NACK_LEN) {
             cx.out.answer(speaker.reply, speaker.plane, Body::Nack { seq, subject: target });
         }
         return;
     };
+
+    // §4.6: the later ack or nack is the one reply that an unverified requester may get.
     if !addresses.take_answer(speaker, NACK_LEN) {
         return;
     }
@@ -53,12 +51,16 @@ pub(crate) fn ask(
         // §4.11.8: the requester has missed that the target left, so send it the record.
         return cx.out.answer(speaker.reply, speaker.plane, Body::Claim(target.id));
     }
+
+    // The requester's budget is capped, so that it cannot keep a relay open for long. The nack
+    // comes at 80 % of the budget, to arrive before the requester's verdict.
     let interval = cx.config.probe_interval;
     let budget = Duration::from_millis(u64::from(budget_ms)).min(awareness.scale(interval));
     let nack_at = (budget_ms > 0).then(|| cx.now + budget * 4 / 5);
     let ends = cx.now + if budget_ms == 0 { interval } else { budget };
     let relay = Relay { asker: *speaker, asker_seq: seq, nack_at };
     let seq = cx.expect_ack(target, Purpose::Relay(relay.into()), ends);
+
     if speaker.is_proven {
         cx.out.ping(table, slot, seq, Plane::Datagram);
     } else {
@@ -66,6 +68,20 @@ pub(crate) fn ask(
         // cause a ping that is longer than the request.
         cx.out.answer(table.destination(slot), Plane::Datagram, Body::Ping { seq, target });
     }
+}
+
+/// Returns the slot of `target` if this node will ping it for `speaker`. It serves only members,
+/// and pings only members. Otherwise anyone could make this node send to any address.
+fn accepted_target(cx: &Context<'_>, speaker: &Speaker, target: Run) -> Option<Slot> {
+    let table = cx.table;
+    let is_member =
+        speaker.slot.is_some() && (speaker.is_proven || table.find_run(speaker.run).is_some());
+    if !is_member {
+        return None;
+    }
+
+    let slot = table.find_run(target).filter(|&slot| slot != LOCAL)?;
+    (cx.pings.relays_len() < RELAYS_MAX).then_some(slot)
 }
 
 /// Forwards the ack of `subject` to the member that requested the ping, unless the deadline `ends`

@@ -289,9 +289,15 @@ impl RollCall {
         let Some(mut roll) = self.running.take_if(|roll| roll.due <= cx.now) else {
             return Vec::new();
         };
+
+        // A member whose suspicion is already at its minimum length needs no accusation. It still
+        // gets a reminder, in case it is back before that expires (§4.18.4).
         for slot in roll.call_more(cx) {
             self.reminders.remind_before_expiry(cx, slot);
         }
+
+        // The same holds for a member without witnesses, whose suspicion other nodes have confirmed
+        // meanwhile.
         let mut accused = roll.step(cx, wait);
         for (id, _) in accused.extract_if(.., |(_, witnesses)| witnesses.is_empty()) {
             if let Some(slot) = cx.table.find(id) {
@@ -299,6 +305,7 @@ impl RollCall {
             }
         }
         roll.spread(cx, accused.len());
+
         let is_over = match roll.scope {
             Scope::Sample { ends, .. } => cx.now > ends || roll.calls.is_empty(),
             Scope::Everybody => roll.is_over(cx),
@@ -325,7 +332,8 @@ impl Roll {
     }
 
     fn heard(&mut self, run: Run) {
-        if self.calls.get(&run.id).is_some_and(|call| call.life.0 == run.epoch)
+        let is_called_run = |&Call { life: (epoch, _), .. }: &Call| epoch == run.epoch;
+        if self.calls.get(&run.id).is_some_and(is_called_run)
             && let Some(call) = self.calls.remove(&run.id)
         {
             self.has_loss |= call.pings > 1;
@@ -340,12 +348,14 @@ impl Roll {
     fn call_more(&mut self, cx: &mut Context<'_>) -> Vec<Slot> {
         let (least, most) = CALLS_PER_STEP;
         let mut wanted = match self.scope {
+            // The sample is drawn only once.
             Scope::Sample { .. } if !self.calls.is_empty() || !self.present.is_empty() => 0,
             // A member outside the sample is accused later, so a small cluster leaves none out.
             Scope::Sample { .. } if cx.table.is_small_cluster() => usize::MAX,
             Scope::Sample { .. } => SAMPLE,
             Scope::Everybody => (cx.table.live_count() / CALLING_STEPS).clamp(least, most),
         };
+
         let mut confirmed = Vec::new();
         while wanted > 0 && !self.uncalled.is_empty() {
             let id = self.uncalled.swap_remove(cx.rng.index(self.uncalled.len()));
@@ -375,36 +385,48 @@ impl Roll {
         let Context { now, config, table, .. } = *cx;
         let seq = self.seq;
         let pings_wanted = self.pings_wanted();
+
+        // Only members that have answered can be witnesses, and no member is accused without one.
         self.present.retain(|&id| find_live(table, id).is_some());
         let witnesses_wanted = config.confirmations.min(self.present.len()).max(1);
         let budget = (2 * wait).min(config.probe_timeout_max);
-        let is_open = |call: &&Call| call.request.is_some_and(|request| request.is_open(now));
-        let open = self.calls.values().filter(is_open).count();
-        let mut room = REQUESTS_OPEN_MAX.saturating_sub(open).min(REQUESTS_OPEN_MAX / 2);
+        let mut requests_left = self.requests_allowed(now);
+
+        // The closure returns whether the call stays open.
         let mut accused = Vec::new();
         self.calls.retain(|&id, call| {
-            let is_same = |&slot: &Slot| table.get(slot).rank().life() == call.life;
-            let Some(slot) = find_live(table, id).filter(is_same) else { return false };
+            // A member that has gone, restarted or refuted since its first ping is not accused.
+            let is_same_life = |&slot: &Slot| table.get(slot).rank().life() == call.life;
+            let Some(slot) = find_live(table, id).filter(is_same_life) else { return false };
             if call.pings < pings_wanted && call.ping_at <= now {
                 call.ping(cx, slot, seq, wait);
             }
+
+            // §4.18.3: witnesses are sought only when everybody is called, and only after the
+            // direct pings have had their time.
             if self.scope != Scope::Everybody || now < call.began + config.probe_timeout_max {
                 return true;
             }
+
             if call.witnesses.len() >= witnesses_wanted || is_confirmed(cx, slot) {
-                let has_waited = call.pings >= pings_wanted && call.ping_at <= now;
-                let is_due = has_waited && now >= call.began + config.verdict_after();
-                accused.extend(is_due.then(|| (id, core::mem::take(&mut call.witnesses))));
+                let is_due = call.has_timed_out(now, pings_wanted, config);
+                if is_due {
+                    accused.push((id, core::mem::take(&mut call.witnesses)));
+                }
                 return !is_due;
             }
-            if room == 0 || call.request.is_some_and(|request| request.is_awaited(now)) {
+
+            // Witnesses are missing. Ask one member at a time, and give up after `REQUESTS_MAX`.
+            let awaits_nack = call.request.is_some_and(|request| request.is_awaited(now));
+            if requests_left == 0 || awaits_nack {
                 return true;
             }
             if call.requests == REQUESTS_MAX {
                 return false;
             }
             if call.ask(cx, slot, seq, budget, &self.present) {
-                room -= 1;
+                requests_left -= 1;
+                // Try a connection too, in case only datagrams fail.
                 if call.requests == 1 && self.dials < DIALS_MAX && config.stream_pings {
                     self.dials += 1;
                     let body = Body::Ping { seq, target: table.run(slot) };
@@ -414,6 +436,14 @@ impl Roll {
             true
         });
         accused
+    }
+
+    /// Returns how many requests for indirect pings one step may send: at most half of
+    /// `REQUESTS_OPEN_MAX`, and no more than keeps the open ones within that limit.
+    fn requests_allowed(&self, now: Instant) -> usize {
+        let requests = self.calls.values().filter_map(|call| call.request);
+        let open = requests.filter(|request| request.is_open(now)).count();
+        REQUESTS_OPEN_MAX.saturating_sub(open).min(REQUESTS_OPEN_MAX / 2)
     }
 
     /// Queues enough gossip datagrams for `count` new accusations, addressed to members that have
@@ -430,10 +460,12 @@ impl Roll {
     /// Returns whether the roll call is finished: every member was pinged, and has answered or been
     /// accused. If no member answers, there can be no witness, so it ends when the pings time out.
     fn is_over(&self, cx: &Context<'_>) -> bool {
+        if !self.uncalled.is_empty() {
+            return false;
+        }
+
         let is_silent = |call: &Call| cx.now >= call.began + cx.config.verdict_after();
-        self.uncalled.is_empty()
-            && (self.calls.is_empty()
-                || self.present.is_empty() && self.calls.values().all(is_silent))
+        self.calls.is_empty() || (self.present.is_empty() && self.calls.values().all(is_silent))
     }
 }
 
@@ -441,6 +473,13 @@ impl Call {
     fn new(life: (Epoch, Incarnation), now: Instant) -> Self {
         let witnesses = Witnesses::new();
         Self { life, began: now, pings: 0, ping_at: now, requests: 0, request: None, witnesses }
+    }
+
+    /// Returns whether the member has had all the time to answer that an accusation requires: the
+    /// wait after its last ping is over, and it has had as long as a probe's target (§4.18.3).
+    fn has_timed_out(&self, now: Instant, pings_wanted: u8, config: &Config) -> bool {
+        let has_had_all_pings = self.pings >= pings_wanted && self.ping_at <= now;
+        has_had_all_pings && now >= self.began + config.verdict_after()
     }
 
     fn ping(&mut self, cx: &mut Context<'_>, slot: Slot, seq: u32, wait: Duration) {
@@ -451,7 +490,10 @@ impl Call {
             (true, 1) => Some(Body::Redial { seq, target }),
             (true, _) => None,
         };
-        body.into_iter().for_each(|body| cx.send_alone(slot, body));
+        if let Some(body) = body {
+            cx.send_alone(slot, body);
+        }
+
         self.pings += 1;
         self.ping_at = cx.now + wait;
     }

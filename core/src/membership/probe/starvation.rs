@@ -62,7 +62,9 @@ impl Starvation {
     ) -> bool {
         self.silent.get_or_insert((run, began));
         let is_delayed = self.delays(now, config);
-        self.silent.take_if(|_| !is_delayed);
+        if !is_delayed {
+            self.silent = None;
+        }
         !is_delayed
     }
 
@@ -86,8 +88,11 @@ impl Starvation {
     /// Returns the member whose accusation is delayed, to be probed again instead of the next
     /// regular target. Drops the accusation if that member is no longer live.
     pub(crate) fn probe_again(&mut self, table: &Table) -> Option<Slot> {
-        let slot = table.find_live(self.silent?.0);
-        self.silent.take_if(|_| slot.is_none());
+        let (run, _) = self.silent?;
+        let slot = table.find_live(run);
+        if slot.is_none() {
+            self.silent = None;
+        }
         slot
     }
 }

@@ -120,12 +120,15 @@ impl Fitness {
     /// the quarantine should end. Returns the action to take, if any.
     pub(crate) fn next(&mut self, inputs: FitnessInputs) -> Option<Step> {
         if let Some(check) = &mut self.check {
-            if inputs.members >= MEMBERS_MIN && check.goes_on(inputs.now) {
+            // §4.16.1: in a smaller cluster, the bad link could just as well be the peer's.
+            let can_judge = inputs.members >= MEMBERS_MIN;
+            if can_judge && check.goes_on(inputs.now) {
                 return Some(Step::Ping);
             }
-            let verdict = check.verdict(inputs.members);
+
+            let verdict = if can_judge { check.verdict(inputs.members) } else { None };
             self.check = None;
-            return verdict.filter(|_| inputs.members >= MEMBERS_MIN).map(Step::Withdraw);
+            return verdict.map(Step::Withdraw);
         }
         self.is_left_alone(inputs).then_some(Step::ComeBack)
     }
@@ -136,6 +139,7 @@ impl Fitness {
         if self.missed_at.is_none_or(|at| inputs.now < at) {
             return false;
         }
+
         let heard_live = *self.heard_live.get_or_insert(inputs.now);
         let short = inputs.probe_interval * ANSWERS;
         let long = inputs.probe_interval * SILENCE_MAX;
@@ -144,8 +148,11 @@ impl Fitness {
             self.missed_at = Some(heard_live + short);
             return false;
         }
+
         self.missed_at = Some(inputs.now + short);
-        inputs.members == 1 || self.heard > self.heard_live || silence >= long
+        // A payload from a dead or quarantined member shows that the link itself works.
+        let has_heard_gone_member = self.heard > self.heard_live;
+        inputs.members == 1 || has_heard_gone_member || silence >= long
     }
 
     /// Records that a payload from a known member has arrived. `is_live` says whether the table has
@@ -165,7 +172,7 @@ impl Fitness {
         if is_live {
             self.heard_live = Some(now);
         }
-        if let Some(check) = self.check.as_mut().filter(|_| is_datagram) {
+        if is_datagram && let Some(check) = &mut self.check {
             check.heard();
         }
     }
@@ -240,9 +247,12 @@ impl Fitness {
         if cause == Some(Cause::OneWay) {
             return Some(Cause::OneWay);
         }
-        let before = self.died.replace(inputs.now);
+
+        // One outage is forgiven, but a second one soon after shows a flapping link.
+        let died_before = self.died.replace(inputs.now);
         let within = inputs.probe_interval * FLAPS_WITHIN;
-        before.filter(|&at| inputs.now.since(at) < within).map(|_| Cause::Flapping)
+        let is_flapping = died_before.is_some_and(|at| inputs.now.since(at) < within);
+        is_flapping.then_some(Cause::Flapping)
     }
 
     /// Starts a quarantine, and sets the number of answered probes that end it. The number doubles

@@ -131,44 +131,49 @@ impl CrashCheck {
     /// Sends `vote` to the other watchers that accuse the member of a crash. An `Alive` that
     /// withdraws the local node's own accusation goes to all watchers (§4.15.3).
     pub(super) fn answer(&self, vote: Vote, out: &mut Vec<Effect>) {
-        let takes_back = vote == Vote::Alive && self.is_accusing;
-        self.vote(vote, |said| takes_back || said == Some(Vote::Dead), out);
+        let withdraws_accusation = vote == Vote::Alive && self.is_accusing;
+        self.vote(vote, |theirs| withdraws_accusation || theirs == Some(Vote::Dead), out);
     }
 
     /// Sends `vote` to each other watcher of the member whose own vote (`None` if it has not voted)
     /// passes `is_wanted`.
     fn vote(&self, vote: Vote, is_wanted: impl Fn(Option<Vote>) -> bool, out: &mut Vec<Effect>) {
-        let wanted = self.votes.iter().filter(|(_, said)| is_wanted(*said));
+        let wanted = self.votes.iter().filter(|(_, theirs)| is_wanted(*theirs));
         out.extend(wanted.map(|(observer, _)| Effect::Vote(observer.id, self.subject, vote)));
     }
 
+    /// Records the `vote` of another watcher, and replies if it is an accusation.
     pub(super) fn take_vote(&mut self, observer: Observer, vote: Vote, out: &mut Vec<Effect>) {
         if vote == Vote::Dead && self.has_lost && !self.is_accused() {
             // Forget this node's accepted dials. They may be older than the accuser's refused dial,
             // so they do not show that the member is still running.
             self.accepted_pause = None;
         }
+
         let known = self.votes.iter_mut().find(|(known, _)| known.id == observer.id);
-        let is_asked = match known {
-            Some((_, said)) => {
-                *said = Some(vote);
-                true
-            }
-            None => {
-                self.votes.push((observer, Some(vote)));
-                false
-            }
-        };
+        let was_listed = known.is_some();
+        match known {
+            Some((_, theirs)) => *theirs = Some(vote),
+            None => self.votes.push((observer, Some(vote))),
+        }
+
         // An accuser waits for the local node's vote, so reply if that vote is known.
-        let own = match self.stage {
-            Stage::Silent if self.is_accusing => (!is_asked).then_some(Vote::Dead),
-            Stage::Silent if !self.has_lost => Some(Vote::Unknown),
-            _ => None,
-        };
-        if let Some(own) = own
-            && vote == Vote::Dead
+        if vote == Vote::Dead
+            && let Some(own) = self.vote_for_accuser(was_listed)
         {
             out.push(Effect::Vote(observer.id, self.subject, own));
+        }
+    }
+
+    /// Returns the local vote to send to a watcher that has just accused the member; `None` if
+    /// there is none to send now. `was_listed` says whether that watcher was already in `votes`.
+    fn vote_for_accuser(&self, was_listed: bool) -> Option<Vote> {
+        match self.stage {
+            // The listed watchers have already been sent the local accusation.
+            Stage::Silent if self.is_accusing => (!was_listed).then_some(Vote::Dead),
+            // The member is silent, but only a node that lost its connection may accuse it.
+            Stage::Silent if !self.has_lost => Some(Vote::Unknown),
+            _ => None,
         }
     }
 
@@ -183,13 +188,7 @@ impl CrashCheck {
         match dialed {
             // The kernel may close the listener of a killed process after its connections.
             Dialed::Connected if self.may_be_ending() => {
-                let doubled = self.accepted_pause.map(|pause| ACCEPTED_AGAIN_MAX.min(2 * pause));
-                let pause = *self.accepted_pause.insert(doubled.unwrap_or(ACCEPTED_AGAIN));
-                self.again_at = Some(inputs.now + pause);
-                if doubled.is_some() {
-                    // Ping too, so that a live member's ack ends the repeated dials.
-                    out.push(Effect::Ping(self.subject, self.addr));
-                }
+                self.dial_again_after_accept(inputs, out);
                 return true;
             }
             // Some process listens there, so the host gives no evidence that the run has ended.
@@ -198,14 +197,32 @@ impl CrashCheck {
                 return false;
             }
             Dialed::Refused => self.refusals += 1,
+            // §4.15.2: only a refusal is evidence, so this node may no longer accuse the member.
             Dialed::Failed => self.has_lost = false,
         }
+
+        // A firewall can refuse or drop a dial to a live member, so test the member by pings too.
         if self.stage == Stage::Dialing {
             self.stage = Stage::Pinging { next_at: inputs.now, left: PINGS };
             self.pass(inputs, out);
         }
         self.dial_again_if_alone(inputs);
         true
+    }
+
+    /// Schedules the next dial after an accepted one. The delay doubles each time, up to
+    /// `ACCEPTED_AGAIN_MAX` (§4.15.2).
+    fn dial_again_after_accept(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) {
+        let pause = match self.accepted_pause {
+            None => ACCEPTED_AGAIN,
+            Some(last) => {
+                // Ping too, so that a live member's ack ends the repeated dials.
+                out.push(Effect::Ping(self.subject, self.addr));
+                ACCEPTED_AGAIN_MAX.min(2 * last)
+            }
+        };
+        self.accepted_pause = Some(pause);
+        self.again_at = Some(inputs.now + pause);
     }
 
     /// Returns whether to dial again after an accepted dial, because an exiting process may not
@@ -215,7 +232,10 @@ impl CrashCheck {
     /// connection and no other watcher accuses the member. Further dials would delay the vote for
     /// which an accuser waits.
     fn may_be_ending(&self) -> bool {
-        !self.is_refused() && (self.accepted_pause.is_none() || self.has_lost && !self.is_accused())
+        if self.is_refused() {
+            return false;
+        }
+        self.accepted_pause.is_none() || (self.has_lost && !self.is_accused())
     }
 
     fn is_accused(&self) -> bool {
@@ -227,42 +247,55 @@ impl CrashCheck {
         if let Stage::Pinging { next_at, left } = self.stage
             && next_at <= inputs.now
         {
-            self.stage = match left {
-                0 => Stage::Silent,
-                _ => {
-                    out.push(Effect::Ping(self.subject, self.addr));
-                    // The first pings follow each other quickly. The last one gets the full wait.
-                    let wait = inputs.ping_wait / if left == 1 { 1 } else { 2 * PINGS };
-                    Stage::Pinging { next_at: inputs.now + wait, left: left - 1 }
-                }
-            };
-            if self.stage == Stage::Silent && !self.has_lost {
-                self.answer(Vote::Unknown, out);
-            }
+            self.ping_next(inputs, left, out);
         }
+
         if self.again_at.is_some_and(|at| at <= inputs.now) {
             self.again_at = None;
             out.push(Effect::Dial(self.addr));
         }
+
         if self.undecided_at.take_if(|at| *at <= inputs.now).is_some() {
             out.push(Effect::Undecided);
         }
+    }
+
+    /// Sends the next of the `left` remaining pings. If none remains, the member counts as silent.
+    fn ping_next(&mut self, inputs: RefusalInputs, left: u32, out: &mut Vec<Effect>) {
+        if left == 0 {
+            self.stage = Stage::Silent;
+            if !self.has_lost {
+                // This node may not accuse the member, but the accusers still wait for its vote.
+                self.answer(Vote::Unknown, out);
+            }
+            return;
+        }
+
+        out.push(Effect::Ping(self.subject, self.addr));
+        // The first pings follow each other quickly. The last one gets the full wait.
+        let wait = inputs.ping_wait / if left == 1 { 1 } else { 2 * PINGS };
+        self.stage = Stage::Pinging { next_at: inputs.now + wait, left: left - 1 };
     }
 
     /// Accuses the member of a crash once the local evidence is complete, and declares it dead once
     /// that is confirmed. Returns whether the check is over, by a death or by another node's
     /// `Alive` vote.
     pub(super) fn judge(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) -> bool {
+        // §4.15.2: the local evidence is a refused dial, and no answer to any ping.
         if self.stage != Stage::Silent || !self.is_refused() {
             return false;
         }
+
+        // A check that confirms a suspicion needs no votes (§4.15.5, §4.15.10).
         if let Some(death) = &self.reported {
             out.push(Effect::DeclareDead(self.subject, death.clone()));
             return true;
         }
+        // Without a lost connection of its own, this node only answers the accusers.
         if !self.has_lost {
             return false;
         }
+        // §4.15.4: if no other member can vote, a second refusal is the confirmation.
         if self.is_alone {
             let is_dead = self.refusals >= 2;
             if is_dead {
@@ -270,11 +303,19 @@ impl CrashCheck {
             }
             return is_dead;
         }
+
         if !self.is_accusing {
             self.is_accusing = true;
             self.undecided_at = Some(inputs.now + inputs.vote_wait);
             self.vote(Vote::Dead, |_| true, out);
         }
+        self.count_votes(inputs, out)
+    }
+
+    /// Declares the member dead if the other watchers' votes confirm the local accusation
+    /// (§4.15.4). Returns whether the check is over, by that death or by an `Alive` vote.
+    fn count_votes(&self, inputs: RefusalInputs, out: &mut Vec<Effect>) -> bool {
+        // One watcher that reaches the member outweighs all accusers.
         if self.votes.iter().any(|(_, vote)| *vote == Some(Vote::Alive)) {
             return true;
         }
@@ -283,6 +324,7 @@ impl CrashCheck {
         if self.votes.iter().any(|(_, vote)| vote.is_none()) {
             return false;
         }
+
         // Observers on one host share its firewall, so the second accuser must be on another host,
         // unless all observers share this one.
         let own = inputs.own.host;
