@@ -69,6 +69,7 @@ impl Membership {
         if !is_reachable(addr) {
             return Err(AdvertiseError::NoAddress(addr));
         }
+
         if self.claims.table().addr(LOCAL) != addr {
             let versions = versions(is_own_host && self.config.counts_refusals());
             self.change_claims(now, |claims, inputs| claims.relocate(inputs, addr, versions));
@@ -94,9 +95,12 @@ impl Membership {
         if own >= BROADCASTS_MAX {
             return Err(BroadcastError::Full);
         }
+
         if !self.is_joined() {
+            // The broadcast has no recipient, because members that join later do not get it.
             return Ok(());
         }
+
         self.broadcasts.sent += 1;
         let origin = self.claims.table().run(LOCAL);
         let seq = self.broadcasts.sent;

@@ -2,6 +2,7 @@
 //! (`docs/protocol.md` §4.2).
 
 use alloc::sync::Arc;
+use core::net::SocketAddr;
 
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::admission::certified::Certified;
@@ -14,6 +15,7 @@ use crate::membership::quarantine::{FitnessInputs, judges_itself};
 use crate::membership::shared::context::context;
 use crate::membership::shared::outbox::{Body, Plane};
 use crate::membership::shared::speaker::{Via, rank};
+use crate::membership::sync::Asker;
 use crate::membership::table::ring::Slot;
 use crate::membership::table::{LOCAL, Table};
 use crate::membership::types::death::is_own_word;
@@ -29,22 +31,31 @@ impl Membership {
     /// Returns the outcome.
     #[inline]
     pub(super) fn apply(&mut self, now: Now, update: &Update<'_>, via: Via) -> ClaimOutcome {
+        // §4.9.10: one forged death in a far later epoch could keep a member out for as long as its
+        // tombstone lasts.
         if !update.state.is_live() && is_of_the_future(self.claims.table(), now, update) {
             self.out.stats.count_claim(ClaimOutcome::Refused);
             return ClaimOutcome::Refused;
         }
+
+        // §4.16: a node with a bad link may enter quarantine instead of refuting.
         if self.claims.is_accusation(update) && self.hear_accusation(now, update, via) {
             return ClaimOutcome::Other;
         }
+        // An accusation also shows that its accusers can send, and that this node may not be the
+        // only one with a bad link.
         if update.state == State::Suspect {
             self.claims.hear_accusers(&update.accusers);
             self.fitness.hear_of_suspect(&self.claims, update);
         }
+
+        // This compares the claim with the old record, so it must come before the claim is applied.
         let is_for_connections = self.out.certified.passes_on(&context!(self, now), update);
         let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
         self.claims.apply(&mut inputs, update, via, &mut self.changed);
         let outcome = core::mem::take(&mut self.changed.outcome);
         self.out.stats.count_claim(outcome);
+
         if !self.changed.is_empty() {
             self.carry_out_claim(now, update);
         }
@@ -118,7 +129,9 @@ impl Membership {
             self.crashes.review(&cx, member);
             self.contact.review(&cx, &event);
             cx.out.streams.review(member);
+
             if matches!(event, Event::Recovered(_)) {
+                // §4.18.4: the other suspects may be back too.
                 self.roll_call.reminders.recovered(&cx);
                 // §4.18.7: each side of a short partition has missed the other's gossip. In a large
                 // cluster, so many exchanges would overload the member.
@@ -126,11 +139,14 @@ impl Membership {
                     self.sync.soon_with(&mut cx, member.id);
                 }
             }
+
+            // §4.9.11: a member that is listed at this node's own address has probably ended.
             if member.addr == cx.table.addr(LOCAL) {
                 let wait = self.prober.answer_wait(&self.config);
                 self.checks.ask_predecessor(&mut cx, wait, member);
             }
         }
+
         if matches!(event, Event::Suspected(_) | Event::Recovered(_) | Event::Died(_)) {
             self.push(now);
         }
@@ -163,65 +179,54 @@ impl Membership {
             }
             // `carry_out_claim` handles this effect, because it needs the claim.
             Effect::Ask(_) => debug_assert!(false, "only a claim asks for its subject"),
-            Effect::Refuted => {
-                self.out.stats.refutations += 1;
-                self.prober.awareness.worse();
-                self.push(now);
-                if self.claims.table().local().incarnation == Incarnation::ZERO {
-                    // Incarnation 0 means that the refutation moved the node to a later epoch.
-                    self.gossip_certified(now, self.local_id());
-                }
-            }
+            Effect::Refuted => self.on_refuted(now),
             Effect::Evicted => self.end_evicted(),
-            Effect::Forgot(id) => {
-                self.broadcasts.forget(id);
-                self.addresses.forget(id);
-                self.out.streams.forget(id);
-                self.out.stats.tombstones_forgotten += 1;
-                self.out.emit(Event::Forgotten(id));
-            }
+            Effect::Forgot(id) => self.on_forgotten(id),
         }
     }
 
+    /// Follows up on a refutation by the local node. Having been accused suggests a local fault, so
+    /// the health score worsens (§4.4). The refutation must outrun the suspicion, so it is gossiped
+    /// at once (§4.6.1).
+    #[inline]
+    fn on_refuted(&mut self, now: Now) {
+        self.out.stats.refutations += 1;
+        self.prober.awareness.worse();
+        self.push(now);
+
+        // Incarnation 0 means that the refutation moved the node to a later epoch.
+        if self.claims.table().local().incarnation == Incarnation::ZERO {
+            self.gossip_certified(now, self.local_id());
+        }
+    }
+
+    /// Drops all other state about the member `id`, whose record was removed from the table.
+    #[inline]
+    fn on_forgotten(&mut self, id: NodeId) {
+        self.broadcasts.forget(id);
+        self.addresses.forget(id);
+        self.out.streams.forget(id);
+        self.out.stats.tombstones_forgotten += 1;
+        self.out.emit(Event::Forgotten(id));
+    }
+
+    /// Sets the claim `update` aside, and pings the addresses involved (§4.9.1).
     pub(super) fn ask(&mut self, now: Now, update: &Update<'_>, via: Via) {
         let wait = self.prober.answer_wait(&self.config);
         self.checks.keep(&mut context!(self, now), wait, update, via);
     }
 
+    /// Tries to decide the address check at index `at`, and acts on the decision (§4.9.2).
     pub(super) fn resolve(&mut self, now: Now, at: usize) {
         let mut cx = context!(self, now);
         match self.checks.resolve(&mut cx, at) {
             None => {}
-            Some(Settled::Apply(via, Check { claim, asker, .. })) => {
-                let is_stranger = self.claims.table().find(claim.run.id).is_none();
-                self.apply(now, &claim.update(), via);
-                if is_stranger && via == Via::Decided {
-                    // Exchange tables with the new member soon. Only `CHECKS_MAX` claims can be
-                    // checked at once, so claims about other unknown members may have been dropped.
-                    self.carry_out_one(now, Effect::SyncSoon(claim.run.id));
-                }
-                // If applying the claim opened another check, the requester waits for that one.
-                if let Some(asker) = asker
-                    && !self.checks.await_decision(claim.run, asker, &mut self.out)
-                {
-                    self.sync.reply_all(asker, false, self.claims.table());
-                }
-            }
+            Some(Settled::Apply(via, check)) => self.apply_checked(now, via, check),
             Some(Settled::MovePast(asker)) => {
                 self.sync.reply_all(asker, true, self.claims.table());
             }
             Some(Settled::Suspect { held, addr, asker }) => {
-                if let Some(slot) = self.claims.table().find(held.id) {
-                    self.accuse(now, slot, &[]);
-                    // The claimant counts as the witness. The other members may be replacements
-                    // too, which never knew the held run and cannot ping it.
-                    self.claims.shorten_suspicion(slot);
-                    self.roll_call.reminders.accused(&context!(self, now), slot);
-                }
-                if let Some(asker) = asker {
-                    let body = Body::Conflict { rival: held, addr, is_awaited: true };
-                    self.out.answer(asker.to, Plane::Stream, body);
-                }
+                self.suspect_held(now, held, addr, asker);
             }
             Some(Settled::Pass(epoch)) => {
                 self.change_claims(now, |claims, inputs| claims.pass(inputs, epoch));
@@ -235,6 +240,45 @@ impl Membership {
         }
     }
 
+    /// Applies the claim that `check` had set aside, as if it had arrived by `via`. Then answers
+    /// the request for the table that waited for it, if there is one.
+    fn apply_checked(&mut self, now: Now, via: Via, check: Check) {
+        let Check { claim, asker, .. } = check;
+        let is_stranger = self.claims.table().find(claim.run.id).is_none();
+        self.apply(now, &claim.update(), via);
+
+        if is_stranger && via == Via::Decided {
+            // Exchange tables with the new member soon. Only `CHECKS_MAX` claims can be checked at
+            // once, so claims about other unknown members may have been dropped.
+            self.carry_out_one(now, Effect::SyncSoon(claim.run.id));
+        }
+
+        // If applying the claim opened another check, the requester waits for that one.
+        if let Some(asker) = asker
+            && !self.checks.await_decision(claim.run, asker, &mut self.out)
+        {
+            self.sync.reply_all(asker, false, self.claims.table());
+        }
+    }
+
+    /// Suspects `held`, the run in the table, which is silent at `addr` while another run claims
+    /// its id. If that claimant requested the table (`asker`), it is told to wait (§4.9.2).
+    fn suspect_held(&mut self, now: Now, held: Run, addr: SocketAddr, asker: Option<Asker>) {
+        if let Some(slot) = self.claims.table().find(held.id) {
+            self.accuse(now, slot, &[]);
+            // The claimant counts as the witness. The other members may be replacements too, which
+            // never knew the held run and cannot ping it.
+            self.claims.shorten_suspicion(slot);
+            self.roll_call.reminders.accused(&context!(self, now), slot);
+        }
+
+        if let Some(asker) = asker {
+            let body = Body::Conflict { rival: held, addr, is_awaited: true };
+            self.out.answer(asker.to, Plane::Stream, body);
+        }
+    }
+
+    /// Queues `broadcast` for gossip, and for the next member in hash order (§4.10).
     pub(super) fn spread(&mut self, now: Now, broadcast: Broadcast) {
         self.broadcasts.forward(broadcast.clone());
         self.claims.queue_broadcast(broadcast);
@@ -257,7 +301,8 @@ impl Membership {
             match finding {
                 Finding::Dead(run, death) => {
                     // The verdict on a suspect is not passed on over connections (§4.15.10).
-                    let was_suspect = self.get(run.id).is_some_and(|it| it.state == State::Suspect);
+                    let was_suspect =
+                        self.get(run.id).is_some_and(|member| member.state == State::Suspect);
                     if self.declare_dead(now, run, death) && was_suspect {
                         self.send_to_small_cluster(now, run.id);
                     }
@@ -300,18 +345,23 @@ impl Membership {
     /// claim must not be refuted: the node has withdrawn into quarantine for a bad link, or waits
     /// for the cause of its reported death.
     pub(super) fn hear_accusation(&mut self, now: Now, update: &Update<'_>, via: Via) -> bool {
+        // Only a suspicion or death of this run says anything about its link. An eviction does not,
+        // nor does a claim about a process at another address.
         let own = self.claims.table().local().rank();
         let claim = rank(update);
         let is_of_this_run = claim.epoch == own.epoch
             && !claim.is_eviction()
             && matches!(claim.state, State::Suspect | State::Dead)
-            && update.details.is_none_or(|said| said.addr == self.claims.table().addr(LOCAL));
+            && update.details.is_none_or(|details| details.addr == self.claims.table().addr(LOCAL));
         if !is_of_this_run || !judges_itself(&self.config, &self.claims) {
             return false;
         }
+
+        // §4.16.2: the silence during a pause of this node is not the fault of its link.
         if self.is_waking() {
             self.fitness.excuse();
         }
+
         let inputs = FitnessInputs::of(now.mono, &self.config, &self.claims);
         let is_news = claim > own;
         if claim.state == State::Dead
@@ -321,12 +371,14 @@ impl Membership {
             self.withdraw(now, claim, cause);
             return true;
         }
+
         // §4.16.2: a suspicion without accusers comes from a node that only heard of this death. Do
         // not refute yet: a claim with the cause of the death follows shortly.
         let is_doubt = update.accusers.iter().all(|&accuser| accuser == update.id);
         if claim.state == State::Suspect && is_doubt && self.fitness.was_silent(inputs) {
             return true;
         }
+
         // The node's own claim from an earlier quarantine is not an accusation.
         if via == Via::Gossip && !is_own_word(update.id, update.cause, &update.accusers) {
             self.fitness.accused(inputs, is_news, &update.accusers);

@@ -42,8 +42,12 @@ impl Membership {
         if self.out.certified.shuts_out(table, &speaker) {
             return false;
         }
+
+        // A replay proves nothing about its sender, so any reply is limited as for a stranger
+        // (§4.6).
         speaker.slot = None;
         speaker.is_proven = false;
+
         let sender = speaker.run;
         let mut pinged = None;
         // Only the ack of the node's own ping counts, not that of a relayed ping.
@@ -62,7 +66,10 @@ impl Membership {
                 Next::Malformed | Next::End => break,
             }
         }
-        if let Some((seq, target)) = pinged.filter(|_| !self.is_done()) {
+
+        if !self.is_done()
+            && let Some((seq, target)) = pinged
+        {
             self.out.stats.datagrams_in += 1;
             self.out.stats.datagram_bytes_in += bytes.len() as u64;
             self.addresses.answer_len_max = bytes.len();
@@ -236,21 +243,20 @@ impl Membership {
     /// Sends one datagram of pending broadcasts to the next member in hash order, so that random
     /// gossip misses no member (§4.10). Returns whether any were pending.
     pub(super) fn forward_broadcasts(&mut self) -> bool {
-        let some = self.broadcasts.take_forwarded(self.config.datagram_len_max - HEADER_LEN);
-        let has_any = !some.is_empty();
+        let batch = self.broadcasts.take_forwarded(self.config.datagram_len_max - HEADER_LEN);
+        let has_any = !batch.is_empty();
         // In turn 0 a node probes its successor.
         if has_any && let Some(successor) = self.claims.probed(0) {
             let to = self.claims.table().destination(successor);
-            self.out.answer(to, Plane::Datagram, Body::Broadcasts(some));
+            self.out.answer(to, Plane::Datagram, Body::Broadcasts(batch));
         }
         has_any
     }
 
     pub(super) fn on_checks_due(&mut self, now: Now) {
-        while let Some(at) = {
+        loop {
             let wait = self.prober.answer_wait(&self.config);
-            self.checks.pass(now.mono, wait, &mut self.out)
-        } {
+            let Some(at) = self.checks.pass(now.mono, wait, &mut self.out) else { return };
             self.resolve(now, at);
         }
     }
@@ -271,20 +277,25 @@ impl Membership {
         self.carry_out_one(now, Effect::Reconnect);
     }
 
+    /// Begins or advances the probe, and passes its result to the other parts of the machine.
     fn on_probe_due(&mut self, now: Now) {
         let next = match self.prober.probe.round() {
             None => self.prober.next(now, &self.config, &mut self.claims, &mut self.rng),
             Some(_) => None,
         };
+
         let mut cx = context!(self, now);
         // §4.16.3: a node in quarantine blames its own link, and accuses no member.
         let may_accuse = !self.fitness.is_in_quarantine();
         match self.prober.pass(&mut cx, next) {
+            // More members may be silent (§4.18.1). A node that could not accuse them does not look
+            // for them.
             Some(ProbeStep::AskedHelpers { target, ends })
                 if may_accuse && !self.prober.starvation.delays(ends, cx.config) =>
             {
                 self.roll_call.sample(&mut cx, target, ends);
             }
+            // The target lives but has acked no ping, so datagrams may be blocked (§4.19.1).
             Some(ProbeStep::Heard(run)) => {
                 self.roll_call.probe_answered();
                 self.fallback.doubt(&cx, run);
@@ -295,6 +306,8 @@ impl Membership {
                     // Try the seeds: all members that this node knows may have been replaced.
                     self.join.hurry(now.mono);
                 }
+
+                // §4.4.2: a node that is short of CPU delays its accusation.
                 let starvation = &mut self.prober.starvation;
                 let run = cx.table.run(slot);
                 if starvation.handle_failed(now.mono, run, began, cx.config) && may_accuse {

@@ -32,6 +32,8 @@ use crate::wire::datagram::{self, ACK_LEN_MAX, Header, HeaderError, Mark, Messag
 use crate::wire::update::{Details, Update};
 
 impl Membership {
+    /// Handles one payload that arrived over `plane`, and whose replies go to `reply`. Drops it
+    /// unless its header names another run in this cluster.
     pub(super) fn receive(&mut self, now: Now, reply: Destination, plane: Plane, bytes: &[u8]) {
         let mut reader = Reader::new(bytes);
         let header = match Header::decode(&mut reader) {
@@ -45,31 +47,41 @@ impl Membership {
         if header.fence != self.fence {
             return self.foreign.hear(&mut context!(self, now), reply.addr, None);
         }
+
+        // A payload over a connection must come from the node that the connection's hello names.
         let is_own_run =
             header.sender == self.local_id() && header.epoch == self.claims.table().local().epoch;
         if is_own_run || reply.id.is_some_and(|id| id != header.sender) {
             return self.out.stats.misdirected += 1;
         }
+
+        // A timestamp that is too far ahead is only reported. The payload is still read.
         if let Err(refusal) = self.clock.observe(now.wall, header.stamp) {
             self.out.refused_stamp = Some((header.sender, refusal));
             self.out.stats.stamps_refused += 1;
         }
+
         // On a quiet network, every second datagram is an ack from the current probe's target.
         let table = self.claims.table();
-        let guess = self.prober.probe.round().map(|it| it.slot);
+        let guess = self.prober.probe.round().map(|round| round.slot);
         let speaker = self.addresses.speaker(table, guess, &header, reply, plane);
         if self.out.certified.shuts_out(table, &speaker) {
             return self.out.stats.misdirected += 1;
         }
+
         self.addresses.answer_len_max = bytes.len();
         if self.is_done() {
             let mut cx = context!(self, now);
             return leave::answer_farewells(&mut cx, &mut self.addresses, &speaker, &mut reader);
         }
+
+        // §4.3.6: any payload of a probed member shows that it is alive, unless its source may be
+        // forged.
         if speaker.is_proven {
             self.handle_heard(speaker.run.id, speaker.run.epoch);
         }
         self.read_messages(now, &speaker, &mut reader);
+
         let mut cx = context!(self, now);
         if speaker.is_proven {
             self.roll_call.heard(speaker.run);
@@ -78,22 +90,28 @@ impl Membership {
         self.leave.review(&mut cx);
     }
 
+    /// Routes each message of a payload from `speaker`. Some messages change how the rest of the
+    /// payload is read, so those are handled here, and the others in `on_message`.
     #[inline(always)]
     fn read_messages(&mut self, now: Now, speaker: &Speaker, reader: &mut Reader<'_>) {
         let mut via = speaker.via(self.claims.table());
-        let lives = self.claims.table().local().rank().life();
+        let life_before = self.claims.table().local().rank().life();
         let mut is_accused = false;
         let mut has_voted = false;
+
         let is_member = speaker.is_proven
             && self.claims.table().find_live_from(speaker.slot, speaker.run).is_some();
         if is_member {
             self.silence.restart(now.mono, &self.config);
         }
+
         // §4.9.9: `hearsay` is the number of claims about third parties that a non-member may still
         // make in this payload; `None` means no limit.
         let mut hearsay = (!is_member).then_some(HEARSAY_MAX);
+        // A Finer message refines the SyncRequest or SyncChunk that follows it (§4.7.1).
         let mut finer: &[u8] = &[];
         let mut ahead = Lookahead::default();
+
         loop {
             let payload = *reader;
             if let Some(update) = datagram::next_update(reader) {
@@ -102,6 +120,7 @@ impl Membership {
                 self.hear_claim(now, speaker, &update, guess, via, &mut hearsay);
                 continue;
             }
+
             match datagram::next(reader) {
                 Next::Message(Message::Finer(parts)) => finer = parts,
                 Next::Message(Message::SyncRequest { exchange, is_joining, digest, ref own }) => {
@@ -110,11 +129,13 @@ impl Membership {
                 }
                 Next::Message(Message::SyncChunk { exchange, is_reply, is_last, mask }) => {
                     let parts = Parts::named(mask, finer);
+                    // §4.9.9: the answer to this node's own request is accepted whole.
                     if is_reply && self.sync.is_asked(speaker, exchange) {
                         hearsay = None;
                     }
                     via = self.on_sync_chunk(now, speaker, exchange, is_reply, is_last, parts);
                 }
+                // The claims that follow name other members to ask for the table (§4.7).
                 Next::Message(Message::SyncBusy { exchange }) => {
                     via = Via::Transfer;
                     if self.sync.is_asked(speaker, exchange) {
@@ -145,19 +166,32 @@ impl Membership {
                 Next::End => break,
             }
         }
+
+        self.end_payload(now, speaker);
+
+        // §4.2: an accuser is answered directly. A new epoch or incarnation means that the node has
+        // refuted a claim in this payload.
+        if is_accused || self.claims.table().local().rank().life() != life_before {
+            self.answer_accuser(now, speaker);
+        }
+    }
+
+    /// Does the work that must wait until all messages of a payload from `speaker` are read:
+    /// completes a table exchange, verifies the source address, and records the sign of life.
+    #[inline(always)]
+    fn end_payload(&mut self, now: Now, speaker: &Speaker) {
         let mut cx = context!(self, now);
         self.sync.end(&mut cx);
+
         // Nearly all senders are verified, so this is usually skipped.
         if !speaker.is_proven {
             let wait = self.prober.answer_wait(cx.config);
             self.addresses.ask_unproven(&mut cx, wait, &self.checks, speaker);
         }
+
         self.fitness.hear_of_member(&cx, speaker);
         if self.crashes.heard(now.mono, speaker) {
             self.carry_out_refusals(now);
-        }
-        if is_accused || self.claims.table().local().rank().life() != lives {
-            self.answer_accuser(now, speaker);
         }
     }
 
@@ -176,12 +210,7 @@ impl Membership {
         hearsay: &mut Option<usize>,
     ) {
         if let Some(left) = hearsay {
-            // §4.11.6: a member that has left may still report that others have left.
-            let is_handed_over = update.state == State::Left
-                && update.details.is_none()
-                && speaker.is_proven
-                && self.claims.table().find_run(speaker.run).is_some();
-            if !is_handed_over && ![self.local_id(), speaker.run.id].contains(&update.id) {
+            if self.is_hearsay(speaker, update) {
                 let Some(fewer) = left.checked_sub(1) else {
                     return self.out.stats.updates_refused += 1;
                 };
@@ -192,16 +221,23 @@ impl Membership {
                 return self.ask(now, update, via);
             }
         }
+
         if self.out.certified.refuses(&context!(self, now), speaker.plane, update) {
+            // §4.9.12: a datagram cannot prove this claim. An exchange with the sender uses a
+            // connection, and brings the claim again if it is true.
             self.out.stats.updates_refused += 1;
             if self.claims.table().find(speaker.run.id).is_some() {
                 self.carry_out_one(now, Effect::SyncSoon(speaker.run.id));
             }
             return;
         }
+
         if self.claims.is_repetition(update, guess) {
             return self.out.stats.count_claim(ClaimOutcome::Stale);
         }
+
+        // §4.9.13: an old member that this node does not know may have ended long ago, so it must
+        // answer a ping first.
         if update.state.is_live()
             && self.sync.should_know(self.claims.table(), update.epoch)
             && via != Via::FirstTransfer
@@ -209,18 +245,36 @@ impl Membership {
         {
             return self.ask(now, update, via);
         }
-        let is_refused = update.cause == Some(Cause::Refused) && via == Via::Link;
+
+        // §4.15.6: a crash reported over a connection is believed only within limits. Beyond them
+        // it is doubted, like one in a datagram.
+        let is_crash_report = update.cause == Some(Cause::Refused) && via == Via::Link;
         let table = self.claims.table();
-        let is_admitted =
-            !is_refused || self.crashes.admits_claim(now.mono, table, speaker.run.id, update);
-        self.apply(now, update, if is_admitted { via } else { Via::Gossip });
+        let is_trusted =
+            !is_crash_report || self.crashes.admits_claim(now.mono, table, speaker.run.id, update);
+        self.apply(now, update, if is_trusted { via } else { Via::Gossip });
+
         // §4.9.2: a member that reports another run as alive has admitted it.
         if hearsay.is_none() && update.state == State::Alive && update.id != speaker.run.id {
             self.checks.handle_admitted_elsewhere(Run { id: update.id, epoch: update.epoch });
         }
     }
 
+    /// Returns whether `update` counts towards the limit on the claims of a non-member, `speaker`.
+    /// Claims about the sender or the local node do not (§4.9.9).
+    #[inline]
+    fn is_hearsay(&self, speaker: &Speaker, update: &Update<'_>) -> bool {
+        // §4.11.6: a member that has left may still report that others have left.
+        let is_handed_over = update.state == State::Left
+            && update.details.is_none()
+            && speaker.is_proven
+            && self.claims.table().find_run(speaker.run).is_some();
+        !is_handed_over && ![self.local_id(), speaker.run.id].contains(&update.id)
+    }
+
+    /// Routes one message from `speaker` that does not affect the rest of its payload.
     fn on_message(&mut self, now: Now, speaker: &Speaker, message: &Message<'_>) {
+        // Any answer shows that packets pass in both directions, whichever ping it belongs to.
         if matches!(message, Message::Ack { .. } | Message::AckFor { .. } | Message::Nack { .. }) {
             let mut cx = context!(self, now);
             self.contact.answered(&mut cx, speaker);
@@ -229,6 +283,7 @@ impl Membership {
                 self.announce_planes(now);
             }
         }
+
         let mut cx = context!(self, now);
         match *message {
             Message::Ping { seq, target } => self.on_ping(speaker, seq, target),
@@ -243,15 +298,7 @@ impl Membership {
             Message::AckFor { seq, subject } => {
                 self.on_ack(now, speaker, seq, subject, Incarnation::ZERO);
             }
-            Message::Nack { seq, subject } => {
-                let is_probe = matches!(cx.pings.find(seq, subject), Some(Purpose::Probe { .. }));
-                if self.roll_call.nacked(now.mono, speaker.run.id, seq, subject) {
-                    // A witness has answered in time, so the silence is not this node's fault.
-                    self.prober.awareness.better();
-                } else if !is_probe || !self.prober.probe.nacked(now.mono, speaker.run.id) {
-                    self.out.stats.acks_unmatched += 1;
-                }
-            }
+            Message::Nack { seq, subject } => self.on_nack(now, speaker, seq, subject),
             Message::Broadcast { origin, seq, stamp, payload } => {
                 self.on_broadcast(now, speaker, origin, seq, stamp, payload);
             }
@@ -267,14 +314,7 @@ impl Membership {
                 self.out.stats.misdirected += 1;
             }
             Message::Payload { payload, .. } if !speaker.is_proven => {
-                let wait = self.prober.answer_wait(cx.config);
-                self.addresses.ask_unproven(&mut cx, wait, &self.checks, speaker);
-                match cx.pings.question(speaker).map(|question| &mut question.messages) {
-                    Some(kept) if kept.len() < MESSAGES_KEPT_MAX => {
-                        kept.push(Bytes::copy_from_slice(payload));
-                    }
-                    _ => cx.out.stats.misdirected += 1,
-                }
+                self.keep_until_verified(now, speaker, payload);
             }
             Message::Payload { payload, .. } => {
                 let payload = Bytes::copy_from_slice(payload);
@@ -306,6 +346,37 @@ impl Membership {
         }
     }
 
+    /// Handles the report of `speaker` that `subject` did not ack the ping `seq`, which the roll
+    /// call or the probe had asked it to send.
+    fn on_nack(&mut self, now: Now, speaker: &Speaker, seq: u32, subject: Run) {
+        let is_for_probe = matches!(self.pings.find(seq, subject), Some(Purpose::Probe { .. }));
+        if self.roll_call.nacked(now.mono, speaker.run.id, seq, subject) {
+            // A witness has answered in time, so the silence is not this node's fault.
+            self.prober.awareness.better();
+            return;
+        }
+
+        let is_matched = is_for_probe && self.prober.probe.nacked(now.mono, speaker.run.id);
+        if !is_matched {
+            self.out.stats.acks_unmatched += 1;
+        }
+    }
+
+    /// Buffers a user message from an unverified address until that address has answered a ping.
+    /// Drops it if the address cannot be verified now, or its buffer is full (§4.9.6).
+    fn keep_until_verified(&mut self, now: Now, speaker: &Speaker, payload: &[u8]) {
+        let wait = self.prober.answer_wait(&self.config);
+        self.addresses.ask_unproven(&mut context!(self, now), wait, &self.checks, speaker);
+
+        match self.pings.question(speaker).map(|question| &mut question.messages) {
+            Some(kept) if kept.len() < MESSAGES_KEPT_MAX => {
+                kept.push(Bytes::copy_from_slice(payload));
+            }
+            _ => self.out.stats.misdirected += 1,
+        }
+    }
+
+    /// Acks the ping `seq` if its `target` has the local id, in any epoch (§4.3).
     #[inline(always)]
     pub(super) fn on_ping(&mut self, speaker: &Speaker, seq: u32, target: Mark) {
         let own = Mark::from(self.claims.table().run(LOCAL));
@@ -317,6 +388,8 @@ impl Membership {
             }
             return;
         }
+
+        // §4.6: an unverified address may be forged, so it gets at most a bare ack.
         if !self.addresses.take_answer(speaker, ACK_LEN_MAX) {
             return;
         }
@@ -324,7 +397,7 @@ impl Membership {
             to: speaker.reply,
             plane: speaker.plane,
             body: Body::Ack { seq },
-            peer: speaker.slot.filter(|_| speaker.is_proven),
+            peer: if speaker.is_proven { speaker.slot } else { None },
             // Attach the local record if the sender has missed a restart (it pings an earlier run),
             // or may have missed the quarantine (§4.16).
             has_own_claim: speaker.is_proven
@@ -347,7 +420,9 @@ impl Membership {
             }
             return;
         }
+
         let table = self.claims.table();
+        // The record is not attached to a user message, which may leave no space for it.
         let last = self.out.last_to(speaker.reply.addr);
         if let Some(intent) = last.filter(|intent| !matches!(intent.body, Body::Payload { .. })) {
             intent.has_own_claim = true;
@@ -370,32 +445,28 @@ impl Membership {
         subject: Run,
         incarnation: Incarnation,
     ) {
+        // §4.9.1: another node may answer at a checked address, which shows that the checked run is
+        // not there.
         let until = now.mono + self.prober.round_trip.refusal_wait();
         let is_direct = speaker.run == subject;
         let is_occupant = is_direct && self.checks.occupied(seq, speaker, until);
+
         let mut cx = context!(self, now);
         let Some(Ping { purpose, sent, ends, .. }) = cx.pings.answer(speaker, seq, subject) else {
+            // The roll call and the leave track their own sequence numbers.
             let is_matched = is_occupant
                 || self.roll_call.acked(speaker.run, seq, subject)
                 || self.leave.acked(&cx, speaker.run.id, seq, subject);
             return self.out.stats.acks_unmatched += u64::from(!is_matched);
         };
+
         match purpose {
             Purpose::Probe { is_timed } if self.prober.takes_ack(speaker.run) => {
+                // A relayed ack includes the detour, so its delay is no round-trip sample.
                 if is_direct && is_timed {
                     self.prober.observe(now.mono, now.mono.since(sent), &mut self.claims);
                 }
-                self.prober.awareness.better();
-                self.prober.starvation.handle_heard(subject);
-                let mut cx = context!(self, now);
-                self.prober.rest(&mut cx);
-                self.roll_call.probe_answered();
-                if is_direct && speaker.plane == Plane::Stream {
-                    self.fallback.doubt(&cx, subject);
-                }
-                if !self.has_left() && self.fitness.answered() {
-                    self.come_back(now);
-                }
+                self.on_probe_acked(now, speaker, subject, is_direct);
             }
             Purpose::Probe { .. } => self.out.stats.acks_unmatched += 1,
             Purpose::Relay(relay) => relay::acked(&mut cx, &relay, subject, ends),
@@ -405,8 +476,8 @@ impl Membership {
                 }
             }
             Purpose::Address(question) => {
-                for it in self.addresses.acked(&mut cx, subject, *question) {
-                    self.take_broadcast(now, it.origin, it.seq, it.stamp, &it.payload);
+                for kept in self.addresses.acked(&mut cx, subject, *question) {
+                    self.take_broadcast(now, kept.origin, kept.seq, kept.stamp, &kept.payload);
                 }
             }
             Purpose::Reconnect => self.sync.begin_with_dead(&mut cx, subject.id),
@@ -419,6 +490,26 @@ impl Membership {
             }
             // `on_message` has already recorded the ack as contact.
             Purpose::Contact => {}
+        }
+    }
+
+    /// Ends the current probe, whose target `subject` has answered. `is_direct` says whether
+    /// `speaker` is the target itself, and not a relay.
+    #[inline]
+    fn on_probe_acked(&mut self, now: Now, speaker: &Speaker, subject: Run, is_direct: bool) {
+        self.prober.awareness.better();
+        self.prober.starvation.handle_heard(subject);
+        let mut cx = context!(self, now);
+        self.prober.rest(&mut cx);
+        self.roll_call.probe_answered();
+
+        if is_direct && speaker.plane == Plane::Stream {
+            // §4.19.1: the target has answered only over a connection, so datagrams may be blocked.
+            self.fallback.doubt(&cx, subject);
+        }
+        // §4.16.3: enough answered probes in a row end a quarantine.
+        if !self.has_left() && self.fitness.answered() {
+            self.come_back(now);
         }
     }
 
@@ -439,6 +530,7 @@ impl Membership {
         if speaker.is_proven && speaker.slot.is_some() {
             return self.take_broadcast(now, origin, number, stamp, payload);
         }
+
         // Verify the source first: a forged broadcast would use up the number of a real one.
         let wait = self.prober.answer_wait(&self.config);
         self.addresses.ask_unproven(&mut context!(self, now), wait, &self.checks, speaker);
@@ -461,14 +553,17 @@ impl Membership {
         stamp: Timestamp,
         payload: &[u8],
     ) {
+        // Duplicates are tracked only for runs in the table, which bounds the memory for that.
         if self.claims.table().find_run(origin).is_none_or(|slot| slot == LOCAL) {
             return self.out.stats.broadcasts_stale += 1;
         }
+
         match self.broadcasts.admit(origin, number) {
             Verdict::Seen => self.out.stats.broadcasts_seen += 1,
             Verdict::Unknown => self.out.stats.broadcasts_stale += 1,
             Verdict::New => {
                 let payload = Bytes::copy_from_slice(payload);
+                // §4.10: a full queue only stops the relaying. The user still gets the broadcast.
                 let [_, relayed] = self.claims.broadcasts();
                 if relayed < RELAYED_BROADCASTS_MAX {
                     let payload = payload.clone();
@@ -481,6 +576,8 @@ impl Membership {
         }
     }
 
+    /// Handles a request for the member table (§4.7). Applies `own`, the requester's claim about
+    /// itself, and sends the records that differ from its hashes `theirs`. A joiner gets all.
     pub(super) fn on_sync_request(
         &mut self,
         now: Now,
@@ -491,18 +588,23 @@ impl Membership {
         own: &Update<'_>,
     ) {
         // A table is sent only over a connection, which verifies the requester's address.
-        let Some(details) = own.details.as_ref().filter(|_| speaker.plane == Plane::Stream) else {
+        if speaker.plane != Plane::Stream {
+            return self.out.stats.malformed += 1;
+        }
+        let Some(details) = &own.details else {
             return self.out.stats.malformed += 1;
         };
         // §4.16: a requester in quarantine claims to be dead, and is still served.
-        let is_there = own.state == State::Alive || is_own_word(own.id, own.cause, &own.accusers);
-        let is_own_word = own.id == speaker.run.id && is_there;
-        if !is_own_word || self.has_left() {
+        let is_running = own.state == State::Alive || is_own_word(own.id, own.cause, &own.accusers);
+        if own.id != speaker.run.id || !is_running || self.has_left() {
             return self.out.stats.misdirected += 1;
         }
         if own.id == self.local_id() {
             return self.meet_rival(now, speaker, details);
         }
+
+        // Compare the claim with the table before applying it: a requester at another address than
+        // the recorded one may compete for the id (§4.9).
         let asker = Asker { to: speaker.reply, exchange };
         let case = self.claims.case(own, Via::FirstHand);
         let is_disputed =
@@ -517,6 +619,8 @@ impl Membership {
             }
             return;
         }
+
+        // §4.8.5: check that the joiner can be reached, without delaying its join.
         if is_joining && own.state.is_live() && outcome == ClaimOutcome::Applied {
             let wait = self.prober.answer_wait(&self.config);
             self.checks.ask_admitted(&mut context!(self, now), wait, own, asker);
@@ -525,9 +629,11 @@ impl Membership {
         if is_joining && self.fitness.is_in_quarantine() {
             self.sync.soon_with(&mut context!(self, now), own.id);
         }
+
         let table = self.claims.table();
         let parts = if is_joining { Parts::ALL } else { Parts::differing(theirs, table) };
         if parts.is_empty() {
+            // §4.6: the tables are equal, so a long queue of rumours is mostly outdated.
             self.claims.end_burst(&self.config);
         }
         self.sync.reply(&mut context!(self, now), asker, parts);
@@ -564,12 +670,15 @@ impl Membership {
         // §4.9: claims over a live member's own connection are trusted more.
         let is_member = speaker.via(self.claims.table()) == Via::Link;
         let via = if is_member { Via::MemberTransfer } else { Via::Transfer };
+
+        // A chunk that is not a reply is the last step of an exchange that the peer began.
         let ours = if is_reply { self.take_exchange(now, speaker, exchange) } else { None };
         let Some(ours) = ours else { return via };
         if parts.is_empty() {
             self.out.stats.syncs_equal += 1;
             self.claims.end_burst(&self.config);
         }
+
         let mut cx = context!(self, now);
         self.sync.answered(&mut cx, speaker, ours, parts, is_last);
         if ours.is_joining { Via::FirstTransfer } else { via }

@@ -110,6 +110,7 @@ impl Membership {
                 rule: "must be the address of one host, with a port that others can reach",
             });
         }
+
         let mut rng = Rng::new(seed);
         let claims = Claims::new(Entry {
             id: local.id,
@@ -120,10 +121,12 @@ impl Membership {
             versions: versions(config.counts_refusals()),
             since: Since::at(now.mono),
         });
+
         // Nodes that start together must not probe together.
         let first_probe = now.mono + jitter(&mut rng, config.probe_interval);
         #[expect(clippy::cast_possible_truncation, reason = "any 32 bits will do")]
         let first_seq = rng.next_u64() as u32;
+
         Ok(Self {
             fence: Fence::of(&config.cluster),
             clock,

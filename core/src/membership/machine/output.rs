@@ -11,11 +11,13 @@ use crate::id::{Epoch, Fence, NodeId};
 #[cfg(feature = "fuzzing")]
 use crate::membership::SilenceStep;
 use crate::membership::claims::Claims;
+use crate::membership::gossip::rumors::Broadcast;
 use crate::membership::leave;
 use crate::membership::shared::context::context;
 use crate::membership::shared::outbox::{Body, Destination, Intent, Plane, Transmit};
 use crate::membership::sync::AntiEntropy;
 use crate::membership::table::LOCAL;
+use crate::membership::table::ring::Slot;
 use crate::membership::types::due::First;
 use crate::membership::{Config, Event, Membership, STREAM_LEN_MAX, State, TimeoutReason};
 use crate::rng::Rng;
@@ -52,9 +54,12 @@ impl Membership {
     pub(super) fn next_timeout(&self) -> Option<(Instant, TimeoutReason)> {
         let has_left = self.has_left();
         let farewell = self.leave.due();
+        // A node whose leave is complete, or that was evicted, has no timers.
         if has_left && farewell.is_none() {
             return None;
         }
+
+        // Of equal deadlines the first offered wins, so this order is the order of the handlers.
         let mut first =
             First { at: Instant::from_nanos(u64::MAX), reason: TimeoutReason::Tombstone };
         if self.is_joined() && !has_left {
@@ -63,6 +68,7 @@ impl Membership {
         }
         // A node that wakes from a pause has its probe to end.
         first.offer(self.woke_at, TimeoutReason::Probe);
+
         first.offer(self.claims.suspicions().next_deadline(), TimeoutReason::Suspicion);
         first.offer(self.pings.due(), TimeoutReason::Relay);
         first.offer(self.checks.due(), TimeoutReason::Check);
@@ -78,11 +84,13 @@ impl Membership {
         first.offer(self.join.due(), TimeoutReason::Join);
         first.offer(self.reconnect.due(), TimeoutReason::Reconnect);
         first.offer(farewell, TimeoutReason::Leave);
+
         let tombstone = self.claims.table().oldest_tombstone();
         first.offer(
             tombstone.map(|(since, _)| since.plus(self.config.tombstone_lifetime)),
             TimeoutReason::Tombstone,
         );
+
         (first.at < Instant::from_nanos(u64::MAX)).then_some((first.at, first.reason))
     }
 
@@ -206,6 +214,7 @@ impl Encoder<'_> {
         self.write_header(version, buf);
         let header_len = buf.len();
         self.write_body(intent, buf);
+
         // A user message may leave no space for attached records. A later payload carries them.
         let limit = match intent.plane {
             Plane::Datagram => self.config.datagram_len_max,
@@ -218,31 +227,45 @@ impl Encoder<'_> {
                 buf.truncate(len);
             }
         };
+
         // Attach the recipient's record if it is not alive (`docs/protocol.md` §4.5.2).
-        if (self.config.buddy || matches!(intent.body, Body::Warning { .. }))
-            && let Some(slot) = intent.peer
-            && self.claims.table().try_get(slot).is_some_and(|record| {
-                Some(record.id) == intent.to.id && record.state != State::Alive
-            })
-        {
+        if let Some(slot) = self.accused_recipient(intent) {
             write_fitting(slot, false);
         }
         if intent.has_own_claim {
             write_fitting(LOCAL, true);
         }
+        // §4.11.6: a departure must outlive the members that acknowledged it.
         if matches!(intent.body, Body::Leave { .. } | Body::LeaveAck { .. }) {
             let table = self.claims.table();
             let departed = leave::departures(table, self.now.mono, self.config);
             let others = departed.filter(|&slot| Some(table.get(slot).id) != intent.to.id);
             others.take(limit / DEPARTURE_LEN_MIN).for_each(|slot| write_fitting(slot, false));
         }
+
         if intent.carries_rumors {
             // A stream payload takes no more rumours than a datagram. The rest go to other members.
             let limit = limit.min(self.config.datagram_len_max);
             self.claims.write_rumors(self.now.mono, self.config, intent.plane, limit, buf);
         }
+
         debug_assert!(buf.len() <= limit, "a payload fits its datagram or gossip frame");
         buf.len() > header_len
+    }
+
+    /// Returns the slot of the recipient of `intent`, if its record is to be attached so that it
+    /// can refute it: the record is not alive, and `buddy` is on or the message is a warning.
+    #[inline(always)]
+    fn accused_recipient(&self, intent: &Intent) -> Option<Slot> {
+        if !self.config.buddy && !matches!(intent.body, Body::Warning { .. }) {
+            return None;
+        }
+
+        // The slot may have been freed or reused since the message was queued.
+        let slot = intent.peer?;
+        let record = self.claims.table().try_get(slot)?;
+        let is_accused = Some(record.id) == intent.to.id && record.state != State::Alive;
+        is_accused.then_some(slot)
     }
 
     fn write_header(&self, version: u8, buf: &mut Vec<u8>) {
@@ -276,9 +299,9 @@ impl Encoder<'_> {
             }
             Body::Nack { seq, subject } => encode::nack(buf, *seq, *subject),
             Body::Gossip => {}
-            Body::Broadcasts(all) => {
-                for it in all {
-                    encode::broadcast(buf, it.origin, it.seq, it.stamp, &it.payload);
+            Body::Broadcasts(broadcasts) => {
+                for Broadcast { origin, seq, stamp, payload } in broadcasts {
+                    encode::broadcast(buf, *origin, *seq, *stamp, payload);
                 }
             }
             Body::Claim(id) => {
@@ -290,11 +313,13 @@ impl Encoder<'_> {
             Body::Vote { subject, vote } => encode::vote(buf, *subject, *vote),
             Body::Payload { target, payload } => encode::payload(buf, *target, payload),
             Body::SyncRequest { exchange, is_joining } => {
+                // §4.7.1: a joiner gets the whole table, so finer hashes would save nothing.
                 if !is_joining
                     && let Some(finer) = self.sync.finer_digest(self.config, self.claims.table())
                 {
                     encode::finer(buf, &finer);
                 }
+
                 let buckets = self.sync.digest(self.claims.table(), *is_joining);
                 let buckets = buckets.map(u64::to_le_bytes);
                 let digest = Digest::Buckets(&buckets);
@@ -306,6 +331,8 @@ impl Encoder<'_> {
             }
             Body::SyncBusy { exchange } => {
                 encode::sync_busy(buf, *exchange);
+
+                // §4.7: name other members that the requester can ask instead.
                 let table = self.claims.table();
                 let asker = intent.to.id.and_then(|id| table.find(id)).unwrap_or(LOCAL);
                 let others = table.draw_live(self.rng, ALTERNATIVES, asker);

@@ -264,7 +264,7 @@ impl Outbox {
     /// address only, because an open connection to that id may lead to another address.
     pub(crate) fn ping_at(&mut self, addr: SocketAddr, run: Run, seq: u32, plane: Plane) {
         let is_datagram = plane == Plane::Datagram && !self.streams.is_configured();
-        let to = Destination::new(addr, Some(run.id).filter(|_| is_datagram));
+        let to = Destination::new(addr, is_datagram.then_some(run.id));
         self.answer(to, plane, Body::Ping { seq, target: run });
     }
 

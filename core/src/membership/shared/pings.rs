@@ -212,9 +212,14 @@ impl Pings {
     /// depend.
     fn take(&mut self, at: usize) -> Ping {
         let is_relay = |ping: &Ping| ping.due().is_some();
-        let last = self.open.iter().rposition(is_relay).filter(|_| is_relay(&self.open[at]));
-        self.open.swap(at, last.unwrap_or(at));
-        let ping = self.open.remove(last.unwrap_or(at));
+        let last = if is_relay(&self.open[at]) {
+            self.open.iter().rposition(is_relay).unwrap_or(at)
+        } else {
+            at
+        };
+
+        self.open.swap(at, last);
+        let ping = self.open.remove(last);
         self.refresh();
         ping
     }
