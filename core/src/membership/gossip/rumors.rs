@@ -51,7 +51,7 @@ enum RumorKey {
 
 #[derive(Debug)]
 struct Entry {
-    what: RumorKey,
+    key: RumorKey,
     sent_count: u32,
     previous: u32,
     next: u32,
@@ -97,11 +97,13 @@ impl Rumors {
     /// the entry is removed.
     pub(crate) fn push(&mut self, rumor: Rumor) -> u32 {
         self.len += 1;
-        let what = match rumor {
+        let key = match rumor {
             Rumor::Member(slot) => RumorKey::Member(slot),
             Rumor::Broadcast(broadcast) => RumorKey::Broadcast(self.broadcasts.insert(broadcast)),
         };
-        let entry = Entry { what, sent_count: 0, previous: NIL, next: NIL };
+        let entry = Entry { key, sent_count: 0, previous: NIL, next: NIL };
+
+        // Reuse a free entry if there is one. An empty free list is `NIL`, which is out of bounds.
         let at = self.free;
         let at = if let Some(free) = self.entries.get_mut(at as usize) {
             self.free = core::mem::replace(free, entry).next;
@@ -114,6 +116,7 @@ impl Rumors {
             self.entries.push(entry);
             u32::try_from(self.entries.len() - 1).expect("bounded by MEMBERS_MAX + BROADCASTS_MAX")
         };
+
         self.append(at);
         at
     }
@@ -133,14 +136,14 @@ impl Rumors {
     fn take(&mut self, at: u32) -> Option<Rumor> {
         self.unlink(at);
         let entry = &mut self.entries[at as usize];
-        let what = core::mem::replace(&mut entry.what, RumorKey::Free);
+        let key = core::mem::replace(&mut entry.key, RumorKey::Free);
         entry.next = core::mem::replace(&mut self.free, at);
         self.len -= 1;
         if self.len == 0 && self.entries.capacity() > ENTRIES_KEPT {
             self.entries = Vec::new();
             self.free = NIL;
         }
-        match what {
+        match key {
             RumorKey::Free => None,
             RumorKey::Member(slot) => Some(Rumor::Member(slot)),
             RumorKey::Broadcast(index) => {
@@ -151,7 +154,7 @@ impl Rumors {
 
     /// Returns the table slot of the entry `at`, if it is a rumour about a member.
     pub(crate) fn member(&self, at: u32) -> Option<Slot> {
-        match self.entries.get(at as usize)?.what {
+        match self.entries.get(at as usize)?.key {
             RumorKey::Member(slot) => Some(slot),
             RumorKey::Free | RumorKey::Broadcast(_) => None,
         }
@@ -159,7 +162,7 @@ impl Rumors {
 
     /// Returns the broadcast in the entry `at`, if it holds one.
     pub(crate) fn broadcast(&self, at: u32) -> Option<&Broadcast> {
-        match self.entries.get(at as usize)?.what {
+        match self.entries.get(at as usize)?.key {
             RumorKey::Broadcast(index) => self.broadcasts.get(index as usize),
             RumorKey::Free | RumorKey::Member(_) => None,
         }

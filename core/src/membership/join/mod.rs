@@ -120,10 +120,13 @@ impl Join {
         let own = cx.table.addr(LOCAL);
         let addrs: Vec<SocketAddr> = addrs.iter().map(|&addr| Address::from(addr).into()).collect();
         self.is_own_seed = !addrs.is_empty() && addrs.iter().all(|&addr| addr == own);
+
+        // §4.8.4: a batch begins where the previous one ended, and wraps around the list.
         let first = match addrs.len() {
             0..=SEEDS_MAX => 0,
             len => self.window.wrapping_mul(SEEDS_MAX) % len,
         };
+
         let mut seeds = BTreeMap::new();
         let others = addrs.iter().cycle().skip(first).take(addrs.len());
         for &addr in others.filter(|&&addr| addr != own) {
@@ -159,6 +162,7 @@ impl Join {
     fn begin_round(&mut self, cx: &mut Context<'_>) {
         let config = cx.config;
         let is_early = core::mem::take(&mut self.is_early);
+
         let wait = if cx.table.live_count() > 0 {
             // §4.8.1: scale the wait, so that a cluster of any size makes about as many lookups.
             self.wait = config.join_retry_min;
@@ -172,8 +176,11 @@ impl Join {
             self.wait = wait.saturating_mul(2).min(config.join_retry_max);
             wait
         };
+        // §4.8: the wait has up to 25 % of jitter either way.
         self.due = Some(cx.now + wait / 4 * 3 + jitter(cx.rng, wait / 2));
+
         self.round += 1;
+        // §4.8.4: the next batch of addresses follows once all of this one have been tried.
         if self.seeds.values().all(|seed| seed.tried > 0) {
             self.window = self.window.wrapping_add(1);
         }
@@ -184,17 +191,22 @@ impl Join {
     /// Requests the table from as many of this round's untried seeds as the limits allow now, and
     /// schedules the next try (§4.8.4). Skips the addresses of live members.
     pub(crate) fn try_seeds(&mut self, cx: &mut Context<'_>, sync: &mut AntiEntropy) {
+        // Once its time has come, one more seed may be tried even if the burst is used up.
         let waits_until = self.try_at.take();
         let is_time = waits_until.is_some_and(|at| at <= cx.now);
         self.burst = self.burst.max(usize::from(is_time));
+
         while sync.seeds_asked() < SEED_TRIES_MAX {
             let Some(addr) = self.next_seed() else { return };
             let is_in_view = self.is_in_view(addr, cx.table);
             if !is_in_view && self.burst == 0 {
+                // Keep a time that is already scheduled, so that further calls do not postpone it.
                 let later = waits_until.filter(|&at| at > cx.now);
                 self.try_at = later.or(Some(cx.now + SEED_TRY_INTERVAL));
                 return;
             }
+
+            // A live member's address is marked as tried too, so that the round moves past it.
             let round = self.round;
             let tried = self.tries + 1;
             if let Some(seed) = self.seeds.get_mut(&addr) {

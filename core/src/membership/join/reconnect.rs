@@ -98,6 +98,12 @@ fn is_tried(cx: &mut Context<'_>, slot: Slot) -> bool {
     let age = nanos(age(cx, slot));
     let pingers = cx.table.dead_count() * PINGERS_MAX;
     let members = cx.claims.cluster_size();
-    (members <= pingers || cx.rng.index(members) < pingers)
-        && (age <= fresh || (0..2).all(|_| cx.rng.below_u64(age) < fresh))
+
+    // In a large cluster, only about `PINGERS_MAX` nodes ping each dead member in an interval.
+    let is_pinger = members <= pingers || cx.rng.index(members) < pingers;
+    if !is_pinger {
+        return false;
+    }
+    // Two draws, each with the chance `fresh / age`, give the square.
+    age <= fresh || (0..2).all(|_| cx.rng.below_u64(age) < fresh)
 }

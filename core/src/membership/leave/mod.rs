@@ -96,6 +96,13 @@ pub(crate) fn departures<'a>(
     recent.map(|(_, slot)| slot).filter(|&slot| table.get(slot).state == State::Left)
 }
 
+/// Returns the transport for a round of Leave messages. It is a connection if the recent departures
+/// do not fit into a datagram (§4.11.6), or if certificates are in use (§4.9.12).
+fn plane_of_round(cx: &Context<'_>) -> Plane {
+    let first_excess = departures(cx.table, cx.now, cx.config).nth(DEPARTURES_PER_DATAGRAM);
+    if first_excess.is_some() { Plane::Stream } else { cx.out.certified.plane() }
+}
+
 /// The number of members that take over a leaving node's unsent broadcasts. One alone may be gone
 /// or leaving too.
 const HEIRS: usize = 2;
@@ -114,8 +121,8 @@ fn hand_over(cx: &mut Context<'_>) -> Vec<Destination> {
     let heirs = cx.table.draw_live(cx.rng, HEIRS, LOCAL);
     let heirs: Vec<_> = heirs.into_iter().map(|slot| cx.table.destination(slot)).collect();
     for &to in &heirs {
-        for some in unsent.chunks(BROADCASTS_PER_PAYLOAD) {
-            cx.out.answer(to, Plane::Stream, Body::Broadcasts(some.to_vec()));
+        for batch in unsent.chunks(BROADCASTS_PER_PAYLOAD) {
+            cx.out.answer(to, Plane::Stream, Body::Broadcasts(batch.to_vec()));
         }
     }
     heirs
@@ -203,13 +210,17 @@ impl Leave {
         let config = cx.config;
         let is_joined = cx.table.live_count() > 0;
         let seq = cx.out.next_seq();
-        let awaited = if is_joined { hand_over(cx) } else { sync.abandon().collect() };
-        let part = |to: Destination| {
+
+        // The leave must wait for the members that take over unsent broadcasts (§4.11.4), or for
+        // the seeds that were asked. Each gets its own sequence number, which identifies its ack.
+        let recipients = if is_joined { hand_over(cx) } else { sync.abandon().collect() };
+        let send_numbered = |to: Destination| {
             let seq = cx.out.next_seq();
             send_leave(to, Plane::Stream, seq, cx.out);
             (seq, to)
         };
-        let awaited = awaited.into_iter().map(part).collect();
+        let awaited = recipients.into_iter().map(send_numbered).collect();
+
         // Wait for a seed only as long as a probe would. The table request and the Leave share one
         // connection, so the seed gets both or neither.
         let wait = if is_joined { config.leave_timeout } else { config.probe_interval };
@@ -221,6 +232,8 @@ impl Leave {
             ends: cx.now + wait.min(config.leave_timeout),
             ..Farewell::default()
         });
+
+        // A node with no member and no seed to wait for completes its leave here.
         self.review(cx);
         if is_joined {
             self.pass(cx);
@@ -236,33 +249,39 @@ impl Leave {
         if farewell.ends <= cx.now {
             return self.end(cx);
         }
+
         let round = farewell.rounds;
         farewell.rounds += 1;
         farewell.next_at = cx.now + cx.config.gossip_interval;
+        // A node that had not joined only waits for the seeds that it has already notified.
         if farewell.needed_max == 0 {
             return;
         }
-        let wanted = farewell.needed_max.saturating_sub(farewell.acked.len());
-        let departed = departures(cx.table, cx.now, cx.config).nth(DEPARTURES_PER_DATAGRAM);
-        let plane = if departed.is_some() { Plane::Stream } else { cx.out.certified.plane() };
+
+        let acks_missing = farewell.needed_max.saturating_sub(farewell.acked.len());
+        let plane = plane_of_round(cx);
         // Each round goes to twice as many members, because most may be leaving too. Members that
         // have acknowledged are asked again, and report the departures that they have learnt since.
-        let count = ((wanted + cx.config.gossip_fanout) << round.min(6)).min(ROUND_MAX);
+        let count = ((acks_missing + cx.config.gossip_fanout) << round.min(6)).min(ROUND_MAX);
         for slot in cx.table.draw_live(cx.rng, count, LOCAL) {
             if !farewell.refused.contains(&cx.table.get(slot).id) {
                 send_leave(cx.table.destination(slot), plane, farewell.seq, cx.out);
             }
         }
+
+        // §4.11.1: later rounds also dial members, to find those whose processes have ended.
         if round > 0 {
-            (0..wanted).for_each(|_| farewell.dial(cx));
+            (0..acks_missing).for_each(|_| farewell.dial(cx));
         }
     }
 
     /// Stops waiting for an ack from `addr`, whose host refused a connection, and dials another
     /// member instead. Completes the leave if nothing else is awaited.
     pub(crate) fn refused(&mut self, cx: &mut Context<'_>, addr: SocketAddr) {
-        let (Some(farewell), table) = (&mut self.running, cx.table) else { return };
+        let Some(farewell) = &mut self.running else { return };
         farewell.awaited.retain(|(_, awaited)| awaited.addr != addr);
+
+        let table = cx.table;
         let is_there = |&id: &NodeId| table.find(id).is_some_and(|slot| table.addr(slot) == addr);
         if let Some(id) = farewell.dialled.iter().copied().find(is_there) {
             farewell.dialled.remove(&id);
@@ -324,20 +343,24 @@ pub(crate) fn acknowledge(
     let is_member = speaker.plane == Plane::Stream || cx.table.find_run(speaker.run).is_some();
     // §4.9.12: with certificates, a departure in a datagram is refused and resent over a
     // connection.
-    let is_heard = speaker.plane == Plane::Stream || cx.out.certified != Certified::All;
-    if !is_member || !is_heard || !addresses.take_answer(speaker, NACK_LEN) {
+    let is_accepted = speaker.plane == Plane::Stream || cx.out.certified != Certified::All;
+    if !is_member || !is_accepted || !addresses.take_answer(speaker, NACK_LEN) {
         cx.out.stats.misdirected += 1;
         return;
     }
+
+    // Only a verified sender also gets the recent departures, because a reply to any other must not
+    // be longer than its payload (§4.6).
     let subject = speaker.run;
+    let body = if speaker.is_proven {
+        Body::LeaveAck { seq, subject }
+    } else {
+        Body::AckFor { seq, subject }
+    };
     cx.out.send(Intent {
         to: speaker.reply,
         plane: speaker.plane,
-        body: if speaker.is_proven {
-            Body::LeaveAck { seq, subject }
-        } else {
-            Body::AckFor { seq, subject }
-        },
+        body,
         peer: None,
         // If this node is leaving too, attach its record to say so. Otherwise the two nodes could
         // wait for each other (`docs/protocol.md` §4.11.2).

@@ -151,25 +151,36 @@ impl AntiEntropy {
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>) -> bool {
         let now = cx.now;
         let table = cx.table;
+
         // Older releases ignore a short request, so repeat it in full before counting a failure.
-        for unanswered in self.exchanges.iter_mut().filter(|it| it.is_short && it.ends <= now) {
-            unanswered.is_short = false;
-            unanswered.ask(cx);
+        for exchange in &mut self.exchanges {
+            if exchange.is_short && exchange.ends <= now {
+                exchange.is_short = false;
+                exchange.ask(cx);
+            }
         }
         let has_seed_failed = self.fail(cx, |exchange| exchange.ends <= now);
+
         if self.due.is_none_or(|due| due > now) {
             return has_seed_failed;
         }
         self.due = None;
-        let hinted = self.hint.take().and_then(|id| table.find(id));
-        let hinted = hinted.filter(|&slot| table.get(slot).state.is_live());
-        let hinted = hinted.or_else(|| self.tombstones.next_peer(table));
-        if let Some(slot) = hinted.or_else(|| table.random_live(cx.rng)) {
+        let preferred = self.take_preferred_peer(table);
+        if let Some(slot) = preferred.or_else(|| table.random_live(cx.rng)) {
             self.schedule(cx, self.interval);
-            let is_short = hinted.is_none() && self.is_at_rest(cx);
+            // A preferred peer probably has a different table, so a short hash would not do.
+            let is_short = preferred.is_none() && self.is_at_rest(cx);
             self.begin_as(cx, table.destination(slot), is_short);
         }
         has_seed_failed
+    }
+
+    /// Returns the member to ask in the next regular exchange instead of a random one: the one
+    /// given to `soon_with` if it is still live, or else the oldest during a resync (§4.7.2).
+    fn take_preferred_peer(&mut self, table: &Table) -> Option<Slot> {
+        let hinted = self.hint.take().and_then(|id| table.find(id));
+        let hinted = hinted.filter(|&slot| table.get(slot).state.is_live());
+        hinted.or_else(|| self.tombstones.next_peer(table))
     }
 
     /// Returns whether a short hash of the member table is enough for the next comparison: the
@@ -228,12 +239,14 @@ impl AntiEntropy {
     /// Removes the exchanges for which `has_failed` holds, and schedules a retry if the peer is a
     /// live member. Returns whether one was with a seed that never answered.
     fn fail(&mut self, cx: &mut Context<'_>, has_failed: impl Fn(&Exchange) -> bool) -> bool {
-        let mut is_seed = false;
+        let mut has_seed_failed = false;
         let table = cx.table;
         while let Some(at) = self.exchanges.iter().position(&has_failed) {
             let failed = self.exchanges.swap_remove(at);
             cx.out.stats.syncs_failed += 1;
-            is_seed |= failed.to.id.is_none();
+            // Only a request to a seed is sent without knowing the peer's id.
+            has_seed_failed |= failed.to.id.is_none();
+
             let peer = failed.to.id.and_then(|id| table.find(id));
             let is_in_view = peer.is_some_and(|slot| table.get(slot).state.is_live());
             // A failure with an absent seed or a dead member must not reschedule the regular
@@ -245,7 +258,7 @@ impl AntiEntropy {
                 self.retry = self.retry.saturating_mul(2).min(interval_max(cx));
             }
         }
-        is_seed
+        has_seed_failed
     }
 
     /// Cancels the transfers and fails the exchanges with `to`, whose stream has failed. Returns
@@ -295,11 +308,15 @@ impl AntiEntropy {
             let ends = cx.now + cx.config.sync_timeout;
             return self.exchanges.push(Exchange { to, ends, is_short: false, ..ours });
         }
+
+        // The records of this chunk are not applied yet, so `end` finishes the exchange after the
+        // payload.
         self.ending = Some(Ending {
             updates_at_start: ours.updates_at_start,
             peer: speaker.run.id,
             is_whole: parts.is_all(),
         });
+
         // The local records are sent once, when the answer is complete.
         if !parts.is_empty() && !ours.is_joining {
             let to = Asker { to: speaker.reply, exchange: ours.number };
@@ -396,22 +413,28 @@ impl AntiEntropy {
     pub(crate) fn write_chunk(&mut self, cx: &Context<'_>, buf: &mut Vec<u8>) {
         let Some(mut transfer) = self.transfers.pop_front() else { return };
         let Transfer { exchange, is_reply, .. } = transfer;
+
+        // Whether this is the last chunk is known only at its end. So the marker first says that it
+        // is not, and is overwritten below.
         let (mask, finer) = transfer.parts.masks();
         if !finer.is_empty() {
             encode::finer(buf, finer);
         }
         let marker_at = buf.len();
         encode::sync_chunk(buf, exchange, is_reply, false, mask);
+
         let end = cx.table.slots_end();
         while transfer.cursor < end {
             let len = buf.len();
             transfer.write_record(cx, buf);
             if buf.len() > STREAM_LEN_MAX {
+                // The cursor stays, so this record begins the next chunk.
                 buf.truncate(len);
                 break;
             }
             transfer.cursor += 1;
         }
+
         if transfer.cursor >= end {
             let mut marker = Vec::with_capacity(32);
             encode::sync_chunk(&mut marker, exchange, is_reply, true, mask);
@@ -419,6 +442,7 @@ impl AntiEntropy {
         } else {
             self.transfers.push_back(transfer);
         }
+
         self.refill(cx.now, cx.config.sync_rate_max);
         let sent = i64::try_from(buf.len()).unwrap_or(i64::MAX);
         self.allowance = self.allowance.saturating_sub(sent);

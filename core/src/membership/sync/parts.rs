@@ -53,17 +53,20 @@ impl Parts {
     pub(crate) fn differing(theirs: Theirs<'_>, table: &Table) -> Self {
         let buckets = theirs.digest.differing(table.digest());
         let (digests, rest) = theirs.finer.as_chunks::<PART_LEN>();
+        // §4.7.1: finer hashes that are missing or have the wrong length are ignored.
         if buckets == 0 || !rest.is_empty() || !is_count(digests.len()) {
             return Self { buckets, finer: None };
         }
+
         let mut finer = vec![0; digests.len() / 8];
         let own = digests_of(table, digests.len());
         for (at, (theirs, own)) in digests.iter().zip(own).enumerate() {
             finer[at / 8] |= u8::from(*theirs != own.to_le_bytes()) << (at % 8);
         }
-        let each = digests.len() / BUCKETS;
+
+        let parts_per_bucket = digests.len() / BUCKETS;
         for bucket in (0..BUCKETS).filter(|bucket| buckets >> bucket & 1 == 1) {
-            let parts = bucket * each..(bucket + 1) * each;
+            let parts = bucket * parts_per_bucket..(bucket + 1) * parts_per_bucket;
             // The bucket differs, but the digests of its parts collide: select all its parts.
             if !parts.clone().any(|at| has_bit(&finer, at)) {
                 parts.for_each(|at| finer[at / 8] |= 1 << (at % 8));

@@ -49,11 +49,11 @@ impl TombstoneSync {
     /// is the oldest, and returns whether it did. The peers asked so far did not know that member,
     /// so they may also lack the tombstones that it holds.
     pub(super) fn handle_member(&mut self, table: &Table, id: NodeId) -> bool {
-        let begins = oldest(table).is_some_and(|it| table.get(it).id == id);
-        if begins {
+        let is_oldest = oldest(table).is_some_and(|slot| table.get(slot).id == id);
+        if is_oldest {
             self.begin_resync();
         }
-        begins
+        is_oldest
     }
 
     pub(super) const fn begin_resync(&mut self) {
@@ -74,7 +74,7 @@ impl TombstoneSync {
     pub(super) fn handle_answer(&mut self, table: &Table, peer: NodeId, is_whole: bool) {
         let ends_resync = self.answers_left > 0
             && (is_whole || !self.has_completed())
-            && oldest(table).is_none_or(|it| table.get(it).id == peer);
+            && oldest(table).is_none_or(|slot| table.get(slot).id == peer);
         self.answers_left = if ends_resync { 0 } else { self.answers_left.saturating_sub(1) };
         self.completed = FIRST_EXCHANGES.min(self.completed + 1);
     }

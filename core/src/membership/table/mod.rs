@@ -78,8 +78,8 @@ impl Record {
     /// comparing them. Suspicion is left out, because it is brief and spreads by gossip.
     pub(crate) fn digest(&self) -> u64 {
         let life = mix(self.id.get()) ^ mix(self.epoch.get() << 16);
-        let said = u64::from(self.incarnation.get()) << 32 | u64::from(self.details.get());
-        mix(life.wrapping_add(mix(said.wrapping_add(1))))
+        let incarnations = u64::from(self.incarnation.get()) << 32 | u64::from(self.details.get());
+        mix(life.wrapping_add(mix(incarnations.wrapping_add(1))))
     }
 }
 
@@ -134,6 +134,8 @@ impl Table {
             version: 0,
             forgotten: None,
         };
+
+        // The local node is in the digest, but in none of the lists of other members.
         let slot = table.place(local);
         debug_assert_eq!(slot, LOCAL, "the local node comes first");
         table.toggle_digest(slot);
@@ -246,7 +248,8 @@ impl Table {
         if self.gone.is_empty() || self.get(slot).state != State::Dead {
             return None;
         }
-        self.gone.get(&slot)?.1.as_ref()
+        let (_, death) = self.gone.get(&slot)?;
+        death.as_ref()
     }
 
     /// Stores the cause and observers of the death of the member in `slot`, which must be dead.
@@ -364,6 +367,8 @@ impl Table {
         slot
     }
 
+    /// Stores `entry` in a free slot, and indexes it by id. The caller adds it to the lists and to
+    /// the digest.
     fn place(&mut self, entry: Entry) -> Slot {
         let record = Record {
             id: entry.id,
@@ -378,10 +383,13 @@ impl Table {
             state: entry.rank.state,
             versions: entry.versions,
         };
+
         let slot = self.free.pop().unwrap_or_else(|| self.records.add_slot());
         let hash = mix(record.id.get());
         self.records[slot] = Some(record);
         self.set_addr(slot, entry.addr);
+
+        // The index stores only slots, so it reads the ids from the records when it grows.
         let Self { index, records, .. } = self;
         index.insert_unique(hash, slot, |&slot| {
             records[slot].as_ref().map_or(0, |record| mix(record.id.get()))
@@ -401,12 +409,17 @@ impl Table {
         change: impl FnOnce(&mut Record),
     ) {
         let before = self.get(slot).state;
+        // Take the old record out of the digest. Both paths below put the new one in, if it is
+        // live.
         self.toggle_digest(slot);
+
         self.version += 1;
         let version = self.version;
         let record = self.get_mut(slot);
         change(record);
         record.changed = version;
+
+        // Alive and suspect members share their lists, and the local node is in none.
         let after = record.state;
         if before == after || slot == LOCAL || (before.is_live() && after.is_live()) {
             self.toggle_digest(slot);
@@ -453,6 +466,7 @@ impl Table {
         let Some(state) = records[slot].as_ref().map(|record| record.state) else {
             return;
         };
+
         match state {
             State::Alive | State::Suspect => {
                 ring.insert(slot, rng, |slot, at| set_at(records, slot, at));
@@ -464,6 +478,7 @@ impl Table {
             }
             State::Left => {}
         }
+
         if !state.is_live() {
             self.tombstones.insert((since, slot));
             self.gone.insert(slot, (since, None));
@@ -475,6 +490,7 @@ impl Table {
     fn delist(&mut self, slot: Slot, was: State) {
         let Self { ring, order, records, dead, .. } = self;
         let Some(at) = records[slot].as_ref().map(|record| record.at) else { return };
+
         match was {
             State::Alive | State::Suspect => {
                 ring.remove(at, |slot, at| set_at(records, slot, at));
@@ -482,12 +498,14 @@ impl Table {
             }
             State::Dead => {
                 dead.swap_remove(at as usize);
+                // The last dead member has taken this index, and its record must say so.
                 if let Some(&moved) = dead.get(at as usize) {
                     set_at(records, moved, at);
                 }
             }
             State::Left => {}
         }
+
         if let Some((since, _)) = self.gone.remove(&slot) {
             self.tombstones.remove(&(since, slot));
         }

@@ -77,14 +77,22 @@ impl Order {
         if self.sorted < self.slots.len() {
             self.sort(own, id_of);
         }
+
         let members = self.slots.len() + 1;
         let places = PRIMES.into_iter().find(|&prime| prime >= members).unwrap_or(members);
-        let share = (u128::from(turn.wrapping_mul(GOLDEN)) * (places - 1) as u128) >> 64;
-        let distance = 1 + usize::try_from(share).expect("below the number of places");
+
+        // §4.3: the distance is `1 + floor(frac(turn / φ) * (places - 1))`. The wrapping product is
+        // that fraction, in units of 2^-64.
+        let fraction = u128::from(turn.wrapping_mul(GOLDEN));
+        let skipped = (fraction * (places - 1) as u128) >> 64;
+        let distance = 1 + usize::try_from(skipped).expect("below the number of places");
+
+        // The empty places come last. From one of them, go the same distance again.
         let mut target = (self.after + distance) % places;
         while target >= members {
             target = (target + distance) % places;
         }
+
         // The local node has the place `after` in the circle, but no entry in `slots`.
         let index = if target > self.after { target - 1 } else { target };
         self.slots.get(index).copied()

@@ -59,10 +59,13 @@ impl RoundTrips {
             self.by_slot.reserve_exact(at + at / 8 + 16 - self.by_slot.len());
             self.by_slot.resize(at + 1, RoundTrip::default());
         }
+
+        // A change that comes too soon is remembered, and published with a later sample.
         self.has_news |= self.by_slot[at].observe(sample);
         if !self.has_news || self.quiet_until.is_some_and(|until| now < until) {
             return false;
         }
+
         self.has_news = false;
         let members = u32::try_from(members).unwrap_or(u32::MAX);
         self.quiet_until = Some(now + QUIET_PER_MEMBER.saturating_mul(members));

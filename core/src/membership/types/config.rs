@@ -482,15 +482,18 @@ impl Config {
         let round = self.probe_timeout_max.saturating_mul(2);
         let rule = "must be at most half of probe_interval, for indirect probes take as long again";
         check(round <= self.probe_interval, "probe_timeout_max", rule)?;
+
         let hour = Duration::from_secs(3_600);
         check(self.probe_interval <= hour, "probe_interval", "must be at most an hour")?;
         check(self.awareness_max <= 64, "awareness_max", "must be at most 64")?;
+
         let rule = "must be 1 to 1,000";
         check((1..=1_000).contains(&self.suspicion_mult), "suspicion_mult", rule)?;
         let rule = "must be at least as long as a probe: twice probe_timeout_max";
         check(self.pause() >= self.verdict_after(), "pause_forgiven", rule)?;
         let rule = "must be 1 to 1,000";
         check((1..=1_000).contains(&self.suspicion_max_mult), "suspicion_max_mult", rule)?;
+
         let rule = "must not be under sync_interval_min";
         check(self.sync_interval >= self.sync_interval_min, "sync_interval", rule)?;
         let rule = "must not be under join_retry_min";

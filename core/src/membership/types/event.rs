@@ -246,8 +246,8 @@ impl Snapshot {
     /// Returns all live members, sorted by id. The local node is among them if [`live`](Self::live)
     /// counts it.
     pub fn all(&self) -> impl Iterator<Item = &Member> {
-        let (below, above) =
-            self.members.split_at(self.members.partition_point(|it| it.id < self.local.id));
+        let local_at = self.members.partition_point(|member| member.id < self.local.id);
+        let (below, above) = self.members.split_at(local_at);
         below.iter().chain(self.local.state.is_live().then_some(&self.local)).chain(above)
     }
 
