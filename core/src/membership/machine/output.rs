@@ -59,7 +59,7 @@ impl Membership {
             return None;
         }
 
-        // Of equal deadlines the first offered wins, so this order is the order of the handlers.
+        // The order matters: of equal deadlines, the one offered first is handled first.
         let mut first =
             First { at: Instant::from_nanos(u64::MAX), reason: TimeoutReason::Tombstone };
         if self.is_joined() && !has_left {

@@ -171,7 +171,6 @@ impl Contact {
         let table = cx.table;
         let seq = *self.seq.get_or_insert_with(|| cx.out.next_seq());
         let mut targets = table.draw_live(cx.rng, FANOUT, LOCAL);
-        // In a small part of a split cluster, random pings may miss every member that can answer.
         if let Some(last) = self.last.and_then(|id| table.find(id))
             && table.get(last).state.is_live()
             && !targets.contains(&last)

@@ -296,8 +296,8 @@ impl RollCall {
             self.reminders.remind_before_expiry(cx, slot);
         }
 
-        // The same holds for a member without witnesses, whose suspicion other nodes have confirmed
-        // meanwhile.
+        // An empty list of witnesses means that other nodes have confirmed the suspicion meanwhile.
+        // That member too only gets a reminder.
         let mut accused = roll.step(cx, wait);
         for (id, _) in accused.extract_if(.., |(_, witnesses)| witnesses.is_empty()) {
             if let Some(slot) = cx.table.find(id) {

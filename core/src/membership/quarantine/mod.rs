@@ -120,7 +120,7 @@ impl Fitness {
     /// the quarantine should end. Returns the action to take, if any.
     pub(crate) fn next(&mut self, inputs: FitnessInputs) -> Option<Step> {
         if let Some(check) = &mut self.check {
-            // §4.16.1: in a smaller cluster, the bad link could just as well be the peer's.
+            // §4.16.1: with only one peer, the bad link could just as well be the peer's.
             let can_judge = inputs.members >= MEMBERS_MIN;
             if can_judge && check.goes_on(inputs.now) {
                 return Some(Step::Ping);

@@ -176,7 +176,8 @@ impl AntiEntropy {
     }
 
     /// Returns the member to ask in the next regular exchange instead of a random one: the one
-    /// given to `soon_with` if it is still live, or else the oldest during a resync (§4.7.2).
+    /// given to `soon_with` if it is still live, or else the oldest in every second exchange of a
+    /// resync (§4.7.2).
     fn take_preferred_peer(&mut self, table: &Table) -> Option<Slot> {
         let hinted = self.hint.take().and_then(|id| table.find(id));
         let hinted = hinted.filter(|&slot| table.get(slot).state.is_live());
