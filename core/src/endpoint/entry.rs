@@ -10,6 +10,14 @@ use crate::id::{Epoch, NodeId};
 use crate::membership::{Destination, StreamPeer};
 use crate::time::Instant;
 
+/// The run (process lifetime) that membership has as a live member.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct HeldRun {
+    pub(super) epoch: Epoch,
+    /// The address that the run advertises.
+    pub(super) addr: SocketAddr,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) id: ConnectionId,
@@ -39,16 +47,30 @@ impl Entry {
         self.peer.map(|peer| peer.epoch)
     }
 
+    /// Returns the peer's hello, unless the peer is a guest or a dial has reached the wrong node.
+    pub(super) fn member_peer(&self) -> Option<StreamPeer> {
+        self.member.and(self.peer)
+    }
+
     pub(super) fn host(&self) -> Option<Host> {
         self.from.map(|addr| Host::of(addr.ip()))
     }
 
-    /// Returns whether the peer may be the process that started at `epoch` and listens at `addr`.
-    /// An accepted connection must also come from that host, because an impostor can copy a hello
-    /// but not the address.
-    pub(super) fn leads_to(&self, &(epoch, addr): &(Epoch, SocketAddr)) -> bool {
-        self.epoch().is_none_or(|own| own == epoch)
-            && self.host().is_none_or(|host| host == Host::of(addr.ip()))
+    /// Returns the destination of a dial whose peer has sent no hello yet.
+    pub(super) fn pending_target(&self) -> Option<Destination> {
+        if self.peer.is_none() { self.target } else { None }
+    }
+
+    /// Returns whether the peer's hello has named `epoch`, or is yet to arrive.
+    pub(super) fn may_have_epoch(&self, epoch: Epoch) -> bool {
+        self.epoch().is_none_or(|peer_epoch| peer_epoch == epoch)
+    }
+
+    /// Returns whether the peer may be the run `held`. An accepted connection must also come from
+    /// that run's host, because an impostor can copy a hello but not the address.
+    pub(super) fn leads_to(&self, held: &HeldRun) -> bool {
+        self.may_have_epoch(held.epoch)
+            && self.host().is_none_or(|host| host == Host::of(held.addr.ip()))
     }
 
     /// Returns whether this connection should replace `rival`, another one to the same peer. The
@@ -63,22 +85,30 @@ impl Entry {
         if self.misses(rival) || rival.misses(self) {
             return rival.misses(self);
         }
-        let dialer = |it: &Self| if it.target.is_some() { Some(local) } else { it.member };
+
         // If two dials were not simultaneous, the second was made because the first is useless.
         let hellos = self.greeted_at.zip(rival.greeted_at);
         let are_apart = hellos.is_some_and(|(a, b)| a.max(b).since(a.min(b)) > DIALS_CROSS_WITHIN);
+
+        let our_dialer = self.dialer(local);
+        let their_dialer = rival.dialer(local);
         match (self.epoch(), rival.epoch()) {
             (Some(ours), Some(theirs)) if ours != theirs => ours > theirs,
             _ if are_apart => self.greeted_at > rival.greeted_at,
-            _ if dialer(self) != dialer(rival) => dialer(self) < dialer(rival),
+            _ if our_dialer != their_dialer => our_dialer < their_dialer,
             _ => self.id > rival.id,
         }
+    }
+
+    /// Returns the node that has dialled this connection, if it is known.
+    fn dialer(&self, local: NodeId) -> Option<NodeId> {
+        if self.target.is_some() { Some(local) } else { self.member }
     }
 
     /// Returns whether this is a pending dial to an address other than the one that the peer
     /// announced on `connected`. Such a dial is probably outdated.
     fn misses(&self, connected: &Self) -> bool {
-        let target = self.target.filter(|_| self.peer.is_none());
-        target.zip(connected.peer).is_some_and(|(target, peer)| target.addr != peer.addr)
+        let Some(target) = self.pending_target() else { return false };
+        connected.peer.is_some_and(|peer| peer.addr != target.addr)
     }
 }

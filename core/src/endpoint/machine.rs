@@ -18,7 +18,7 @@ use crate::membership::{
     Config, ConfigError, Destination, Dialed, Event, Local, Member, Membership, Plane, StreamPeer,
 };
 use crate::rng::mix;
-use crate::rpc::{self, CloseReason, Hello};
+use crate::rpc::{self, CloseReason, Hello, PeerHello};
 use crate::seal::{Cryptography, KEY_ID_KEY, OVERHEAD, Refusal, Seal};
 use crate::time::{Instant, Now};
 
@@ -55,9 +55,12 @@ pub struct Endpoint<C: Cryptography = NoCipher, S = Seal<C>, T = Table> {
     cipher: PhantomData<fn() -> C>,
 }
 
+/// The reason why a payload is held back.
 #[derive(Debug)]
 enum Waiting {
+    /// The datagram cannot be sealed until the driver has supplied random bytes.
     Random(Destination),
+    /// The gossip's connection may be new, so the driver must see the table's actions first.
     Dial(ConnectionId, Destination),
 }
 
@@ -167,14 +170,18 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         };
         let opened = seal.with(|seal| seal.open(now, datagram))?;
         let payload = opened.payload(datagram);
-        // docs/protocol.md §2.9
+
+        // A datagram that may be a replay is read only if it answers a ping that this node has
+        // just sent, which proves that it is fresh (docs/protocol.md §2.9.4).
         if !opened.is_proven() {
-            if !self.membership.handle_unproven(from, payload) {
+            let is_fresh = self.membership.handle_unproven(from, payload);
+            if !is_fresh {
                 self.membership.ask_for_proof(now, payload);
                 return Ok(());
             }
             seal.with(|seal| seal.prove(&opened));
         }
+
         self.membership.handle_datagram(now, from, payload);
         Ok(())
     }
@@ -197,26 +204,34 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
     /// before the connection writes, because its queued data may be meant for another node.
     pub fn handle_connection(&mut self, now: Now, id: ConnectionId, event: &rpc::Event) {
         match event {
-            rpc::Event::Connected(peer) => {
-                let Member { id: own, epoch, addr, .. } = self.membership.local();
-                let cluster = self.membership.config().cluster.clone();
-                let local = Hello { cluster, id: own, epoch, addr, is_guest: false };
-                self.table(|table| {
-                    if let Err(wrong) = table.handle_hello(now.mono, id, &local, peer) {
-                        table.push(Action::Close(id, Close::WrongPeer(wrong)));
-                    }
-                });
-            }
+            rpc::Event::Connected(peer) => self.handle_hello(now, id, peer),
             rpc::Event::Gossip(frame) => {
                 // Gossip from guests is ignored (docs/protocol.md §5.15.2).
-                let peer = self.table(|table| table.get(id).and_then(|it| it.member.and(it.peer)));
-                peer.into_iter().for_each(|peer| self.membership.handle_stream(now, peer, frame));
+                if let Some(peer) = self.table(|table| table.get(id)?.member_peer()) {
+                    self.membership.handle_stream(now, peer, frame);
+                }
             }
-            rpc::Event::Response { result: Ok(_), .. } => self.table(|it| it.handle_answered(id)),
+            rpc::Event::Response { result: Ok(_), .. } => {
+                self.table(|table| table.handle_answered(id));
+            }
             rpc::Event::GoAway => self.table(|table| table.handle_retired(id)),
             rpc::Event::Closed(reason) => self.handle_closed(now, id, reason),
             _ => {}
         }
+    }
+
+    /// Passes the peer's hello to the table, and has the connection closed if a dial has reached
+    /// the wrong peer.
+    fn handle_hello(&mut self, now: Now, id: ConnectionId, peer: &PeerHello) {
+        let Member { id: local_id, epoch, addr, .. } = self.membership.local();
+        let cluster = self.membership.config().cluster.clone();
+        let local = Hello { cluster, id: local_id, epoch, addr, is_guest: false };
+
+        self.table(|table| {
+            if let Err(wrong) = table.handle_hello(now.mono, id, &local, peer) {
+                table.push(Action::Close(id, Close::WrongPeer(wrong)));
+            }
+        });
     }
 
     /// Reports that a read of connection `id` has returned no bytes, and no error. Call it before
@@ -225,29 +240,38 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
     pub fn handle_end_of_stream(&mut self, now: Now, id: ConnectionId) {
         let peer = self.table(|table| {
             let entry = table.get(id).filter(|entry| entry.is_usable)?;
-            entry.member.and(entry.peer)
+            entry.member_peer()
         });
         if let Some(peer) = peer {
             self.handle_report(now, Report::Closed(peer));
         }
     }
 
+    /// Removes a connection that has ended, and reports to membership what that end shows.
     fn handle_closed(&mut self, now: Now, id: ConnectionId, reason: &CloseReason) {
         let Some(entry) = self.table(|table| table.get(id).cloned()) else { return };
         self.table(|table| table.handle_closed(now.mono, id, Some(reason.to_string())));
-        let member = entry.member.and(entry.peer);
-        let remote = entry.target.map(|to| to.addr);
+
+        let member = entry.member_peer();
         let report = match reason {
+            // Everything was sent before the end, so no gossip is lost.
             CloseReason::Drained => return,
-            CloseReason::Lost => member.filter(|_| entry.is_usable).map(Report::Lost),
+            // The end of a connection that was already retired is no sign of a crash.
+            CloseReason::Lost if entry.is_usable => member.map(Report::Lost),
             CloseReason::ForeignCluster { theirs, .. } => {
-                remote.or(entry.from).map(|from| Report::Foreign(from, theirs.to_string()))
+                let remote = entry.target.map(|to| to.addr).or(entry.from);
+                remote.map(|from| Report::Foreign(from, theirs.to_string()))
             }
             _ => None,
         };
-        let to = entry.target.or(member.map(|peer| Destination::new(peer.addr, Some(peer.id))));
-        for report in report.into_iter().chain(to.map(Report::Undelivered)) {
+        if let Some(report) = report {
             self.handle_report(now, report);
+        }
+
+        // Gossip that was queued on the connection may not have been written.
+        let advertised = member.map(|peer| Destination::new(peer.addr, Some(peer.id)));
+        if let Some(to) = entry.target.or(advertised) {
+            self.handle_report(now, Report::Undelivered(to));
         }
     }
 
@@ -257,15 +281,15 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         match report {
             Report::Seeds(addrs) => membership.handle_seeds(now, &addrs),
             Report::Random(random) => {
-                let (Some(seal), epoch) = (&mut self.seal, membership.local().epoch) else {
-                    return;
-                };
+                let epoch = membership.local().epoch;
+                let Some(seal) = &mut self.seal else { return };
                 seal.with(|seal| seal.handle_random(now, epoch, &random));
             }
             Report::Probed(addr, dialed) => membership.handle_dialed(now, addr, dialed),
             Report::Refused(addr) => membership.handle_refused(now, addr),
             Report::Undelivered(to) => membership.handle_stream_failed(now, to),
             Report::Gossip(peer, frame) => membership.handle_stream(now, peer, &frame),
+            // The connection may have been a lifeline, so check those again soon.
             Report::Lost(peer) => {
                 membership.handle_lost(now, peer);
                 self.lifelines_at = Some(now.mono + LIFELINE_AGAIN);
@@ -287,13 +311,17 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         last_received: impl FnOnce(ConnectionId) -> Option<Instant>,
     ) {
         if let Some((id, epoch, since)) = self.membership.on_trial() {
-            let of_run = |table: &mut Table| {
-                table.get(table.route(id)?).filter(|it| it.epoch() == Some(epoch)).map(|it| it.id)
+            let route_to_run = |table: &mut Table| {
+                let route = table.get(table.route(id)?)?;
+                (route.epoch() == Some(epoch)).then_some(route.id)
             };
-            if self.table.with(of_run).and_then(last_received).is_some_and(|at| at > since) {
+            let heard_at = self.table.with(route_to_run).and_then(last_received);
+            if heard_at.is_some_and(|at| at > since) {
                 self.membership.handle_heard(id, epoch);
             }
         }
+
+        // Forgetting the version makes the next `poll_output` dial the missing lifelines.
         if self.lifelines_at.take_if(|at| *at <= now.mono).is_some() {
             self.lifelines = None;
         }
@@ -331,6 +359,8 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
             if let Some(action) = self.poll_action(now.mono) {
                 return Some(Output::Action(action));
             }
+
+            // The driver has now seen the outputs that a held-back payload depends on.
             if let Some((waiting, mut payload)) = self.waiting.take() {
                 swap(buf, &mut payload);
                 return Some(match waiting {
@@ -338,14 +368,19 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
                     Waiting::Dial(id, to) => Output::Gossip(id, to),
                 });
             }
+
             let (transmit, redials) = self.membership.poll_routed(now, buf)?;
             let to = transmit.to;
             if transmit.plane == Plane::Datagram {
-                return self.seal(now, to, buf).or_else(|| {
-                    self.waiting = Some((Waiting::Random(to), take(buf)));
-                    Some(Output::Random)
-                });
+                if let Some(output) = self.seal(now, to, buf) {
+                    return Some(output);
+                }
+                self.waiting = Some((Waiting::Random(to), take(buf)));
+                return Some(Output::Random);
             }
+
+            // The payload goes over a stream. Hold it back for one more pass of the loop, so that
+            // the `Action::Dial` of a new connection is returned first.
             let connect = if redials { Table::redial } else { Table::connect };
             match self.table(|table| connect(table, now.mono, to)) {
                 Ok(id) => self.waiting = Some((Waiting::Dial(id, to), take(buf))),
@@ -354,10 +389,13 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         }
     }
 
+    /// Closes the connections that membership events have ended, dials lifelines if they are due,
+    /// and returns the table's next action.
     fn poll_action(&mut self, now: Instant) -> Option<Action> {
         if self.is_table_due {
             self.table.with(Table::handle_published);
         }
+
         let version = Some(self.membership.lifelines_version());
         if replace(&mut self.lifelines, version) != version {
             // A leaving node watches no members for crashes, so it dials no lifelines.
@@ -367,7 +405,11 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
             self.lifelines_at = (!wanted.is_empty()).then_some(now + wait);
             self.is_table_due = true;
         }
-        let action = self.is_table_due.then(|| self.table.with(Table::poll_action)).flatten();
+
+        if !self.is_table_due {
+            return None;
+        }
+        let action = self.table.with(Table::poll_action);
         self.is_table_due = action.is_some();
         action
     }
@@ -380,8 +422,11 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         // A destination without an id is a rival that claims this node's id (docs/protocol.md
         // §2.6).
         let id = to.id.unwrap_or_else(|| self.membership.local().id);
-        let is_sealed =
-            seal.with(|seal| (!seal.poll_random(now)).then(|| seal.seal(id, payload)))?;
+
+        let is_sealed = seal.with(|seal| {
+            let needs_random = seal.poll_random(now);
+            if needs_random { None } else { Some(seal.seal(id, payload)) }
+        })?;
         Some(if is_sealed { Output::Datagram(to.addr) } else { Output::Unsealed })
     }
 

@@ -79,7 +79,7 @@
 //!             }
 //!         }
 //!     }
-//!     streams.retain(|&(of, _), it| of != node || !it.machine.is_closed());
+//!     streams.retain(|&(owner, _), stream| owner != node || !stream.machine.is_closed());
 //!     let last_received = |id| Some(streams.get(&(node, id))?.machine.last_received());
 //!     nodes[node].handle_timeout(now, last_received);
 //!     if nodes[node].poll_lookup() {
@@ -100,7 +100,7 @@
 //!             }
 //!             Output::Gossip(id, to) => {
 //!                 let stream = streams.get_mut(&(node, id));
-//!                 if stream.is_none_or(|it| it.machine.gossip(now, &buf).is_err()) {
+//!                 if stream.is_none_or(|stream| stream.machine.gossip(now, &buf).is_err()) {
 //!                     nodes[node].handle_report(now, Report::Undelivered(to));
 //!                 }
 //!             }
@@ -110,7 +110,9 @@
 //!                 streams.insert((node, id), stream);
 //!             }
 //!             Output::Action(Action::Close(id, how)) => {
-//!                 streams.entry((node, id)).and_modify(|it| how.apply(now, &mut it.machine));
+//!                 if let Some(stream) = streams.get_mut(&(node, id)) {
+//!                     how.apply(now, &mut stream.machine);
+//!                 }
 //!             }
 //!             Output::Probe(to) => {
 //!                 nodes[node].handle_report(now, Report::Probed(to, Dialed::Connected));

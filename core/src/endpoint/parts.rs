@@ -53,8 +53,12 @@ impl Event {
     /// `Suspected` and `Recovered` may name a different run (process lifetime) than earlier events.
     pub fn live_member(&self) -> Option<&Member> {
         use Event::{Joined, Recovered, Suspected, Updated};
-        let (Joined(it) | Updated(it) | Suspected(it) | Recovered(it)) = self else { return None };
-        Some(it)
+        match self {
+            Joined(member) | Updated(member) | Suspected(member) | Recovered(member) => {
+                Some(member)
+            }
+            _ => None,
+        }
     }
 }
 

@@ -41,21 +41,24 @@ pub(super) fn admit(
     host: Option<Host>,
     strangers: impl Iterator<Item = Option<Host>>,
 ) -> Admission {
-    let most_of_host = (connections_max / 8).max(STRANGERS_MIN);
+    let per_host_max = (connections_max / 8).max(STRANGERS_MIN);
     // Fast path: with so few connections, no limit can be reached.
-    if connections < most_of_host.min(connections_max) {
+    if connections < per_host_max.min(connections_max) {
         return Admission::Free;
     }
-    let most = (connections_max / 2).max(STRANGERS_MIN);
-    let mut all = 0;
-    let mut of_host = 0;
+
+    let strangers_max = (connections_max / 2).max(STRANGERS_MIN);
+    let mut stranger_count = 0;
+    let mut same_host_count = 0;
     for stranger in strangers {
-        all += 1;
-        of_host += usize::from(stranger == host);
+        stranger_count += 1;
+        same_host_count += usize::from(stranger == host);
     }
-    if of_host >= most_of_host {
+
+    // The host's limit comes first, because it narrows which connection may be closed to make room.
+    if same_host_count >= per_host_max {
         Admission::HostFull
-    } else if all >= most || connections >= connections_max {
+    } else if stranger_count >= strangers_max || connections >= connections_max {
         Admission::Full
     } else {
         Admission::Free

@@ -1,6 +1,12 @@
 //! [`Table`]: all connections of a node, and the choice of one for each peer.
 //!
-//! A *run* is one process lifetime of a node id, and its *epoch* is its start time.
+//! - A *run* is one process lifetime of a node id, and its *epoch* is its start time. The *held*
+//!   run is the one that membership has as the member.
+//! - A member's *route* is the connection that carries this node's calls to it.
+//! - A *hello* is the first message on a connection, and names its sender. A dial is *pending*
+//!   until the peer's hello arrives.
+//! - A *stranger* is an accepted connection that does not lead to a held run.
+//! - A *guest* calls members without being one.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::{String, ToString};
@@ -10,7 +16,7 @@ use core::net::SocketAddr;
 
 use super::action::{Action, Close, ConnectionId, NoConnection, WrongPeer};
 use super::backoffs::{Backoffs, Reach};
-use super::entry::Entry;
+use super::entry::{Entry, HeldRun};
 use super::limits::{DIALS_CROSS_WITHIN, STRANGER_IDLE_MIN, WORKED_AFTER};
 use super::strangers::{Admission, Host, admit};
 use crate::id::{Epoch, NodeId};
@@ -38,7 +44,7 @@ pub struct Table {
     /// The connection that carries the calls to each peer. Only [`Table::choose_route`] changes it.
     routes: BTreeMap<NodeId, ConnectionId>,
     /// The epoch and address of each live member, according to membership.
-    held: BTreeMap<NodeId, (Epoch, SocketAddr)>,
+    held: BTreeMap<NodeId, HeldRun>,
     /// The addresses of the members whose epochs `forget_runs` has discarded, kept so that they can
     /// still be dialled.
     forgotten: BTreeMap<NodeId, SocketAddr>,
@@ -100,28 +106,71 @@ impl Table {
         if self.is_closed {
             return Err(NoConnection::Closed);
         }
-        let is_asker = |it: &&Entry| it.is_usable && to.epoch.is_some() && it.epoch() == to.epoch;
-        let asker = to.id.and_then(|id| self.of_member(id).rfind(is_asker)).map(|it| it.id);
-        let to = Destination { epoch: None, ..to };
-        // Calls queue on the new dial only if it goes to the member's known address, or none is
-        // known.
-        let home = to.id.filter(|id| self.held.get(id).is_none_or(|held| held.1 == to.addr));
-        // Do not share a pending dial for a specific member: it may wait for its backoff, and it
-        // fails if another node answers.
-        let fits = |it: &&Entry| it.target == Some(to) || to.id.is_none() && it.peer.is_some();
-        let dialed = self.by_addr.get(&to.addr).map(|id| &self.entries[id]).filter(fits);
-        let dialed = dialed.filter(|it| it.is_usable && home.is_none()).map(|it| it.id);
-        if let Some(id) = asker.or_else(|| self.route(to.id?)).or(dialed) {
+
+        if let Some(id) = self.connection_to_run(to) {
             return Ok(id);
         }
-        self.add_dial(now, to, home)
+        if let Some(id) = to.id.and_then(|member| self.route(member)) {
+            return Ok(id);
+        }
+
+        // A member's calls may queue on a new dial only if it goes to that member's address.
+        let to = Destination { epoch: None, ..to };
+        if let Some(member) = to.id
+            && self.may_listen_at(member, to.addr)
+        {
+            return self.add_dial(now, to, Some(member));
+        }
+
+        // A dial without a member is no route while it is pending, so it is found by its address.
+        match self.shareable_dial(to) {
+            Some(id) => Ok(id),
+            None => self.add_dial(now, to, None),
+        }
+    }
+
+    /// Returns the newest usable connection to the run that `to` names by id and epoch. That run
+    /// need not be the held one, so the route may lead to another process.
+    fn connection_to_run(&self, to: Destination) -> Option<ConnectionId> {
+        let member = to.id?;
+        let epoch = to.epoch?;
+        let entry = self
+            .of_member(member)
+            .rfind(|entry| entry.is_usable && entry.epoch() == Some(epoch))?;
+        Some(entry.id)
+    }
+
+    /// Returns whether `addr` is the address of the member's held run, or no run is held.
+    fn may_listen_at(&self, member: NodeId, addr: SocketAddr) -> bool {
+        self.held.get(&member).is_none_or(|held| held.addr == addr)
+    }
+
+    /// Returns the connection last dialled to the address of `to`, if it can serve `to` as well.
+    fn shareable_dial(&self, to: Destination) -> Option<ConnectionId> {
+        let entry = self.last_dialed(to.addr)?;
+        let has_same_target = entry.target == Some(to);
+
+        // A destination without an id accepts any node. But it does not share a pending dial for a
+        // specific member: that may wait for its backoff, and it fails if another node answers.
+        let is_any_peer_connected = to.id.is_none() && entry.peer.is_some();
+
+        let is_shareable = entry.is_usable && (has_same_target || is_any_peer_connected);
+        is_shareable.then_some(entry.id)
+    }
+
+    fn last_dialed(&self, addr: SocketAddr) -> Option<&Entry> {
+        self.by_addr.get(&addr).map(|id| &self.entries[id])
     }
 
     /// Dials beside the [silent](super::Silence) connection `id`, if that still carries a member's
     /// calls. It carries them until the new one has its hello (`docs/protocol.md` §5.8.3).
     pub fn replace(&mut self, now: Instant, id: ConnectionId) {
-        let member = self.get(id).and_then(|it| it.member).filter(|it| self.route(*it) == Some(id));
-        if let Some(to) = member.and_then(|member| self.destination(member)) {
+        let Some(member) = self.get(id).and_then(|entry| entry.member) else { return };
+        if self.route(member) != Some(id) {
+            return;
+        }
+
+        if let Some(to) = self.destination(member) {
             // Ignore the error: if no connection can be added, the old one stays in use.
             _ = self.redial(now, to);
         }
@@ -135,30 +184,42 @@ impl Table {
         now: Instant,
         to: Destination,
     ) -> Result<ConnectionId, NoConnection> {
-        let greeted_at = to.id.and_then(|id| self.entries[&self.route(id)?].greeted_at);
-        if self.is_closed || greeted_at.is_none_or(|at| now <= at + DIALS_CROSS_WITHIN) {
+        // A route that is pending, or whose hello is recent, needs no replacement.
+        let greeted_at = to.id.and_then(|member| self.route_entry(member)?.greeted_at);
+        let is_route_old = greeted_at.is_some_and(|at| now > at + DIALS_CROSS_WITHIN);
+        if self.is_closed || !is_route_old {
             return self.connect(now, to);
         }
-        let last = self.by_addr.get(&to.addr).map(|id| &self.entries[id]);
-        let pending = last.filter(|it| it.is_usable && it.target == Some(to) && it.peer.is_none());
-        pending.map(|it| it.id).map_or_else(|| self.add_dial(now, to, None), Ok)
+
+        if let Some(last) = self.last_dialed(to.addr)
+            && last.is_usable
+            && last.pending_target() == Some(to)
+        {
+            return Ok(last.id);
+        }
+
+        // The dial gets no member yet, so the calls stay on the old connection until its hello.
+        self.add_dial(now, to, None)
     }
 
-    /// Adds a connection to `to`, queues its `Action::Dial`, and returns its handle. Calls to the
-    /// member `home`, if given, may queue on it during the dial.
+    /// Adds a connection to `to`, queues its `Action::Dial`, and returns its handle. Calls to
+    /// `member`, if given, may queue on it during the dial.
     fn add_dial(
         &mut self,
         now: Instant,
         to: Destination,
-        home: Option<NodeId>,
+        member: Option<NodeId>,
     ) -> Result<ConnectionId, NoConnection> {
         let id = self.add(Some(to), None)?;
         self.by_addr.insert(to.addr, id);
+
         let backoff = self.backoffs.get(to);
         let not_before = backoff.map_or(now, |backoff| backoff.until);
         let trouble = backoff.and_then(|backoff| backoff.trouble.clone());
         self.push(Action::Dial { id, to, not_before, trouble });
-        self.assign(id, home);
+
+        // This may queue an `Action::Route`, so it follows the action that creates the connection.
+        self.assign(id, member);
         Ok(id)
     }
 
@@ -194,16 +255,23 @@ impl Table {
         if self.is_closed {
             return Err(NoConnection::Closed);
         }
+
         let host = from.map(|addr| Host::of(addr.ip()));
         let hosts = self.strangers().map(Entry::host);
         let has_room = match admit(self.connections_max, self.len(), host, hosts) {
             Admission::Free => true,
             Admission::Full => self.close_idle_stranger(now, idle_since),
-            Admission::HostFull => {
-                self.displace(now, |it| idle_since(it.id).filter(|_| it.host() == host))
-            }
+            // Closing a connection from another host would leave this host at its limit.
+            Admission::HostFull => self.displace(now, |entry| {
+                let since = idle_since(entry.id)?;
+                (entry.host() == host).then_some(since)
+            }),
         };
-        if has_room { self.add(None, from) } else { Err(NoConnection::TooMany) }
+        if !has_room {
+            return Err(NoConnection::TooMany);
+        }
+
+        self.add(None, from)
     }
 
     /// Closes the non-member connection that has been idle longest, if it has been idle for
@@ -213,7 +281,7 @@ impl Table {
         now: Instant,
         idle_since: impl Fn(ConnectionId) -> Option<Instant>,
     ) -> bool {
-        self.displace(now, |it| idle_since(it.id))
+        self.displace(now, |entry| idle_since(entry.id))
     }
 
     /// Records the peer's hello on connection `id`, updates the routes, and closes a duplicate
@@ -232,50 +300,63 @@ impl Table {
         local: &Hello,
         peer: &PeerHello,
     ) -> Result<(), WrongPeer> {
-        let Some(entry) = self.entries.get_mut(&id).filter(|it| it.peer.is_none()) else {
+        let Some(entry) = self.entries.get_mut(&id) else { return Ok(()) };
+        if entry.peer.is_some() {
             return Ok(());
-        };
+        }
+
         entry.peer = Some(peer.into());
         entry.has_worked_at = now + WORKED_AFTER;
         entry.greeted_at = Some(now);
-        if peer.is_guest && entry.target.is_none_or(|target| target.id.is_none()) {
-            // A guest only makes calls. Nothing is routed to it, whatever its id (docs/protocol.md
-            // §5.15.2).
+
+        // A guest only makes calls. Nothing is routed to it, whatever its id (docs/protocol.md
+        // §5.15.2).
+        let expects_member = entry.target.is_some_and(|target| target.id.is_some());
+        if peer.is_guest && !expects_member {
             return Ok(());
         }
-        let is_held = self.held.get(&peer.id).is_none_or(|held| entry.leads_to(held));
+
+        let may_carry_calls = self.held.get(&peer.id).is_none_or(|held| entry.leads_to(held));
         let mut outcome = Ok(());
         if let Some(target) = entry.target {
-            // Compare the address too: another node with this id may have started in the same
-            // millisecond.
-            let is_self = (peer.id, peer.epoch, peer.addr) == (local.id, local.epoch, local.addr);
-            let is_wanted = !peer.is_guest && target.id.is_none_or(|id| id == peer.id);
-            let may_gossip = is_wanted && !is_self;
-            if may_gossip && (is_held || target.id.is_none()) {
-                self.backoffs.reached(target);
-            } else {
-                let wrong = WrongPeer { target, found: peer.id, may_gossip };
-                self.backoffs.add(target, now, Some(wrong.to_string()));
-                outcome = Err(wrong);
-            }
-            if !may_gossip {
-                entry.is_usable = false;
-                self.assign(id, None);
-                return outcome;
+            outcome = check_dialed_peer(target, local, peer, may_carry_calls);
+            match outcome {
+                Ok(()) => self.backoffs.reached(target),
+                Err(wrong) => self.backoffs.add(target, now, Some(wrong.to_string())),
             }
         }
-        // Another node claims this node's id. Allow gossip, so that both learn of the conflict.
+
+        // Another run of the right node is still good for gossip. Any other wrong peer is useless.
+        if outcome.is_err_and(|wrong| !wrong.may_gossip) {
+            entry.is_usable = false;
+            self.assign(id, None);
+            return outcome;
+        }
+
+        // A rival is another node that claims this node's id. Allow gossip, so that both learn of
+        // the conflict.
         let is_rival = peer.id == local.id && !local.is_guest;
         entry.is_usable &= !is_rival;
-        let before = self.route(peer.id).filter(|&before| before != id);
+
+        let old_route = self.route(peer.id).filter(|&route| route != id);
         self.assign(id, Some(peer.id));
-        for loser in before.into_iter().chain([id]).filter(|_| is_held || is_rival) {
-            if self.route(peer.id) != Some(loser) {
-                self.handle_retired(loser);
-                self.push(Action::Close(loser, Close::Superseded));
+
+        // A connection to a run that is not held is no duplicate of the route, and stays for
+        // gossip.
+        if may_carry_calls || is_rival {
+            for candidate in old_route.into_iter().chain([id]) {
+                self.close_unless_route(peer.id, candidate);
             }
         }
         outcome
+    }
+
+    /// Closes connection `id` as a duplicate, unless it has been chosen as the route to `member`.
+    fn close_unless_route(&mut self, member: NodeId, id: ConnectionId) {
+        if self.route(member) != Some(id) {
+            self.handle_retired(id);
+            self.push(Action::Close(id, Close::Superseded));
+        }
     }
 
     /// Records a successful call on the connection, so that its end causes no dial backoff
@@ -321,10 +402,15 @@ impl Table {
     ) -> bool {
         self.assign(id, None);
         let Some(mut entry) = self.entries.remove(&id) else { return false };
+
+        // Only a dialled connection has an entry in `by_addr` and a backoff.
         let Some(target) = entry.target else { return false };
+        // A later dial to the same address may have taken over the entry.
         if self.by_addr.get(&target.addr) == Some(&id) {
             self.by_addr.remove(&target.addr);
         }
+
+        // An end before the hello is a failed dial, unless this node has shut down.
         let has_failed = entry.peer.is_none() && !self.is_closed;
         if has_failed {
             self.backoffs.add(target, now, trouble);
@@ -355,14 +441,16 @@ impl Table {
         let replaced = take(&mut self.replaced).into_iter();
         let open = replaced.filter(|id| self.entries.contains_key(id));
         self.actions.extend(open.map(|id| Action::Close(id, Close::Gone)));
+
         for Gone { id, epoch, close, is_back } in take(&mut self.gone) {
             self.forgotten.remove(&id);
-            if !is_back && self.held.get(&id).is_some_and(|held| held.0 == epoch) {
+            if !is_back && self.held.get(&id).is_some_and(|held| held.epoch == epoch) {
                 self.held.remove(&id);
             }
+
             // Close only this epoch's connections. A new process whose clock is behind may have
             // just started with an earlier epoch.
-            let ended = self.retire_all(id, |it| it.epoch().is_none_or(|own| own == epoch));
+            let ended = self.retire_all(id, |entry| entry.may_have_epoch(epoch));
             self.actions.extend(ended.into_iter().map(|id| Action::Close(id, close)));
         }
     }
@@ -370,7 +458,8 @@ impl Table {
     /// Forgets the members' epochs but keeps their addresses, so that calls may reach any run of a
     /// member. A guest does this when it loses the source of its view.
     pub fn forget_runs(&mut self) {
-        self.forgotten.extend(take(&mut self.held).into_iter().map(|(id, (_, addr))| (id, addr)));
+        let runs = take(&mut self.held);
+        self.forgotten.extend(runs.into_iter().map(|(id, run)| (id, run.addr)));
     }
 
     /// Refuses all new connections, dialled or accepted, from now on.
@@ -385,13 +474,13 @@ impl Table {
 
     /// Returns the destination at which to dial `peer`, or `None` if it is not a member.
     pub fn destination(&self, peer: NodeId) -> Option<Destination> {
-        let addr = self.held.get(&peer).map(|(_, addr)| addr).or(self.forgotten.get(&peer))?;
+        let addr = self.held.get(&peer).map(|held| &held.addr).or(self.forgotten.get(&peer))?;
         Some(Destination::new(*addr, Some(peer)))
     }
 
     /// Returns whether `to` is connected, and otherwise how recent dials to it went.
     pub fn reach(&self, now: Instant, to: Destination) -> Reach {
-        match to.id.and_then(|id| self.entries[&self.route(id)?].peer) {
+        match to.id.and_then(|member| self.route_entry(member)?.peer) {
             Some(_) => Reach::Connected,
             None => self.backoffs.reach(to, now),
         }
@@ -405,8 +494,10 @@ impl Table {
     /// Returns whether the connection must stay open even when idle, because this node uses it to
     /// detect a member's crash.
     pub fn is_lifeline(&self, id: ConnectionId) -> bool {
-        let member = self.entries.get(&id).and_then(|entry| entry.peer.and(entry.member));
-        member.is_some_and(|it| self.route(it) == Some(id) && self.lifelines.contains(&it))
+        let Some(Entry { peer: Some(_), member: Some(member), .. }) = self.entries.get(&id) else {
+            return false;
+        };
+        self.route(*member) == Some(id) && self.lifelines.contains(member)
     }
 
     /// Returns the number of connections.
@@ -427,6 +518,8 @@ impl Table {
         self.actions.push_back(action);
     }
 
+    /// Adds a connection that is dialled to `target` or accepted `from` an address, and returns its
+    /// handle. It has no member yet, and cannot count as working before its hello.
     fn add(
         &mut self,
         target: Option<Destination>,
@@ -435,9 +528,10 @@ impl Table {
         if self.len() >= self.connections_max {
             return Err(NoConnection::TooMany);
         }
+
         let id = ConnectionId(self.next_id);
-        let has_worked_at = Instant::FAR_FUTURE;
         self.next_id += 1;
+
         let entry = Entry {
             id,
             target,
@@ -445,7 +539,7 @@ impl Table {
             peer: None,
             member: None,
             is_usable: true,
-            has_worked_at,
+            has_worked_at: Instant::FAR_FUTURE,
             is_judged: false,
             greeted_at: None,
         };
@@ -453,6 +547,11 @@ impl Table {
         Ok(id)
     }
 
+    fn route_entry(&self, member: NodeId) -> Option<&Entry> {
+        self.route(member).map(|id| &self.entries[&id])
+    }
+
+    /// Returns the connections that are assigned to `member`, oldest first.
     fn of_member(&self, member: NodeId) -> impl DoubleEndedIterator<Item = &Entry> {
         let range = (member, ConnectionId(0))..=(member, ConnectionId(u64::MAX));
         self.by_member.range(range).map(|(_, id)| &self.entries[id])
@@ -479,9 +578,10 @@ impl Table {
         let held = self.held.get(&member);
         let best = self
             .of_member(member)
-            .filter(|it| it.is_usable && held.is_none_or(|held| it.leads_to(held)))
-            .reduce(|best, it| if it.supersedes(best, self.local) { it } else { best })
-            .map(|it| it.id);
+            .filter(|entry| entry.is_usable && held.is_none_or(|held| entry.leads_to(held)))
+            .reduce(|best, entry| if entry.supersedes(best, self.local) { entry } else { best })
+            .map(|entry| entry.id);
+
         let before = match best {
             Some(id) => self.routes.insert(member, id),
             None => self.routes.remove(&member),
@@ -495,11 +595,14 @@ impl Table {
     /// connections to replaced runs for closing.
     fn hold(&mut self, &Member { id, epoch, addr, .. }: &Member) {
         self.gone.iter_mut().for_each(|gone| gone.is_back |= gone.id == id);
-        let before = self.held.insert(id, (epoch, addr)).map(|held| held.0);
+
+        let old_epoch = self.held.insert(id, HeldRun { epoch, addr }).map(|held| held.epoch);
         let replaced = self.retire_all(id, |entry| match entry.epoch() {
-            // The epoch is unchanged, so keep connections to other epochs for gossip.
-            Some(_) if before == Some(epoch) => false,
-            Some(own) => own < epoch || Some(own) == before,
+            // The held run has not changed, so keep connections to other runs for gossip.
+            Some(_) if old_epoch == Some(epoch) => false,
+            // The run held so far ends even if it is the later one, because membership can replace
+            // it with an earlier one (docs/protocol.md §4.9.2).
+            Some(peer_epoch) => peer_epoch < epoch || Some(peer_epoch) == old_epoch,
             // A pending dial is outdated if the member now has another address.
             None => entry.target.is_some_and(|target| target.addr != addr),
         });
@@ -514,7 +617,7 @@ impl Table {
         is_over: impl Fn(&Entry) -> bool,
     ) -> Vec<ConnectionId> {
         let over: Vec<_> =
-            self.of_member(member).filter(|it| is_over(it)).map(|it| it.id).collect();
+            self.of_member(member).filter(|entry| is_over(entry)).map(|entry| entry.id).collect();
         for id in &over {
             self.entries.entry(*id).and_modify(|entry| entry.is_usable = false);
         }
@@ -536,22 +639,51 @@ impl Table {
     fn displace(&mut self, now: Instant, idle_since: impl Fn(&Entry) -> Option<Instant>) -> bool {
         let greeted = self.strangers().filter(|entry| entry.peer.is_some());
         let idlest = greeted.filter_map(|entry| Some((idle_since(entry)?, entry.id))).min();
-        let Some((_, id)) = idlest.filter(|&(since, _)| since + STRANGER_IDLE_MIN <= now) else {
+        let Some((since, id)) = idlest else { return false };
+        if now < since + STRANGER_IDLE_MIN {
             return false;
-        };
+        }
+
         self.handle_closed(now, id, None);
         self.push(Action::Close(id, Close::Gone));
         true
     }
 }
 
+/// Checks that a dial to `target` has reached the intended peer (docs/protocol.md §4.9.5).
+/// `may_carry_calls` says whether the peer is the held run of its id, or no run is held.
+fn check_dialed_peer(
+    target: Destination,
+    local: &Hello,
+    peer: &PeerHello,
+    may_carry_calls: bool,
+) -> Result<(), WrongPeer> {
+    // Compare the address too: another node with this id may have started in the same millisecond.
+    let is_self = (peer.id, peer.epoch, peer.addr) == (local.id, local.epoch, local.addr);
+    let is_wanted_node = !peer.is_guest && target.id.is_none_or(|id| id == peer.id);
+    if is_self || !is_wanted_node {
+        return Err(WrongPeer { target, found: peer.id, may_gossip: false });
+    }
+
+    // A dial for a member must reach its held run. A dial to a bare address may reach any run.
+    if target.id.is_some() && !may_carry_calls {
+        return Err(WrongPeer { target, found: peer.id, may_gossip: true });
+    }
+    Ok(())
+}
+
 /// Records in `backoffs` whether a dialled connection has worked, or has ended soon after its hello
 /// without a successful call. Does nothing for an accepted connection, or when called again.
 fn judge(entry: &mut Entry, now: Instant, backoffs: &mut Backoffs) {
-    let is_first = !core::mem::replace(&mut entry.is_judged, true);
-    match entry.target.filter(|_| is_first) {
-        Some(target) if entry.has_worked_at <= now => backoffs.worked(target),
-        Some(target) => backoffs.ended_early(target, now),
-        None => {}
+    if entry.is_judged {
+        return;
+    }
+    entry.is_judged = true;
+
+    let Some(target) = entry.target else { return };
+    if entry.has_worked_at <= now {
+        backoffs.worked(target);
+    } else {
+        backoffs.ended_early(target, now);
     }
 }
