@@ -121,8 +121,12 @@ impl Kept {
     /// Returns `None` if there is none, or the window is full.
     pub(super) fn next(&mut self, window: &Window) -> Option<(u64, bool, &mut Item)> {
         let item = self.items.get_mut(self.cursor)?;
+        // With nothing in flight, a message of any size may be sent.
         let has_room = self.in_flight.has_room_for(item.load, window) || self.cursor == 0;
-        has_room.then_some((self.first + self.cursor as u64, self.cursor < self.sent, item))
+
+        let number = self.first + self.cursor as u64;
+        let was_sent = self.cursor < self.sent;
+        has_room.then_some((number, was_sent, item))
     }
 
     /// Marks the [next](Kept::next) item as sent.
@@ -152,6 +156,8 @@ impl Kept {
                 Entry::Awaited => self.awaited -= load,
                 Entry::Queued => self.queued_out += load,
             }
+
+            // An item that was waiting to be repeated counts in neither total.
             if at < self.cursor {
                 self.in_flight -= load;
             } else if at >= self.sent {
@@ -161,6 +167,7 @@ impl Kept {
                 self.finished.push(message);
             }
         }
+
         self.items.drain(..count);
         self.first += count as u64;
         self.cursor = self.cursor.saturating_sub(count);

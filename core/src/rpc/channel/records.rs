@@ -95,18 +95,30 @@ impl<T> Records<T> {
     /// token must not change, because the sender's first messages may have been on their way.
     pub fn disconnect(&mut self, origin: Origin, has_waiting: impl Fn(&T) -> bool) {
         let new_token = self.new_token(origin);
-        let Some(record) = self.records.get_mut(&origin).filter(|it| it.connections > 0) else {
+        let Some(record) = self.records.get_mut(&origin) else { return };
+        if record.connections == 0 {
             return;
-        };
-        record.connections -= 1;
-        if record.connections == 0 && record.channels.is_empty() && record.token == new_token {
-            self.records.remove(&origin);
-        } else if record.connections == 0 {
-            self.serial += 1;
-            record.idle_since = self.serial;
-            self.idle.insert(self.serial, origin);
-            self.idle_len += record.len();
         }
+
+        record.connections -= 1;
+        if record.connections == 0 {
+            let can_be_recreated = record.channels.is_empty() && record.token == new_token;
+            if can_be_recreated {
+                self.records.remove(&origin);
+            } else {
+                self.serial += 1;
+                record.idle_since = self.serial;
+                self.idle.insert(self.serial, origin);
+                self.idle_len += record.len();
+            }
+        }
+
+        self.evict_idle(has_waiting);
+    }
+
+    /// Removes the records of disconnected senders, longest idle first, until the rest are within
+    /// `IDLE_LEN_MAX`. A record with waiting messages stays, because they have yet to be handled.
+    fn evict_idle(&mut self, has_waiting: impl Fn(&T) -> bool) {
         let mut from = 0;
         while self.idle_len > IDLE_LEN_MAX
             && let Some((&since, &origin)) = self.idle.range(from..).next()

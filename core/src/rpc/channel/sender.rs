@@ -208,6 +208,7 @@ impl Channel {
         waiting == 0 || waiting + load.held_len() <= self.waiting_len_max
     }
 
+    /// Restarts the time without progress if the channel is idle, because idleness is no stall.
     fn wake(&mut self, now: Instant) {
         if self.is_idle() {
             self.moved_at = now;
@@ -222,6 +223,8 @@ impl Channel {
         self.kept.sent() == 0 || self.continues_on(connection)
     }
 
+    /// Returns whether the receiver on `connection` still has the record of this channel's numbers,
+    /// and so recognises repeated messages (§5.6.4).
     fn continues_on(&self, connection: &Connection) -> bool {
         let record = connection.channels.record();
         matches!(record, Some(Record::Named(_))) && record == self.record
@@ -272,23 +275,35 @@ impl Channel {
         self.settle(now, receipt, Loss::Dropped);
     }
 
+    /// Removes the messages that `receipt` settles, and schedules a resend if the receiver has
+    /// dropped one (§5.6.2). Refused messages are reported as lost for the reason `why`.
     fn settle(&mut self, now: Instant, receipt: Receipt, why: Loss) {
-        let more = receipt.settled.saturating_sub(self.kept.first()).min(self.kept.sent() as u64);
-        if more > 0 && receipt.refused_end > self.kept.first() {
+        // A receipt cannot settle more messages than were sent, whatever the peer claims.
+        let newly_settled =
+            receipt.settled.saturating_sub(self.kept.first()).min(self.kept.sent() as u64);
+        if newly_settled > 0 && receipt.refused_end > self.kept.first() {
+            // The receiver counts all refusals of the channel, so subtract those already heard.
             let count = receipt.refused_count.saturating_sub(self.heard.refused_count);
-            self.report(Lost { count: count.clamp(1, more), why, code: receipt.code });
+            self.report(Lost { count: count.clamp(1, newly_settled), why, code: receipt.code });
         }
+
         let before = self.kept.in_flight();
-        self.kept.remove(usize::try_from(more).expect("it is at most a count of messages"));
+        let count = usize::try_from(newly_settled).expect("it is at most a count of messages");
+        self.kept.remove(count);
         let settled = before - self.kept.in_flight();
         self.window.handle_receipt(now, self.kept.first(), settled.window);
+
         if receipt.settled > self.heard.settled {
             self.heard = receipt;
             self.backoff = BACKOFF_MIN;
             self.moved_at = now;
         } else if receipt.is_moving {
+            // The next message waits behind other senders whose handlers make progress (§5.6.3).
             self.moved_at = now;
         }
+
+        // The receiver takes messages only in order, so all after the dropped one are sent again
+        // too. The backoff gives it time to free memory.
         if receipt.is_dropped && self.resend_at.is_none() {
             self.resend_at = Some(now + self.backoff);
             self.backoff = (2 * self.backoff).min(BACKOFF_MAX);
@@ -301,11 +316,14 @@ impl Channel {
         self.expire(now.mono);
         self.is_finishing = matches!(carrier, Carrier::Finishing(_));
         self.senders.set_suspended(now.mono, self.is_finishing || matches!(carrier, Carrier::None));
+
+        // While a resend is scheduled, the receiver would drop any further message.
         let mut has_room = self.resend_at.is_none();
         if let Carrier::Connection(connection) | Carrier::Finishing(connection) = carrier {
             has_room = has_room && self.transmit(now, connection);
             connection.set_backlog(self.mailbox, self.kept.len() > 0);
         }
+
         if has_room && self.senders.has_uncalled() {
             let Self { senders, kept, window, mailbox, .. } = self;
             senders.call(now.mono, |held, load, mark| {
@@ -322,8 +340,13 @@ impl Channel {
             let first = self.kept.first();
             let Some((number, was_sent, item)) = self.kept.next(&self.window) else { return true };
             let Some(message) = &item.message else { return true };
+
+            // The mark as oldest lets the receiver skip the numbers of lost messages (§5.6.3).
             let label = Label { mailbox: self.mailbox, number, is_oldest: number == first };
+            // The channel asked for capacity before it accepted such a message, so its first
+            // transmission does not wait for the socket's backlog.
             let is_promised = item.entry == Entry::Awaited && !was_sent;
+
             match connection.send_numbered(now, label, message.request(now.mono), is_promised) {
                 Ok(()) => {
                     self.kept.advance();
@@ -363,6 +386,7 @@ impl Channel {
         self.senders.dismiss();
     }
 
+    /// Removes the `count` oldest messages, and reports them as lost.
     fn lose(&mut self, count: usize, why: Loss) {
         if count > 0 {
             self.kept.remove(count);
@@ -370,6 +394,7 @@ impl Channel {
         }
     }
 
+    /// Queues a loss for `poll_loss`, merged with the previous one if their reasons are the same.
     fn report(&mut self, lost: Lost) {
         match self.losses.back_mut() {
             Some(last) if (last.why, last.code) == (lost.why, lost.code) => {
@@ -454,16 +479,16 @@ impl Channel {
 
     /// Returns whether the attached connection may still settle a message, as long as it is open.
     pub fn awaits_receipt(&self) -> bool {
-        self.has_sent() || self.is_finishing && self.kept.len() > 0
+        let is_sending_rest = self.is_finishing && self.kept.len() > 0;
+        self.has_sent() || is_sending_rest
     }
 
     /// Returns whether the channel needs a connection that accepts messages: it has more to send,
     /// or a sender is waiting. Otherwise it only awaits receipts, which a draining connection
     /// delivers too.
     pub fn wants_carrier(&self) -> bool {
-        !self.kept.is_in_flight()
-            || !self.senders.is_empty()
-            || self.has_sent() && self.resend_at.is_some()
+        let must_resend = self.has_sent() && self.resend_at.is_some();
+        !self.kept.is_in_flight() || !self.senders.is_empty() || must_resend
     }
 
     /// Returns whether the driver must find or dial another connection. `is_open` says whether the
@@ -518,6 +543,7 @@ impl Carrier<'_> {
         can_name.then_some(()).ok_or(RequestError::TooManyMethods)
     }
 
+    /// Returns whether the transport can take new messages of size `load` now.
     fn ask_room(&mut self, mailbox: MailboxId, load: Load) -> bool {
         match self {
             Self::None | Self::Finishing(_) => false,

@@ -120,9 +120,11 @@ impl SenderQueue {
     /// queue.
     #[inline]
     pub(super) fn held_if_passable(&self, group: Group) -> Option<Load> {
-        let may_pass =
-            self.is_empty() || !self.has_uncalled() && !self.last_of_group.contains_key(&group.0);
-        may_pass.then_some(self.held)
+        if self.is_empty() {
+            return Some(self.held);
+        }
+        let would_overtake = self.has_uncalled() || self.last_of_group.contains_key(&group.0);
+        if would_overtake { None } else { Some(self.held) }
     }
 
     /// Returns whether an earlier sender of the same group (senders whose messages keep their
@@ -142,7 +144,8 @@ impl SenderQueue {
     /// woken, if they asked for it.
     #[inline]
     pub(super) fn set_suspended(&mut self, now: Instant, is_suspended: bool) {
-        if replace(&mut self.is_suspended, is_suspended) && !is_suspended {
+        let was_suspended = replace(&mut self.is_suspended, is_suspended);
+        if was_suspended && !is_suspended {
             for ticket in self.oldest..self.called {
                 let Some(waiter) = self.waiters.get_mut(&ticket) else { continue };
                 waiter.called_at = now;
@@ -175,8 +178,11 @@ impl SenderQueue {
         } else {
             self.uncalled -= 1;
         }
+
+        // A parked sender that is removed must be woken, to learn that its ticket is void.
         self.promoted.extend(waiter.is_parked.then_some(ticket));
         self.unlink(&waiter);
+
         while self.oldest < self.next && !self.waiters.contains_key(&self.oldest) {
             self.oldest += 1;
         }
@@ -255,7 +261,8 @@ impl SenderQueue {
     /// woken in `promoted`.
     pub(super) fn dismiss(&mut self) {
         let mut promoted = take(&mut self.promoted);
-        let is_parked = |ticket: &u64| self.waiters.get(ticket).is_some_and(|it| it.is_parked);
+        let is_parked =
+            |ticket: &u64| self.waiters.get(ticket).is_some_and(|waiter| waiter.is_parked);
         promoted.extend((self.oldest..self.next).filter(is_parked).map(Ticket));
         let next = self.next;
         *self = Self { oldest: next, next, called: next, promoted, ..Self::default() };

@@ -55,8 +55,12 @@ impl Window {
         let Some(timed) = &mut self.timed else { return };
         timed.settled_len += len;
         let Some(timed) = self.timed.take_if(|timed| timed.number < settled) else { return };
+
         let took = now.since(timed.sent_at);
         self.round_trip = self.round_trip.min(took);
+
+        // The message may have waited in the receiver's queue, so scale the bytes settled meanwhile
+        // down to the shortest round trip.
         let per_round_trip =
             u128::from(timed.settled_len) * self.round_trip.as_nanos() / took.as_nanos().max(1);
         let wanted = u64::try_from(2 * per_round_trip).unwrap_or(WINDOW_MAX);
