@@ -192,6 +192,7 @@ impl Drain {
         self.phase_ends_at = None;
         let deadline = self.deadline()?;
         let (next, wait) = self.next_phase(work, deadline)?;
+
         // An evicted node does not wait for its work, only for its connections to close.
         let may_wait = !self.is_evicted || next > Phase::WorkEnded;
         if may_wait {
@@ -200,6 +201,7 @@ impl Drain {
         if self.phase_ends_at.is_some() {
             return None;
         }
+
         if next == Phase::Announced {
             self.announced_at = now;
         }
@@ -211,40 +213,52 @@ impl Drain {
     /// alone cannot end the present phase.
     fn next_phase(&self, work: &OpenWork, deadline: Instant) -> Option<(Phase, Option<Instant>)> {
         let Guards { before_announcement, with_handlers, after_handlers, late, last } = work.guards;
-        let has_earlier = with_handlers || after_handlers || late;
+        let has_guards_before_last = with_handlers || after_handlers || late;
+
         Some(match self.phase {
             Phase::Begun => {
                 (Phase::Announced, before_announcement.then(|| self.begun_at + GUARD_WAIT_MAX))
             }
             Phase::Announced => (Phase::HandlersEnded, self.awaits_handlers_until(work, deadline)),
+            // The last guards wait for all others, but keep the reserved time for their own work.
             Phase::HandlersEnded => {
-                (Phase::GuardsEnded, has_earlier.then(|| deadline - self.reserved()))
+                (Phase::GuardsEnded, has_guards_before_last.then(|| deadline - self.reserved()))
             }
-            Phase::GuardsEnded => (Phase::WorkEnded, (has_earlier || last).then_some(deadline)),
+            Phase::GuardsEnded => {
+                let has_guards = has_guards_before_last || last;
+                (Phase::WorkEnded, has_guards.then_some(deadline))
+            }
             Phase::WorkEnded if self.may_finish => (Phase::Drained, None),
             Phase::Drained => (Phase::Closing, work.has_calls.then_some(deadline)),
             Phase::Closing if self.is_acknowledged => {
                 (Phase::Left, self.awaits_connections_until(work, deadline))
             }
+            // Only `leave` ends `Serving`, only `finish` ends `WorkEnded`, and `Closing` needs
+            // `handle_acknowledged`.
             Phase::Serving | Phase::WorkEnded | Phase::Closing | Phase::Left => return None,
         })
     }
 
+    /// Returns the last part of `drain_timeout`, which is kept for guards that act after the
+    /// handlers.
     fn reserved(&self) -> Duration {
         AFTER_HANDLERS_TIME.min(self.timeout / 4)
     }
 
+    /// Returns until when the leave waits for handlers, or `None` if none is open or can begin.
     fn awaits_handlers_until(&self, work: &OpenWork, deadline: Instant) -> Option<Instant> {
         let needs_reserve = work.guards.after_handlers || work.guards.last;
         let latest = if needs_reserve { deadline - self.reserved() } else { deadline };
         if work.has_handlers || work.guards.with_handlers || !self.is_acknowledged {
             return Some(latest);
         }
+
         // Wait for each peer's `GoAway`, because the peer can send new requests until then.
         let peers = work.awaited_peers_heard_at.and(self.awaits_peers_until(work));
         peers.map(|until| until.min(latest))
     }
 
+    /// Returns until when the leave waits for its connections to close, or `None` if it need not.
     fn awaits_connections_until(&self, work: &OpenWork, deadline: Instant) -> Option<Instant> {
         let connections = match work.connections {
             _ if work.has_calls => Some(deadline),
@@ -252,11 +266,16 @@ impl Drain {
             Connections::AwaitingPeers => self.awaits_peers_until(work),
             Connections::Finished => None,
         };
+
+        // The peer of an accepted connection may already be sending, although its hello has not
+        // arrived yet.
         let round_trips = work.round_trip_max.saturating_mul(HELLO_ROUND_TRIPS);
         let silent_since = if work.is_cut_off { None } else { work.awaits_hello_since };
         connections.max(silent_since.map(|at| at + HELLO_WAIT_MIN + round_trips))
     }
 
+    /// Returns when the peers have been silent for so long that the leave stops waiting for them.
+    /// Returns `None` if the node is cut off, and so waits for no peer.
     fn awaits_peers_until(&self, work: &OpenWork) -> Option<Instant> {
         let heard_at = work.awaited_peers_heard_at.unwrap_or(self.announced_at);
         (!work.is_cut_off).then(|| heard_at.max(self.announced_at) + self.silence_max)

@@ -72,8 +72,12 @@ pub fn whole(view: &Snapshot) -> impl Iterator<Item = Vec<u8>> {
 /// Encodes a view as [`whole`] does, and appends the members that most recently died or left, with
 /// their ages at `now`.
 pub fn whole_at(view: &Snapshot, now: Now) -> impl Iterator<Item = Vec<u8>> {
-    let room = GONE_MAX.min(MEMBERS_MAX.saturating_sub(1 + view.members().len()));
-    let latest = view.gone()[view.gone().len().saturating_sub(room)..].iter();
+    // A guest refuses a view of more than `MEMBERS_MAX` records.
+    let live_count = 1 + view.members().len();
+    let gone_max = GONE_MAX.min(MEMBERS_MAX.saturating_sub(live_count));
+    let skipped = view.gone().len().saturating_sub(gone_max);
+    let latest = view.gone()[skipped..].iter();
+
     let age = move |gone: &GoneMember| u32::try_from(gone.age(now).as_secs()).unwrap_or(u32::MAX);
     chunks(view, latest.map(move |gone| (&gone.member, Some(age(gone)))))
 }
@@ -110,6 +114,8 @@ pub fn is_isolated(chunk: &[u8]) -> bool {
     chunk.first().is_some_and(|flags| flags & ISOLATED != 0)
 }
 
+/// Encodes one chunk (§5.15.3). Each record has its length in front, so that a guest can skip
+/// fields that a later version adds.
 fn encode<'a>(flags: u8, records: impl Iterator<Item = Record<&'a Member>>) -> Vec<u8> {
     let mut chunk = Vec::from([flags]);
     let mut record = Vec::new();
@@ -121,18 +127,34 @@ fn encode<'a>(flags: u8, records: impl Iterator<Item = Record<&'a Member>>) -> V
         put::varint(&mut record, member.incarnation.get());
         put::addr(&mut record, member.addr);
         put::slice(&mut record, member.metadata.as_bytes());
+
         if let Some(death) = &member.death {
             let observers = &death.observers[..death.observers.len().min(ACCUSERS_MAX)];
             record.push(death.cause.code());
             record.push(u8::try_from(observers.len()).expect("ACCUSERS_MAX is 8"));
             observers.iter().for_each(|id| put::u64(&mut record, id.get()));
         }
+        // The age comes last, where an older guest ignores it (§5.15.4).
         if let Some(age) = age {
             put::varint(&mut record, age);
         }
+
         put::slice(&mut chunk, &record);
     }
     chunk
+}
+
+/// Decodes the flags and all records of a chunk. One malformed record fails the whole chunk, so
+/// that no part of it is applied.
+fn decode_chunk(chunk: &[u8]) -> Result<(u8, Vec<Record<Member>>), Malformed> {
+    let mut reader = Reader::new(chunk);
+    let flags = reader.u8().ok_or(Malformed)?;
+
+    let mut records = Vec::new();
+    while !reader.is_empty() {
+        records.push(reader.slice().and_then(decode).ok_or(Malformed)?);
+    }
+    Ok((flags, records))
 }
 
 /// Decodes one member's record, or returns `None` if it is malformed. Ignores trailing bytes, which
@@ -216,13 +238,11 @@ impl View {
         self.read(Some(now), chunk)
     }
 
+    /// Applies a chunk of changes at once. Collects the chunks of a complete member list, and
+    /// applies them with the last one (§5.15.5).
     fn read(&mut self, now: Option<Now>, chunk: &[u8]) -> Result<Vec<Event>, Malformed> {
-        let mut reader = Reader::new(chunk);
-        let flags = reader.u8().ok_or(Malformed)?;
-        let mut received = Vec::new();
-        while !reader.is_empty() {
-            received.push(reader.slice().and_then(decode).ok_or(Malformed)?);
-        }
+        let (flags, mut received) = decode_chunk(chunk)?;
+
         if flags & BEGINS != 0 {
             self.coming.clear();
         } else if self.coming.is_empty() {
@@ -230,10 +250,13 @@ impl View {
             self.source.ok_or(Malformed)?;
             return Ok(self.fold(now, received));
         }
+
+        // A complete list has at least its sender, and no more members than a cluster can have.
         self.coming.append(&mut received);
         if self.coming.is_empty() || self.coming.len() > MEMBERS_MAX {
             return Err(Malformed);
         }
+
         Ok(if flags & ENDS == 0 { Vec::new() } else { self.replace(now) })
     }
 

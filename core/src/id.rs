@@ -181,11 +181,11 @@ impl fmt::Display for Incarnation {
 /// Implements `to_native`, conversion, comparison and formatting for the rkyv-archived form of a
 /// type, in terms of the native type.
 macro_rules! read_in_place {
-    ($archived:ty, $native:ty, |$it:ident| $value:expr) => {
+    ($archived:ty, $native:ty, |$name:ident| $value:expr) => {
         impl $archived {
             /// Converts the archived value to its native type.
             pub const fn to_native(self) -> $native {
-                let $it = self;
+                let $name = self;
                 $value
             }
         }
@@ -226,9 +226,9 @@ macro_rules! read_in_place {
 
 pub(crate) use read_in_place;
 
-read_in_place!(ArchivedNodeId, NodeId, |it| NodeId(it.0.to_native()));
-read_in_place!(ArchivedEpoch, Epoch, |it| Epoch::new(it.0.to_native()));
-read_in_place!(ArchivedIncarnation, Incarnation, |it| Incarnation(it.0.to_native()));
+read_in_place!(ArchivedNodeId, NodeId, |archived| NodeId(archived.0.to_native()));
+read_in_place!(ArchivedEpoch, Epoch, |archived| Epoch::new(archived.0.to_native()));
+read_in_place!(ArchivedIncarnation, Incarnation, |archived| Incarnation(archived.0.to_native()));
 
 /// Caps the epoch, as [`Epoch::new`] does.
 impl<D: rkyv::rancor::Fallible + ?Sized> rkyv::Deserialize<Epoch, D> for ArchivedEpoch {

@@ -195,23 +195,28 @@ impl Description {
 struct Hashes(BTreeMap<(TypeId, u8), u64>);
 
 impl Hashes {
+    /// Returns the hash of `layout`, following at most `depth` nested pointers.
     fn of(&mut self, layout: TypeLayout, depth: u8) -> u64 {
         let key = ((layout.id)(), depth);
         if depth == 0 {
             return 0;
-        } else if let Some(&hash) = self.0.get(&key) {
+        }
+        if let Some(&hash) = self.0.get(&key) {
             return hash;
         }
+
         let Description { kind, children } = (layout.describe)();
         let mut hash = mix(fnv1a(kind.as_bytes()));
         for Child { step, content } in children {
             let inner = match content {
                 Content::Inline(inner) => self.of(inner, depth),
+                // A type can contain itself only behind a pointer, so this bounds the recursion.
                 Content::Pointee(inner) => self.of(inner, depth - 1),
                 Content::Leaf(text) => mix(fnv1a(text.as_bytes())),
             };
             hash = mix(fnv1a_from(fnv1a_from(hash, step.as_bytes()), &inner.to_le_bytes()));
         }
+
         self.0.insert(key, hash);
         hash
     }
@@ -227,9 +232,14 @@ struct Text {
 }
 
 impl Text {
+    /// Appends the lines of `layout` and of its children. `place` is the type's position among the
+    /// fields of its parent, such as `#2 `, or empty.
     fn write(&mut self, path: String, place: String, layout: TypeLayout) {
         let Description { kind, children } = (layout.describe)();
         let is_record = children.iter().any(|child| child.step.starts_with('.'));
+
+        // Only a type with fields or with nested children is replaced by a reference to its first
+        // occurrence. Simple ones, such as a list of integers, are written out each time.
         if children.iter().any(Child::is_nested) || is_record {
             let hash = self.hashes.of(layout, DEPTH);
             if let Some(first) = self.written.get(&hash) {
@@ -237,6 +247,7 @@ impl Text {
             }
             self.written.insert(hash, path.clone());
         }
+
         self.lines.push((path.clone(), place + &kind));
         for (at, Child { step, content }) in children.into_iter().enumerate() {
             let place = if is_record { format!("#{at} ") } else { String::new() };
@@ -250,6 +261,7 @@ impl Text {
 }
 
 impl Child {
+    /// Returns whether this child has children of its own.
     fn is_nested(&self) -> bool {
         match self.content {
             Content::Inline(inner) | Content::Pointee(inner) => {

@@ -84,6 +84,8 @@ impl Queue {
         self.expire(now);
         let oldest = self.oldest()?;
         let newest = *self.unblocked.last()?;
+
+        // The newest request goes first if the vacancies ahead of the oldest have room for it.
         let mut vacant = 0;
         for (count, (_, size)) in (1..).zip(self.vacancies.range(..oldest)) {
             vacant += size;
@@ -126,13 +128,17 @@ impl Queue {
     pub fn handle_loss(&mut self, ticket: Ticket, now: Instant) {
         self.expire(now);
         let waited = now.since(ticket.since);
-        while self.losses.back().is_some_and(|it| it.waited <= waited) {
+
+        // Keep `losses` ordered by falling wait, so that `patience` finds the longest one first.
+        while self.losses.back().is_some_and(|loss| loss.waited <= waited) {
             self.losses.pop_back();
         }
+        // This loss adds nothing if a longer one is remembered for at least as long.
         let forgotten_at = now + waited;
-        if self.losses.back().is_none_or(|it| it.forgotten_at < forgotten_at) {
+        if self.losses.back().is_none_or(|loss| loss.forgotten_at < forgotten_at) {
             self.losses.push_back(Loss { waited, forgotten_at });
         }
+
         self.vacancies.insert(ticket, ticket.size);
     }
 
@@ -149,13 +155,13 @@ impl Queue {
     /// Returns the longest wait after which a caller has recently given up. Each such wait counts
     /// for as long again.
     pub fn patience(&self, now: Instant) -> Option<Duration> {
-        self.losses.iter().find(|it| now < it.forgotten_at).map(|it| it.waited)
+        self.losses.iter().find(|loss| now < loss.forgotten_at).map(|loss| loss.waited)
     }
 
     /// Removes the vacancies that are twice as old as the patience. The requests behind them have
     /// proved more patient, and so get their turn during an overload too.
     fn expire(&mut self, now: Instant) {
-        while self.losses.front().is_some_and(|it| it.forgotten_at <= now) {
+        while self.losses.front().is_some_and(|loss| loss.forgotten_at <= now) {
             self.losses.pop_front();
         }
         let age_max = 2 * self.patience(now).unwrap_or_default();
@@ -166,6 +172,7 @@ impl Queue {
         }
     }
 
+    /// Uses up `size` units of the vacancies, oldest first.
     fn fill_vacancies(&mut self, mut size: usize) {
         while let Some(mut first) = self.vacancies.first_entry() {
             if *first.get() > size {
@@ -176,6 +183,7 @@ impl Queue {
         }
     }
 
+    /// Returns the earliest request that holds `key`.
     fn first_holder(&self, key: u64) -> Option<Ticket> {
         let least = Ticket { number: 0, since: Instant::ZERO, size: 0 };
         let &(found, ticket) = self.holders.range((key, least)..).next()?;

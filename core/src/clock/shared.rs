@@ -125,6 +125,8 @@ impl SharedHlc {
         let count = u64::from(count);
         let now = Timestamp::at(wall).get();
         let mut last = self.last.load(Relaxed);
+
+        // If the wall clock is ahead of every earlier timestamp, the new ones start from it.
         if last < now {
             // `now` is at most `Timestamp::MAX`, so the sum cannot overflow.
             match self.last.compare_exchange(last, now + (count - 1), Relaxed, Relaxed) {
@@ -133,9 +135,12 @@ impl SharedHlc {
                 Err(_) => last = self.last.fetch_max(now, Relaxed).max(now),
             }
         }
+
         if last >= Timestamp::MAX.get() {
             return Timestamp::MAX; // docs/protocol.md §3.6: stays at the end, never wraps.
         }
+
+        // The clock has reached the wall clock, so the new timestamps follow the last one.
         // Each thread that passed the check adds at most 2^32 once: this cannot wrap (see
         // `Timestamp::MAX`).
         let first = self.last.fetch_add(count, Relaxed) + 1;

@@ -125,6 +125,7 @@ impl FromStr for Timestamp {
         if counter.len() != 4 || !counter.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err(ParseTimestampError);
         }
+
         let micros = parse_decimal(micros).ok_or(ParseTimestampError)?;
         let counter: u64 = counter.parse().map_err(|_| ParseTimestampError)?;
         if micros >> (64 - Self::COUNTER_BITS) != 0 || counter >> Self::COUNTER_BITS != 0 {
@@ -231,10 +232,10 @@ pub enum ParseStampError {
     Node,
 }
 
-read_in_place!(ArchivedTimestamp, Timestamp, |it| Timestamp(it.0.to_native()));
-read_in_place!(ArchivedStamp, Stamp, |it| Stamp {
-    time: it.time.to_native(),
-    node: it.node.to_native()
+read_in_place!(ArchivedTimestamp, Timestamp, |archived| Timestamp(archived.0.to_native()));
+read_in_place!(ArchivedStamp, Stamp, |archived| Stamp {
+    time: archived.time.to_native(),
+    node: archived.node.to_native()
 });
 
 /// An iterator over consecutive timestamps that a clock has reserved for the caller.

@@ -2,10 +2,9 @@
 
 use alloc::vec::Vec;
 
-use super::{Malformed, View, dead, decode};
+use super::{Malformed, View, dead, decode_chunk};
 use crate::membership::{Cause, Event, Member, Snapshot};
 use crate::time::Now;
-use crate::wire::Reader;
 
 /// The view of a node that has left, kept current by the chunks that a member sends to guests
 /// (`docs/protocol.md` §5.9.5).
@@ -31,21 +30,18 @@ impl LeaverView {
     /// # Errors
     /// [`Malformed`]: the view has not changed. Ask another member.
     pub fn handle_chunk(&mut self, now: Now, chunk: &[u8]) -> Result<Vec<Event>, Malformed> {
-        let mut reader = Reader::new(chunk);
-        reader.u8().ok_or(Malformed)?;
-        let mut records = Vec::new();
-        while !reader.is_empty() {
-            records.push(reader.slice().and_then(decode).ok_or(Malformed)?);
-        }
+        let (_flags, records) = decode_chunk(chunk)?;
+
         let mut events = Vec::new();
         for (member, age) in records {
             if !self.is_news(&member) {
                 continue;
             }
+
             // A record with a later epoch means that the member has restarted. Report the known run
             // as superseded first. Otherwise a leave of the later run would look like a leave of
             // the known run.
-            let known = self.0.members.get(&member.id).filter(|it| it.epoch != member.epoch);
+            let known = self.0.members.get(&member.id).filter(|known| known.epoch != member.epoch);
             let superseded = known.map(|known| (dead(known, Cause::Superseded), None));
             let changed = superseded.into_iter().chain([(member, age)]).collect();
             events.extend(self.0.fold(Some(now), changed));
@@ -53,11 +49,14 @@ impl LeaverView {
         Ok(events)
     }
 
+    /// Returns whether `member` is another node whose record is unknown, or greater than the known
+    /// one (§4.2). The records of dead and left members count too.
     fn is_news(&self, member: &Member) -> bool {
         let View { local, members, gone, .. } = &self.0;
-        let rank = |it: &Member| (it.epoch, it.incarnation, it.state);
-        let gone = || gone.iter().map(|gone| &gone.member).find(|it| it.id == member.id);
-        let known = members.get(&member.id).or_else(gone);
+        let find_gone = || gone.iter().map(|gone| &gone.member).find(|gone| gone.id == member.id);
+        let known = members.get(&member.id).or_else(find_gone);
+
+        let rank = |record: &Member| (record.epoch, record.incarnation, record.state);
         member.id != local.id && known.is_none_or(|known| rank(known) < rank(member))
     }
 

@@ -117,7 +117,7 @@ impl<C: Cryptography> Seal<C> {
         self.peers.encrypts(id, |key| self.keyring.get(key).is_some())
     }
 
-    // Derives a key and its id from `secret` (docs/protocol.md §2.7).
+    /// Derives a key and its id from `secret` (docs/protocol.md §2.7).
     fn entry(crypto: &C, context: &[u8], secret: &[u8; 32]) -> Entry<C> {
         let root = crypto.extract(context, secret);
         let mut id = [0; 4];
@@ -166,25 +166,35 @@ impl<C: Cryptography> Seal<C> {
             self.stats.plain_out += 1;
             return true;
         }
+
         let in_use = self.keyring.in_use();
         let other = self.runs.other_key(to, in_use.id).and_then(|id| self.keyring.get(id));
         let key = other.unwrap_or(in_use);
+
+        // A session whose counter has run out would repeat a nonce.
         let sending = self.sending.as_mut().map(|sending| sending.session(&self.crypto, key));
-        let sending = sending.filter(|sending| sending.counter < u32::MAX);
-        let (Some(sending), true) = (sending, payload.len() >= HEADER_LEN) else {
+        let Some(sending) = sending.filter(|sending| sending.counter < u32::MAX) else {
             payload.clear();
             return false;
         };
+        if payload.len() < HEADER_LEN {
+            payload.clear();
+            return false;
+        }
+
+        // The key id and the counter take the place of the fence, which the receiver knows.
         sending.counter += 1;
         payload[0] |= SEALED;
         payload[1..5].copy_from_slice(&sending.key_id.get().to_le_bytes());
         payload[5..9].copy_from_slice(&sending.counter.to_le_bytes());
+
         let (head, body) = payload.split_at_mut(HEAD_LEN);
         let aad = aad(head[0], to);
         let nonce = nonce(&sending.subkey.iv, sending.counter);
         let tag = self.crypto.seal(&sending.subkey.key, &nonce, &aad, body);
         payload.extend_from_slice(&tag);
         payload.extend_from_slice(sending.salt.bytes());
+
         self.stats.sealed += 1;
         true
     }
@@ -211,6 +221,7 @@ impl<C: Cryptography> Seal<C> {
         opened
     }
 
+    /// Does the work of [`Seal::open`], except for counting the result.
     fn try_open(&mut self, now: Now, datagram: &mut [u8]) -> Result<Opened, Refusal> {
         if datagram.first().is_none_or(|first| first & SEALED == 0) {
             return self.open_plain(datagram);
@@ -218,6 +229,8 @@ impl<C: Cryptography> Seal<C> {
         if datagram.len() < OVERHEAD + HEADER_LEN {
             return Err(Refusal::Malformed);
         }
+
+        // Read the fields that are not encrypted (docs/protocol.md §2.6). Counters start at 1.
         let key_id = KeyId::new(u32::from_le_bytes(field(datagram, 1)));
         let counter = u32::from_le_bytes(field(datagram, 5));
         let (datagram, salt) = datagram.split_at_mut(datagram.len() - SALT_LEN);
@@ -226,6 +239,9 @@ impl<C: Cryptography> Seal<C> {
             return Err(Refusal::Malformed);
         }
         let entry = self.keyring.get(key_id).ok_or(Refusal::UnknownKey(key_id))?;
+
+        // Refuse a repeated counter before decrypting. The session must not change yet, because the
+        // datagram may be forged (§2.9.2).
         let known = self.sessions.find(&salt);
         if let Some(session) = &known {
             if session.key_id != key_id {
@@ -235,6 +251,8 @@ impl<C: Cryptography> Seal<C> {
                 return Err(Refusal::Replayed);
             }
         }
+
+        // The key of an unknown session is derived from its salt.
         let fresh;
         let subkey = if let Some(session) = &known {
             &session.subkey
@@ -247,12 +265,17 @@ impl<C: Cryptography> Seal<C> {
         if !self.crypto.open(&subkey.key, &nonce(&subkey.iv, counter), &aad, body) {
             return Err(Refusal::Forged);
         }
+
+        // The tag is valid, so the sender's id, epoch and stamp are authentic.
         let sender = NodeId::new(u64::from_le_bytes(field(datagram, SENDER_AT)));
         let epoch = Epoch::new(u48(datagram, SENDER_AT + 8));
         let stamp =
             Timestamp::from_raw(u64::from_le_bytes(field(datagram, datagram::STAMP_AT.start)));
         let by = SealedBy { salt, key_id, counter, stamp, sender, epoch };
+
+        // A datagram is proven if it cannot be a replay.
         let is_proven = if let Some(session) = known {
+            // A session has one sender (§2.9.5).
             if session.sender != sender {
                 return Err(Refusal::Malformed);
             }
@@ -262,9 +285,9 @@ impl<C: Cryptography> Seal<C> {
             // The lookup marks the session as recently used.
             self.sessions.get(&salt).is_some()
         } else {
-            let floor = self.sessions.floor(&by, self.runs.newest(sender, epoch), now.wall);
-            floor.inspect(|floor| self.begin(&by, *floor)).is_some()
+            self.begin_if_fresh(now, &by)
         };
+
         // Restore the version and fence at the front, as in the plain payload.
         datagram[0] &= !SEALED;
         datagram[1..HEAD_LEN].copy_from_slice(&self.fence.get().to_le_bytes());
@@ -275,7 +298,16 @@ impl<C: Cryptography> Seal<C> {
         Ok(Opened { len, by: Some(by), is_proven })
     }
 
-    // docs/protocol.md §2.10.2
+    /// Begins the session of an authentic datagram with an unknown salt, if its stamp shows that it
+    /// is no replay (docs/protocol.md §2.9.3). Returns whether the stamp shows that.
+    fn begin_if_fresh(&mut self, now: Now, by: &SealedBy) -> bool {
+        let newest = self.runs.newest(by.sender, by.epoch);
+        let Some(floor) = self.sessions.floor(by, newest, now.wall) else { return false };
+        self.begin(by, floor);
+        true
+    }
+
+    /// Accepts a plaintext datagram only in transitional mode (docs/protocol.md §2.10.2).
     fn open_plain(&self, datagram: &[u8]) -> Result<Opened, Refusal> {
         match self.mode {
             Mode::Required => Err(Refusal::Plain),
@@ -283,6 +315,8 @@ impl<C: Cryptography> Seal<C> {
         }
     }
 
+    /// Records what a datagram that is no replay shows about its sender: its key, its latest stamp,
+    /// and that it encrypts.
     fn heard(&mut self, by: &SealedBy) {
         self.runs.heard(by);
         if self.mode == Mode::Transitional {
@@ -300,6 +334,8 @@ impl<C: Cryptography> Seal<C> {
         self.heard(by);
     }
 
+    /// Remembers a new session whose first datagram is `by`. Later datagrams of that session are
+    /// refused unless their stamp is after `floor`.
     fn begin(&mut self, by: &SealedBy, floor: Timestamp) {
         let Some(entry) = self.keyring.get(by.key_id) else { return };
         let subkey = Subkey::new(&self.crypto, &entry.root, &by.salt);

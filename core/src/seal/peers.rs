@@ -29,8 +29,10 @@ pub(super) struct Peers {
 
 impl Peers {
     pub(super) fn joined(&mut self, id: NodeId, epoch: Epoch, key: Option<KeyId>) {
-        let is_later = |heard: &Epoch| *heard < epoch || (*heard == epoch && key.is_some());
-        if self.heard.get(&id).is_some_and(is_later) {
+        // Earlier evidence is dropped if it is about an earlier run, or the metadata now repeats
+        // it.
+        let is_obsolete = |heard: &Epoch| *heard < epoch || (*heard == epoch && key.is_some());
+        if self.heard.get(&id).is_some_and(is_obsolete) {
             self.heard.remove(&id);
         }
         self.members.insert(id, Member { epoch, key });

@@ -68,7 +68,9 @@ impl Runs {
     /// have removed the key that it announced.
     pub(super) fn other_key(&self, id: NodeId, in_use: KeyId) -> Option<KeyId> {
         let run = self.0.get(&id)?;
-        run.announced.filter(|_| run.newest.is_none_or(|newest| newest.key_id != in_use))
+        let announced = run.announced?;
+        let has_key_in_use = run.newest.is_some_and(|newest| newest.key_id == in_use);
+        if has_key_in_use { None } else { Some(announced) }
     }
 }
 

@@ -64,6 +64,7 @@ impl<C: Cryptography> Session<C> {
         stamp > self.floor
     }
 
+    /// Raises the entry of this session's key in `forgotten` to the session's latest timestamp.
     fn note_in(&self, forgotten: &mut BTreeMap<KeyId, Timestamp>) {
         let newest = forgotten.entry(self.key_id).or_default();
         *newest = self.newest.max(*newest);
@@ -118,7 +119,11 @@ impl<C: Cryptography> Sessions<C> {
         wall: WallTime,
     ) -> Option<Timestamp> {
         let forgotten = self.forgotten.get(&by.key_id).copied().unwrap_or_default();
-        let by_clock = (by.stamp > Timestamp::at(wall - STAMP_AGE_MAX)).then_some(self.started);
+        let is_recent = by.stamp > Timestamp::at(wall - STAMP_AGE_MAX);
+        let by_clock = is_recent.then_some(self.started);
+
+        // Either threshold is enough, so the lower one counts. Neither may be before the latest
+        // stamp of a discarded session (docs/protocol.md §2.9.3).
         let floors = [by_clock, newest].into_iter().flatten().map(|floor| floor.max(forgotten));
         floors.min().filter(|floor| by.stamp > *floor)
     }

@@ -26,8 +26,10 @@ impl Window {
 
     /// Returns whether `counter` is unseen and not too old for the window. Counters start at 1.
     pub(crate) fn is_new(&self, counter: u64) -> bool {
-        counter > self.newest
-            || self.covers(counter) && self.seen[word(counter)] & bit(counter) == 0
+        if counter > self.newest {
+            return true;
+        }
+        self.covers(counter) && self.seen[word(counter)] & bit(counter) == 0
     }
 
     /// Returns whether the window still covers `counter`, which must not exceed the highest one
@@ -38,6 +40,7 @@ impl Window {
 
     pub(crate) fn take(&mut self, counter: u64) {
         if counter > self.newest {
+            // The bitmap is a ring, so the words that the window enters still hold old counters.
             let entered = (counter / 64 - self.newest / 64).min(WORDS);
             for at in 1..=entered {
                 self.seen[word((self.newest / 64 + at) * 64)] = 0;

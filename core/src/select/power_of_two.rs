@@ -35,10 +35,13 @@ impl PowerOfTwo {
         if count == 0 {
             return;
         }
+
+        // The members form a ring, and positions count from a random `cut` in it.
         let len = members.len();
         let cut = if count == 1 { 0 } else { below(self.draw(on), len).0 };
         let member =
             |at: usize| members.start + if at + cut >= len { at + cut - len } else { at + cut };
+
         // Part sizes differ by at most one: the first `longer` parts have one more member. Most
         // calls select one member, and skip the division, which costs as much as a draw.
         let (size, longer) = if count == 1 { (len, 0) } else { (len / count, len % count) };

@@ -71,6 +71,9 @@ impl Rendezvous {
     ) -> Result<(), SelectError> {
         out.clear();
         has_owners(on, count)?;
+
+        // Rank the nodes of each data centre separately. A node's round is its place there. `out`
+        // serves as scratch space.
         let mut ranked: SmallVec<[_; 4 * PICKS_INLINE]> = SmallVec::new();
         for zone in on.zones() {
             let local = (on.has_local() && zone == on.local_zone()).then(|| on.local());
@@ -79,6 +82,8 @@ impl Rendezvous {
             ranked.extend(rounds.map(|(round, &id)| (round, Reverse(self.score(id)), id)));
             out.clear();
         }
+
+        // Earlier rounds come first, and within a round the higher scores.
         ranked.sort_unstable();
         out.extend(ranked.iter().take(count).map(|(_, _, id)| *id));
         Ok(())
@@ -96,21 +101,26 @@ impl Rendezvous {
         if count == 0 {
             return;
         }
+
+        // Few picks are kept in a sorted list, which needs no allocation.
         if count <= PICKS_INLINE {
             let mut best: SmallVec<[(u64, NodeId); PICKS_INLINE]> = SmallVec::new();
             let mut floor = 0; // the score to beat once `best` is full
-            for node in scored {
+            for (score, id) in scored {
                 if best.len() == count {
-                    if node.0 <= floor {
+                    if score <= floor {
                         continue;
                     }
                     best.pop();
                 }
-                best.insert(best.partition_point(|better| better.0 > node.0), node);
-                floor = best[best.len() - 1].0;
+
+                let place = best.partition_point(|&(other_score, _)| other_score > score);
+                best.insert(place, (score, id));
+                (floor, _) = best[best.len() - 1];
             }
             out.extend(best.iter().map(|(_, id)| *id));
         } else {
+            // Cut off the nodes that are not picked first, so that only the picks are sorted.
             let mut all: Vec<_> = scored.collect();
             if count < all.len() {
                 all.select_nth_unstable_by_key(count, |node| Reverse(*node));

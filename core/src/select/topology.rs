@@ -205,11 +205,14 @@ impl Topology {
         list: Vec<Candidate<'_>>,
         loads: Option<&Self>,
     ) -> Self {
+        // The list is sorted by data centre, so each one is a contiguous range of it.
         let mut zones: Vec<Zone> = Vec::new();
         for of_zone in list.chunk_by(|one, next| one.data_center == next.data_center) {
             let start = zones.last().map_or(0, |zone| zone.start + zone.len);
             zones.push(Zone::new(before, seed, of_zone[0].data_center, start, of_zone));
         }
+
+        // The local data centre has a zone even if it has no other member.
         let local_zone = match zones.binary_search_by(|zone| (*zone.name).cmp(local_dc)) {
             Ok(at) => at,
             Err(at) => {
@@ -218,17 +221,25 @@ impl Topology {
                 at
             }
         };
-        let load = |id| loads.and_then(|topology| topology.load(id)).cloned().unwrap_or_default();
-        let mut by_id: Vec<_> = list.iter().enumerate().map(|(at, of)| (of.id, at)).collect();
+
+        let mut by_id: Vec<_> =
+            list.iter().enumerate().map(|(at, member)| (member.id, at)).collect();
         by_id.sort_unstable();
+
         let mut by_distance: Vec<u32> = (0..u32_of(zones.len())).collect();
         by_distance.retain(|zone| *zone as usize != local_zone);
         // The sort is stable, so data centres without a round-trip time come last, by name.
         by_distance.sort_by_key(|zone| zones[*zone as usize].rtt.unwrap_or(Duration::MAX));
-        let entry = |of: Candidate<'_>| Entry { id: of.id, rtt: of.rtt, load: load(of.id) };
-        let turn = |name, of: fn(&Self) -> &AtomicU32| {
-            before.map_or_else(|| first_turn(seed, name), |before| of(before).load(Relaxed)).into()
+
+        // Loads and cursors carry over, so that open calls still count and the rotation goes on.
+        let load = |id| loads.and_then(|topology| topology.load(id)).cloned().unwrap_or_default();
+        let entry =
+            |member: Candidate<'_>| Entry { id: member.id, rtt: member.rtt, load: load(member.id) };
+        let (turn_others, turn_all) = match before {
+            Some(before) => (before.turn_others.load(Relaxed), before.turn_all.load(Relaxed)),
+            None => (first_turn(seed, TURN_OTHERS), first_turn(seed, TURN_ALL)),
         };
+
         Self {
             version,
             local,
@@ -238,8 +249,8 @@ impl Topology {
             local_zone,
             by_distance: by_distance.into_boxed_slice(),
             by_id: by_id.into_boxed_slice(),
-            turn_others: turn(TURN_OTHERS, |topology| &topology.turn_others),
-            turn_all: turn(TURN_ALL, |topology| &topology.turn_all),
+            turn_others: turn_others.into(),
+            turn_all: turn_all.into(),
             seed,
         }
     }
@@ -432,6 +443,7 @@ impl Topology {
         let others = u32_of(self.zones.len() - 1);
         let mut at = self.turn_others.fetch_add(u32_of(count), Relaxed) % others;
         for _ in 0..count {
+            // `at` counts only the other data centres, so step over the local one.
             let zone = at as usize;
             self.take(zone + usize::from(zone >= self.local_zone), 1, out);
             at = if at + 1 == others { 0 } else { at + 1 };
@@ -446,21 +458,26 @@ impl Topology {
         }
         let count = u32_of(count);
         let lens = || self.pool(pool).map(|zone| self.zones[zone].len);
+
         // In one round, every data centre with members left gives one. Find the number of full
         // rounds that fit in `count` by binary search.
         let given = |rounds: u32| lens().map(|len| u64::from(len.min(rounds))).sum::<u64>();
         let mut rounds = 0;
-        let mut over = count.saturating_add(1);
-        while over - rounds > 1 {
-            let middle = rounds + (over - rounds) / 2;
-            if given(middle) <= u64::from(count) { rounds = middle } else { over = middle }
+        let mut too_many = count.saturating_add(1);
+        while too_many - rounds > 1 {
+            let middle = rounds + (too_many - rounds) / 2;
+            if given(middle) <= u64::from(count) { rounds = middle } else { too_many = middle }
         }
+
         // Less than a round remains. Take it in rotation from data centres with members left.
         let left = count - u32::try_from(given(rounds)).unwrap_or(count);
         let eligible = u32_of(lens().filter(|len| *len > rounds).count());
         let turn = if pool == Pool::Others { &self.turn_others } else { &self.turn_all };
         let first =
             if left == 0 || eligible == 0 { 0 } else { turn.fetch_add(left, Relaxed) % eligible };
+
+        // `place` numbers the data centres that have members left. Going round from `first`, `left`
+        // of them give one more.
         let mut place = 0;
         for zone in self.pool(pool) {
             let len = self.zones[zone].len;
@@ -490,6 +507,8 @@ impl Zone {
     ) -> Self {
         let mut rtts: Vec<Duration> = members.iter().filter_map(|member| member.rtt).collect();
         rtts.sort_unstable();
+
+        // A data centre that was there before continues its rotation.
         let old = before.and_then(|topology| topology.zone_named(name));
         let cursor =
             old.map_or_else(|| first_turn(seed, name.as_bytes()), |old| old.cursor.load(Relaxed));

@@ -359,6 +359,8 @@ fn put_message(out: &mut Vec<u8>, kind: u8, fill: impl FnOnce(&mut Vec<u8>)) {
         out[at - 1] = len;
         return;
     }
+
+    // Append the longer length, rotate it in front of the body, and remove the reserved byte.
     let body_end = out.len();
     let len = u32::try_from(body_end - at).expect("every message's limit is below 64 KiB");
     put::varint(out, len);
@@ -468,6 +470,7 @@ pub(crate) mod encode {
             Digest::Buckets(_) => kind::SYNC_REQUEST,
             Digest::Short(_) => kind::SHORT_SYNC_REQUEST,
         };
+
         put_message(out, kind, |out| {
             put::u32(out, exchange);
             out.push(if is_joining { IS_JOINING } else { 0 });

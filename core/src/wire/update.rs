@@ -102,18 +102,23 @@ pub(crate) struct Details<'a> {
 impl<'a> Update<'a> {
     /// Appends the encoded update and its checksum to `out`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let older = self.details.filter(|details| details.incarnation != self.incarnation);
+        let has_older_details =
+            self.details.is_some_and(|details| details.incarnation != self.incarnation);
+        let cause = if self.state == State::Dead { self.cause } else { None };
+
         let mut flags = self.state as u8;
         flags |= if self.details.is_some() { HAS_DETAILS } else { 0 };
-        flags |= if older.is_some() { DETAILS_ARE_OLDER } else { 0 };
+        flags |= if has_older_details { DETAILS_ARE_OLDER } else { 0 };
         flags |= if self.age.is_some() { HAS_AGE } else { 0 };
-        let cause = self.cause.filter(|_| self.state == State::Dead);
         flags |= if cause.is_some() { HAS_CAUSE } else { 0 };
+
         let begin = out.len();
         out.push(flags);
         put::u64(out, self.id.get());
         put::u48(out, self.epoch.get());
         put::varint(out, self.incarnation.get());
+
+        // The state and the flags tell the reader which of these fields are present.
         if self.state == State::Suspect {
             self.encode_accusers(out);
         }
@@ -121,7 +126,7 @@ impl<'a> Update<'a> {
             put::varint(out, age);
         }
         if let Some(details) = &self.details {
-            if older.is_some() {
+            if has_older_details {
                 put::varint(out, details.incarnation.get());
             }
             out.push(details.versions);
@@ -130,8 +135,11 @@ impl<'a> Update<'a> {
         }
         if let Some(cause) = cause {
             out.push(cause.code());
+            // For a dead member, the list holds the observers of its death.
             self.encode_accusers(out);
         }
+
+        // A flipped bit can pass UDP's checksum, so each claim has its own (§2.5.1).
         put::u32(out, check(&out[begin..]));
     }
 
@@ -164,6 +172,7 @@ impl<'a> Update<'a> {
         let id = NodeId::new(reader.u64()?);
         let epoch = decode_epoch(reader)?;
         let incarnation = Incarnation::new(reader.varint()?);
+
         let mut accusers = Accusers::new();
         if state == State::Suspect {
             accusers = decode_accusers(reader)?;
@@ -174,10 +183,13 @@ impl<'a> Update<'a> {
         } else {
             None
         };
+
+        // A claim that a member is alive must have the details of that same incarnation (§2.5).
         if state == State::Alive && details.is_none_or(|details| details.incarnation != incarnation)
         {
             return None;
         }
+
         let mut cause = None;
         if flags & HAS_CAUSE != 0 && state == State::Dead {
             cause = Cause::from_code(reader.u8()?);
@@ -185,6 +197,8 @@ impl<'a> Update<'a> {
             // A cause from a later version decodes as `None`. Its observers are then dropped too.
             accusers = if cause.is_some() { observers } else { accusers };
         }
+
+        // The checksum covers all bytes of the claim before it (§2.5.1).
         let claim = &begin[..begin.len() - reader.rest().len()];
         if reader.u32()? != check(claim) {
             return None;
