@@ -83,7 +83,8 @@ impl<T: Payload> View<T> {
     /// whether alignment was the cause, so malformed bytes are validated twice.
     #[cold]
     fn realigned(bytes: &Bytes, stop: Stop) -> Result<Self, Malformed> {
-        let bytes = realign(bytes, stop, Self::check, size_of::<T::Archived>())?;
+        let original = Original::Refused { bytes, stop };
+        let bytes = checked_copy(original, Self::check, size_of::<T::Archived>())?;
         Ok(Self { bytes, is_detached: false, archived: PhantomData })
     }
 
@@ -133,7 +134,8 @@ impl<T: Payload> View<T> {
     /// bytes into a page.
     fn copied(bytes: &[u8], page_offset: usize) -> Result<Self, Malformed> {
         const { assert!(align_of::<T::Archived>() <= ALIGN, "a message is aligned to 16 at most") };
-        let bytes = checked_copy(bytes, page_offset, Self::check, size_of::<T::Archived>())?;
+        let original = Original::Borrowed { bytes, page_offset };
+        let bytes = checked_copy(original, Self::check, size_of::<T::Archived>())?;
         Ok(Self { bytes, is_detached: true, archived: PhantomData })
     }
 
@@ -152,29 +154,38 @@ impl<T: Payload> View<T> {
 /// [`View::check`] for some type.
 type Validate = fn(&[u8], NonZeroUsize) -> Result<(), Stop>;
 
-/// Returns a page-aligned copy of `bytes` that has passed `check`. `len_min` is the size of the
-/// archived type.
-fn realign(bytes: &Bytes, stop: Stop, check: Validate, len_min: usize) -> Result<Bytes, Malformed> {
-    if is_at(bytes, WIDE_ALIGN) {
-        return Err(explain(bytes, stop, check, len_min));
-    }
-    let copy = aligned_copy::<WIDE_ALIGN>(bytes);
-    check(&copy, DEPTH_MAX).map_err(|stop| explain(&copy, stop, check, len_min))?;
-    Ok(copy)
+/// The bytes that [`checked_copy`] copies.
+enum Original<'a> {
+    /// Bytes aligned to `ALIGN` whose validation has failed with `stop`. The copy holds them, so
+    /// that a request stays charged (see [`Copied`]).
+    Refused { bytes: &'a Bytes, stop: Stop },
+    /// Bytes that the copy must not hold. If they need more than `ALIGN`, the copy begins
+    /// `page_offset` bytes into a page.
+    Borrowed { bytes: &'a [u8], page_offset: usize },
 }
 
-/// Returns a copy of `bytes` that has passed `check`, and does not hold the original.
+/// Returns a copy of `original` that has passed `check`. It is placed in a page-aligned allocation
+/// only if validation fails at `ALIGN`. `len_min` is the size of the archived type.
 fn checked_copy(
-    bytes: &[u8],
-    page_offset: usize,
+    original: Original<'_>,
     check: Validate,
     len_min: usize,
 ) -> Result<Bytes, Malformed> {
-    let copy = copy_at::<ALIGN>(0, bytes);
-    if check(&copy, DEPTH_MAX).is_ok() {
-        return Ok(copy);
-    }
-    let copy = copy_at::<WIDE_ALIGN>(page_offset, bytes);
+    let copy = match original {
+        // No copy would be aligned better, so the bytes are malformed.
+        Original::Refused { bytes, stop } if is_at(bytes, WIDE_ALIGN) => {
+            return Err(explain(bytes, stop, check, len_min));
+        }
+        Original::Refused { bytes, .. } => aligned_copy::<WIDE_ALIGN>(bytes),
+        Original::Borrowed { bytes, page_offset } => {
+            let narrow_copy = copy_at::<ALIGN>(0, bytes);
+            if check(&narrow_copy, DEPTH_MAX).is_ok() {
+                return Ok(narrow_copy);
+            }
+            copy_at::<WIDE_ALIGN>(page_offset, bytes)
+        }
+    };
+
     check(&copy, DEPTH_MAX).map_err(|stop| explain(&copy, stop, check, len_min))?;
     Ok(copy)
 }
@@ -187,6 +198,7 @@ fn copy_at<const ALIGN_OF: usize>(offset: usize, bytes: &[u8]) -> Bytes {
     Bytes::from_owner(copy).slice(offset..)
 }
 
+/// Returns the error for `bytes`, whose validation has failed with `stop`.
 fn explain(bytes: &[u8], stop: Stop, check: Validate, len_min: usize) -> Malformed {
     let len = bytes.len();
     // A failure at the depth limit has no position. Validating with one more level gives one,
