@@ -141,12 +141,14 @@ impl Future for HandlerFuture {
         let Some(future) = &mut self.future else {
             return Poll::Ready(Status::new(Code::Internal, "the handler has ended").into());
         };
+
         // Unwind safety: after a panic the future is only dropped, so its broken invariants are
         // never observed. The service must keep its shared state consistent, as with any task that
         // panics.
-        let around = DEPTH.replace(depth);
+        let outer_depth = DEPTH.replace(depth);
         let polled = catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx)));
-        DEPTH.set(around);
+        DEPTH.set(outer_depth);
+
         let response = match polled {
             Ok(Poll::Pending) => return Poll::Pending,
             Ok(Poll::Ready(response)) => response,
@@ -161,6 +163,7 @@ impl Future for HandlerFuture {
 }
 
 impl HandlerFuture {
+    /// Drops the handler's future, and catches a panic in its destructor.
     #[inline(always)]
     fn discard(&mut self) {
         let Some(done) = self.future.take() else { return };

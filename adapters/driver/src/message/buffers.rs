@@ -76,9 +76,11 @@ impl Pool {
     /// Takes a buffer of at least `len` bytes from the smallest size class whose newest buffer
     /// fits.
     fn take(&mut self, len: usize) -> Option<Buffer> {
-        let fits =
-            |class: &usize| self.classes[*class].last().is_some_and(|it| it.capacity() >= len);
-        self.pop((class_of(len)..CLASSES).find(fits)?)
+        let is_large_enough = |class: &usize| {
+            self.classes[*class].last().is_some_and(|newest| newest.capacity() >= len)
+        };
+        let class = (class_of(len)..CLASSES).find(is_large_enough)?;
+        self.pop(class)
     }
 
     /// Adds `buffer`, and trims the pool to `len_max` bytes. Returns the evicted buffers. Other

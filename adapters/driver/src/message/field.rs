@@ -55,6 +55,7 @@ impl<T> Same<true> for T {
 /// discriminant, if any. If all discriminants fit in a byte, they are the tags. Otherwise the
 /// variants are numbered from 0 in the order of their discriminants.
 pub const fn tags<const N: usize>(written: [Option<i128>; N]) -> [u8; N] {
+    // As in Rust, a variant without a discriminant has that of the previous one, plus 1.
     let mut values = [0; N];
     let mut all_fit = true;
     let mut at = 0;
@@ -67,6 +68,8 @@ pub const fn tags<const N: usize>(written: [Option<i128>; N]) -> [u8; N] {
         all_fit &= 0 <= values[at] && values[at] <= u8::MAX as i128;
         at += 1;
     }
+
+    // A variant's rank is the number of variants with a smaller discriminant.
     let mut tags = [0; N];
     let mut at = 0;
     while at < N {

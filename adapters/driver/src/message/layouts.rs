@@ -119,7 +119,8 @@ impl Layouts {
     #[cold]
     fn enter<'a>(&self, key: TypeId, slot: &'a OnceLock<Box<Entry>>) -> &'a Entry {
         let known = self.parts().into_iter().filter_map(|(part, layout)| Some((part, layout?)));
-        let hashes = known.fold(LayoutHashes::NONE, |all, (part, it)| all.with(part, it.hash()));
+        let hashes =
+            known.fold(LayoutHashes::NONE, |all, (part, layout)| all.with(part, layout.hash()));
         slot.get_or_init(|| Box::new(Entry { key, hashes, next: OnceLock::new() }))
     }
 }

@@ -29,8 +29,9 @@ impl<R> Opaque for ErrorsOf<R> {}
 
 impl<T: Payload, E: Payload> ErrorsOf<Result<T, E>> {
     /// The test for `Err`.
-    pub const TEST: ErrorTest =
-        Some(|reply| reply.downcast_ref::<View<Result<T, E>>>().is_some_and(|it| it.is_err()));
+    pub const TEST: ErrorTest = Some(|reply| {
+        reply.downcast_ref::<View<Result<T, E>>>().is_some_and(|result| result.is_err())
+    });
 }
 
 impl<T: Payload, E: Payload> ErrorsOf<View<Result<T, E>>> {
@@ -41,7 +42,7 @@ impl<T: Payload, E: Payload> ErrorsOf<View<Result<T, E>>> {
 impl<T: 'static, E: 'static, C: 'static> ErrorsOf<Encoded<Result<T, E>, C>> {
     /// The test for `Err`.
     pub const TEST: ErrorTest = Some(|reply| {
-        reply.downcast_ref::<Encoded<Result<T, E>, C>>().is_some_and(|it| it.is_err())
+        reply.downcast_ref::<Encoded<Result<T, E>, C>>().is_some_and(|result| result.is_err())
     });
 }
 

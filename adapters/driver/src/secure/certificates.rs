@@ -78,16 +78,12 @@ impl Certificates {
         key: impl Into<PathBuf>,
         roots: impl Into<PathBuf>,
     ) -> Self {
-        let chain = chain.into();
-        let key = key.into();
-        let roots = roots.into();
-        let domain = domain.into();
         Self {
-            chain,
-            key,
-            roots,
+            chain: chain.into(),
+            key: key.into(),
+            roots: roots.into(),
             revoked: None,
-            domain,
+            domain: domain.into(),
             is_transitional: false,
             takes_any_id: false,
         }
@@ -144,9 +140,11 @@ impl Certificates {
     ) -> Result<Credentials, CertificateFault> {
         let chain: Vec<CertificateDer<'static>> = PemFile::read(&self.chain)?.certificates()?;
         let roots: Vec<CertificateDer<'static>> = PemFile::read(&self.roots)?.certificates()?;
+        // Parse the roots now, so that a damaged one fails here and not in every handshake.
         for root in &roots {
             anchor_from_trusted_cert(root).map_err(|error| malformed(&self.roots, Flaw(error)))?;
         }
+
         let mut files: Vec<Vec<u8>> = chain.iter().chain(&roots).map(|der| der.to_vec()).collect();
         let mut lists = RevocationLists::default();
         if let Some(path) = &self.revoked {
@@ -155,9 +153,11 @@ impl Certificates {
                 files.push(der.to_vec());
             }
         }
+
         let certified = Arc::new(self.with_key(chain, &roots, provider)?);
         let own = validity(&certified.cert, now_of(&**time).as_secs());
         let own = own.ok_or_else(|| malformed(&self.chain, "its dates cannot be read"))?;
+
         let prefix = self.prefix(cluster);
         let provider = provider.clone();
         let time = time.clone();
@@ -177,6 +177,8 @@ impl Certificates {
         let why_not = words::of_key(key.secret_der());
         let key = provider.key_provider.load_private_key(key);
         let key = key.map_err(|_| malformed(&self.key, why_not))?;
+
+        // If the key belongs to a certificate in another place, the error says where that is.
         let is_of_key = |certificate: &CertificateDer<'static>| {
             CertifiedKey::new(vec![certificate.clone()], key.clone()).keys_match().is_ok()
         };
@@ -188,6 +190,7 @@ impl Certificates {
             None if roots.iter().any(is_of_key) => {
                 format!("the key's certificate is in {}: are files swapped?", self.roots.display())
             }
+            // A certificate that cannot be parsed matches no key, so rule that out first.
             None => match EndEntityCert::try_from(&chain[0]) {
                 Ok(_) => return Err(CertificateFault::OtherKey),
                 Err(error) => Flaw(error).to_string(),
@@ -214,11 +217,15 @@ impl Certificates {
                 ),
             }));
         }
+
+        // A node both accepts and dials connections, so its certificate must allow both uses.
         for usage in [KeyUsage::server_auth(), KeyUsage::client_auth()] {
             let Err(error) = checks.check(own, &certified.cert[1..], now, usage) else { continue };
             let reason =
                 RefusalReason::of_certificate(&error).unwrap_or(RefusalReason::PeerInvalid);
             let mut why = format!("{}: {}", self.chain.display(), reason.explain(&error));
+
+            // The clock may be wrong rather than the certificate, so show both.
             if !checks.own.contains(now.as_secs()) {
                 let [from, to, now] =
                     [checks.own.not_before, checks.own.not_after, now.as_secs()].map(date);
@@ -376,6 +383,6 @@ fn node_of(certificate: &CertificateDer<'_>, prefix: &str) -> Option<NodeId> {
 }
 
 fn uris(certificate: &CertificateDer<'_>) -> Vec<String> {
-    let parsed = EndEntityCert::try_from(certificate);
-    parsed.map(|it| it.valid_uri_names().map(str::to_owned).collect()).unwrap_or_default()
+    let Ok(parsed) = EndEntityCert::try_from(certificate) else { return Vec::new() };
+    parsed.valid_uri_names().map(str::to_owned).collect()
 }

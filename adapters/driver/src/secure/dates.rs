@@ -57,6 +57,8 @@ fn signed(der: &[u8]) -> Option<impl Iterator<Item = (u8, &[u8])>> {
 fn fields(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
     std::iter::from_fn(move || {
         let (&[tag, first], rest) = der.split_first_chunk()?;
+        // A length below 128 is the byte itself. Otherwise the low bits count the bytes of the
+        // length that follow.
         let (len, rest) = match first {
             0..=0x7f => (usize::from(first), rest),
             0x81..=0x84 => {
@@ -71,13 +73,17 @@ fn fields(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
     })
 }
 
+/// Parses a DER time as seconds since 1970. Returns `None` for any other field.
 fn time((tag, content): (u8, &[u8])) -> Option<u64> {
+    // A two-digit year lies between 1950 and 2049.
     let century: &[u8] = match (tag, content) {
         (UTC_TIME, [b'5'..=b'9', ..]) => b"19",
         (UTC_TIME, _) => b"20",
         (GENERALIZED_TIME, _) => b"",
         _ => return None,
     };
+
+    // Turn `YYYYMMDDHHMMSSZ` into RFC 3339.
     let mut text = String::from_utf8([century, content].concat()).ok();
     let text = text.as_mut().filter(|text| text.len() == 15 && text.is_ascii())?;
     for (at, separator) in [(12, ':'), (10, ':'), (8, 'T'), (6, '-'), (4, '-')] {

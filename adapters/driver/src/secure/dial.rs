@@ -24,11 +24,6 @@ use super::transition::{Basis, Opening};
 use crate::base::runtime::{BoxFuture, Stream};
 use crate::base::sync::lock;
 
-/// All ways to protect a connection, in the order in which a dial tries them.
-const ALL: [Basis; 3] = [Basis::Own, Basis::Secret, Basis::Plain];
-
-const OWN_OR_PLAIN: [Basis; 2] = [Basis::Own, Basis::Plain];
-
 impl Security {
     /// Returns a number that rises after every change that can withdraw trust from a peer.
     pub(crate) fn trust_changes(&self) -> u64 {
@@ -45,8 +40,11 @@ impl Security {
     pub(crate) fn check_again(&self, stream: &dyn Stream, is_dialed: bool) -> Result<(), Distrust> {
         let chain: Vec<_> = stream.peer_credentials().into_iter().map(Into::into).collect();
         let [shown, intermediates @ ..]: &[CertificateDer<'_>] = &chain[..] else {
+            // The connection is plaintext, which only transitional mode allows (§2.10.5).
             return if self.is_transitional() { Ok(()) } else { Err(Distrust::Other) };
         };
+
+        // The peer of a dialled connection is the TLS server.
         let usage = if is_dialed { KeyUsage::server_auth() } else { KeyUsage::client_auth() };
         let now = unix_time(self.runtime.now().wall.as_nanos());
         let set_up = self.set_up.load();
@@ -54,7 +52,9 @@ impl Security {
         let Err(error) = tls.verify.check(shown, intermediates, now, usage) else {
             return Ok(());
         };
+
         let (reason, why) = match RefusalReason::of_certificate(&error) {
+            // The peer was checked against the keyring, so its key is no longer in it.
             _ if tls.checks.is_none() => return Err(Distrust::KeyRemoved),
             Some(reason @ RefusalReason::PeerRevoked) => (reason, Distrust::Revoked),
             Some(reason @ RefusalReason::PeerExpired) => (reason, Distrust::Expired),
@@ -87,26 +87,31 @@ impl Security {
         let bases = self.bases(id);
         let security = self.clone();
         let mut connecting = self.runtime.connect(addr);
+
         Box::pin(async move {
             let mut basis = bases[0];
-            let mut others = &bases[1..];
+            let mut fallbacks = &bases[1..];
             loop {
                 let stream = connecting.await?;
                 if basis == Basis::Plain {
                     security.plain.fetch_add(1, Ordering::Relaxed);
                     return Ok(stream);
                 }
-                let mut tls = security.dial(stream, basis)?.before(others);
-                if others.is_empty() {
+
+                // Without a fallback, the handshake can wait for the first read or write.
+                let mut tls = security.dial(stream, basis)?.before(fallbacks);
+                if fallbacks.is_empty() {
                     return Ok(Box::new(tls) as _);
                 }
                 let Err(error) = poll_fn(|cx| tls.poll_handshake(cx)).await else {
                     return Ok(Box::new(tls) as _);
                 };
-                let is_wanted = |other: &Basis| tls.session.wanted() == Some(*other);
-                let Some(at) = others.iter().position(is_wanted) else { return Err(error) };
-                basis = others[at];
-                others = &others[at + 1..];
+
+                // Redial only if the failure shows that the peer needs one of the fallbacks.
+                let is_wanted = |fallback: &Basis| tls.session.wanted() == Some(*fallback);
+                let Some(at) = fallbacks.iter().position(is_wanted) else { return Err(error) };
+                basis = fallbacks[at];
+                fallbacks = &fallbacks[at + 1..];
                 connecting = security.runtime.connect(addr);
             }
         })
@@ -119,18 +124,20 @@ impl Security {
             Mode::Transitional => id.and_then(|id| lock(&self.seal).encrypts(id)),
             _ => Some(true),
         };
-        let is_own = match self.certified() {
+        let takes_own = match self.certified() {
             Certified::Nobody | Certified::All => Some(true),
             Certified::Partly => id.and_then(|id| lock(&self.has_certificate).get(&id).copied()),
         };
-        match (encrypts, is_own) {
-            (Some(false), _) => &ALL[2..],
-            (Some(true), Some(true)) => &ALL[..1],
-            (Some(true), Some(false)) => &ALL[1..2],
-            (Some(true), None) => &ALL[..2],
-            (None, Some(true)) => &OWN_OR_PLAIN,
-            (None, Some(false)) => &ALL[1..],
-            (None, None) => &ALL,
+
+        // `None` means that it is not known whether the peer encrypts, or takes `Basis::Own`.
+        match (encrypts, takes_own) {
+            (Some(false), _) => &[Basis::Plain],
+            (Some(true), Some(true)) => &[Basis::Own],
+            (Some(true), Some(false)) => &[Basis::Secret],
+            (Some(true), None) => &[Basis::Own, Basis::Secret],
+            (None, Some(true)) => &[Basis::Own, Basis::Plain],
+            (None, Some(false)) => &[Basis::Secret, Basis::Plain],
+            (None, None) => &[Basis::Own, Basis::Secret, Basis::Plain],
         }
     }
 
@@ -149,9 +156,12 @@ impl Security {
         let over_tls = move |basis, stream| {
             Box::new(TlsStream::new(stream, set_up.of(basis).accept(), refusals)) as Box<dyn Stream>
         };
+
+        // Outside a transition there is no choice, so the peer's first bytes are not awaited.
         if !takes_plain && !takes_secret {
             return over_tls(Basis::Own, stream);
         }
+
         let plain = self.plain.clone();
         let open = move |basis, stream| {
             if basis != Basis::Plain {

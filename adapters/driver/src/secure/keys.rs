@@ -30,6 +30,7 @@ impl Security {
             let before = seal.key_in_use();
             seal.use_key(id).map(|()| before)
         })?;
+        // The connections of a node that requires certificates do not depend on keys (§5.13.5).
         let is_renewed = before != id && self.certified() != Certified::All;
         self.renewals.fetch_add(is_renewed.into(), Ordering::SeqCst);
         Ok(())
@@ -57,9 +58,14 @@ impl Security {
         let mut identities = lock(&self.identities);
         let mut next = identities.clone();
         of_identities(&mut next);
-        let is_other = next.iter().map(|it| it.id).ne(identities.iter().map(|it| it.id));
-        if let Some(file) = self.keyring_file.as_ref().filter(|_| is_other)
-            && let Err(error) = file.save(next.iter().map(|it| (it.id, &it.secret)))
+
+        // The order counts too, because the first key in the file is the one in use.
+        let old_ids = identities.iter().map(|identity| identity.id);
+        let has_changed = next.iter().map(|identity| identity.id).ne(old_ids);
+        if has_changed
+            && let Some(file) = &self.keyring_file
+            && let Err(error) =
+                file.save(next.iter().map(|identity| (identity.id, &identity.secret)))
         {
             // Unlock before logging, because a log subscriber is user code.
             drop(identities);
@@ -67,6 +73,7 @@ impl Security {
             tracing::error!(target: "chinwag::security", %local, "the keys stay as they are: {error}");
             return Err(KeyError::Unsaved);
         }
+
         let changed = of_seal(&mut lock(&self.seal))?;
         *identities = next;
         self.set_up(&identities);

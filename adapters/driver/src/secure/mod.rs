@@ -157,7 +157,10 @@ struct SetUp {
 impl SetUp {
     /// Returns the TLS configuration for connections that authenticate by `basis`.
     fn of(&self, basis: Basis) -> &Tls {
-        self.of_secret.as_ref().filter(|_| basis == Basis::Secret).unwrap_or(&self.tls)
+        match &self.of_secret {
+            Some(of_secret) if basis == Basis::Secret => of_secret,
+            _ => &self.tls,
+        }
     }
 }
 
@@ -219,16 +222,26 @@ impl Security {
         if secrets.len() > KEYS_MAX {
             return Err(too_many());
         }
+
+        // A keyring file merges the given secrets with its own, and decides which one is in use.
         let open = |path| KeyringFile::open(path, &secrets, |secret| secret.key_id(cluster));
         let (keyring_file, saved) = keyring_file.map(open).transpose()?.unzip();
         let secrets = saved.unwrap_or(secrets);
         let Some((secret, others)) = secrets.split_first() else {
-            return certificates.map_or(Ok(None), |_| Err(CertificateFault::NoSecret.into()));
+            // Certificates protect only connections, so datagrams would be plaintext.
+            if certificates.is_some() {
+                return Err(CertificateFault::NoSecret.into());
+            }
+            return Ok(None);
         };
+
         let provider = provider.unwrap_or_else(|| runtime.crypto_provider());
         let time: Arc<dyn TimeProvider> = Arc::new(WallTimeOf(runtime.clone()));
         let mut seal = Seal::new(Ring, cluster, id, secret.bytes(), started);
         seal.set_mode(mode);
+
+        // With certificates, the secret authenticates connections only during a transition
+        // (docs/protocol.md §5.14.1, §5.14.5).
         let identities = vec![Identity::new(cluster, secret, &provider)?];
         let of_secret = || Tls::of_secrets(identities.clone(), &provider, &time);
         let set_up = match &certificates {
@@ -244,6 +257,7 @@ impl Security {
                 }
             }
         };
+
         let security = Self {
             refusals: Arc::new(Refusals::new(id, runtime.clone())),
             certificates,
@@ -263,7 +277,11 @@ impl Security {
             plain: Arc::default(),
             has_certificate: Mutex::default(),
         };
+
+        // Warn at once if the certificate is about to expire.
         security.review(security.runtime.now());
+
+        // The seal and TLS have only the key in use so far.
         for secret in others {
             security.install(secret).map_err(|_| too_many())?;
         }

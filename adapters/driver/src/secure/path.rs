@@ -24,12 +24,15 @@ pub(super) fn reportable(path: &Path, error: io::Error) -> (PathBuf, io::Error) 
 }
 
 fn may_be_secret(path: &str) -> bool {
-    // The starts of PEM, of PEM in Base64, and of the bodies of private keys.
+    // The starts of PEM in Base64, and of the bodies of private keys.
+    let key_prefixes = ["LS0tLS1", "MII", "MIG", "MHc", "MC4C"];
     let start = path.trim_start_matches(['"', '\'', ' ']);
-    let is_key = path.contains("-----BEGIN")
-        || ["LS0tLS1", "MII", "MIG", "MHc", "MC4C"].iter().any(|it| start.starts_with(it));
+    let is_key =
+        path.contains("-----BEGIN") || key_prefixes.iter().any(|prefix| start.starts_with(prefix));
+    let has_base64_padding = path.trim_end().ends_with('=');
+    let is_encoded = path.len() >= SECRET_LEN_MIN && (is_key || has_base64_padding);
+
     let name = path.rsplit('/').next().unwrap_or(path);
     let mut words = name.split(|char: char| !char.is_ascii_alphanumeric());
-    let is_encoded = path.len() >= SECRET_LEN_MIN && (is_key || path.trim_end().ends_with('='));
     is_encoded || words.any(|word| word.len() >= SECRET_LEN_MIN)
 }

@@ -26,26 +26,31 @@ pub(super) struct PemFile<'a> {
 }
 
 impl<'a> PemFile<'a> {
+    /// Reads the file, drops its comments, and gives each marker a line of its own. Fails for
+    /// content in which the parser would silently skip a block.
     pub(super) fn read(path: &'a Path) -> Result<Self, CertificateFault> {
         let read = text::read(path, LEN_MAX).map_err(|error| reportable(path, error));
         let read = read.map_err(|(path, error)| CertificateFault::File { path, error })?;
         let read = Zeroizing::new(read);
+
         if !read.contains(BEGIN) {
+            // DER begins with the tag of a sequence, 0x30, which is the character `0`.
             let is_binary = read.contains(['\u{2}', '\u{fffd}']) && read.starts_with('0');
             return Err(match is_binary {
                 true => malformed(path, "it is binary (DER or PKCS #12): convert it to PEM"),
                 false => CertificateFault::Empty(path.to_owned()),
             });
         }
+
         let mut text = Zeroizing::new(String::with_capacity(2 * read.len()));
         for (number, mut rest) in (1..).zip(read.lines().map(str::trim)) {
-            // The second pattern is a marker's dashes in UTF-8, misread as UTF-16.
-            if rest.contains(|it: char| it.is_control() && it != '\t')
-                || rest.contains("\u{2d2d}\u{2d2d}")
-            {
+            if is_garbled(rest) {
                 let why = format!("line {number} is binary, or in another encoding than the first");
                 return Err(malformed(path, why + ": convert that part to PEM"));
             }
+
+            // Split the line after an END marker. Where files were joined without a newline, the
+            // next BEGIN marker follows it directly.
             while !rest.is_empty() && !rest.starts_with('#') {
                 let (line, after) = rest.split_at(end_marker_len(rest).unwrap_or(rest.len()));
                 if line.contains(BEGIN) && (!line.starts_with(BEGIN) || line.contains(END)) {
@@ -116,6 +121,13 @@ impl<'a> PemFile<'a> {
     fn fault(&self, why: impl fmt::Display) -> CertificateFault {
         malformed(self.path, why)
     }
+}
+
+/// Returns whether `line` is binary, or was decoded with the wrong encoding.
+fn is_garbled(line: &str) -> bool {
+    let has_control = line.contains(|char: char| char.is_control() && char != '\t');
+    // These characters are a marker's dashes in UTF-8, misread as UTF-16.
+    has_control || line.contains("\u{2d2d}\u{2d2d}")
 }
 
 /// Returns the length in bytes of the END marker at the start of `line`, or `None` if there is

@@ -64,6 +64,7 @@ impl RefusalReason {
         if let Some(reason) = Self::of_certificate(error) {
             return reason;
         }
+
         match error {
             _ if first == Some(MAGIC_FIRST) => Self::NotEncrypted,
             Error::InvalidMessage(_) if !TLS_FIRST.contains(&first) => Self::NotTls,
@@ -71,6 +72,8 @@ impl RefusalReason {
             Error::NoCertificatesPresented | Error::InvalidCertificate(_) if has_certificates => {
                 Self::PeerInvalid
             }
+            // These errors say only that authentication has failed, so the reason follows from the
+            // kind of credentials that this end uses.
             Error::General(_)
             | Error::NoCertificatesPresented
             | Error::InvalidCertificate(_)

@@ -53,9 +53,11 @@ impl RevocationLists {
         if self.lists.is_empty() {
             return Ok(());
         }
+
+        // First check each list alone. An issuer that the list does not cover passes for now.
         let is_on_path = |list: &&CertRevocationList<'_>| {
-            let above = path.intermediate_certificates().map(|certificate| certificate.issuer());
-            above.chain([path.end_entity().issuer()]).any(|issuer| issuer == list.issuer())
+            let issuers = path.intermediate_certificates().map(|certificate| certificate.issuer());
+            issuers.chain([path.end_entity().issuer()]).any(|issuer| issuer == list.issuer())
         };
         let mut usable = Vec::new();
         for list in self.lists.iter().filter(is_on_path) {
@@ -69,6 +71,8 @@ impl RevocationLists {
                 Err(error) => return Err(error),
             }
         }
+
+        // No list revokes a certificate. Now require that every issuer has one.
         verify(path, &usable, UnknownStatusPolicy::Deny, terms)
     }
 }

@@ -93,9 +93,12 @@ impl Session {
         Err(io::Error::new(ErrorKind::InvalidData, why.as_str()))
     }
 
+    /// Records that TLS has failed permanently. The failure counts as a refusal only if
+    /// `is_beginning`: the handshake is not complete, or no data has come from the peer yet.
     fn fail(&mut self, error: &Error, is_beginning: bool) {
         let reason = RefusalReason::of(error, self.first, self.checks.is_some());
         self.refusal = is_beginning.then_some(reason);
+
         // TLS has one alert for a certificate that has expired and one that is not valid yet.
         self.failure = Some(match &self.checks {
             Some(checks)
@@ -108,6 +111,7 @@ impl Session {
             }
             _ => reason.explain(error),
         });
+
         // A node with only the secret sends these alerts to a peer that presents no key derived
         // from it.
         self.is_other_kind = matches!(
@@ -138,15 +142,18 @@ impl Session {
         Ok(filled)
     }
 
+    /// Reads decrypted bytes into `buf`. If there are none, first decrypts the bytes read ahead.
     fn read_record(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         self.check()?;
+
         loop {
             match self.tls.reader().read(buf) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock && self.ahead.has_unread() => {
                     // Buffered bytes are consumed first, so the empty input is never read.
                     self.read_tls(&mut io::empty())?;
                 }
-                // docs/protocol.md §5.13.4
+                // Without `close_notify`, an attacker may have cut the stream short
+                // (docs/protocol.md §5.13.4).
                 Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
                     let why = "the connection was cut off: its end was not authenticated";
                     return Err(io::Error::new(ErrorKind::UnexpectedEof, why));

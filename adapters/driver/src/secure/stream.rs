@@ -45,11 +45,16 @@ impl TlsStream {
         work: impl FnOnce(&mut Over<&mut Session, Io<'_, '_>>) -> io::Result<T>,
     ) -> Poll<io::Result<T>> {
         let socket = Io { stream: &mut *self.inner, cx };
+
         match work(&mut Over { session: &mut self.session, socket }) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => Poll::Pending,
             Err(error) => {
-                let is_tried = self.session.wanted().is_some_and(|it| self.others.contains(&it));
-                if let Some(reason) = self.session.poll_refusal().filter(|_| !is_tried) {
+                // A failure that the dialler answers with a fallback is not counted as a refusal.
+                let will_redial =
+                    self.session.wanted().is_some_and(|basis| self.others.contains(&basis));
+                if let Some(reason) = self.session.poll_refusal()
+                    && !will_redial
+                {
                     self.refusals.note(self.peer, reason, &error.to_string());
                 }
                 Poll::Ready(Err(error))

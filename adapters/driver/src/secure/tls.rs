@@ -110,6 +110,8 @@ impl Tls {
         Ok(Self { checks: Some(credentials.checks.clone()), ..tls })
     }
 
+    /// Builds the client and server configurations. Both present `shown`, check the peer with
+    /// `verify`, and allow only TLS 1.3 without resumption (`docs/protocol.md` §5.13.1).
     fn set_up<S>(
         provider: &Arc<CryptoProvider>,
         time: &Arc<dyn TimeProvider>,
@@ -120,6 +122,9 @@ impl Tls {
         S: ResolvesServerCert + ResolvesClientCert + 'static,
     {
         let verifier = Arc::new(Verifier(verify.clone()));
+
+        // A peer is identified by its key or its certificate's URI and has no server name, so
+        // rustls's own verifier is replaced.
         let mut dialer = ClientConfig::builder_with_details(provider.clone(), time.clone())
             .with_protocol_versions(&[&TLS13])?
             .dangerous()
@@ -131,6 +136,7 @@ impl Tls {
         // A program may turn on rustls's feature `brotli`, whose decompressor lets an unknown peer
         // allocate 1 GiB before version 0.23.46 (RUSTSEC-2026-0348).
         dialer.cert_decompressors.clear();
+
         let mut acceptor = ServerConfig::builder_with_details(provider.clone(), time.clone())
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(verifier)
@@ -140,6 +146,7 @@ impl Tls {
         acceptor.send_tls13_tickets = 0;
         acceptor.session_storage = Arc::new(NoServerSessionStorage {});
         let acceptor = Arc::new(acceptor);
+
         // Try the configuration now, so that errors show here and not when the first peer connects.
         ServerConnection::new(acceptor.clone())?;
         Ok(Self { dialer: Arc::new(dialer), acceptor, verify, checks: None })

@@ -77,6 +77,7 @@ impl Undecided {
         }
         while !new.is_empty() {
             match self.hello.read_tls(&mut new).map(|_| self.hello.accept()) {
+                // The ClientHello is not complete yet.
                 Ok(Ok(None)) if self.seen.len() < HELLO_LEN_MAX => {}
                 Ok(Ok(Some(accepted))) => return Some(wanted(&accepted.client_hello())),
                 _ => return Some(Basis::Own),

@@ -54,24 +54,34 @@ impl Security {
             return Ok(false);
         };
         let credentials = certificates.read(&self.cluster, &self.time, &self.provider)?;
+
+        // Record a revocation of the certificate in use first, because `check_own` fails if the
+        // files still have that certificate.
         let shown = &before.credentials.certified.cert;
         before.is_revoked.store(credentials.checks.is_revoked(shown), Ordering::Relaxed);
         certificates.check_own(&credentials, self.id)?;
+
         let has_changed = before.credentials.files != credentials.files;
         if has_changed {
             let tls = Tls::of_certificates(&credentials, &self.provider, &self.time);
             let tls = tls.map_err(|error| CertificateFault::Refused(error.to_string()))?;
             let is_renewed = *shown != credentials.certified.cert;
+
+            // Changes of keys replace `set_up` too, and hold this lock meanwhile.
             let _no_other_change = lock(&self.identities);
             let of_secret = self.set_up.load().of_secret.clone();
             let trust = Trust::new(credentials);
             self.set_up.store(Arc::new(SetUp { tls, of_secret, trust: Some(trust) }));
+
+            // Every connection checks its peer again. Only a new certificate of this node also
+            // replaces the connections (docs/protocol.md §5.14.4).
             self.trust_changes.fetch_add(1, Ordering::SeqCst);
             self.renewals.fetch_add(is_renewed.into(), Ordering::SeqCst);
             if is_renewed {
                 self.refusals.forget_revoked();
             }
         }
+
         self.review(self.runtime.now());
         Ok(has_changed)
     }
@@ -84,11 +94,14 @@ impl Security {
         let local = self.id;
         let checks = &trust.credentials.checks;
         let wall = unix_time(now.wall.as_nanos()).as_secs();
+
         if wall >= trust.warn_at.load(Ordering::Relaxed) {
             let left = checks.own.not_after.checked_sub(wall);
             let at = date(checks.own.not_after);
+            // The warnings come more often as the expiry nears.
             let pause = (left.unwrap_or(0) / 4).clamp(REVIEW_INTERVAL.as_secs(), DAY);
             trust.warn_at.store(wall + pause, Ordering::Relaxed);
+
             match left.map(|left| humantime::format_duration(Duration::from_secs(left))) {
                 Some(left) => tracing::warn!(
                     target: "chinwag::security", %local,
@@ -102,9 +115,10 @@ impl Security {
                 ),
             }
         }
-        if checks.lists.expire_at().is_some_and(|at| wall > at)
-            && !trust.has_warned_of_lists.swap(true, Ordering::Relaxed)
-        {
+
+        // An expired list stays in force (docs/protocol.md §5.14.2), and is reported only once.
+        let has_expired_list = checks.lists.expire_at().is_some_and(|at| wall > at);
+        if has_expired_list && !trust.has_warned_of_lists.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 target: "chinwag::security", %local,
                 "a revocation list has expired: it still refuses what it lists, and nothing newer"

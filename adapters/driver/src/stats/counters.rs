@@ -100,8 +100,9 @@ impl Stats {
     /// Returns the statistics of `method` of `service` on the side `role`. Returns `None` if this
     /// node has never called it (outbound) or offered it (inbound).
     pub fn method(&self, role: Role, service: &str, method: &str) -> Option<&MethodStats> {
-        let is_it = |m: &&MethodStats| m.role == role && m.service == service && m.method == method;
-        self.methods.iter().find(is_it)
+        self.methods
+            .iter()
+            .find(|stats| stats.role == role && stats.service == service && stats.method == method)
     }
 }
 
@@ -192,6 +193,8 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
+    /// Returns the statistics that come from these counters and from the arguments. The other
+    /// fields, such as `view` and `health`, are left at their defaults for the caller to fill.
     pub(crate) fn read(
         &self,
         membership: &membership::Stats,
@@ -201,6 +204,9 @@ impl Counters {
     ) -> Stats {
         let (certificate_not_before, certificate_not_after) =
             security.and_then(Security::certificate_validity).unwrap_or_default();
+        let outbound = methods.iter().filter(|method| method.role == Role::Outbound);
+        let calls_out = outbound.map(|method| method.calls).sum();
+
         Stats {
             view: ViewStats::default(),
             health: Health::default(),
@@ -215,7 +221,7 @@ impl Counters {
             accepted: self.accepted.get(),
             connections_refused: self.connections_refused.get(),
             accepts_failed: self.accepts_failed.get(),
-            calls_out: methods.iter().filter(|m| m.role == Role::Outbound).map(|m| m.calls).sum(),
+            calls_out,
             calls_in: self.calls_in.get(),
             handlers_spawned: self.handlers_spawned.get(),
             gossip_shed: self.gossip_shed.get(),

@@ -119,39 +119,30 @@ impl ExtensionMetrics {
             .map(Gauge)
     }
 
+    /// Returns the value of `metric` with these `labels`, and registers it if it is new. Callers
+    /// that ask for the same name and labels share one value.
     fn add(
         &self,
         metric: ExtensionMetric,
         labels: &[(&'static str, &str)],
     ) -> Result<Arc<AtomicU64>, MetricError> {
         let name = metric.name;
-        let is_plain = |name: &str| {
-            name.starts_with(|first: char| first.is_ascii_lowercase())
-                && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'))
-        };
-        if let Some((label, _)) = labels.iter().find(|(label, _)| !is_plain(label)) {
-            return Err(MetricError::BadName(label));
-        } else if !is_plain(name)
-            || name.ends_with("_total") != (metric.kind == MetricKind::Counter)
-        {
-            return Err(MetricError::BadName(name));
-        }
-        let collides = |own: &Metric| match own.kind {
-            MetricKind::Histogram => name.starts_with(own.name),
-            _ => family(own.name) == family(name),
-        };
-        if Metric::ALL.iter().any(collides) {
-            return Err(MetricError::Taken(name));
-        }
+        check_names(&metric, labels)?;
+
         let mut all = lock(&self.0);
         let plain = labels.is_empty().then(Arc::default);
         let series = BTreeMap::new();
         let known = all.entry(family(name)).or_insert(Added { metric, plain, series });
+
+        // A family has one kind, which shows in its name, and either always has labels or never.
         if known.metric.name != name || known.plain.is_some() != labels.is_empty() {
             return Err(MetricError::Taken(name));
-        } else if let Some(value) = &known.plain {
+        }
+        if let Some(value) = &known.plain {
             return Ok(value.clone());
         }
+
+        // Forget the series whose handles are all dropped, so that the map does not grow for ever.
         known.series.retain(|_, value| value.strong_count() > 0);
         let labels = labels.iter().map(|&(label, value)| (label, value.to_owned())).collect();
         let series = known.series.entry(labels).or_default();
@@ -161,7 +152,10 @@ impl ExtensionMetrics {
     }
 
     pub(crate) fn read(&self) -> Vec<ExtensionMetric> {
-        lock(&self.0).values().filter_map(|it| Some(it.reading(it.plain.as_ref()?))).collect()
+        lock(&self.0)
+            .values()
+            .filter_map(|added| Some(added.reading(added.plain.as_ref()?)))
+            .collect()
     }
 
     pub(crate) fn read_labelled(&self) -> Vec<LabelledMetric> {
@@ -180,6 +174,38 @@ impl Added {
     fn reading(&self, value: &AtomicU64) -> ExtensionMetric {
         ExtensionMetric { value: value.load(Ordering::Relaxed), ..self.metric }
     }
+}
+
+/// Fails if the name of `metric` or of a label breaks Prometheus's rules, or if the metric would
+/// collide with a built-in one.
+fn check_names(
+    metric: &ExtensionMetric,
+    labels: &[(&'static str, &str)],
+) -> Result<(), MetricError> {
+    if let Some((label, _)) = labels.iter().find(|(label, _)| !is_valid_name(label)) {
+        return Err(MetricError::BadName(label));
+    }
+
+    let name = metric.name;
+    let is_counter = metric.kind == MetricKind::Counter;
+    if !is_valid_name(name) || name.ends_with("_total") != is_counter {
+        return Err(MetricError::BadName(name));
+    }
+
+    let collides = |built_in: &Metric| match built_in.kind {
+        // A histogram's series add suffixes, such as `_sum`, to its name.
+        MetricKind::Histogram => name.starts_with(built_in.name),
+        _ => family(built_in.name) == family(name),
+    };
+    if Metric::ALL.iter().any(collides) {
+        return Err(MetricError::Taken(name));
+    }
+    Ok(())
+}
+
+fn is_valid_name(name: &str) -> bool {
+    name.starts_with(|first: char| first.is_ascii_lowercase())
+        && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'))
 }
 
 /// Returns the OpenMetrics family name of a metric: `name` without the suffix `_total`.

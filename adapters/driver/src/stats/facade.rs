@@ -45,8 +45,10 @@ impl Facade {
         }
     }
 
+    /// Exports all metrics of `stats`: first the added ones, then the built-in ones.
     pub(crate) fn record(&mut self, stats: &Stats) {
-        let earlier = std::mem::take(&mut self.gauges);
+        let earlier_gauges = std::mem::take(&mut self.gauges);
+
         for LabelledMetric { metric, labels } in &stats.labelled {
             self.describe(metric.name, metric.kind, MetricUnit::Count, metric.help);
             let labels = labels.iter().map(|(&name, value)| Label::new(name, value.clone()));
@@ -59,40 +61,52 @@ impl Facade {
         }
         for metric in Metric::ALL {
             self.describe(metric.name, metric.kind, metric.unit, metric.help);
-            let named = (metric.name, metric.kind);
-            match metric.source {
-                Source::Node(read) => self.set(named, read(stats), vec![self.node.clone()]),
-                Source::Method(read) => {
-                    stats.methods.iter().for_each(|of| self.set(named, read(of), self.labels(of)));
-                }
-                Source::Errors => {
-                    for method in &stats.methods {
-                        for (code, count) in &method.errors {
-                            let mut labels = self.labels(method);
-                            labels.push(Label::new("code", code.to_string()));
-                            self.set(named, *count, labels);
-                        }
-                    }
-                }
-                Source::Conditions => {
-                    for condition in &stats.conditions {
-                        let name = Label::new("condition", condition.name.clone());
-                        self.set(named, condition.is_ready().into(), vec![self.node.clone(), name]);
-                    }
-                }
-                Source::Needs => {
-                    for need in &stats.needs {
-                        let name = Label::new("condition", need.condition.clone());
-                        self.set(named, need.is_refusing.into(), vec![self.node.clone(), name]);
-                    }
-                }
-                Source::Durations => {
-                    stats.methods.iter().for_each(|of| self.record_durations(metric, of));
+            self.record_built_in(metric, stats);
+        }
+
+        // A recorder cannot remove a gauge, so mark those that no longer exist.
+        for (name, labels) in earlier_gauges.difference(&self.gauges) {
+            gauge!(*name, labels.clone()).set(f64::NAN);
+        }
+    }
+
+    /// Exports each series of the built-in `metric`.
+    fn record_built_in(&mut self, metric: &Metric, stats: &Stats) {
+        let named = (metric.name, metric.kind);
+
+        match metric.source {
+            Source::Node(read) => self.set(named, read(stats), vec![self.node.clone()]),
+            Source::Method(read) => {
+                for method in &stats.methods {
+                    self.set(named, read(method), self.labels(method));
                 }
             }
-        }
-        for (name, labels) in earlier.difference(&self.gauges) {
-            gauge!(*name, labels.clone()).set(f64::NAN);
+            Source::Errors => {
+                for method in &stats.methods {
+                    for (code, count) in &method.errors {
+                        let mut labels = self.labels(method);
+                        labels.push(Label::new("code", code.to_string()));
+                        self.set(named, *count, labels);
+                    }
+                }
+            }
+            Source::Conditions => {
+                for condition in &stats.conditions {
+                    let name = Label::new("condition", condition.name.clone());
+                    self.set(named, condition.is_ready().into(), vec![self.node.clone(), name]);
+                }
+            }
+            Source::Needs => {
+                for need in &stats.needs {
+                    let name = Label::new("condition", need.condition.clone());
+                    self.set(named, need.is_refusing.into(), vec![self.node.clone(), name]);
+                }
+            }
+            Source::Durations => {
+                for method in &stats.methods {
+                    self.record_durations(metric, method);
+                }
+            }
         }
     }
 
@@ -121,6 +135,7 @@ impl Facade {
         }
     }
 
+    /// Sends a metric's unit and help text to the recorder, unless that was done before.
     fn describe(
         &mut self,
         name: &'static str,
@@ -131,6 +146,7 @@ impl Facade {
         if !self.described.insert(name) {
             return;
         }
+
         let unit = match unit {
             MetricUnit::Count => Unit::Count,
             MetricUnit::Bytes => Unit::Bytes,

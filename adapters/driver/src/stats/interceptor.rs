@@ -211,7 +211,11 @@ impl Chain {
         parent: Option<TraceContext>,
     ) -> Result<(Entered, Passed), Status> {
         let list = self.list.load_full();
-        let given = list.as_ref().and_then(|list| list.iter().find_map(|it| it.span(&mut call)));
+        // The first span that an interceptor returns takes the place of chinwag's own.
+        let custom_span = list
+            .as_ref()
+            .and_then(|list| list.iter().find_map(|interceptor| interceptor.span(&mut call)));
+
         match self.role {
             // Run the interceptors first: one of them may set the trace header.
             Role::Outbound => {
@@ -219,12 +223,13 @@ impl Chain {
                     Status::unsent(status.code, &status.message)
                         .with_headers(status.headers().clone())
                 };
-                let span = given.clone().unwrap_or_else(Span::none);
+                let span = custom_span.clone().unwrap_or_else(Span::none);
                 let mut entered = self.pass(begun, call, list, span).map_err(refused)?;
+
                 let CallInfo { service, method, peer, deadline, .. } = entered.call;
                 let headers = entered.call.headers.clone();
                 let names = (service, method, peer);
-                let (span, trace) = match given {
+                let (span, trace) = match custom_span {
                     Some(span) => (span, parent),
                     None => trace::call_span(&self.ids, parent, &headers, names),
                 };
@@ -238,10 +243,11 @@ impl Chain {
                         .with_headers(status.headers().clone())
                 };
                 let names = (call.service, call.method, call.peer);
-                let (span, trace) = match given {
+                let (span, trace) = match custom_span {
                     Some(span) => (span, TraceContext::of(&call.headers)),
                     None => trace::handler_span(&self.ids, &call.headers, names),
                 };
+
                 let entered = self.pass(begun, call, list, span).map_err(refused)?;
                 let headers = entered.call.headers.clone();
                 let deadline = entered.call.deadline;
@@ -250,6 +256,7 @@ impl Chain {
         }
     }
 
+    /// Runs each interceptor's `before` within `span`, in order, and stops at the first refusal.
     fn pass(
         &self,
         begun: Instant,
@@ -260,8 +267,10 @@ impl Chain {
         let _in_span = span.clone().entered();
         let runtime = self.runtime.clone();
         let mut entered = Entered { runtime, begun, call, list, passed: 0, span };
+
         while let Some(next) = entered.list.as_ref().and_then(|list| list.get(entered.passed)) {
             if let Err(status) = next.before(&mut entered.call) {
+                // The interceptors that have let the call pass are still owed their `after`.
                 let at = entered.runtime.now().mono;
                 entered.finish(Err(&status), at);
                 return Err(status);

@@ -99,6 +99,7 @@ impl Latency {
         if count == 0 {
             return Duration::ZERO;
         }
+
         // The quantile's rank among the calls, from 1. Counts are far below 2^52, so a float holds
         // them exactly.
         #[expect(
@@ -107,6 +108,8 @@ impl Latency {
             reason = "within 1..=count"
         )]
         let rank = ((q.clamp(0.0, 1.0) * count as f64).ceil() as u64).clamp(1, count);
+
+        // Find the bucket that holds the call of that rank.
         let mut seen = 0;
         let is_reached = |&count: &u64| {
             seen += count;

@@ -111,6 +111,7 @@ impl Meter {
             .iter()
             .fold(Latency::default(), |sum, shard| sum.merged(&shard.latency.read()));
         let calls = self.sum(|shard| &shard.begun);
+
         let errors = self.errors.iter().enumerate().filter(|(_, count)| count.get() > 0);
         let code = |place: usize| Code::from_raw(u16::try_from(place).unwrap_or(0));
         MethodStats {

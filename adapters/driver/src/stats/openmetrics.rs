@@ -53,7 +53,8 @@ impl Stats {
         for family in self.labelled.chunk_by(|one, next| one.metric.name == next.metric.name) {
             family[0].metric.describe(out)?;
             for LabelledMetric { metric, labels } in family {
-                let labels = labels.iter().map(|(name, it)| format!("{name}=\"{}\"", Escaped(it)));
+                let labels =
+                    labels.iter().map(|(name, value)| format!("{name}=\"{}\"", Escaped(value)));
                 let labels = Vec::from_iter(labels).join(",");
                 writeln!(out, "{}{{{labels}}} {}", metric.name, metric.value)?;
             }
@@ -81,6 +82,7 @@ impl MetricKind {
 }
 
 impl Metric {
+    /// Writes this metric's metadata lines, and then one line for each of its series.
     fn write(&self, stats: &Stats, out: &mut String) -> fmt::Result {
         let family = family(self.name);
         writeln!(out, "# TYPE {family} {}", self.kind.name())?;
@@ -90,6 +92,7 @@ impl Metric {
             MetricUnit::Seconds => writeln!(out, "# UNIT {family} seconds")?,
         }
         writeln!(out, "# HELP {family} {}", self.help)?;
+
         let name = self.name;
         match self.source {
             Source::Node(read) => writeln!(out, "{name} {}", read(stats))?,

@@ -63,9 +63,13 @@ impl TraceContext {
         let mut parts = text.split('-');
         let [version, trace_id, span_id, flags] = [(); 4].map(|()| parts.next());
         let version = hex(version?, 2)?;
-        if version == 0xff || version == 0 && text.len() != TRACEPARENT_LEN {
+
+        // Version ff is forbidden. Only versions after 0 may have further fields.
+        let has_wrong_len = version == 0 && text.len() != TRACEPARENT_LEN;
+        if version == 0xff || has_wrong_len {
             return None;
         }
+
         let trace_id = hex(trace_id?, 32)?;
         let span_id = hex(span_id?, 16)?;
         let flags = hex(flags?, 2)?;
@@ -125,7 +129,7 @@ impl Parent {
     /// Returns the parent for the calls of a handler, whose request had the headers `received`.
     pub(crate) fn of_handler(context: TraceContext, received: &Headers) -> Self {
         let mut state = Headers::new();
-        if TraceContext::of(received).is_some_and(|it| it.trace_id == context.trace_id) {
+        if TraceContext::of(received).is_some_and(|caller| caller.trace_id == context.trace_id) {
             for (key, value) in received.iter().filter(|(key, _)| *key == TRACESTATE) {
                 let _fitted_in_received = state.push(key, value);
             }
@@ -148,7 +152,7 @@ impl Parent {
     pub(crate) fn forward_state(&self, headers: &mut Headers, len_max: usize) {
         if !self.state.is_empty()
             && headers.get(TRACESTATE).is_none()
-            && TraceContext::of(headers).is_some_and(|it| it.trace_id == self.context.trace_id)
+            && TraceContext::of(headers).is_some_and(|sent| sent.trace_id == self.context.trace_id)
         {
             append_within(headers, &self.state, len_max);
         }
@@ -201,6 +205,7 @@ pub(crate) fn call_span(
     if !is_wanted() {
         return (Span::none(), parent);
     }
+
     let context = TraceContext::of(headers).unwrap_or_else(|| ids.child(parent));
     let span = tracing::debug_span!(
         target: "chinwag::call",
@@ -245,6 +250,8 @@ pub(crate) fn handler_span(
     if !is_wanted() {
         return (Span::none(), parent);
     }
+
+    // The handler continues the caller's trace, or starts one if the caller has sent none.
     let context = ids.child(parent);
     let span = tracing::debug_span!(
         target: "chinwag::call",

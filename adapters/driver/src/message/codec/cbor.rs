@@ -70,25 +70,32 @@ fn choose_form(
     exact: &dyn Fn(Style) -> Result<Vec<u8>, CodecError>,
     arrival: fn(&[u8]) -> Result<Survey, CodecError>,
 ) -> Result<Vec<u8>, CodecError> {
+    // Plain CBOR comes first, because releases up to 0.1.2 refuse the exact form.
     let plain_arrival = arrival(&plain).ok();
     if plain_arrival.as_ref() == Some(sent) {
         return Ok(plain);
     }
+
     let compact = exact(Style::Compact)?;
     if arrival(&compact).is_ok_and(|arrival| arrival == *sent) {
         return Ok(compact);
     }
+
+    // serde expects the readable form inside tagged enums and flattened structs.
     let readable = exact(Style::Readable)?;
-    let best = arrival(&readable).map_err(|why| format!("its CBOR cannot be read back: {why}"))?;
-    if best == *sent {
-        Ok(readable)
-    } else if !sent.wide_integers.is_empty() && best.wide_integers != sent.wide_integers {
+    let copy = arrival(&readable).map_err(|why| format!("its CBOR cannot be read back: {why}"))?;
+    if copy == *sent {
+        return Ok(readable);
+    }
+
+    // No form preserves the value. Name the part that changes, if it is one of the known cases.
+    if !sent.wide_integers.is_empty() && copy.wide_integers != sent.wide_integers {
         let location = sent.wide_integers.location();
         Err(format!("serde cannot read the 128-bit integer{location} back").into())
-    } else if !sent.bytes.is_empty() && best.bytes != sent.bytes {
+    } else if !sent.bytes.is_empty() && copy.bytes != sent.bytes {
         let location = sent.bytes.location();
         Err(format!("the byte string{location} would arrive as another value").into())
-    } else if plain_arrival == Some(best) {
+    } else if plain_arrival == Some(copy) {
         // The type changes the value in every form, for example by skipping a field.
         Ok(plain)
     } else {

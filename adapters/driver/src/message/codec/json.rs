@@ -29,6 +29,8 @@ impl<T: Serialize + DeserializeOwned> Codec<T> for JsonCodec {
         if !sent.is_deep && fragile_parts(&sent).iter().all(|(parts, _)| parts.is_empty()) {
             return Ok(bytes);
         }
+
+        // JSON may have changed the value, so decode it here as the receiver would.
         match serde_json::from_slice::<T>(&bytes) {
             Ok(copy) => compare(&sent, Survey::of(&copy)?).map(|()| bytes),
             Err(_) if !sent.non_finite.is_empty() => Err(cannot_hold(&sent.non_finite, NON_FINITE)),

@@ -39,6 +39,7 @@ impl<T: prost::Message + Default> Codec<T> for ProtoCodec {
 fn may_be_deeper(mut bytes: &[u8], mut levels: usize) -> bool {
     // Every level takes at least one byte, so shorter input cannot be too deep.
     while bytes.len() > levels {
+        // Bytes that do not parse as fields are a string's content, which nests nothing.
         let Ok((_, wire_type)) = decode_key(&mut bytes) else { return false };
         let len = match wire_type {
             WireType::Varint => decode_varint(&mut bytes).ok().map(|_| 0),
@@ -50,6 +51,9 @@ fn may_be_deeper(mut bytes: &[u8], mut levels: usize) -> bool {
         let Some((content, rest)) = len.and_then(|len| bytes.split_at_checked(len)) else {
             return false;
         };
+
+        // A nested message lies within `content`. A group has no length: its fields follow in
+        // `rest`, up to its end marker.
         match (wire_type, levels) {
             (WireType::LengthDelimited | WireType::StartGroup, 0) => return true,
             (WireType::LengthDelimited, _) if may_be_deeper(content, levels - 1) => return true,

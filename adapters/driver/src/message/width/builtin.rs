@@ -84,27 +84,27 @@ macro_rules! container {
     };
 }
 
-container!([T][T], it: 0 T => it);
-container!([T, const N: usize][T; N], it: 0 T => it);
-container!([T] Vec<T>, it: 0 T => it);
-container!([T] VecDeque<T>, it: 0 T => it);
-container!([T] BTreeSet<T>, it: 0 T => it);
-container!([T, S] HashSet<T, S>, it: 0 T => it);
-container!([K, V] BTreeMap<K, V>, it: 0 K => it.keys(), 1 V => it.values());
-container!([K, V, S] HashMap<K, V, S>, it: 0 K => it.keys(), 1 V => it.values());
-container!([T] Option<T>, it: 0 T => it);
-container!([T, E] Result<T, E>, it: 0 T => it, 1 E => it.as_ref().err());
-container!([T: ?Sized] &T, it: 0 T => [*it]);
-container!([T: ?Sized] Box<T>, it: 0 T => [&**it]);
-container!([T: ?Sized] Arc<T>, it: 0 T => [&**it]);
-container!([T: ?Sized + ToOwned] Cow<'_, T>, it: 0 T => [&**it]);
-container!([T] ManuallyDrop<T>, it: 0 T => [&**it]);
-container!([T] Range<T>, it: 0 T => [&it.start, &it.end]);
-container!([T] RangeInclusive<T>, it: 0 T => [it.start(), it.end()]);
-container!([T] RangeFrom<T>, it: 0 T => [&it.start]);
-container!([T] RangeTo<T>, it: 0 T => [&it.end]);
-container!([T] RangeToInclusive<T>, it: 0 T => [&it.end]);
-container!([T] Bound<T>, it: 0 T => match it {
+container!([T][T], this: 0 T => this);
+container!([T, const N: usize][T; N], this: 0 T => this);
+container!([T] Vec<T>, this: 0 T => this);
+container!([T] VecDeque<T>, this: 0 T => this);
+container!([T] BTreeSet<T>, this: 0 T => this);
+container!([T, S] HashSet<T, S>, this: 0 T => this);
+container!([K, V] BTreeMap<K, V>, this: 0 K => this.keys(), 1 V => this.values());
+container!([K, V, S] HashMap<K, V, S>, this: 0 K => this.keys(), 1 V => this.values());
+container!([T] Option<T>, this: 0 T => this);
+container!([T, E] Result<T, E>, this: 0 T => this, 1 E => this.as_ref().err());
+container!([T: ?Sized] &T, this: 0 T => [*this]);
+container!([T: ?Sized] Box<T>, this: 0 T => [&**this]);
+container!([T: ?Sized] Arc<T>, this: 0 T => [&**this]);
+container!([T: ?Sized + ToOwned] Cow<'_, T>, this: 0 T => [&**this]);
+container!([T] ManuallyDrop<T>, this: 0 T => [&**this]);
+container!([T] Range<T>, this: 0 T => [&this.start, &this.end]);
+container!([T] RangeInclusive<T>, this: 0 T => [this.start(), this.end()]);
+container!([T] RangeFrom<T>, this: 0 T => [&this.start]);
+container!([T] RangeTo<T>, this: 0 T => [&this.end]);
+container!([T] RangeToInclusive<T>, this: 0 T => [&this.end]);
+container!([T] Bound<T>, this: 0 T => match this {
     Bound::Included(value) | Bound::Excluded(value) => Some(value),
     Bound::Unbounded => None,
 });
@@ -114,8 +114,8 @@ macro_rules! tuples {
     ([$($at:tt $item:ident)*]) => {};
     ([$($at:tt $item:ident)*] $next_at:tt $next:ident $($rest:tt)*) => {
         container!(
-            [$($item,)* $next] ($($item,)* $next,), it:
-            $($at $item => [&it.$at],)* $next_at $next => [&it.$next_at]
+            [$($item,)* $next] ($($item,)* $next,), this:
+            $($at $item => [&this.$at],)* $next_at $next => [&this.$next_at]
         );
         tuples!([$($at $item)* $next_at $next] $($rest)*);
     };

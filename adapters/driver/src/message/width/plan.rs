@@ -182,24 +182,28 @@ macro_rules! plans {
 }
 
 plans! {
-    [T: ?Sized, const AT: usize] Whole<AT>, T [T: Widths]: AT == 0 && T::HAS_ANY, |it| it.check();
-    [T: ?Sized, const AT: usize] Exact<AT>, T []: AT == 0 && is_exact::<T>(), |it| check_exact(it);
+    [T: ?Sized, const AT: usize] Whole<AT>, T [T: Widths]:
+        AT == 0 && T::HAS_ANY, |value| value.check();
+    [T: ?Sized, const AT: usize] Exact<AT>, T []:
+        AT == 0 && is_exact::<T>(), |value| check_exact(value);
     [T, const AT: usize] Iterated<AT>, T
         [T: Archive<Archived: Collection>, for<'a> &'a T: IntoIterator<Item: Widths>]:
         AT == 0 && <&T as IntoIterator>::Item::HAS_ANY,
-        |it| it.into_iter().try_for_each(|item| Widths::check(&item));
+        |value| value.into_iter().try_for_each(|item| Widths::check(&item));
     [T: ?Sized, P, const AT: usize] Each<AT, P>, T [T: Holds<AT>, P: Plan<T::Item>]:
-        P::has_any(), |it| it.each(P::check);
+        P::has_any(), |value| value.each(P::check);
     [T: ?Sized, P, Q] (P, Q), T [P: Plan<T>, Q: Plan<T>]:
-        P::has_any() || Q::has_any(), |it| P::check(it).and_then(|()| Q::check(it));
+        P::has_any() || Q::has_any(), |value| P::check(value).and_then(|()| Q::check(value));
 
     // Skip a poisoned lock: rkyv reports it when it serializes the value.
     [T] with::Lock, Mutex<T> [T: Widths]:
-        T::HAS_ANY, |it| it.lock().map_or(Ok(()), |it| it.check());
+        T::HAS_ANY, |lock| lock.lock().map_or(Ok(()), |value| value.check());
     [T] with::Lock, RwLock<T> [T: Widths]:
-        T::HAS_ANY, |it| it.read().map_or(Ok(()), |it| it.check());
-    [O] with::AtomicLoad<O>, AtomicUsize []: true, |it| it.load(Ordering::Relaxed).check();
-    [O] with::AtomicLoad<O>, AtomicIsize []: true, |it| it.load(Ordering::Relaxed).check();
+        T::HAS_ANY, |lock| lock.read().map_or(Ok(()), |value| value.check());
+    [O] with::AtomicLoad<O>, AtomicUsize []:
+        true, |atomic| atomic.load(Ordering::Relaxed).check();
+    [O] with::AtomicLoad<O>, AtomicIsize []:
+        true, |atomic| atomic.load(Ordering::Relaxed).check();
 }
 
 /// Implements `Plan` for rkyv wrappers, by delegation. The syntax is `[generics] wrapper => plan;`.
@@ -207,7 +211,7 @@ macro_rules! wrappers {
     ($([$($generics:tt)*] $wrapper:ty => $plan:ty;)*) => {$(
         plans! {
             [T: ?Sized, $($generics)*] $wrapper, T [$plan: Plan<T>]:
-                <$plan as Plan<T>>::has_any(), |it| <$plan as Plan<T>>::check(it);
+                <$plan as Plan<T>>::has_any(), |value| <$plan as Plan<T>>::check(value);
         }
     )*};
 }
