@@ -299,7 +299,7 @@ impl<C: Cryptography> Seal<C> {
     }
 
     /// Begins the session of an authentic datagram with an unknown salt, if its stamp shows that it
-    /// is no replay (docs/protocol.md §2.9.3). Returns whether the stamp shows that.
+    /// is no replay (docs/protocol.md §2.9.3). Returns `false` if it may be one.
     fn begin_if_fresh(&mut self, now: Now, by: &SealedBy) -> bool {
         let newest = self.runs.newest(by.sender, by.epoch);
         let Some(floor) = self.sessions.floor(by, newest, now.wall) else { return false };

@@ -29,8 +29,6 @@ impl NodeSelector for Nearest {
             Consistency::One | Consistency::Two | Consistency::Three | Consistency::Quorum => {
                 let mut missing = feasible(on, level.required(on))?;
                 out.reserve(missing);
-
-                // A data centre is used only once all nearer ones have no member left.
                 for zone in core::iter::once(on.local_zone()).chain(on.by_distance()) {
                     let count = missing.min(on.zone(zone).len());
                     on.take(zone, count, out);

@@ -120,7 +120,7 @@ impl Rendezvous {
             }
             out.extend(best.iter().map(|(_, id)| *id));
         } else {
-            // Cut off the nodes that are not picked first, so that only the picks are sorted.
+            // Drop the other nodes before sorting, so that only the picks are sorted.
             let mut all: Vec<_> = scored.collect();
             if count < all.len() {
                 all.select_nth_unstable_by_key(count, |node| Reverse(*node));

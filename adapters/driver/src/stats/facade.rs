@@ -64,7 +64,7 @@ impl Facade {
             self.record_built_in(metric, stats);
         }
 
-        // A recorder cannot remove a gauge, so mark those that no longer exist.
+        // A recorder cannot remove a gauge, so those that no longer exist are set to NaN.
         for (name, labels) in earlier_gauges.difference(&self.gauges) {
             gauge!(*name, labels.clone()).set(f64::NAN);
         }

@@ -109,7 +109,6 @@ impl Latency {
         )]
         let rank = ((q.clamp(0.0, 1.0) * count as f64).ceil() as u64).clamp(1, count);
 
-        // Find the bucket that holds the call of that rank.
         let mut seen = 0;
         let is_reached = |&count: &u64| {
             seen += count;

@@ -208,7 +208,7 @@ impl Channel {
         waiting == 0 || waiting + load.held_len() <= self.waiting_len_max
     }
 
-    /// Restarts the time without progress if the channel is idle, because idleness is no stall.
+    /// Restarts the stall timer if the channel is idle, so that idle time is not taken for a stall.
     fn wake(&mut self, now: Instant) {
         if self.is_idle() {
             self.moved_at = now;
@@ -341,7 +341,7 @@ impl Channel {
             let Some((number, was_sent, item)) = self.kept.next(&self.window) else { return true };
             let Some(message) = &item.message else { return true };
 
-            // The mark as oldest lets the receiver skip the numbers of lost messages (§5.6.3).
+            // `is_oldest` lets the receiver skip the numbers of lost messages (§5.6.3).
             let label = Label { mailbox: self.mailbox, number, is_oldest: number == first };
             // The channel asked for capacity before it accepted such a message, so its first
             // transmission does not wait for the socket's backlog.
