@@ -3,6 +3,9 @@
 //! A member that fails or is silent is *ejected*: calls pass over it, except for a trial now and
 //! then. A slow member is not. Its open calls add up, so it gives its turn to a less busy member,
 //! but still gets enough calls to warm a cache or to answer a long poll.
+//!
+//! A member's *backlog* is the number of its open calls that no later call has overtaken. A
+//! *survey* summarises how well all candidates are doing, and is cached for a short time.
 
 mod awaited_checks;
 mod candidates;
@@ -129,10 +132,13 @@ impl Balancer {
     #[inline]
     pub(crate) fn begin(&mut self, now: Instant, member: NodeId) -> Call {
         let record = self.members.entry(member).or_default();
+
         // Failures say nothing about a member that has not been called for long.
-        if record.open == 0 && record.trial_at.is_some_and(|at| at + 3 * TRIAL_WAIT_MAX <= now) {
+        if record.is_outdated(now) {
             *record = Record { longest: record.longest, turn: record.turn, ..Record::default() };
         }
+
+        // Silence counts from the first unanswered call, so further calls do not restart it.
         if record.open == 0 || record.awaited_since.is_none() {
             record.awaited_since = Some(now);
         }
@@ -146,15 +152,19 @@ impl Balancer {
     /// Records the end of a call that `took` this long.
     pub(crate) fn end(&mut self, now: Instant, call: Call, took: Duration, outcome: Outcome) {
         use Outcome::{Abandoned, Failure, OpaqueReply, Refusal, Success, Unanswered};
+
         let (member, number) = call;
         let Some(record) = self.members.get_mut(&member) else { return };
         record.open -= 1;
         record.schedule_trial(now, outcome);
+
         // A dropped call counts only if its reply was overdue, unlike a hedged call that has lost.
-        if outcome == Abandoned && self.latest.is_none_or(|latest| took <= latest + latest / 2) {
+        if outcome == Abandoned && !is_reply_overdue(took, self.latest) {
             record.awaited_since = None;
             return;
         }
+
+        // A refusal or an error of the application is no failure: the member has answered.
         let is_reply = matches!(outcome, Success | OpaqueReply);
         let has_failed = matches!(outcome, Failure | Unanswered | Abandoned);
         record.failures = record.failures << 1 | u8::from(has_failed);
@@ -167,6 +177,8 @@ impl Balancer {
         if record.failures == 0 {
             record.is_reported = false;
         }
+
+        // Only replies show how long the method normally takes, because an error may come at once.
         if is_reply {
             self.latest = Some(took);
             self.may_hide_errors = outcome == OpaqueReply;
@@ -185,6 +197,8 @@ impl Balancer {
         symptom.is_some_and(|symptom| self.ejects_sick(now, member, symptom, among))
     }
 
+    /// Returns whether a call must pass over `member`, which has `symptom`. Adds a new ejection to
+    /// `ejections`.
     #[cold]
     fn ejects_sick(
         &mut self,
@@ -198,20 +212,20 @@ impl Balancer {
         if record.is_trial_due(now) {
             return false;
         }
-        // If no member does better, an ejection would only move the load.
-        let has_substitute = |survey: Survey| match symptom {
-            Symptom::Failing => survey.has_healthy,
-            Symptom::Silent => survey.reply_time.is_some_and(|time| time < record.silence(now) / 2),
-        };
+
         // A new ejection needs a new survey, because the others may have just fallen sick too.
-        if let Some(is_ejected) = among.recent_survey(now).map(has_substitute)
-            && (record.is_reported || !is_ejected)
-        {
-            return is_ejected;
+        if let Some(survey) = among.recent_survey(now) {
+            let is_ejected = record.has_substitute(now, symptom, survey);
+            let is_new_ejection = is_ejected && !record.is_reported;
+            if !is_new_ejection {
+                return is_ejected;
+            }
         }
+
         let survey = self.survey(now, among);
         among.set_survey(now, survey);
-        let is_ejected = has_substitute(survey);
+
+        let is_ejected = record.has_substitute(now, symptom, survey);
         if is_ejected && !record.is_reported {
             self.members.entry(member).or_default().is_reported = true;
             self.ejections.push((member, symptom));
@@ -219,19 +233,26 @@ impl Balancer {
         is_ejected
     }
 
+    /// Summarises how well the members of `among` that have the method could take further calls.
     fn survey(&self, now: Instant, among: &Candidates<'_>) -> Survey {
         let mut serving = 0;
         let mut times = Vec::with_capacity(among.members.len());
-        for record in among.members.iter().filter(|id| !among.lacks(*id)).map(|id| self.record(id))
-        {
+        for id in among.members.iter().filter(|id| !among.lacks(*id)) {
+            let record = self.record(id);
             serving += usize::from(!record.has_refused);
             if record.may_succeed(now) {
                 times.push(record.latest.max(record.silence(now)));
             }
         }
+
         // A few quick members may be replying with errors, so it then takes a majority.
-        let place = if self.may_hide_errors { serving / 2 } else { 0 };
-        let reply_time = (place < times.len()).then(|| *times.select_nth_unstable(place).1);
+        let rank = if self.may_hide_errors { serving / 2 } else { 0 };
+        let reply_time = if rank < times.len() {
+            let (_, time, _) = times.select_nth_unstable(rank);
+            Some(*time)
+        } else {
+            None
+        };
         Survey { has_healthy: !times.is_empty(), reply_time }
     }
 
@@ -255,6 +276,9 @@ impl Balancer {
                 return self.less_busy(now, selected, || members.after(selected), is_quicker);
             }
         }
+
+        // Only a member of the same data centre may take the call, so that the selector's choice of
+        // the data centre holds.
         self.less_busy(now, selected, || members.after_in_data_center(selected), is_usable)
     }
 
@@ -272,6 +296,7 @@ impl Balancer {
         if backlog == 0 {
             return member;
         }
+
         // The others with a smaller backlog fill this from the front, and the rest from the back.
         let mut compared = [(member, own); COMPARED_MAX];
         let mut front = 0;
@@ -289,29 +314,36 @@ impl Balancer {
         if front == 0 || own.must_keep_turn(now) {
             return member;
         }
+
         let (less_busy, as_busy) = compared.split_at_mut(back);
-        // A member that fails fast has no open calls, and must not attract more.
-        let is_eligible = |&&(id, record): &&(NodeId, &Record)| {
-            !record.has_more_errors_than(own) && record.symptom(now).is_none() && is_usable(id)
-        };
         let less_busy = &mut less_busy[..front];
-        let mut place = 0;
-        // If errors may be hidden, the least busy member may be failing, so take the median. It is
-        // less busy than `member` only if such members are the majority.
+        let is_eligible = |&&(id, record): &&(NodeId, &Record)| {
+            record.may_take_call_of(own, now) && is_usable(id)
+        };
+
+        // The call normally goes to the least busy member, which has rank 0. If errors may be
+        // hidden, that member may be failing, so take the median. It is less busy than `member`
+        // only if such members are the majority.
+        let mut rank = 0;
         if self.may_hide_errors {
-            let rest = 1 + as_busy.iter().filter(is_eligible).take(front - 1).count();
-            if rest == front {
+            // This counts `member` too, and stops as soon as the less busy cannot be the majority.
+            let busy_count = 1 + as_busy.iter().filter(is_eligible).take(front - 1).count();
+            if busy_count == front {
                 return member;
             }
-            place = rest.midpoint(less_busy.iter().filter(is_eligible).count());
+            let less_busy_count = less_busy.iter().filter(is_eligible).count();
+            rank = busy_count.midpoint(less_busy_count);
         }
+
         less_busy.sort_unstable_by_key(|(id, record)| (record.backlog(), record.latest, *id));
-        less_busy.iter().filter(is_eligible).nth(place).map_or(member, |(id, _)| *id)
+        less_busy.iter().filter(is_eligible).nth(rank).map_or(member, |(id, _)| *id)
     }
 
-    /// Returns `member`, which was selected for its low load, unless quick errors may be the cause
-    /// of that. The turn then goes to the usable member that has waited longest for one, or a less
-    /// busy one.
+    /// Returns the member to call after a selector has chosen `member` for its low load.
+    ///
+    /// A member that fails fast has a low load too, and would attract most calls. If `member` may
+    /// be such a one, the members take turns instead: the call goes to the usable member whose last
+    /// turn is longest ago, or to a less busy one.
     fn limit_to_turn(
         &mut self,
         now: Instant,
@@ -323,6 +355,8 @@ impl Balancer {
         let may_fail_fast = own.errors != 0 || self.may_hide_errors;
         // A sick member is selected only for a trial or as the last resort, so it keeps the call.
         let keeps_turn = !may_fail_fast || own.symptom(now).is_some();
+
+        // Find the member whose last turn is the oldest. Another member wins a tie with `member`.
         let others = || among.members.after(member).take(COMPARED_MAX);
         let mut next = member;
         let mut next_turn = own.turn + 1;
@@ -330,17 +364,21 @@ impl Balancer {
             let record = self.record(id);
             let turn = record.turn;
             // A member that hangs has a high load and is never selected, so it is reported here.
-            let is_ejected =
-                record.symptom(now).is_some_and(|it| self.ejects_sick(now, id, it, among));
+            let is_ejected = record
+                .symptom(now)
+                .is_some_and(|symptom| self.ejects_sick(now, id, symptom, among));
             if !keeps_turn && !is_ejected && turn < next_turn && is_usable(id) {
                 next = id;
                 next_turn = turn;
             }
         }
+
         self.note_turn(next);
         if keeps_turn {
             return member;
         }
+
+        // `member` competes for the call again, but now by its backlog and its errors.
         let rest = || others().chain([member]).filter(|id| *id != next);
         self.less_busy(now, next, rest, |id| id == member || is_usable(id))
     }
@@ -364,6 +402,12 @@ impl Balancer {
 }
 
 impl Record {
+    /// Returns whether the member is idle, and its trial call has long been due.
+    #[inline]
+    fn is_outdated(&self, now: Instant) -> bool {
+        self.open == 0 && self.trial_at.is_some_and(|at| at + 3 * TRIAL_WAIT_MAX <= now)
+    }
+
     /// Sets the time of the next trial call, after a call has ended with `outcome`.
     fn schedule_trial(&mut self, now: Instant, outcome: Outcome) {
         let wait = if outcome == Outcome::Failure {
@@ -378,6 +422,7 @@ impl Record {
         self.trial_at = Some(now + wait);
     }
 
+    /// Returns the way in which the member is sick, or `None` if it is not.
     #[inline(always)]
     fn symptom(&self, now: Instant) -> Option<Symptom> {
         if self.failures.trailing_ones() >= BAD_CALLS {
@@ -392,12 +437,22 @@ impl Record {
         self.silence_max().is_some_and(|max| self.silence(now) > max)
     }
 
+    /// Returns whether `survey` has found a member that does better than this one, which has
+    /// `symptom`. If none does, an ejection would only move the load.
+    fn has_substitute(&self, now: Instant, symptom: Symptom, survey: Survey) -> bool {
+        match symptom {
+            Symptom::Failing => survey.has_healthy,
+            Symptom::Silent => survey.reply_time.is_some_and(|time| time < self.silence(now) / 2),
+        }
+    }
+
     /// Returns whether the member is far from sick, or worth a trial. The margin keeps members that
     /// fall sick together from ejecting each other.
     fn may_succeed(&self, now: Instant) -> bool {
         let is_late = self.silence_max().is_some_and(|max| self.silence(now) > max / 2);
         let is_erring = self.failures.count_ones() > 1 || self.errors == u8::MAX;
-        self.is_trial_due(now) || !is_erring && !self.has_refused && !is_late
+        let is_far_from_sick = !is_erring && !self.has_refused && !is_late;
+        self.is_trial_due(now) || is_far_from_sick
     }
 
     /// Returns whether the member keeps a call for which it was chosen, however busy it is.
@@ -405,6 +460,13 @@ impl Record {
         // A call now and then shows whether the member is slow, or only its open calls are.
         let is_due = self.begun_at + self.latest.clamp(TRIAL_WAIT_MIN, TRIAL_WAIT_MAX) < now;
         is_due || self.symptom(now).is_some()
+    }
+
+    /// Returns whether this member is healthy enough to take a call from the member `busier`. One
+    /// that fails fast has no open calls, and must not attract more.
+    #[inline]
+    fn may_take_call_of(&self, busier: &Self, now: Instant) -> bool {
+        !self.has_more_errors_than(busier) && self.symptom(now).is_none()
     }
 
     #[inline]
@@ -421,6 +483,7 @@ impl Record {
         self.trial_at.is_none_or(|at| at <= now)
     }
 
+    /// Returns the time for which the member has left its calls unanswered.
     fn silence(&self, now: Instant) -> Duration {
         now.since(self.awaited_since.unwrap_or(now))
     }
@@ -442,6 +505,13 @@ impl Outcome {
             _ => Self::Refusal,
         }
     }
+}
+
+/// Returns whether a call that was dropped after `took` had waited clearly longer than the `latest`
+/// reply of any member has taken.
+#[inline]
+fn is_reply_overdue(took: Duration, latest: Option<Duration>) -> bool {
+    latest.is_some_and(|latest| took > latest + latest / 2)
 }
 
 #[cfg(test)]

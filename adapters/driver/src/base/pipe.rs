@@ -92,27 +92,32 @@ impl Pipe {
         window: usize,
     ) -> Poll<Result<(), Status>> {
         ready!(self.pushes.poll_extend(cx));
+
+        // These two are declared before the lock guard, so that they are dropped after it.
         let waker = cx.waker().clone();
         let Some(chunk) = arrival.take() else { return Poll::Ready(Ok(())) };
-        let (reader, _unwanted) = {
-            let mut state = lock(&self.state);
-            if let Some(end) = &state.end {
-                return Poll::Ready(Err(end.to_writer()));
-            }
-            if state.is_abandoned {
-                (None, (Some(chunk), None))
-            } else if state.cost >= window {
-                *arrival = Some(chunk);
-                let replaced = state.writer.replace(waker);
-                drop(state);
-                drop(replaced);
-                return self.pushes.wait();
-            } else {
-                state.cost += chunk.len() + CHUNK_OVERHEAD;
-                state.chunks.push_back(chunk);
-                (state.reader.take(), (None, Some(waker)))
-            }
-        };
+
+        let mut state = lock(&self.state);
+        if let Some(end) = &state.end {
+            return Poll::Ready(Err(end.to_writer()));
+        }
+        if state.is_abandoned {
+            // The reader has gone, so the chunk is discarded.
+            return Poll::Ready(Ok(()));
+        }
+        if state.cost >= window {
+            // The writer keeps its chunk until the reader has taken an earlier one.
+            *arrival = Some(chunk);
+            let replaced = state.writer.replace(waker);
+            drop(state);
+            drop(replaced);
+            return self.pushes.wait();
+        }
+
+        state.cost += chunk.len() + CHUNK_OVERHEAD;
+        state.chunks.push_back(chunk);
+        let reader = state.reader.take();
+        drop(state);
         reader.into_iter().for_each(Waker::wake);
         Poll::Ready(Ok(()))
     }
@@ -122,8 +127,11 @@ impl Pipe {
     pub(crate) fn poll_take(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Arrival, Status>>> {
         ready!(self.takes.poll_extend(cx));
         let waker = cx.waker().clone();
+
         let mut state = lock(&self.state);
         let Some(arrival) = state.chunks.pop_front() else {
+            // The end shows only after the last chunk. An error is returned once, and `None` after
+            // that.
             return match &mut state.end {
                 Some(End::Over(status)) => Poll::Ready(status.take().map(Err)),
                 Some(End::Answered { is_reported: is_reported @ false }) => {
@@ -139,6 +147,8 @@ impl Pipe {
                 }
             };
         };
+
+        // The writer may be waiting for the room that this chunk frees.
         state.cost -= arrival.len() + CHUNK_OVERHEAD;
         let writer = state.writer.take();
         drop(state);

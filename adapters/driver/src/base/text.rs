@@ -29,24 +29,35 @@ pub fn read(path: impl AsRef<Path>, len_max: usize) -> io::Result<String> {
         let why = format!("the file is too large: the limit is {limit}");
         io::Error::new(ErrorKind::FileTooLarge, why)
     };
+
     let file = File::open(path)?;
-    let len = usize::try_from(file.metadata()?.len()).ok().filter(|len| *len <= len_max);
-    let mut bytes = Vec::with_capacity(len.ok_or_else(too_large)? + 1);
-    // Limit the read too, because a pipe or a device does not report its length.
+    let reported_len = match usize::try_from(file.metadata()?.len()) {
+        Ok(len) if len <= len_max => len,
+        _ => return Err(too_large()),
+    };
+
+    // Limit the read too, because a pipe or a device does not report its length. One byte beyond
+    // the limit shows that the file is too large.
+    let mut bytes = Vec::with_capacity(reported_len + 1);
     let len = file.take((len_max as u64).saturating_add(1)).read_to_end(&mut bytes)?;
     let text = if len > len_max { Err(too_large()) } else { Ok(decode(&bytes)) };
+
     // Overwrite the bytes, because they may be a secret.
     bytes.fill(0);
     std::hint::black_box(&bytes);
     text
 }
 
+/// Decodes UTF-16 or UTF-8, and tidies the result.
 fn decode(bytes: &[u8]) -> String {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units = bytes.chunks_exact(2).map(move |pair| unit([pair[0], pair[1]]));
-        let chars = char::decode_utf16(units).map(|it| it.unwrap_or(char::REPLACEMENT_CHARACTER));
+        let chars =
+            char::decode_utf16(units).map(|char| char.unwrap_or(char::REPLACEMENT_CHARACTER));
         tidy(chars, bytes.len())
     };
+
+    // UTF-16 shows by its byte order mark, or by the zero byte of a first ASCII character.
     match bytes {
         [0xff, 0xfe, ..] | [1..0x80, 0, ..] => utf16(u16::from_le_bytes),
         [0xfe, 0xff, ..] | [0, 1..0x80, ..] => utf16(u16::from_be_bytes),

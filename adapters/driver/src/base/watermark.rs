@@ -30,7 +30,11 @@ impl Watermark {
         {
             let mut state = lock(&self.0);
             state.reached = state.reached.max(reached);
-            while let Some(first) = state.waiting.first_entry().filter(|it| it.key().0 <= reached) {
+            while let Some(first) = state.waiting.first_entry() {
+                let &(target, _) = first.key();
+                if target > reached {
+                    break;
+                }
                 woken.push(first.remove());
             }
         }

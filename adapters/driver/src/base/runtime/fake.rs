@@ -276,6 +276,7 @@ impl FakeStream {
     fn pair(progress: Arc<Progress>, peer: SocketAddr) -> (Self, Self) {
         let there = Arc::<Mutex<Direction>>::default();
         let back = Arc::default();
+
         let near = Self {
             incoming: Arc::clone(&back),
             outgoing: there.clone(),
@@ -284,17 +285,15 @@ impl FakeStream {
             proven: None,
             fails_flush: false,
         };
-        (
-            near,
-            Self {
-                incoming: there,
-                outgoing: back,
-                progress,
-                peer,
-                proven: None,
-                fails_flush: false,
-            },
-        )
+        let far = Self {
+            incoming: there,
+            outgoing: back,
+            progress,
+            peer,
+            proven: None,
+            fails_flush: false,
+        };
+        (near, far)
     }
 
     /// Returns a handle that can block the other end's writes to this end.

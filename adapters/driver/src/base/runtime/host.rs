@@ -65,10 +65,10 @@ impl Ipv6Table {
     fn stable(&self, ip: IpAddr) -> IpAddr {
         let network = |row: &Ipv6Row| (row.interface, row.ip.to_bits() >> 64);
         let temporary = self.0.iter().find(|row| row.ip == ip && row.flags & Self::TEMPORARY != 0);
-        let stable = self.0.iter().filter(|row| {
-            row.flags & (Self::TEMPORARY | Self::UNUSABLE) == 0
-                && Some(network(row)) == temporary.map(network)
-        });
+        let is_lasting = |row: &Ipv6Row| row.flags & (Self::TEMPORARY | Self::UNUSABLE) == 0;
+        let is_same_network = |row: &Ipv6Row| Some(network(row)) == temporary.map(network);
+
+        let stable = self.0.iter().filter(|row| is_lasting(row) && is_same_network(row));
         stable.map(|row| row.ip).min().map_or(ip, IpAddr::V6)
     }
 }
