@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use chinwag_core::drain::Phase;
 use chinwag_core::id::Epoch;
-use chinwag_core::rpc::channel::{Carrier, Intake, Message, Receipt};
+use chinwag_core::rpc::channel::{Carrier, Channel, Intake, Message, Receipt};
 use chinwag_core::rpc::{Code, Loss, Status};
 use chinwag_core::time::{Instant, Now};
 
@@ -52,7 +52,7 @@ pub(super) struct ChannelTask {
 enum Want {
     /// The shared channel needs no new connection. Its task waits for an event on the current one,
     /// such as an acknowledgement, or for another message to send.
-    News,
+    Event,
     /// A new connection, because the shared channel has work and its current connection cannot do
     /// it.
     Link,
@@ -94,19 +94,28 @@ impl ChannelTask {
             if let Some(link) = &link {
                 Watch::renew(&mut self.present, link, cx.waker());
             }
+
             // Check this before `tend` reads the receipts: if the connection has ended by now,
             // `tend` sees its last receipt.
             let is_link_open = link.is_some_and(|link| !link.has_ended());
             let Some(want) = self.tend(now, is_link_open) else { return Poll::Ready(()) };
-            let until = match want {
-                Want::News => None,
+
+            let retry_at = match want {
+                Want::Event => None,
                 Want::Link => self.find_link(cx, now),
                 Want::Nothing => self.linger(now.mono),
             };
-            self.next.take_if(|_| want != Want::Link);
-            self.idle_since.take_if(|_| want != Want::Nothing);
+            if want != Want::Link {
+                self.next = None;
+            }
+            if want != Want::Nothing {
+                self.idle_since = None;
+            }
+
+            // If the earlier of these times has come already, the loop runs again at once.
             let timeout = self.shared_channel.read(|channel| channel.poll_timeout());
-            if self.alarm.poll(cx, until.into_iter().chain(timeout).min()).is_pending() {
+            let wake_at = retry_at.into_iter().chain(timeout).min();
+            if self.alarm.poll(cx, wake_at).is_pending() {
                 return Poll::Pending;
             }
         }
@@ -119,13 +128,13 @@ impl ChannelTask {
         self.shared_channel.with(now, By::Task, |channel, carrier| {
             channel.handle_timeout(now.mono);
             match carrier {
-                Carrier::Connection(_) => Want::News,
+                Carrier::Connection(_) => Want::Event,
                 _ if channel.is_idle() => Want::Nothing,
                 // A newer connection has replaced the channel's own, which may never deliver the
                 // messages sent on it (§5.8.3). Move to the newer one.
                 Carrier::None if is_connected => Want::Link,
                 _ if channel.needs_connection(carrier, is_link_open) => Want::Link,
-                _ => Want::News,
+                _ => Want::Event,
             }
         })
     }
@@ -143,6 +152,7 @@ impl ChannelTask {
                 let is_due = self.shared_channel.move_to(now, &link) || !link.is_usable();
                 return is_due.then_some(now.mono);
             }
+            // This node is at its limit of connections, so the dial has to wait.
             Err(status) if status.code == Code::Overloaded => {
                 return Some(now.mono + DIAL_PAUSE);
             }
@@ -151,18 +161,30 @@ impl ChannelTask {
             Err(_) if self.target.shared.view.members().get(self.target.peer).is_some() => {
                 Loss::Closed
             }
+            // The peer has restarted, or is no member any more.
             Ok(_) | Err(_) => Loss::Gone,
         };
+
         let redials = why == Loss::Closed && self.may_redial(now.mono);
         let channels = &self.target.shared.links.channels;
-        let is_closed =
-            channels.close(now.mono, &self.shared_channel, why, |channel, is_link_open| {
-                channel.dismiss_line();
-                // Keep the shared channel open for receipts: a leaving receiver still handles and
-                // confirms the accepted messages.
-                is_link_open && channel.awaits_receipt() || redials && !channel.is_idle()
-            });
-        is_closed.then_some(now.mono).or(redials.then(|| now.mono + DIAL_PAUSE))
+        let is_needed = |channel: &mut Channel, is_link_open: bool| {
+            // No connection is in prospect, so the waiting senders lose their places.
+            channel.dismiss_line();
+            // Keep the shared channel open for receipts: a leaving receiver still handles and
+            // confirms the accepted messages.
+            let awaits_receipt = is_link_open && channel.awaits_receipt();
+            awaits_receipt || (redials && !channel.is_idle())
+        };
+        let is_closed = channels.close(now.mono, &self.shared_channel, why, is_needed);
+
+        if is_closed {
+            // The next poll finds the shared channel closed, and ends this task.
+            Some(now.mono)
+        } else if redials {
+            Some(now.mono + DIAL_PAUSE)
+        } else {
+            None
+        }
     }
 
     /// Returns whether a leaving node with a stale view should dial the peer again.
@@ -191,6 +213,9 @@ impl ChannelTask {
         let shared_channel = self.shared_channel.clone();
         let mut starter = HandlerStarter::local(&shared);
         let mut intake = Intake::default();
+
+        // No connection carries receipts here, so each look at the channel passes it the receipt
+        // for the messages before.
         loop {
             let (number, message) = match self.take_next(intake.receipt()) {
                 Some(next) => next,
@@ -200,14 +225,18 @@ impl ChannelTask {
                 }
             };
             starter.pace().await;
+
             let name = message.name;
             let received = self.to_received(message);
+            // A send times out if its receiver makes no progress. So report progress while the
+            // message waits behind other senders whose handlers do end (§5.6.3).
             let report = |pause| {
                 if pause == Pause::Moving {
                     let now = shared.node.runtime.now();
                     let receipt = intake.receipt().moving();
-                    shared_channel
-                        .with(now, By::Task, |it, _| it.handle_receipt(now.mono, receipt));
+                    shared_channel.with(now, By::Task, |channel, _| {
+                        channel.handle_receipt(now.mono, receipt);
+                    });
                 }
             };
             let refusal = starter.start(name, received, report).await;
@@ -215,6 +244,8 @@ impl ChannelTask {
         }
     }
 
+    /// Applies `receipt` to the local channel, and takes its next message with that message's
+    /// number.
     fn take_next(&self, receipt: Receipt) -> Option<(u64, Message)> {
         let now = self.now();
         self.shared_channel.with(now, By::Task, |channel, _| {
@@ -270,9 +301,9 @@ impl Target {
     /// connection is usable, and otherwise from the member list.
     pub(super) fn find_run(&self, now: Now) -> Result<(Arc<Link>, Epoch), Status> {
         let link = self.link(now)?;
-        let run = match link.peer().filter(|_| link.is_usable()) {
-            Some(hello) => hello.epoch,
-            None => {
+        let run = match link.peer() {
+            Some(hello) if link.is_usable() => hello.epoch,
+            _ => {
                 let members = self.shared.view.members();
                 let others = members.members().len();
                 members.get(self.peer).ok_or_else(|| self.not_a_member(others))?.epoch

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chinwag_core::id::Epoch;
-use chinwag_core::rpc::channel::{MailboxId, Message, Ticket};
+use chinwag_core::rpc::channel::{Channel, MailboxId, Message, Ticket};
 use chinwag_core::rpc::{Code, MethodName, RequestError, Shape, Status};
 use chinwag_core::time::{Instant, Now};
 
@@ -29,9 +29,11 @@ impl Target {
         if self.holds_back_messages() {
             return Err(not_admitted());
         }
+
         let now = self.shared.node.runtime.now();
         let deadline = self.patience(now.mono).deadline;
         let (entered, deadline) = self.enter(now.mono, &mut request, deadline, true)?;
+
         let meter = self.meter(&request);
         let len = request.len();
         let queue = || counted(meter, len, self.queue(now, mailbox, request, deadline));
@@ -48,9 +50,13 @@ impl Target {
         mailbox: MailboxId,
         mut request: OutboundRequest,
     ) -> Result<(), Status> {
+        // A node that is near the end of its leave begins no further messages (§5.9.5).
         if self.holds_back_messages() {
             self.await_admission(Self::holds_back_messages).await?;
         }
+
+        // The outbound interceptors run first. They may refuse the message or give it a deadline,
+        // and they see the result of the send.
         let now = self.shared.node.runtime.now();
         let result = match self.enter(now.mono, &mut request, None, true) {
             Ok((entered, deadline)) => {
@@ -65,6 +71,9 @@ impl Target {
             }
             Err(status) => Err(status),
         };
+
+        // A failure may come without any wait, so yield now and then in case the caller loops. A
+        // success must not yield: a future that is dropped there would have sent its message.
         if result.is_err() {
             self.shared.node.quick_calls.extend().await;
         }
@@ -76,9 +85,12 @@ impl Target {
     pub(crate) async fn flush(&self, mailbox: MailboxId) -> Result<(), Status> {
         let node = &self.shared.node;
         let patience = self.patience(node.runtime.now().mono);
+
+        // The ends are read before any wait, so that later messages do not prolong the flush.
         let channels = self.shared.links.channels.of(self.peer, mailbox);
-        let ends: Vec<_> = channels.iter().map(|it| it.read(|channel| channel.end())).collect();
+        let ends: Vec<_> = channels.iter().map(|channel| channel.read(Channel::end)).collect();
         node.quick_calls.extend().await;
+
         for (shared_channel, end) in channels.iter().zip(ends) {
             if !patience.reach(&*node.runtime, shared_channel, &shared_channel.settled, end).await {
                 let peer = self.peer;
@@ -88,9 +100,11 @@ impl Target {
                 return Err(Status::new(Code::DeadlineExceeded, why));
             }
         }
+
         node.losses.report(self.peer, mailbox, &self.since)
     }
 
+    /// Queues a one-way message without waiting for the receiver's capacity.
     fn queue(
         &self,
         now: Now,
@@ -99,9 +113,12 @@ impl Target {
         deadline: Option<Instant>,
     ) -> Result<(), Status> {
         let mut unaccepted = self.to_unaccepted(request, deadline)?;
+
+        // Usually a connected channel exists, and the peer need not be looked up.
         let channels = &self.shared.links.channels;
         let mut offer =
-            channels.with_latest(self.peer, mailbox, |it| unaccepted.queue(now, it, false));
+            channels.with_latest(self.peer, mailbox, |latest| unaccepted.queue(now, latest, false));
+
         loop {
             match offer {
                 Some(Offer::Accepted) => return Ok(()),
@@ -111,6 +128,9 @@ impl Target {
                 Some(_) => return Err(self.queue_full(false)),
                 None => {}
             }
+
+            // The channel is missing, closed or unconnected. Check that the peer still exists, and
+            // offer the message to the channel for its current run.
             let shared_channel = self.shared_channel(now, mailbox, unaccepted.message())?;
             offer = unaccepted.queue(now, &shared_channel, true);
         }
@@ -128,8 +148,9 @@ impl Target {
     ) -> Result<(), Status> {
         let mut unaccepted = self.to_unaccepted(request, deadline)?;
         let must_yield = self.shared.node.quick_calls.is_due();
+
         let channels = &self.shared.links.channels;
-        let enter = |it: &_| unaccepted.enter(now, it, self.group(), must_yield);
+        let enter = |latest: &_| unaccepted.enter(now, latest, self.group(), must_yield);
         let joined = match channels.with_latest(self.peer, mailbox, enter) {
             Some(Entry::Accepted) => return Ok(()),
             Some(Entry::Joined(shared_channel, ticket)) => Some((shared_channel, ticket)),
@@ -150,6 +171,8 @@ impl Target {
         Box::pin(self.send_slowly(began, mailbox, unaccepted, joined))
     }
 
+    /// Waits for capacity and queues the message, for a send that could not finish at once.
+    /// `joined` is the sender's place in a channel's queue of senders, if it has one already.
     async fn send_slowly(
         &self,
         began: Now,
@@ -166,16 +189,21 @@ impl Target {
                     (self.shared_channel(now, mailbox, unaccepted.message())?, None)
                 }
             };
-            match self.wait_for_capacity(&shared_channel, &mut unaccepted, patience, ticket).await?
-            {
+
+            let offer =
+                self.wait_for_capacity(&shared_channel, &mut unaccepted, patience, ticket).await?;
+            match offer {
                 Some(Offer::Accepted) => return Ok(()),
                 Some(Offer::Unfit(error)) => {
                     return Err(self.unfit(unaccepted.into_message(), error));
                 }
                 Some(Offer::Full) => return Err(self.queue_full(true)),
+                // Only a call can make this sender wait for such a peer (§5.6.8).
                 Some(Offer::NoMailbox) => {
                     return self.send_as_call(began, unaccepted.into_message()).await;
                 }
+                // The channel has closed, or the sender has lost its place. It starts again, within
+                // the same time limits.
                 None => {}
             }
         }
@@ -188,7 +216,10 @@ impl Target {
         let now = self.shared.node.runtime.now();
         let request = request_of(message);
         let deadline = self.deadline(began.mono);
-        match RemoteCall::new(self, now, Source::Kept(&request), deadline, None).await.1.result {
+
+        let (_ended_at, response) =
+            RemoteCall::new(self, now, Source::Kept(&request), deadline, None).await;
+        match response.result {
             Err(status) if status.code != Code::AppError || !status.may_have_run() => Err(status),
             _ => Ok(()),
         }
@@ -233,19 +264,25 @@ impl Target {
         if node.life.is_closed() {
             return Err(Status::unsent(Code::Unavailable, node.life.why_closed()));
         }
-        let found = (!node.is_at(self.peer)).then(|| self.find_run(now)).transpose()?;
-        if let Some((link, _)) = &found {
+
+        // A remote peer has a link and a run. Messages to this node itself need neither.
+        let remote = if node.is_at(self.peer) { None } else { Some(self.find_run(now)?) };
+        if let Some((link, _)) = &remote {
             self.check_limits(Some(link), &request_of(message.clone()))?;
         }
+
         // Messages to this node itself use a fixed epoch, so that they stay in one shared channel,
         // and in order, when the node's epoch changes.
-        let run = found.as_ref().map_or(Epoch::MAX, |(_, run)| *run);
+        let run = remote.as_ref().map_or(Epoch::MAX, |(_, run)| *run);
         let address = Address { peer: self.peer, mailbox, run };
         let (shared_channel, is_new) = self.shared.links.channels.open(node, address);
         if is_new {
             ChannelTask::spawn(&self.shared, &shared_channel);
         }
-        if let Some((link, _)) = &found {
+
+        // Attach the link here if it is ready, so that the sender need not wait for the channel's
+        // task.
+        if let Some((link, _)) = &remote {
             shared_channel.move_to(now, link);
         }
         Ok(shared_channel)

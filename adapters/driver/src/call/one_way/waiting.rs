@@ -1,6 +1,10 @@
 //! Adds a one-way message to its shared channel, the queue of outgoing messages for one mailbox of
 //! a peer. If the receiver has no capacity, the sender first waits in the channel's queue of
 //! senders (`docs/protocol.md` §5.6.1, §5.6.5).
+//!
+//! A waiting sender keeps its message, and has a *ticket* for its place in the queue. The channel
+//! *calls* the ticket when it has reserved capacity, which the sender then *claims*. The senders of
+//! one *group* keep their order. The channel's *carrier* is its connection, or this node itself.
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
@@ -68,6 +72,7 @@ struct Place<'a> {
 /// The reason why a handler that waited to send a one-way message has woken up.
 #[derive(PartialEq, Eq)]
 enum Woken {
+    /// Capacity is reserved for the handler, or its place in the wait queue is cancelled.
     Called,
     /// No earlier handler is ahead of this one in the wait queue any more.
     Promoted,
@@ -96,17 +101,19 @@ impl UnacceptedMessage {
 
     /// Tries to queue the message in `shared_channel` without waiting for capacity, and returns the
     /// result. Returns `None` if the shared channel is closed, or if it has no usable connection
-    /// and `is_there` is `false`. `is_there` says that the caller has just checked that the peer
-    /// still exists.
+    /// and `is_peer_checked` is `false`. That flag says that the caller has just checked that the
+    /// peer still exists.
     #[inline]
     pub(super) fn queue(
         &mut self,
         now: Now,
         shared_channel: &SharedChannel,
-        is_there: bool,
+        is_peer_checked: bool,
     ) -> Option<Offer> {
         shared_channel.with(now, By::Sender, |channel, carrier| {
-            if matches!(carrier, Carrier::None | Carrier::Finishing(_)) && !is_there {
+            // Without a connection, the peer may be gone, and the caller has to find that out
+            // first.
+            if !takes_new_messages(carrier) && !is_peer_checked {
                 return None;
             }
             if let Err(error) = carrier.check(self.message()) {
@@ -115,6 +122,7 @@ impl UnacceptedMessage {
             if !channel.may_queue(self.message()) {
                 return Some(Offer::Full);
             }
+
             channel.queue(now.mono, self.take());
             Some(Offer::Accepted)
         })?
@@ -133,17 +141,20 @@ impl UnacceptedMessage {
         must_yield: bool,
     ) -> Option<Entry> {
         shared_channel.with(now, By::Sender, |channel, carrier| {
-            if matches!(carrier, Carrier::None | Carrier::Finishing(_))
-                || self.objection(carrier).is_some()
-            {
-                None
-            } else if !must_yield && channel.has_room(group, self.message(), carrier) {
-                channel.accept(now.mono, self.take());
-                Some(Entry::Accepted)
-            } else {
-                let ticket = channel.join(now.mono, group, self.message())?;
-                Some(Entry::Joined(shared_channel.clone(), ticket))
+            // Leave these cases to the slow path, which dials the peer or reports the refusal.
+            if !takes_new_messages(carrier) || self.objection(carrier).is_some() {
+                return None;
             }
+
+            // A task that must yield takes a place in the queue first. It thus keeps its order, and
+            // has sent nothing if it is dropped at the yield.
+            if !must_yield && channel.has_room(group, self.message(), carrier) {
+                channel.accept(now.mono, self.take());
+                return Some(Entry::Accepted);
+            }
+
+            let ticket = channel.join(now.mono, group, self.message())?;
+            Some(Entry::Joined(shared_channel.clone(), ticket))
         })?
     }
 
@@ -157,6 +168,12 @@ impl UnacceptedMessage {
             _ => carrier.check(self.message()).err().map(Offer::Unfit),
         }
     }
+}
+
+/// Returns whether a channel's receiver is this node, or has a connection that is not draining.
+#[inline]
+fn takes_new_messages(carrier: &Carrier<'_>) -> bool {
+    !matches!(carrier, Carrier::None | Carrier::Finishing(_))
 }
 
 impl Target {
@@ -194,14 +211,23 @@ impl Target {
         joined: Option<Ticket>,
     ) -> Result<Option<Offer>, Status> {
         let runtime = &*self.shared.node.runtime;
-        let join = || {
-            let now = runtime.now();
-            let group = self.group();
-            shared_channel
-                .with(now, By::Sender, |it, _| it.join(now.mono, group, unaccepted.message()))
+        let ticket = match joined {
+            Some(ticket) => ticket,
+            None => {
+                let now = runtime.now();
+                let group = self.group();
+                let joined = shared_channel.with(now, By::Sender, |channel, _| {
+                    channel.join(now.mono, group, unaccepted.message())
+                });
+                match joined {
+                    Some(Some(ticket)) => ticket,
+                    // The waiting senders hold too many bytes already (`waiting_len_max`).
+                    Some(None) => return Ok(Some(Offer::Full)),
+                    // The shared channel has closed.
+                    None => return Ok(None),
+                }
+            }
         };
-        let Some(ticket) = joined.map(Some).or_else(join) else { return Ok(None) };
-        let Some(ticket) = ticket else { return Ok(Some(Offer::Full)) };
         let mut place = Place {
             shared_channel,
             runtime,
@@ -210,15 +236,19 @@ impl Target {
             has_parked: false,
             is_behind: false,
         };
+
         // Yield once before waiting. Tasks that share a client usually resume in the order in which
         // they yielded, which is their order in the queue. They then need not wake each other, and
         // their messages share one write to the socket.
         yield_now().await;
+
+        // Wait until the channel has reserved capacity for this sender.
         if !shared_channel.called.has_reached(ticket.due_at()) {
             // Wake the shared channel's task, which must expire the capacity reserved for earlier
             // senders.
             shared_channel.task_waker.wake();
-            if self.depth_now() > 0 {
+            let is_in_handler = self.depth_now() > 0;
+            if is_in_handler {
                 if self.wait_in_handler(&mut place, unaccepted, patience).await? {
                     return Ok(Some(Offer::Accepted));
                 }
@@ -226,6 +256,9 @@ impl Target {
                 return Err(self.no_room());
             }
         }
+
+        // With its capacity reserved, the sender may still have to wait for a connection, or for an
+        // earlier sender of its group.
         let claimed =
             patience.wait(runtime, shared_channel, |cx| place.poll_claim(cx, unaccepted)).await;
         claimed.ok_or_else(|| self.no_room())
@@ -246,22 +279,24 @@ impl Target {
     ) -> Result<bool, Status> {
         let node = &self.shared.node;
         let shared_channel = place.shared_channel;
+
+        // The stall counts from the receiver's last progress, even if that was before this send.
         let still_max = Some(node.rpc.room_wait_max);
         let mut patience = Patience { still_max, since: Instant::ZERO, ..patience };
+        // Whether the last wait has ended because the receiver made no progress.
         let mut has_waited = false;
+
         while !place.queue_stalled(unaccepted, has_waited) {
             let now = node.runtime.now().mono;
-            if has_waited && shared_channel.read(Channel::moved_at) + MAILBOX_STALL_MAX <= now {
-                let why = format!(
-                    "the one-way messages to node {} fill `request_budget` and have not moved for \
-                     {MAILBOX_STALL_MAX:?}: its handlers may wait for this one",
-                    self.peer
-                );
-                return Err(Status::unsent(Code::Overloaded, why));
-            }
             if has_waited {
+                // The receiver has stalled, and yet the message could not be queued.
+                if shared_channel.read(Channel::moved_at) + MAILBOX_STALL_MAX <= now {
+                    return Err(self.stalled());
+                }
+                // The last limit has expired, so the next wait counts from now.
                 patience.since = now;
             }
+
             let woken = place.wait_as_handler(patience).await;
             if woken == Woken::Called {
                 return Ok(false);
@@ -274,6 +309,17 @@ impl Target {
         Ok(true)
     }
 
+    /// Returns the error for a handler's message that can neither be sent nor queued.
+    fn stalled(&self) -> Status {
+        let why = format!(
+            "the one-way messages to node {} fill `request_budget` and have not moved for \
+             {MAILBOX_STALL_MAX:?}: its handlers may wait for this one",
+            self.peer
+        );
+        Status::unsent(Code::Overloaded, why)
+    }
+
+    /// Returns the error for a send whose time has run out while it waited for capacity.
     fn no_room(&self) -> Status {
         let peer = self.peer;
         let trouble = self.trouble();
@@ -344,27 +390,37 @@ impl Place<'_> {
         if claimed.is_ready() {
             return claimed;
         }
+
+        // Try again after registering, so that a wake-up in between is not missed.
         self.register(cx);
         self.claim(unaccepted)
     }
 
+    /// Makes one attempt of [`Place::poll_claim`], without registering a waker.
     fn claim(&mut self, unaccepted: &mut UnacceptedMessage) -> Poll<Option<Offer>> {
         let now = self.runtime.now();
         let claimed = self.shared_channel.with(now, By::Sender, |channel, carrier| {
             match (channel.standing(self.ticket), &*carrier) {
                 (Standing::Void, _) => return Poll::Ready(None),
                 (Standing::First, Carrier::Local | Carrier::Connection(_)) => {}
+                // An earlier sender of the group must go first, or there is no connection. Parking
+                // asks the channel to wake this sender when that changes.
                 _ => {
                     channel.park(self.ticket);
                     return Poll::Pending;
                 }
             }
+
             channel.leave(self.ticket);
-            Poll::Ready(unaccepted.objection(carrier).or_else(|| {
-                channel.accept(now.mono, unaccepted.take());
-                Some(Offer::Accepted)
-            }))
+            // The connection may have changed during the wait, and with it the peer's limits.
+            if let Some(objection) = unaccepted.objection(carrier) {
+                return Poll::Ready(Some(objection));
+            }
+            channel.accept(now.mono, unaccepted.take());
+            Poll::Ready(Some(Offer::Accepted))
         });
+
+        // A closed channel counts like a void ticket: the sender has to start again.
         let claimed = claimed.unwrap_or(Poll::Ready(None));
         self.has_left = claimed.is_ready();
         claimed
@@ -396,7 +452,8 @@ impl Place<'_> {
 impl Drop for Place<'_> {
     fn drop(&mut self) {
         if !self.has_left {
-            self.shared_channel.with(self.runtime.now(), By::Sender, |it, _| it.leave(self.ticket));
+            self.shared_channel
+                .with(self.runtime.now(), By::Sender, |channel, _| channel.leave(self.ticket));
         }
         if self.has_parked {
             self.shared_channel.parked.remove(self.ticket.due_at());
@@ -426,15 +483,24 @@ impl Patience {
         shared_channel: &SharedChannel,
         mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
     ) -> Option<T> {
+        // The end of the wait moves later whenever the receiver makes progress.
         let ends_at = || {
-            let still_at = |max| shared_channel.read(Channel::moved_at).max(self.since) + max;
-            self.still_max.map(still_at).into_iter().chain(self.deadline).min()
+            let stalls_at = self.still_max.map(|still_max| {
+                let moved_at = shared_channel.read(Channel::moved_at);
+                moved_at.max(self.since) + still_max
+            });
+            stalls_at.into_iter().chain(self.deadline).min()
         };
+
+        // The timer is created only if there is a wait.
         let mut timer = None;
         poll_fn(|cx| {
             if let Poll::Ready(output) = poll(cx) {
                 return Poll::Ready(Some(output));
             }
+
+            // The end is computed again only when the timer fires. The wait goes on if it has
+            // moved.
             let (alarm, until) = timer.get_or_insert_with(|| (Alarm::new(runtime), ends_at()));
             while alarm.poll(cx, *until).is_ready() {
                 let before = std::mem::replace(until, ends_at());

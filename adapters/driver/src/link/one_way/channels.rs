@@ -41,12 +41,17 @@ impl SharedChannels {
         // tree twice.
         let all = self.by_address.load();
         let runs = all_runs(peer, mailbox);
-        work(all.range(..=runs.end()).next_back().filter(|(at, _)| *at >= runs.start())?.1)
+        let (address, latest) = all.range(..=runs.end()).next_back()?;
+        if address < runs.start() {
+            return None;
+        }
+        work(latest)
     }
 
     /// Returns the shared channels for `mailbox` at all runs (process lifetimes) of `peer`.
     pub(crate) fn of(&self, peer: NodeId, mailbox: MailboxId) -> Vec<Arc<SharedChannel>> {
-        self.by_address.load().range(all_runs(peer, mailbox)).map(|(_, it)| it.clone()).collect()
+        let all = self.by_address.load();
+        all.range(all_runs(peer, mailbox)).map(|(_, channel)| channel.clone()).collect()
     }
 
     /// Returns the open shared channel for `address`, creating it if necessary. The flag is `true`
@@ -58,6 +63,9 @@ impl SharedChannels {
     ) -> (Arc<SharedChannel>, bool) {
         let floor = lock(&self.floor);
         let before = self.by_address.load_full();
+
+        // A new channel numbers its messages above all earlier ones. Otherwise the receiver would
+        // take them for duplicates (§5.6.2).
         let mut first_number = *floor;
         if let Some(shared_channel) = before.get(&address) {
             match shared_channel.closed_end() {
@@ -66,10 +74,12 @@ impl SharedChannels {
                 Some(end) => first_number = first_number.max(end),
             }
         }
+
         let shared_channel = Arc::new(SharedChannel::new(node, address, first_number));
         let mut after = BTreeMap::clone(&before);
         after.insert(address, shared_channel.clone());
         self.by_address.store(Arc::new(after));
+
         // Unlock first: `before` may be the last owner of a link, whose drop frees user buffers.
         drop(floor);
         (shared_channel, true)
@@ -85,17 +95,21 @@ impl SharedChannels {
         is_needed: impl FnOnce(&mut Channel, bool) -> bool,
     ) -> bool {
         let Some(end) = shared_channel.close(now, why, is_needed) else { return false };
+
+        // The next channel must not use this one's message numbers again (§5.6.2).
         let mut floor = lock(&self.floor);
         *floor = end.max(*floor);
+
+        // A sender may have replaced the closed channel with a new one already, which must stay.
         let before = self.by_address.load_full();
-        if before
-            .get(&shared_channel.address)
-            .is_some_and(|known| Arc::ptr_eq(known, shared_channel))
-        {
+        let listed = before.get(&shared_channel.address);
+        if listed.is_some_and(|listed| Arc::ptr_eq(listed, shared_channel)) {
             let mut after = BTreeMap::clone(&before);
             after.remove(&shared_channel.address);
             self.by_address.store(Arc::new(after));
         }
+
+        // Unlock before `before` is dropped, as in `open`.
         drop(floor);
         true
     }
@@ -150,7 +164,8 @@ impl Link {
     /// Returns the error text of the last failed dial to the peer, or `None` once the link is
     /// established.
     pub(crate) fn dial_trouble(&self) -> Option<String> {
-        self.trouble().filter(|_| self.peer().is_none())
+        let trouble = self.trouble()?;
+        if self.peer().is_some() { None } else { Some(trouble) }
     }
 
     /// Sends the peer the id of the record in which this node tracks the peer's one-way message

@@ -4,6 +4,9 @@
 //!
 //! Senders pass their messages to the link themselves. The shared channel's task does the rest: it
 //! reads receipts, runs the timers, and finds the next link. Lock a shared channel before its link.
+//!
+//! A *link* is the driver's side of one connection. A *receipt* is the peer's acknowledgement of
+//! messages. A message is *settled* once its handler has started, or it was refused or lost.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -95,9 +98,11 @@ impl SharedChannel {
         if state.is_closed {
             return None;
         }
+
         let State { channel, link, .. } = &mut *state;
         let mut linked = link.as_ref().map(|link| (link, link.state.lock()));
         if let Some((_, linked)) = &mut linked {
+            // The task of an idle channel must not keep the link from counting as idle.
             if by == By::Sender || !channel.is_idle() {
                 linked.used_at = now.mono;
             }
@@ -105,6 +110,8 @@ impl SharedChannel {
                 channel.hear(now.mono, &mut linked.machine);
             }
         }
+
+        // The carrier tells the channel where its messages can go now.
         let mut carrier = match &mut linked {
             Some((link, linked)) if link.is_usable() && linked.takes_messages() => {
                 Carrier::Connection(&mut linked.machine)
@@ -119,6 +126,8 @@ impl SharedChannel {
         channel.pump(now, &mut carrier);
         let is_connected = matches!(carrier, Carrier::Connection(_));
 
+        // Collect the work that must wait until the locks are released: dropping a user's buffers
+        // and waking the link's task can run user code.
         let mut trash = Trash::default();
         let mut to_wake = None;
         if let Some((link, linked)) = &mut linked {
@@ -130,14 +139,18 @@ impl SharedChannel {
                 trash = machine.take_trash();
             }
             let has_work = || machine.flush() != Flush::Nothing || machine.has_blocked_channels();
-            to_wake = (!link.task_waker.is_notified() && has_work()).then(|| Arc::clone(link));
+            if !link.task_waker.is_notified() && has_work() {
+                to_wake = Some(Arc::clone(link));
+            }
         }
+
         drop(linked);
         let has_news = self.publish(now.mono, state);
         drop(trash);
         if let Some(link) = to_wake {
             link.task_waker.wake();
         }
+        // A sender leaves it to the channel's task to find a link and to set the timers.
         if by == By::Sender && (has_news || !is_connected) {
             self.task_waker.wake_after_unlock();
         }
@@ -149,33 +162,43 @@ impl SharedChannel {
     #[inline]
     fn publish(&self, now: Instant, mut state: MutexGuard<'_, State>) -> bool {
         let State { channel, work, settled, called, .. } = &mut *state;
+
+        // A leave waits for unsettled messages. Those to this node itself count as incoming work.
         if work.is_none() && channel.settled() < channel.end() {
             let NodeState { one_ways_in, one_ways_out, .. } = &*self.node;
             let is_local = self.node.is_at(self.address.peer);
             *work = Some(if is_local { one_ways_in } else { one_ways_out }.begin());
         }
-        let has_news =
-            (channel.settled(), channel.called()) != (*settled, *called) || channel.has_promoted();
+
+        let has_advanced = channel.settled() != *settled || channel.called() != *called;
+        let has_news = has_advanced || channel.has_promoted();
         if has_news {
             self.publish_news(now, state);
         }
         has_news
     }
 
+    /// Records the channel's losses and progress, unlocks `state`, and wakes the affected futures.
     fn publish_news(&self, now: Instant, mut state: MutexGuard<'_, State>) {
         let Address { peer, mailbox, .. } = self.address;
         // Record losses under the lock, so that a flush that sees a message settled also sees its
         // loss.
         let losses: Vec<Lost> = std::iter::from_fn(|| state.channel.poll_loss()).collect();
         losses.iter().for_each(|&lost| self.node.losses.add(peer, mailbox, lost));
+
         let settled = state.channel.settled();
         let called = state.channel.called();
         let is_empty = settled == state.channel.end();
         state.settled = settled;
         state.called = called;
-        let _finished = (state.channel.take_finished(), state.work.take_if(|_| is_empty));
+
+        // The settled messages and the leave's guard are dropped last, with no lock held.
+        let messages = state.channel.take_finished();
+        let work = if is_empty { state.work.take() } else { None };
+        let _finished = (messages, work);
         let promoted = state.channel.take_promoted();
         drop(state);
+
         promoted.into_iter().for_each(|ticket| self.parked.wake(ticket.due_at()));
         self.settled.advance(settled);
         self.called.advance(called);
@@ -205,23 +228,31 @@ impl SharedChannel {
     /// switched.
     pub(crate) fn move_to(&self, now: Now, next: &Arc<Link>) -> bool {
         let Address { peer, run, .. } = self.address;
-        let is_right = next.peer().is_some_and(|hello| (hello.id, hello.epoch) == (peer, run));
+        let is_addressed_run =
+            next.peer().is_some_and(|hello| (hello.id, hello.epoch) == (peer, run));
         let mut state = lock(&self.state);
-        if state.is_closed || !is_right || !next.is_usable() {
+        if state.is_closed || !is_addressed_run || !next.is_usable() {
             return false;
         }
+
+        // The current link stays while it takes messages. Otherwise its last receipt is read, so
+        // that settled messages are not sent again.
         let State { channel, link, .. } = &mut *state;
-        let mut has_ended = true;
+        let mut has_current_ended = true;
         if let Some(link) = link {
             let mut linked = link.state.lock();
             if link.is_usable() && linked.takes_messages() {
                 return false;
             }
             channel.hear(now.mono, &mut linked.machine);
-            has_ended = linked.machine.is_closed();
+            has_current_ended = linked.machine.is_closed();
         }
+
+        // A switch that would lose messages has to wait while the current link may still confirm
+        // them.
         let mut linked = next.state.lock();
-        let moves = linked.takes_messages() && (has_ended || channel.can_move_to(&linked.machine));
+        let moves =
+            linked.takes_messages() && (has_current_ended || channel.can_move_to(&linked.machine));
         let mut replaced = None;
         if moves {
             // Attach and send under one lock, so that the link cannot finish draining before it
@@ -232,10 +263,14 @@ impl SharedChannel {
         }
         let trash = linked.machine.take_trash();
         drop(linked);
+
+        // The old link need not delay its `GoAway` for this channel any more.
         if let Some(replaced) = &replaced {
             channel.detach(&mut replaced.state.lock().machine);
         }
         self.publish(now.mono, state);
+
+        // No lock is held from here on, so user code may run.
         drop(trash);
         if let Some(replaced) = replaced {
             replaced.task_waker.wake();
@@ -259,6 +294,8 @@ impl SharedChannel {
     ) -> Option<u64> {
         let mut state = lock(&self.state);
         let State { channel, link, is_closed, .. } = &mut *state;
+
+        // Read the link's latest receipt first, so that confirmed messages do not count as lost.
         let is_link_open = link.as_ref().is_some_and(|link| {
             let mut linked = link.state.lock();
             channel.hear(now, &mut linked.machine);
@@ -269,10 +306,13 @@ impl SharedChannel {
             channel.give_up(why);
         }
         let end = is_closed.then(|| channel.end());
-        let detached = link.clone().filter(|_| *is_closed);
+
+        // The link need not delay its `GoAway` for a closed channel.
+        let detached = if *is_closed { link.clone() } else { None };
         if let Some(link) = &detached {
             channel.detach(&mut link.state.lock().machine);
         }
+
         self.publish(now, state);
         if let Some(link) = detached {
             link.task_waker.wake();

@@ -1,5 +1,9 @@
 //! [`Arrivals`]: delivers the one-way messages that arrive on one link to the mailboxes (receive
 //! queues) kept for its peer (`docs/protocol.md` §5.6.3).
+//!
+//! A message's *label* has its mailbox and its number. An older peer sends none (§5.6.8). Only the
+//! holder of a mailbox's *claim* may start its messages, which keeps them in order. A *visit* is a
+//! run of messages of one batch to the same mailbox.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -22,7 +26,9 @@ pub(in crate::serve) struct Arrivals {
     /// The key of the record that holds the peer's mailboxes. It is set from the peer's hello until
     /// the link closes.
     origin: Option<Origin>,
+    /// Whether the peer numbers its messages.
     has_labels: bool,
+    /// The labels of the messages that are still to be delivered, in the order of their arrival.
     labels: VecDeque<Option<Label>>,
     /// The mailboxes to which this link has brought messages. They send their receipts over it if
     /// the peer numbers its messages.
@@ -40,7 +46,10 @@ pub(in crate::serve) struct Arrivals {
 struct Visit {
     id: MailboxId,
     mailbox: Arc<Mailbox>,
+    /// Whether this link holds the mailbox's claim.
     has_claim: bool,
+    /// Whether a numbered message was dropped, so that the receipt must make the peer send it
+    /// again.
     has_dropped: bool,
     /// The number and result of the last message that was started inline. It is recorded for the
     /// receipt when the mailbox is next locked.
@@ -95,11 +104,14 @@ impl Arrivals {
             self.link.take_labels(&mut self.labels);
         }
         let label = self.labels.pop_front().flatten();
+
         let id = label.map_or(MailboxId::SHARED, |label| label.mailbox);
         if self.visit.as_ref().is_none_or(|visit| visit.id != id) {
             self.end_visit(now);
             self.visit = self.begin_visit(id);
         }
+
+        // Drop the message if the peer has too many mailboxes, or has not announced the method.
         let method = method_of(&mut self.methods, &self.link, method_id);
         let (Some(visit), Some(method)) = (&mut self.visit, method) else {
             match label {
@@ -108,18 +120,31 @@ impl Arrivals {
             }
             return Delivery::NotTaken;
         };
+
+        // Take only the next number. The receipt answers a duplicate, and reports a message that
+        // has skipped a number as dropped.
         let mut queue = visit.mailbox.lock(visit.last.take());
         let arrival = label.map_or(Arrival::Next, |label| queue.intake.judge(label));
         if arrival != Arrival::Next {
             visit.has_dropped |= arrival == Arrival::Early;
             return Delivery::NotTaken;
         }
-        visit.has_claim |= !std::mem::replace(&mut queue.is_claimed, true);
+
+        if !queue.is_claimed {
+            queue.is_claimed = true;
+            visit.has_claim = true;
+        }
+
+        // A short handler starts here if it overtakes no other message. A late message goes through
+        // the queue, whose task refuses it.
         let handlers = &visit.mailbox.handlers;
         let is_late = received.request.deadline.is_some_and(|at| at <= now.mono);
         let may_begin = visit.has_claim && queue.is_empty() && !is_late && handlers.have_room();
-        if let Some(endpoint) = short.filter(|_| may_begin) {
-            label.into_iter().for_each(|label| queue.intake.take(label));
+        if may_begin && let Some(endpoint) = short {
+            if let Some(label) = label {
+                queue.intake.take(label);
+            }
+            // The handler is user code, so it runs with the mailbox unlocked.
             drop(queue);
             let refusal = start(&self.shared, handlers, endpoint, received, None, None);
             match label {
@@ -128,14 +153,19 @@ impl Arrivals {
             }
             return Delivery::InPlace;
         }
+
         let confirm = match label {
             Some(label) => Confirm::Number(label.number),
             None => Confirm::Count(Arc::downgrade(&self.link)),
         };
         if self.shared.mailboxes.push(&mut queue, method, received, confirm) {
-            label.into_iter().for_each(|label| queue.intake.take(label));
+            if let Some(label) = label {
+                queue.intake.take(label);
+            }
             return Delivery::Queued;
         }
+
+        // There is no memory for the message. The peer repeats a numbered one, and loses any other.
         match label {
             Some(_) => visit.has_dropped = true,
             None => self.counts.add(Some(Code::Overloaded)),
@@ -167,14 +197,19 @@ impl Arrivals {
         let Some(Visit { mailbox, has_claim, has_dropped, last, .. }) = self.visit.take() else {
             return;
         };
+
         let needs_task = {
             let mut queue = mailbox.lock(last);
-            queue.is_claimed &= !(has_claim && queue.is_empty());
+            if has_claim && queue.is_empty() {
+                queue.is_claimed = false;
+            }
             has_claim && !queue.is_empty()
         };
         if needs_task {
             MailboxTask::spawn(&self.shared, mailbox.clone());
         }
+
+        // The receipt goes to all of the mailbox's links, but a drop concerns only this one.
         mailbox.report(now, Some(&self.link), |receipt, is_here| {
             if is_here && has_dropped { receipt.dropped() } else { receipt }
         });
@@ -193,7 +228,9 @@ impl Arrivals {
     /// Detaches the closed link from the peer's mailboxes. Queued messages are still handled.
     pub(in crate::serve) fn finish(&mut self) {
         self.end_visit(self.shared.node.runtime.now());
-        std::mem::take(&mut self.mailboxes).into_values().for_each(|it| it.detach(&self.link));
+        for mailbox in std::mem::take(&mut self.mailboxes).into_values() {
+            mailbox.detach(&self.link);
+        }
         if let Some(origin) = self.origin.take() {
             self.shared.mailboxes.disconnect(origin);
         }

@@ -119,13 +119,23 @@ impl Mailboxes {
         let is_small = received.len() <= COPY_LEN_MAX;
         let name = method.name();
         let mut len = LETTER_HELD + name.service.len() + name.method.len();
-        len += received.request.headers.encoded_len() + if is_small { received.len() } else { 0 };
-        if queue.entries.back().is_none_or(|last| !last.confirm.is_like(&confirm)) {
+        len += received.request.headers.encoded_len();
+        if is_small {
+            len += received.len();
+        }
+
+        // The first message also pays for the mailbox's task, and for what remains of its link if
+        // that closes.
+        let is_overhead_paid =
+            queue.entries.back().is_some_and(|last| last.confirm.covers(&confirm));
+        if !is_overhead_paid {
             len += MAILBOX_HELD;
         }
+
         if self.len.load(Relaxed) > self.len_max || queue.len + len > MAILBOX_LEN_MAX {
             return false;
         }
+
         if is_small {
             copy_out(&mut received);
         }
@@ -211,10 +221,9 @@ impl Queue {
 }
 
 impl Confirm {
-    /// Compares the `Confirm` of the previous queued message (`self`) with that of a new one
-    /// (`other`). Returns `false` if `other` refers to a link that `self` does not. The new message
-    /// is then charged for that link's memory.
-    fn is_like(&self, other: &Self) -> bool {
+    /// Returns whether `other`, of a new message, refers to no other link than `self`, of the
+    /// message before it. Otherwise the new message is charged for its link's memory.
+    fn covers(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Count(one), Self::Count(other)) => one.ptr_eq(other),
             (_, other) => matches!(other, Self::Number(_)),

@@ -4,6 +4,7 @@
 use std::sync::{Arc, Weak};
 
 use chinwag_core::rpc::Code;
+use chinwag_core::rpc::channel::Receipt;
 use chinwag_core::time::{Instant, Now};
 
 use super::mailbox::{Confirm, Mailbox, Queued};
@@ -52,27 +53,37 @@ impl MailboxTask {
         OwnedTask::spawn(&shared.node, Box::pin(task.run()));
     }
 
+    /// Starts the queued messages until the mailbox is empty, and sends receipts for them.
     async fn run(mut self) {
         let mut starter = HandlerStarter::new(&self.shared, self.mailbox.handlers.clone());
+
+        // The result of each numbered message is recorded by the next `pop`, under the same lock.
         let mut last = None;
         while let Some(queued) = self.shared.mailboxes.pop(&self.mailbox, last.take()) {
             let Queued { method, received, confirm, .. } = queued;
+
             if starter.should_yield() {
+                // Each receipt lets the sender send more. After short handlers they are rationed,
+                // so that the mailbox can empty (`RECEIPT_INTERVAL`).
                 if starter.was_long || self.shared.node.runtime.now().mono >= self.report_at {
                     self.report(Pause::Begins);
                 }
                 starter.pace().await;
             }
+
             let refusal = starter.start(method.name(), received, |pause| self.report(pause)).await;
             match confirm {
                 Confirm::Number(number) => last = Some((number, refusal)),
                 Confirm::Count(link) => self.count(link, refusal),
             }
         }
+
+        // The last `pop` has released the claim, so this task must not touch the queue again.
         self.has_emptied = true;
         self.report(Pause::Begins);
     }
 
+    /// Counts an unnumbered message from `link`. The counts for another link are reported first.
     fn count(&mut self, link: Weak<Link>, refusal: Option<Code>) {
         if !link.ptr_eq(&self.link) {
             self.report(Pause::Begins);
@@ -87,7 +98,9 @@ impl MailboxTask {
         let now = self.shared.node.runtime.now();
         self.report_at = now.mono + RECEIPT_INTERVAL;
         let is_moving = pause == Pause::Moving;
-        self.mailbox.report(now, None, |it, _| if is_moving { it.moving() } else { it });
+        let adapt = |receipt: Receipt, _| if is_moving { receipt.moving() } else { receipt };
+        self.mailbox.report(now, None, adapt);
+
         let mut counts = std::mem::take(&mut self.counts);
         if let Some(link) = self.link.upgrade()
             && counts.report(&link, now)
@@ -106,7 +119,10 @@ impl Drop for MailboxTask {
 
 impl Counts {
     pub(super) fn add(&mut self, refusal: Option<Code>) {
-        *(if refusal.is_none() { &mut self.begun } else { &mut self.dropped }) += 1;
+        match refusal {
+            None => self.begun += 1,
+            Some(_) => self.dropped += 1,
+        }
     }
 
     /// Queues the counts on `link` as an acknowledgement, and resets them. Returns whether any was

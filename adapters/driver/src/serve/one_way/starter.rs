@@ -117,18 +117,23 @@ impl HandlerStarter {
         mut report: impl FnMut(Pause),
     ) -> Option<Code> {
         self.streak += 1;
+
+        // The message passes up to three waits in order: for the limits on running handlers, for
+        // the `permit` of a serial handler, and for a `place` within its service's `handlers_max`.
+        // The service may be replaced during a wait, so look the method up again after each wait.
         let mut permit = None;
         let mut place = None;
-        // The service may be replaced during a wait, so look the method up again after each wait.
         let endpoint = loop {
             let found = self.method.find(&self.shared.registry, name);
-            let endpoint = match found.and_then(|it| shaped(it, Shape::UNARY)) {
+            let endpoint = match found.and_then(|endpoint| shaped(endpoint, Shape::UNARY)) {
                 Ok(endpoint) => endpoint,
                 Err(status) => return Some(failed(None, &status)),
             };
             let &About { service, method, is_serial, .. } = endpoint.about();
             self.note_service(service);
-            if permit.is_none() && place.is_none() && !self.handlers.have_room() {
+
+            let is_first_wait = permit.is_none() && place.is_none();
+            if is_first_wait && !self.handlers.have_room() {
                 drop(endpoint);
                 self.wait_for_room(&mut report).await;
             } else if is_serial && permit.is_none() {
@@ -137,7 +142,9 @@ impl HandlerStarter {
                     drop(endpoint);
                     self.wait_for_turn(permit, (service, method), &mut report).await;
                 }
-            } else if let Some(limit) = endpoint.limit().filter(|_| place.is_none()).cloned() {
+            } else if place.is_none()
+                && let Some(limit) = endpoint.limit().cloned()
+            {
                 drop(endpoint);
                 let place =
                     place.insert(limit.join(&self.shared, received.caller.id, method, None));
@@ -150,6 +157,8 @@ impl HandlerStarter {
                 break endpoint;
             }
         };
+
+        // A message that has become late in the mailbox is refused, and its handler never runs.
         let about = endpoint.about();
         if received.request.deadline.is_some_and(|at| at <= self.now()) {
             let late =
@@ -157,6 +166,7 @@ impl HandlerStarter {
             count(&about.meter, &received);
             return Some(failed(Some(&about.meter), &late));
         }
+
         let is_long = about.is_long(received.body.len());
         // Two clock readings cost as much as a short handler, so short handlers are only sampled.
         let is_timed = !is_long && (!about.pace.is_short() || self.streak % UNTIMED_MAX == 1);
@@ -165,6 +175,8 @@ impl HandlerStarter {
         if let Some(began) = began {
             about.pace.polled(self.now().since(began));
         }
+
+        // After a slow handler, the task yields before it starts the next one.
         self.was_long = is_long || !about.pace.is_short();
         if self.was_long {
             self.streak = STREAK_MAX;
@@ -197,6 +209,7 @@ impl HandlerStarter {
         }
     }
 
+    /// Waits until the limits of this mailbox and of the node allow another running handler.
     async fn wait_for_room(&mut self, report: &mut impl FnMut(Pause)) {
         let handlers = self.handlers.clone();
         let mut registration = handlers.all.room.registration();
@@ -205,19 +218,23 @@ impl HandlerStarter {
             registration.register(cx.waker());
             if handlers.have_room() { Poll::Ready(()) } else { Poll::Pending }
         });
+
         // The end of any one-way handler on the node counts as progress, but only while this
         // mailbox is below its own limits. At those limits, only its own handlers can free capacity
         // for it.
         let progress = || handlers.have_own_room().then(|| handlers.all.ended.load(SeqCst));
-        let holder = || match handlers.busiest().filter(|_| !handlers.have_own_room()) {
-            Some(((service, method), count)) => {
+
+        // The warning about a stall names the limit that is reached.
+        let holder = || match handlers.busiest() {
+            Some(((service, method), count)) if !handlers.have_own_room() => {
                 format!("{count} handlers of {service}.{method} have not ended")
             }
-            None => "this node runs as many one-way handlers as it may (`held_max`)".into(),
+            _ => "this node runs as many one-way handlers as it may (`held_max`)".into(),
         };
         self.wait(room, progress, holder, report).await;
     }
 
+    /// Waits until the serial handlers before `permit` have ended.
     async fn wait_for_turn(
         &mut self,
         permit: &Permit,
@@ -240,16 +257,22 @@ impl HandlerStarter {
         report: &mut impl FnMut(Pause),
     ) {
         report(Pause::Begins);
+
         let mut alarm = Alarm::new(&*self.shared.node.runtime);
         let began = self.now();
         let mut seen = progress();
         let mut warn_at = Some(began + MAILBOX_STALL_MAX);
+
         while alarm.race(self.now() + MOVING_INTERVAL, &mut room).await.is_none() {
             let now = self.now();
-            if std::mem::replace(&mut seen, progress()) != seen {
+            let latest = progress();
+            if latest != seen {
+                // A send times out if its receiver makes no progress, so tell the sender of it.
+                seen = latest;
                 warn_at = Some(now + MAILBOX_STALL_MAX);
                 report(Pause::Moving);
-            } else if warn_at.take_if(|at| *at <= now).is_some() {
+            } else if warn_at.is_some_and(|at| at <= now) {
+                warn_at = None;
                 let holder = holder();
                 tracing::warn!(
                     target: "chinwag::call",
@@ -258,6 +281,7 @@ impl HandlerStarter {
                 );
             }
         }
+
         self.waited += self.now().since(began);
     }
 }
@@ -280,15 +304,19 @@ pub(super) fn start(
     let len = count(&about.meter, &received);
     let ReceivedRequest { caller, request, body, charge } = received;
     let mut future = begin(shared, endpoint.clone(), &caller, request, body, None, charge);
+
     // A no-op waker is enough: a pending handler is spawned, and its task polls it again at once.
     let polled = Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()));
     if let Poll::Ready(response) = polled {
         place.into_iter().for_each(Place::finish);
         return ended(&about.meter, &response.result);
     }
+
+    // Only a pending handler counts towards the limits, holds its permit and delays a leave.
     shared.links.counters.handlers_spawned.add(1);
     let work = shared.node.one_ways_in.begin();
     let running = handlers.add((about.service, about.method), len, permit, work);
+
     let meter = about.meter.clone();
     let handled = async move {
         let _running = running;
