@@ -134,7 +134,7 @@ impl Condition {
         let has_changed = {
             let mut table = lock(&self.all.table);
             let now = table.runtime.now().mono;
-            let own = table.entries.get_mut(&self.name).filter(|it| it.number == self.number);
+            let own = table.entries.get_mut(&self.name).filter(|entry| entry.number == self.number);
             let Some(Entry { status, outage, .. }) = own else { return };
             outage.handle_state(now, state == ConditionState::Ready);
             status.reason = reason;
@@ -220,13 +220,17 @@ impl Conditions {
         let key = Arc::<str>::from(&*name);
         let state = ConditionState::Waiting;
         let reason = "it is starting".to_owned();
+
         let mut table = lock(&self.table);
         table.added += 1;
         let number = table.added;
         let status = ConditionStatus { name, state, reason };
+
+        // A condition that is replaced passes on its outage, so that replacing does not restart it.
         let now = table.runtime.now().mono;
-        let mut outage = table.entries.remove(&key).map_or(Outage::new(now), |it| it.outage);
+        let mut outage = table.entries.remove(&key).map_or(Outage::new(now), |entry| entry.outage);
         outage.handle_state(now, false);
+
         table.entries.insert(key.clone(), Entry { number, status, outage, is_needed: false });
         Condition { all: self.clone(), name: key, number }
     }
@@ -278,7 +282,8 @@ impl Conditions {
     pub(crate) fn read_needs(&self, services: &[&str]) -> Vec<NeedStatus> {
         let table = lock(&self.table);
         let now = table.runtime.now().mono;
-        let others = table.entries.iter().filter(|(_, it)| it.is_needed).map(|(name, _)| &**name);
+        let others =
+            table.entries.iter().filter(|(_, entry)| entry.is_needed).map(|(name, _)| &**name);
         let names: BTreeSet<&str> = others.chain(services.iter().copied()).collect();
         let status = |name: &str| NeedStatus {
             condition: name.to_owned(),
@@ -315,6 +320,6 @@ impl Conditions {
     }
 
     pub(crate) fn has_failed(&self) -> bool {
-        lock(&self.table).entries.values().any(|it| it.status.state == ConditionState::Failed)
+        lock(&self.table).entries.values().any(|entry| entry.status.state == ConditionState::Failed)
     }
 }

@@ -31,9 +31,14 @@ impl LeaveGuard {
     ) -> Result<Self, LeaveGuardError> {
         let too_late =
             if kind == GuardKind::OfHandler { Phase::HandlersEnded } else { Phase::Begun };
+
+        // The phase is checked under the lock, so that the leave cannot pass it without seeing the
+        // guard.
         let key = life.leave.with(|state| {
-            (!life.has_reached_or_ended(too_late))
-                .then(|| state.guards.add(name, kind, Owner::User))
+            if life.has_reached_or_ended(too_late) {
+                return None;
+            }
+            Some(state.guards.add(name, kind, Owner::User))
         });
         Ok(Self { life: life.clone(), key: key.ok_or(LeaveGuardError)? })
     }
@@ -129,9 +134,13 @@ impl WorkGuard {
         guards.summary().late && !self.0.life.leave.has_reached(Phase::GuardsEnded)
     }
 
+    /// Changes the guard to `kind`, and waits until the handlers have ended and `is_turn` holds.
+    /// The wait also ends when the leave stops waiting for work.
     async fn await_turn(&self, kind: GuardKind, is_turn: impl Fn(&GuardTable) -> bool) {
         let LeaveGuard { life, key } = &self.0;
         let place = Place { kind, turn: *key };
+        // A critical task counts as a handler, so it would wait for itself unless its guard moved
+        // too.
         let task = TaskGuard::current(life).map(|task| task.key);
         life.leave.with(|state| {
             state.guards.move_to(*key, place);

@@ -53,12 +53,15 @@ impl Losses {
     pub(crate) fn add(&self, peer: NodeId, mailbox: MailboxId, mut lost: Lost) {
         let mut by_mailbox = lock(&self.by_mailbox);
         let at = self.total.fetch_add(lost.count, Ordering::SeqCst) + lost.count;
-        let untold = by_mailbox.get(&(peer, mailbox)).filter(|entry| !entry.is_reported);
-        lost.count += untold.map_or(0, |entry| entry.lost.count);
+
+        let unreported = by_mailbox.get(&(peer, mailbox)).filter(|entry| !entry.is_reported);
+        lost.count += unreported.map_or(0, |entry| entry.lost.count);
         by_mailbox.insert((peer, mailbox), Entry { at, lost, is_reported: false });
+
+        // Forget the older half of the entries when there are too many.
         if by_mailbox.len() > LOSSES_MAX {
             let mut times: Vec<u64> = by_mailbox.values().map(|entry| entry.at).collect();
-            let median = *times.select_nth_unstable(LOSSES_MAX / 2).1;
+            let (_, &mut median, _) = times.select_nth_unstable(LOSSES_MAX / 2);
             by_mailbox.retain(|_, entry| entry.at >= median);
         }
     }
@@ -88,11 +91,15 @@ impl Losses {
     ) -> Result<(), Status> {
         let mut by_mailbox = lock(&self.by_mailbox);
         let since = since.0.swap(self.total(), Ordering::Relaxed);
+
+        // Each client that existed at the time of a loss gets it. A later client gets it only if no
+        // other has, so that no loss goes unreported (§5.6.6).
         let is_news = |entry: &&mut Entry| !entry.is_reported || entry.at > since;
         let Some(entry) = by_mailbox.get_mut(&(peer, mailbox)).filter(is_news) else {
             return Ok(());
         };
         entry.is_reported = true;
+
         let code = match entry.lost.why {
             Loss::Expired => Code::DeadlineExceeded,
             Loss::Unfit => Code::TooLarge,

@@ -105,29 +105,33 @@ impl Source {
 /// Returns the reason why `seed` is not a valid `host:port`, or `None` if it is valid. Checks only
 /// the syntax.
 fn fault_of(seed: &str) -> Option<&'static str> {
-    let numbered = seed.parse::<SocketAddr>().ok().map(|addr| addr.port());
+    // The port is known here only if the whole seed is a numeric address.
+    let address_port = seed.parse::<SocketAddr>().ok().map(|addr| addr.port());
     let Some((host, port)) = seed.rsplit_once(':') else { return Some("it has no port") };
-    if numbered.is_none() && port.parse::<u16>().is_err() {
+    if address_port.is_none() && port.parse::<u16>().is_err() {
         if port.contains(text::QUOTES) {
             return Some("it has a stray quote");
         }
         return Some("its port is not a number from 1 to 65535");
     }
-    if numbered == Some(0) || port.parse() == Ok(0u16) {
+    if address_port == Some(0) || port.parse() == Ok(0u16) {
         return Some("its port is 0");
     }
+
     if seed.contains('%') {
         // Gossip omits an address's interface, because that means nothing on another host.
         return Some("an address of one link alone cannot be joined through: give another one");
     }
-    if numbered.is_some() {
+    if address_port.is_some() {
         return None;
     }
+
+    // The seed is no address, so its host must be a name.
     if host.is_empty() {
         return Some("it has no host");
     }
-    let is_foreign = |c: char| c.is_whitespace() || c.is_control() || "/@?#[]".contains(c);
-    if host.contains(is_foreign) {
+    let is_forbidden = |c: char| c.is_whitespace() || c.is_control() || "/@?#[]".contains(c);
+    if host.contains(is_forbidden) {
         return Some("its host is neither a name nor an address");
     }
     host.contains(':').then_some("an IPv6 address is written in brackets, as in [::1]:7000")
@@ -171,7 +175,8 @@ impl SeedList {
     /// Removes the seed `name`, and returns its source if it was in the list.
     pub(crate) fn remove(&mut self, name: &str) -> Option<Source> {
         let at = self.seeds.iter().position(|(known, _)| known == name)?;
-        Some(self.seeds.remove(at).1)
+        let (_, source) = self.seeds.remove(at);
+        Some(source)
     }
 
     /// Stores the resolved addresses of all seeds, for callers that wait for a seed. Returns

@@ -113,13 +113,17 @@ impl NodeState {
             held_max,
             limits_unsent,
         } = parts;
+
         // With few handlers, offer fewer call slots. A peer's calls then wait for a slot, instead
         // of being refused for lack of handlers.
         let has_few_handlers = held_max / HANDLER_HELD < 2 * SLOTS_MAX as usize;
-        let rpc = match has_few_handlers && rpc.in_flight_max == SLOTS_MAX {
-            true => Arc::new(rpc::Config { in_flight_max: BRIEF_SLOTS, ..(*rpc).clone() }),
-            false => rpc,
+        let has_default_slots = rpc.in_flight_max == SLOTS_MAX;
+        let rpc = if has_few_handlers && has_default_slots {
+            Arc::new(rpc::Config { in_flight_max: BRIEF_SLOTS, ..(*rpc).clone() })
+        } else {
+            rpc
         };
+
         let coarse_wall = AtomicU64::new(runtime.now().wall.as_nanos());
         let life = Life::new(&rpc);
         Self {
@@ -166,7 +170,8 @@ impl NodeState {
     /// quarter of the limit is reserved for nested calls.
     pub(crate) fn are_handlers_full(&self, depth: u8) -> bool {
         let max = self.handlers_max;
-        self.handlers.load(Ordering::SeqCst) >= if depth == 0 { max - max / 4 } else { max }
+        let limit = if depth == 0 { max - max / 4 } else { max };
+        self.handlers.load(Ordering::SeqCst) >= limit
     }
 
     #[inline]

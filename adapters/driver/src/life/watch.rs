@@ -104,18 +104,21 @@ impl SharedView {
         if !self.has_selected.load(Ordering::Relaxed) {
             self.has_selected.store(true, Ordering::Relaxed);
         }
+
         let topology = self.topology.load();
         if topology.version() == self.version() {
             return topology;
         }
+
+        // Compare again under the lock, because another thread may have rebuilt it meanwhile.
         let _writer = lock(&self.topology_writer);
         let topology = self.topology.load();
         let snapshot = self.current.load();
         if topology.version() != snapshot.version() {
             let local = snapshot.local();
             let version = snapshot.version();
-            let dc = local.data_center();
-            let next = topology.next(version, local.id, dc, snapshot.members());
+            let data_center = local.data_center();
+            let next = topology.next(version, local.id, data_center, snapshot.members());
             self.topology.store(Arc::new(next));
         }
         self.topology.load()

@@ -103,10 +103,13 @@ impl<R> Builder<R> {
     /// Creates a builder, like [`Node::builder`]. `R` is an adapter's runtime.
     pub fn new(id: impl Into<Identity>, listen: SocketAddr) -> Self {
         let Identity { id, name } = id.into();
+
+        // A name that does not fit is reported by `start`, so that building cannot fail.
         let metadata = match name {
             Some(name) => Metadata::new().with(NAME_KEY, &name),
             None => Ok(Metadata::new()),
         };
+
         Self {
             id,
             listen,
@@ -457,13 +460,18 @@ impl Builder {
         Box::pin(yield_on_error(self.try_start(runtime)))
     }
 
+    /// Checks the settings, binds the sockets, builds the node's state and starts its tasks.
     async fn try_start(mut self, runtime: Arc<dyn Runtime>) -> Result<(Node, Watch), StartError> {
         self.check()?;
+
         let simulated = simulated::current();
         if let Some(process) = &simulated {
             self.ignore_files(&**process);
             process.delay_start().await;
         }
+
+        // Peers cannot dial `0.0.0.0` or `[::]`, so the node needs another address to advertise.
+        // Port 0 stands for the port that is bound below.
         if self.must_find_address() {
             let seeds = self.seed_list()?;
             let OwnAddress { ip, reason } =
@@ -473,22 +481,31 @@ impl Builder {
             );
             self.advertise = Some(SocketAddr::new(ip, 0));
         }
+
+        // The members of the last run serve as further seeds.
         let member_file = self.member_file.take();
         if let Some(file) = &member_file {
             self.seeds.push((file.name(), Some(file.source())));
         }
+
         let sockets = bind(&*runtime, self.listen, self.config.planes).await?;
         let addr: SocketAddr = Address::from(advertised(self.advertise, sockets.addr)).into();
+        // At the address of a proxy or NAT, a refused connection does not show that this node has
+        // ended (`docs/protocol.md` §4.15.7).
         if self.config.refusals && !is_own_address(&*runtime, addr.ip(), sockets.addr.ip()).await {
             self.config.refusals = false;
         }
+
         let is_exposed = !(addr.ip().is_loopback() && sockets.addr.ip().is_loopback());
         let drift_max = self.drift_max;
         let shared = self.assemble(runtime, Place::Member { addr, bound: sockets.addr })?;
         announce(&shared, is_exposed);
+
+        // The watch is created before the node's task, so that it misses no event.
         let watch = shared.view.watch();
         NodeTask::spawn(&shared, sockets);
         let node = Node::new(shared);
+
         if let Some(file) = member_file {
             file.keep(&node);
         }
@@ -509,6 +526,7 @@ impl Builder {
         }
     }
 
+    /// Returns whether the node listens on all interfaces, and has no address to advertise.
     fn must_find_address(&self) -> bool {
         self.advertise.is_none() && self.listen.ip().is_unspecified()
     }
@@ -519,22 +537,33 @@ impl Builder {
         self.seed_list()?;
         self.rpc.validate().map_err(StartError::RpcConfig)?;
         self.metadata.as_ref().map_err(|error| StartError::Metadata(*error))?;
-        let has_name = self.cluster.is_some() || self.config.cluster != CLUSTER_DEFAULT;
+
         let addr = self.advertise.unwrap_or(self.listen);
-        let is_broadcast = matches!(addr.ip(), IpAddr::V4(ip) if ip.is_broadcast());
-        // Search for an address only if a seed or a chosen cluster name shows that other hosts
-        // should reach this node.
-        let is_default = self.cluster.as_ref().unwrap_or(&self.config.cluster) == CLUSTER_DEFAULT;
-        let may_find_address = self.must_find_address() && !(is_default && self.seeds.is_empty());
-        let is_missing = addr.ip().is_unspecified() && !may_find_address;
-        if is_missing || addr.ip().is_multicast() || is_broadcast {
+        if !self.can_advertise(addr.ip()) {
             return Err(StartError::NoAddress(addr));
         }
-        let addrs = [addr, self.listen];
-        match addrs.into_iter().find(|addr| !addr.ip().is_loopback()) {
+
+        // Beyond loopback, two clusters with the default name could merge by accident.
+        let has_name = self.cluster.is_some() || self.config.cluster != CLUSTER_DEFAULT;
+        let exposed = [addr, self.listen].into_iter().find(|addr| !addr.ip().is_loopback());
+        match exposed {
             Some(addr) if !has_name => Err(StartError::NoClusterName(addr)),
             _ => Ok(()),
         }
+    }
+
+    /// Returns whether `ip` names a single host, or the start will search for an address instead.
+    fn can_advertise(&self, ip: IpAddr) -> bool {
+        if ip.is_unspecified() {
+            // Search for an address only if a seed or a chosen cluster name shows that other hosts
+            // should reach this node.
+            let cluster = self.cluster.as_ref().unwrap_or(&self.config.cluster);
+            let expects_peers = cluster != CLUSTER_DEFAULT || !self.seeds.is_empty();
+            return self.must_find_address() && expects_peers;
+        }
+
+        let is_broadcast = matches!(ip, IpAddr::V4(ip) if ip.is_broadcast());
+        !ip.is_multicast() && !is_broadcast
     }
 }
 

@@ -47,7 +47,9 @@ impl Node {
     #[doc(hidden)]
     pub fn probe_reach(&self, member: NodeId) -> Reach {
         let links = &self.shared().links;
-        let Some(addr) = self.members().get(member).map(|it| it.addr) else { return Reach::Failed };
+        let Some(addr) = self.members().get(member).map(|member| member.addr) else {
+            return Reach::Failed;
+        };
         let to = Destination::new(addr, Some(member));
         let reach = links.reach(self.now(), to);
         if reach == Reach::Failed {

@@ -89,6 +89,9 @@ impl NodeRuntime {
     fn spawn_critical_boxed(&self, name: String, task: BoxFuture<TaskResult>) {
         let place = Location::caller();
         let scope = self.scope.clone();
+
+        // The guard is taken before the task first runs, so that a leave which begins now waits for
+        // it.
         let guard = TaskGuard::new(&scope.life, &name);
         let supervise = async move {
             if let Err(error) = outcome(task, &guard, || scope.count_panic()).await
@@ -103,9 +106,11 @@ impl NodeRuntime {
                     node.handle_task_failure(&name, reason);
                 }
             }
+
             // The leave may end only now that the failure is recorded.
             drop(guard);
         };
+
         OwnedTask::spawn_on(&self.scope, Box::pin(supervise));
     }
 }

@@ -22,6 +22,7 @@ pub(super) fn spawn(node: &Arc<NodeState>, addr: SocketAddr, now: Instant) {
     let mut alarm = Alarm::new(&*node.runtime);
     let ends = now + DIAL_TIMEOUT;
     let owner = node.clone();
+
     let dial = async move {
         let dialed = match alarm.race(ends, connecting).await {
             Some(Ok(_)) => Dialed::Connected,
@@ -31,9 +32,11 @@ pub(super) fn spawn(node: &Arc<NodeState>, addr: SocketAddr, now: Instant) {
                 ErrorKind::ConnectionReset | ErrorKind::NotConnected => Dialed::Connected,
                 _ => Dialed::Failed,
             },
+            // The dial has timed out, which is no refusal.
             None => Dialed::Failed,
         };
         owner.inbox.report(Report::Probed(addr, dialed));
     };
+
     OwnedTask::spawn(node, Box::pin(dial));
 }

@@ -52,6 +52,8 @@ async fn run(shared: Arc<Shared>) {
     reach(&shared, Phase::Left).await;
 }
 
+/// Advances the leave whenever its open work changes or a timeout passes, until it has reached
+/// `goal`.
 async fn reach(shared: &Shared, goal: Phase) {
     let leave = &shared.node.life.leave;
     let mut alarm = Alarm::new(&*shared.node.runtime);
@@ -76,17 +78,22 @@ fn advance(shared: &Shared, goal: Phase) -> Option<Instant> {
     while !node.life.has_reached_or_ended(goal) {
         let now = node.runtime.now();
         let mut work = open_work(shared);
+
+        // Once only subscriptions are open, the node goes away on all connections, and cancels the
+        // subscriptions that are idle (§5.9.5). Both can change the open work.
         let mut idle_at = None;
         if node.life.leave.has_reached(Phase::Closing) && !work.has_calls {
             links.drain(now);
             idle_at = links.cancel_idle_subscriptions(now);
             work = open_work(shared);
         }
+
         // A node that ends drops its unfinished work. Stop here, so that the leave does not take
         // that work for finished.
         if node.life.is_closed() {
             break;
         }
+
         let (phase, timeout) = node.life.leave.with(|state| {
             // Read the guards again under the lock. Since `open_work` ran, a handler on another
             // thread may have taken a guard and ended.
@@ -97,22 +104,30 @@ fn advance(shared: &Shared, goal: Phase) -> Option<Instant> {
             work.guards.last |= guards.last;
             (state.drain.poll_phase(now.mono, &work), state.drain.poll_timeout())
         });
+
+        // If no phase is due, try again at the drain's timeout, or when a subscription can become
+        // idle.
         let Some(phase) = phase else { return timeout.into_iter().chain(idle_at).min() };
         enter(shared, now, phase);
     }
     None
 }
 
+/// Does what the beginning of `phase` requires, and wakes the futures that wait for a phase.
 fn enter(shared: &Shared, now: Now, phase: Phase) {
     match phase {
         Phase::Announced => {
+            // The node task gossips the leave, and the connections send their `GoAway`.
             shared.membership(|membership| membership.leave(now));
             shared.node.inbox.task_waker.wake();
             shared.links.drain(now);
+
+            // The announcement waits for leave guards only for a limited time (§4.11.5).
             let warning = "the leave goes on although guards are still held";
             warn_of_guards(shared, &[GuardKind::Leave], warning);
         }
         Phase::WorkEnded => {
+            // The leave waits for no guard from now on, so any that remains has run out of time.
             let kinds = [
                 GuardKind::Work,
                 GuardKind::OfHandler,
@@ -128,36 +143,46 @@ fn enter(shared: &Shared, now: Now, phase: Phase) {
         // themselves.
         _ => {}
     }
+
     shared.node.life.leave.wake_all();
 }
 
+/// Returns the work that the leave may still have to wait for.
 fn open_work(shared: &Shared) -> OpenWork {
     let Shared { node, links, view, .. } = shared;
-    let note_calls = |work: &mut OpenWork| {
-        if node.life.leave.has_reached(Phase::Drained) {
-            work.has_calls = has_calls(shared);
-        } else {
-            work.has_handlers = has_handlers(shared);
-        }
-    };
     let mut work = OpenWork::default();
     work.guards = node.life.leave.guards();
-    note_calls(&mut work);
+    note_calls(shared, &mut work);
+
     // This function runs whenever a call ends. To keep that cheap, it scans the connections only
     // when no call or handler is left.
     let is_guarded = work.guards.with_handlers && !node.life.leave.has_reached(Phase::Drained);
-    if !work.has_handlers && !work.has_calls && !is_guarded {
-        work.connections = links.progress_of_close();
-        work.awaited_peers_heard_at = links.awaited_peers_heard_at();
-        work.awaits_hello_since = links.last_stranger_at();
-        let round_trip_max = view.members().members().iter().filter_map(|it| it.rtt).max();
-        work.round_trip_max = round_trip_max.unwrap_or_default();
-        work.is_cut_off = shared.is_cut_off();
-        // Check for calls again. While the connections were scanned, a peer may have sent a last
-        // request and then its `GoAway`, after which the leave no longer waits for that peer.
-        note_calls(&mut work);
+    if work.has_handlers || work.has_calls || is_guarded {
+        return work;
     }
+
+    // These values decide how long the leave waits for peers that may still send requests.
+    work.connections = links.progress_of_close();
+    work.awaited_peers_heard_at = links.awaited_peers_heard_at();
+    work.awaits_hello_since = links.last_stranger_at();
+    let round_trip_max = view.members().members().iter().filter_map(|member| member.rtt).max();
+    work.round_trip_max = round_trip_max.unwrap_or_default();
+    work.is_cut_off = shared.is_cut_off();
+
+    // Check for calls again. While the connections were scanned, a peer may have sent a last
+    // request and then its `GoAway`, after which the leave no longer waits for that peer.
+    note_calls(shared, &mut work);
     work
+}
+
+/// Records in `work` whether calls delay the leave. Until the node is drained, only its handlers
+/// count. After that, its own calls and messages do too.
+fn note_calls(shared: &Shared, work: &mut OpenWork) {
+    if shared.node.life.leave.has_reached(Phase::Drained) {
+        work.has_calls = has_calls(shared);
+    } else {
+        work.has_handlers = has_handlers(shared);
+    }
 }
 
 /// Returns whether a peer's call or any one-way message is accepted and not yet handled.
@@ -176,7 +201,7 @@ fn has_calls(Shared { node, links, .. }: &Shared) -> bool {
 fn warn_of_guards(shared: &Shared, kinds: &[GuardKind], warning: &str) {
     let held = shared.node.life.leave.with(|state| state.guards.count_by_name(kinds));
     // Do not warn after an eviction, which gives the guards' holders no time to finish.
-    if held.is_empty() || shared.membership(|it| it.is_evicted()) == Some(true) {
+    if held.is_empty() || shared.membership(|membership| membership.is_evicted()) == Some(true) {
         return;
     }
     let local = shared.node.id;

@@ -56,13 +56,16 @@ impl Follower {
         loop {
             // Limit the retry rate, in case members end their streams at once.
             let not_before = runtime.now().mono + BACKOFF_MIN;
-            let fit = self.read(&mut stream).await;
+            let better = self.read(&mut stream).await;
             drop(stream);
             Alarm::new(&*runtime).sleep(not_before).await;
-            if fit.is_some() {
+
+            // Move to the better source if one was found, and otherwise search among all members
+            // and seeds.
+            if better.is_some() {
                 self.view.lose_source();
             }
-            stream = match self.follow_any(fit.as_slice(), &mut Vec::new()).await {
+            stream = match self.follow_any(better.as_slice(), &mut Vec::new()).await {
                 Some(stream) => stream,
                 None => self.begin_again().await,
             };
@@ -75,21 +78,30 @@ impl Follower {
     async fn read(&mut self, stream: &mut StreamCall<Follow>) -> Option<NodeId> {
         let shared = self.shared.clone();
         let silent_majority = || SilentMajority::of(&shared.view.members());
+
+        // Each pass lasts for as long as the reason to search stays the same.
         loop {
             let is_isolated = self.is_source_isolated;
             let silent = silent_majority();
             let source = self.view.source();
             let rng = Rng::new(self.rng.next_u64());
+
             let search = async {
                 let better = if is_isolated {
+                    // The source may know few of the members, so any that has joined is better.
                     sources::find_fit(&shared, source, rng).await
                 } else if let Some(silent) = &silent {
+                    // More members have died by suspicion than are live, as on the smaller side of
+                    // a partition.
                     sources::find_larger_side(&shared, silent).await
                 } else {
                     std::future::pending().await
                 };
                 Ok(Some(better))
             };
+
+            // This returns `Ok(None)` when the search is outdated, and an error when the stream
+            // ends.
             let listen = async {
                 while self.is_source_isolated == is_isolated
                     && (is_isolated || silent_majority() == silent)
@@ -98,8 +110,10 @@ impl Follower {
                 }
                 Ok::<_, SourceError>(None)
             };
-            if let Some(fit) = first_of(listen, search).await.ok()? {
-                return Some(fit);
+
+            let better = first_of(listen, search).await.ok()?;
+            if better.is_some() {
+                return better;
             }
         }
     }
@@ -108,20 +122,23 @@ impl Follower {
     /// that member's stream. Logs the failures at doubling intervals.
     async fn begin_again(&mut self) -> StreamCall<Follow> {
         let mut pause = BACKOFF_MIN;
-        let mut distance = SEED_WARNING_MIN;
+        let mut warning_interval = SEED_WARNING_MIN;
         let mut warn_at = self.shared.node.runtime.now().mono;
+
         loop {
             let error = match self.begin().await {
                 Ok(stream) => return stream,
                 Err(error) => error,
             };
+
             let local = self.shared.node.id;
             let now = self.shared.node.runtime.now().mono;
             if now >= warn_at {
                 tracing::warn!(target: "chinwag::guest", %local, "{error}");
-                warn_at = now + distance;
-                distance = (distance * 2).min(SEED_WARNING_MAX);
+                warn_at = now + warning_interval;
+                warning_interval = (warning_interval * 2).min(SEED_WARNING_MAX);
             }
+
             let runtime = &*self.shared.node.runtime;
             Alarm::new(runtime).sleep(runtime.now().mono + pause).await;
             pause = (pause * 2).min(BACKOFF_MAX);
@@ -133,17 +150,22 @@ impl Follower {
     /// lists every failed attempt.
     pub(super) async fn begin(&mut self) -> Result<StreamCall<Follow>, ConnectError> {
         let mut tried = Vec::new();
+
+        // Without a source, the guest does not learn of restarts. So its calls may reach any run of
+        // a member.
         let lost = self.view.source();
         self.view.lose_source();
         self.shared.links.table(Table::forget_runs);
+
         let mut members: Vec<NodeId> = self.shared.view.topology().iter().collect();
         sources::rotate(&mut self.rng, &mut members);
         // Try the previous source last: it has just failed, although it may be back.
         members.sort_by_key(|member| Some(*member) == lost);
+
         // Try the seeds before unreachable members: behind a load balancer, only the seeds work.
-        let (hopeful, unreachable): (Vec<_>, Vec<_>) =
+        let (reachable, unreachable): (Vec<_>, Vec<_>) =
             members.into_iter().partition(|member| self.may_be_reached(*member));
-        if let Some(stream) = self.follow_any(&hopeful, &mut tried).await {
+        if let Some(stream) = self.follow_any(&reachable, &mut tried).await {
             return Ok(stream);
         }
         if let Some(offer) = seed_search::best_offer(&self.shared, &mut self.rng, &mut tried).await
@@ -153,11 +175,12 @@ impl Follower {
         self.follow_any(&unreachable, &mut tried).await.ok_or(ConnectError::Unreachable(tried))
     }
 
+    /// Returns whether `member` is in the view, and dials to it are neither slow nor failing.
     fn may_be_reached(&self, member: NodeId) -> bool {
         let Shared { node, links, view, .. } = &*self.shared;
-        view.members().get(member).is_some_and(|it| {
-            links.reach(node.runtime.now(), Destination::new(it.addr, Some(member))) < Reach::Slow
-        })
+        let members = view.members();
+        let Some(record) = members.get(member) else { return false };
+        links.reach(node.runtime.now(), Destination::new(record.addr, Some(member))) < Reach::Slow
     }
 
     /// Asks up to `MEMBERS_TRIED_MAX` of `members` in turn for the member list, and returns the

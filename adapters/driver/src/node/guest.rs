@@ -205,6 +205,7 @@ impl Guest {
         let shared = self.node.shared();
         let mut target = Target::new(shared.clone(), peer.into(), shared.next_caller());
         target.options = target.options.timeout(timeout);
+
         let request = OutboundRequest {
             service,
             method,
@@ -444,19 +445,23 @@ impl GuestBuilder<OnRuntime> {
         Box::pin(yield_on_error(self.try_connect(runtime)))
     }
 
+    /// Builds the guest's state, fetches the first member list, and spawns the task that keeps it
+    /// current.
     async fn try_connect(mut self, runtime: Arc<dyn Runtime>) -> Result<Guest, ConnectError> {
+        // A peer accepts only the id that a certificate names, so that id goes before a random one.
         let cluster = self.node.cluster.as_ref().unwrap_or(&self.node.config.cluster);
         let id = self.id.or_else(|| self.node.encryption.certified_id(cluster));
         self.node.id = id.unwrap_or_else(|| NodeId::new(runtime.seed()));
-        self.node
-            .rpc
-            .validate()
-            .map_err(|error| ConnectError::Start(StartError::RpcConfig(error)))?;
+
+        self.node.rpc.validate().map_err(StartError::RpcConfig).map_err(ConnectError::Start)?;
         let shared = self.node.assemble(runtime, Place::Guest).map_err(ConnectError::Start)?;
+
         // Created first, so that an error or a dropped future closes the connections opened so far.
         let guest = Guest::new(Node::new(shared.clone()));
         let mut follower = Follower::new(shared.clone());
         let stream = follower.begin().await?;
+
+        // A guest has no node task, so this task ends the guest if the runtime drops it.
         let ends = EndsWithRuntime(shared.clone());
         let follow = async move {
             let _ends = ends;

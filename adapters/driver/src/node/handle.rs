@@ -128,9 +128,12 @@ impl Node {
     /// `Unavailable` if the view has no such member.
     pub fn client_at<S: Service>(&self, addr: SocketAddr) -> Result<Client<S>, Status> {
         let members = self.members();
-        let candidates = members.all().filter(|it| it.addr == addr);
-        let member =
-            candidates.max_by_key(|it| (it.id == self.id(), it.state == State::Alive, it.epoch));
+        let candidates = members.all().filter(|member| member.addr == addr);
+        let member = candidates.max_by_key(|member| {
+            let is_local = member.id == self.id();
+            (is_local, member.state == State::Alive, member.epoch)
+        });
+
         let unknown =
             || Status::unsent(Code::Unavailable, format!("no live member advertises {addr}"));
         member.map(|member| self.client(member.id)).ok_or_else(unknown)
@@ -368,15 +371,19 @@ impl Node {
     /// Returns the node's counters.
     pub fn stats(&self) -> Stats {
         let shared = self.shared();
-        let counted = shared.membership(|it| (it.stats(), it.awareness()));
+
+        // A guest has no membership, and reports zeros for it.
+        let counted = shared.membership(|membership| (membership.stats(), membership.awareness()));
         let (membership, awareness) = counted.unwrap_or_default();
         let security = shared.node.security.as_deref();
         let key_in_use = security.map(|security| security.key_in_use());
         let view = ViewStats::new(&shared.view.members(), awareness, key_in_use);
         let health = self.health();
+
         let mut methods = Vec::new();
         shared.meters.read(Role::Outbound, &mut methods);
         shared.registry.read(&mut methods);
+
         let counters = &shared.links.counters;
         let one_ways_lost = shared.node.losses.total();
         Stats {

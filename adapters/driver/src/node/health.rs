@@ -19,11 +19,16 @@ impl Node {
     /// # }
     /// ```
     pub fn health(&self) -> Health {
-        let standing = self.shared().membership(|it| (it.is_evicted(), it.is_cut_off()));
+        let standing = self
+            .shared()
+            .membership(|membership| (membership.is_evicted(), membership.is_cut_off()));
         let (is_evicted, is_cut_off) = standing.unwrap_or_default();
         let view = self.view();
         let security = self.shared().node.security.as_ref();
         let distrust = security.and_then(|security| security.certificate_trouble());
+
+        // Several states can hold at once, and the first of them is reported. For example, an
+        // evicted node is also leaving.
         if is_evicted {
             Health::Evicted
         } else if self.shared().node.life.is_closed() {
@@ -39,6 +44,7 @@ impl Node {
         } else if is_cut_off {
             Health::CutOff
         } else if !view.local().state.is_live() {
+            // The node is neither evicted nor leaving, so it has taken itself out of the cluster.
             Health::Quarantined
         } else if self.shared().is_joining() {
             Health::Joining
@@ -50,7 +56,7 @@ impl Node {
     /// Returns whether another member has evicted this node from the cluster ([`Node::evict`]).
     /// [`Node::is_leaving`] is true then too, but is also true during a voluntary leave.
     pub fn is_evicted(&self) -> bool {
-        self.shared().membership(|it| it.is_evicted()) == Some(true)
+        self.shared().membership(|membership| membership.is_evicted()) == Some(true)
     }
 
     /// Returns whether peers refuse this node's certificate as revoked, and no member is connected.

@@ -137,10 +137,17 @@ impl Node {
         let life = &self.shared().node.life;
         drain::begin(self.shared(), Drain::leave);
         Leaving::new(life, Phase::WorkEnded).await;
+
+        // The leave pauses in this phase until a caller waits for its end.
         life.leave.with(|state| state.drain.finish());
         life.leave.waiters.wake_all();
         Leaving::new(life, Phase::Left).await;
-        life.leave.report().filter(|_| life.leave.has_reached(Phase::Left)).ok_or(LeaveError)
+
+        // Both waits also end with the node, and the leave is then incomplete.
+        match life.leave.report() {
+            Some(report) if life.leave.has_reached(Phase::Left) => Ok(report),
+            _ => Err(LeaveError),
+        }
     }
 }
 

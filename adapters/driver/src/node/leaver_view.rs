@@ -23,16 +23,24 @@ const FOLLOW_AFTER: Duration = Duration::from_millis(100);
 pub(super) async fn keep_current(shared: &Arc<Shared>) {
     let life = &shared.node.life;
     let runtime = &*shared.node.runtime;
-    if shared.membership(|it| it.is_evicted() || it.is_cut_off()) == Some(true) {
+
+    // No member would answer an evicted or cut-off node. With its view marked as stale, its calls
+    // do not wait for redials.
+    let is_alone =
+        shared.membership(|membership| membership.is_evicted() || membership.is_cut_off());
+    if is_alone == Some(true) {
         life.set_view_stale(true);
         return std::future::pending().await;
     }
+
     let mut alarm = Alarm::new(runtime);
     let mut pause = FOLLOW_AFTER;
     alarm.sleep(runtime.now().mono + pause).await;
+
     let mut view = LeaverView::new(&shared.view.members());
     let mut rng = Rng::new(runtime.seed());
     loop {
+        // `follow` returns only when the member's stream has ended, or could not be opened.
         let mut has_followed = false;
         for member in candidates(shared, &mut rng) {
             has_followed = follow(shared, &mut view, member).await;
@@ -40,6 +48,8 @@ pub(super) async fn keep_current(shared: &Arc<Shared>) {
                 break;
             }
         }
+
+        // The view is stale only if no candidate has answered. The next attempts then back off.
         life.set_view_stale(!has_followed);
         pause = if has_followed { BACKOFF_MIN } else { BACKOFF_MAX.min(2 * pause) };
         alarm.sleep(runtime.now().mono + pause).await;
@@ -50,9 +60,14 @@ pub(super) async fn keep_current(shared: &Arc<Shared>) {
 fn candidates(shared: &Shared, rng: &mut Rng) -> Vec<NodeId> {
     let view = shared.view.members();
     let now = shared.node.runtime.now();
-    let all = view.members().iter().map(|it| (it.id, Destination::new(it.addr, Some(it.id))));
-    let mut members: Vec<_> =
-        all.filter(|(_, to)| !shared.links.is_backing_off(now, *to)).map(|(id, _)| id).collect();
+
+    let mut members = Vec::new();
+    for member in view.members() {
+        if !shared.links.is_backing_off(now, Destination::new(member.addr, Some(member.id))) {
+            members.push(member.id);
+        }
+    }
+
     sources::rotate(rng, &mut members);
     members.truncate(MEMBERS_TRIED_MAX);
     members

@@ -51,15 +51,19 @@ impl MemberFile {
         lock(&node.shared().node.seeds).member_file = Some(self.name());
         let mut watch = node.watch();
         let weak = node.downgrade();
+
         node.spawn(async move {
             let mut written = Vec::new();
             let mut warned = Warned::default();
             while watch.next().await.is_some() {
+                // One write covers all events of the pause. The task holds no `Node` while it
+                // waits, because that would keep the node alive.
                 let Some(pause) = weak.upgrade().map(|node| node.sleep(WRITE_AFTER)) else {
                     return;
                 };
                 pause.await;
                 while watch.try_next().is_some() {}
+
                 let seen = weak.upgrade().map(|node| (node.view(), node.now().mono));
                 let Some((view, now)) = seen else { return };
                 let members = view.members().iter().take(SEEDS_MAX);
@@ -67,10 +71,12 @@ impl MemberFile {
                 if addrs.is_empty() || addrs == written {
                     continue;
                 }
+
                 let path = self.0.clone();
                 let text = text_of(&addrs);
                 match unblock(move || replace(&path, &text)).await {
                     Ok(()) => written = addrs,
+                    // `written` stays as it is, so the next event causes another attempt.
                     Err(error) => {
                         let Some(repeats) = warned.admit(now, &error.to_string()) else { continue };
                         tracing::warn!(

@@ -28,7 +28,9 @@ impl Node {
     /// Returns the node's `Config::pause_forgiven`, or zero if the node has ended.
     #[doc(hidden)]
     pub fn pause_forgiven(&self) -> Duration {
-        self.shared().membership(|it| it.config().pause_forgiven).unwrap_or_default()
+        self.shared()
+            .membership(|membership| membership.config().pause_forgiven)
+            .unwrap_or_default()
     }
 
     /// Subscribes to membership events from now on. The watch also has the member list that the

@@ -33,13 +33,16 @@ pub(super) async fn find(
     seeds: &SeedList,
 ) -> Result<OwnAddress, StartError> {
     let Routes { mut sources, is_complete } = routes(runtime, listen, seeds).await;
+
     // Loopback is right only if every seed is on this host.
     if !is_complete || sources.iter().any(|ip| !ip.is_loopback()) {
         sources.retain(|ip| !ip.is_loopback());
     }
-    let (candidates, reason) = match sources.is_empty() {
-        false => (Vec::from_iter(sources), "it is the source address of the route to the seeds"),
-        true => (host_ips(runtime, listen), "it is the only address of this host"),
+
+    let (candidates, reason) = if sources.is_empty() {
+        (host_ips(runtime, listen), "it is the only address of this host")
+    } else {
+        (Vec::from_iter(sources), "it is the source address of the route to the seeds")
     };
     match candidates[..] {
         [] => Err(StartError::NoAddress(listen)),
@@ -55,6 +58,8 @@ struct Routes {
     is_complete: bool,
 }
 
+/// Looks up the seeds, at most `LOOKUPS_MAX` at once, and collects the source addresses of the
+/// routes to them. Gives up on the look-ups that are still open at the deadline.
 async fn routes(runtime: &dyn Runtime, listen: SocketAddr, seeds: &SeedList) -> Routes {
     let lookups = seeds.iter().map(|seed| Box::pin(sources_of(runtime, listen, seed)));
     let mut waiting = lookups.fuse();
@@ -62,29 +67,37 @@ async fn routes(runtime: &dyn Runtime, listen: SocketAddr, seeds: &SeedList) -> 
     let mut alarm = Alarm::new(runtime);
     let mut deadline = runtime.now().mono + LOOKUP_TIMEOUT;
     let mut sources = BTreeSet::new();
-    let mut routed = 0;
+    let mut routed_seeds = 0;
+
     poll_fn(|cx| {
         loop {
             open.extend(waiting.by_ref().take(LOOKUPS_MAX - open.len()));
             let open_before = open.len();
+            // Keep only the look-ups that are still pending.
             open.retain_mut(|lookup| {
                 let Poll::Ready(ips) = lookup.as_mut().poll(cx) else { return true };
                 if !ips.is_empty() {
-                    routed += 1;
+                    // One route gives an address, so a silent name server need not delay the start
+                    // for long.
+                    routed_seeds += 1;
                     deadline = deadline.min(runtime.now().mono + LOOKUP_GRACE);
                 }
                 sources.extend(ips);
                 false
             });
-            match open_before {
-                0 => return Poll::Ready(()),
-                _ if open_before == open.len() => return alarm.poll(cx, Some(deadline)),
-                _ => {}
+
+            // If a look-up has ended, the next pass starts a waiting one in its place.
+            if open_before == 0 {
+                return Poll::Ready(());
+            }
+            if open.len() == open_before {
+                return alarm.poll(cx, Some(deadline));
             }
         }
     })
     .await;
-    Routes { sources, is_complete: routed == seeds.iter().count() }
+
+    Routes { sources, is_complete: routed_seeds == seeds.iter().count() }
 }
 
 /// Looks up one seed, and returns the source addresses of this host's routes to it. Omits addresses
@@ -97,17 +110,24 @@ async fn sources_of(
     // `/etc/hosts` often maps a host's own name to a loopback address. Other hosts resolve that
     // name differently, so it is no sign that the whole cluster runs here.
     let may_be_loopback = !matches!(source, Source::Name) || is_localhost(name);
+
+    // A seed that cannot be looked up gives no route.
     let addrs = source.addresses(runtime, name).await.unwrap_or_default().into_iter();
-    ipv4_if_any(addrs.filter(|to| can_use(listen, to.ip())).filter_map(|to| {
+    let sources = addrs.filter(|to| can_use(listen, to.ip())).filter_map(|to| {
         let from = runtime.source_ip(to).ok()?.to_canonical();
-        let is_usable = match from {
-            _ if from.is_loopback() => may_be_loopback,
-            IpAddr::V4(_) => !is_link_local(from) || is_link_local(to.ip()),
-            // An IPv6 link-local address needs an interface id, which gossip cannot carry.
-            IpAddr::V6(_) => !is_link_local(from),
-        };
-        is_usable.then_some(from)
-    }))
+        can_reach_back(to.ip(), from, may_be_loopback).then_some(from)
+    });
+    ipv4_if_any(sources)
+}
+
+/// Returns whether a seed at `seed` could reach this host at its address `own`.
+fn can_reach_back(seed: IpAddr, own: IpAddr, may_be_loopback: bool) -> bool {
+    match own {
+        _ if own.is_loopback() => may_be_loopback,
+        IpAddr::V4(_) => !is_link_local(own) || is_link_local(seed),
+        // An IPv6 link-local address needs an interface id, which gossip cannot carry.
+        IpAddr::V6(_) => !is_link_local(own),
+    }
 }
 
 /// Returns whether the host in `seed` (`host:port`) is `localhost` or a subdomain of it. Those

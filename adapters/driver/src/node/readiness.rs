@@ -43,6 +43,7 @@ impl Readiness {
 
 impl fmt::Display for Readiness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // These two states add nothing to a list of unmet conditions.
         let is_explained = matches!(self.health, Health::Ready | Health::Failed);
         let health = (!is_explained || self.unmet.is_empty()).then(|| self.health.to_string());
         let reasons = health.into_iter().chain(self.unmet.iter().map(ToString::to_string));
@@ -115,24 +116,33 @@ impl Node {
     pub async fn ready(&self, timeout: Duration) -> Result<(), NotReady> {
         let shared = self.shared();
         shared.node.life.quick_results.extend().await;
+
         let deadline = self.now().mono + timeout;
         let mut alarm = Alarm::new(&*shared.node.runtime);
         let mut watch = shared.view.watch();
         let mut registration = shared.conditions.waiters.registration();
+
         poll_fn(|cx| {
             loop {
+                // Register for changes of the conditions and of the member list before reading
+                // them, so that none is missed. The watch stores the waker only when it is pending.
                 registration.register(cx.waker());
                 while watch.poll_published(cx) == Poll::Ready(true) {}
+
                 let unmet = shared.conditions.unmet_beside_set_up();
                 let readiness = Readiness { health: self.health(), unmet };
                 let now = self.now().mono;
                 if readiness.is_ready() {
                     return Poll::Ready(Ok(()));
                 }
+
+                // A node that leaves or has ended never becomes ready, so there is no point in
+                // waiting.
                 let is_ending = readiness.health == Health::Leaving || !readiness.health.is_live();
                 if now >= deadline || is_ending {
                     return Poll::Ready(Err(NotReady { readiness }));
                 }
+
                 std::task::ready!(alarm.poll(cx, Some(deadline.min(now + RECHECK_INTERVAL))));
             }
         })

@@ -11,6 +11,8 @@ pub(super) fn report(local: NodeId, cluster: &str, event: &Event) {
     if let Some(member) = event.member() {
         return report_member(local, event, member);
     }
+
+    // The other events concern this node itself, or a peer that has no new record.
     match event {
         Event::Forgotten(id) => {
             tracing::debug!(target: "chinwag::node", %local, %id, "forgotten");
@@ -110,6 +112,7 @@ fn report_member(local: NodeId, event: &Event, member: &Member) {
     let epoch = member.epoch;
     let addr = member.addr;
     let name = Some(member.name()).filter(|name| !name.is_empty());
+
     match event {
         Event::Joined(_) => {
             tracing::info!(target: "chinwag::node", %local, %id, name, %epoch, %addr, "joined");
@@ -125,6 +128,7 @@ fn report_member(local: NodeId, event: &Event, member: &Member) {
             let cause = death.map_or(Cause::Silence, |death| death.cause);
             let observers = death.map(|death| &death.observers[..]).unwrap_or_default();
             let observers = observers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+
             if cause == Cause::Superseded {
                 // The member has restarted and is running, so this is no warning.
                 tracing::info!(target: "chinwag::node", %local, %id, name, %epoch, %cause, "died");

@@ -50,25 +50,31 @@ impl Node {
         set_up: impl Future<Output = Result<T, Box<dyn Error + Send + Sync>>>,
         stop: impl Future,
     ) -> impl Future<Output = Result<(), RunError>> {
+        // The condition is added before the first poll, so that the node is not ready in between.
         let condition = self.shared().conditions.add_set_up();
         let mut set_up = Box::pin(set_up);
+
         async move {
             let mut stop = pin!(stop);
             let mut failure = self.failure();
-            let mut kept = None;
+            // The set-up's value lives until the node has left.
+            let mut set_up_value = None;
+
+            // A fatal failure is polled first, so that it is reported even if `stop` is ready too.
             let outcome = poll_fn(|cx| {
                 if let Poll::Ready(error) = failure.as_mut().poll(cx) {
                     return Poll::Ready(Err(error));
                 }
-                if kept.is_none()
+                if set_up_value.is_none()
                     && let Poll::Ready(result) = set_up.as_mut().poll(cx)
                 {
-                    kept = Some(result.map_err(RunError::SetUp)?);
+                    set_up_value = Some(result.map_err(RunError::SetUp)?);
                     condition.end_set_up();
                 }
                 stop.as_mut().poll(cx).map(|_| Ok(()))
             })
             .await;
+
             // An unfinished set-up may hold guards, for which the leave would wait.
             drop(set_up);
             self.end_run(outcome).await

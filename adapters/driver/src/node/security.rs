@@ -189,7 +189,7 @@ impl Security<'_> {
             target: "chinwag::security", %local, "connections rest on certificates from now on"
         );
         // Both membership and open connections apply the stricter rule (docs/protocol.md §5.14.7).
-        self.node.shared().membership(|it| it.set_certified(Certified::All));
+        self.node.shared().membership(|membership| membership.set_certified(Certified::All));
         self.node.shared().check_connections();
     }
 

@@ -67,8 +67,11 @@ pub(super) async fn best_offer(
     let mut waiting =
         VecDeque::from_iter(seeds.map(|(seed, source)| Attempt::LookUp(seed, source)));
     let mut running = Vec::new();
+
+    // The search has a deadline only once it has an offer to fall back on.
     let mut best = None::<Offer>;
     let mut deadline = None;
+
     // Each pass starts one attempt, and waits until any attempt ends or the next is due.
     while deadline.is_none_or(|deadline| runtime.now().mono < deadline) {
         if let Some(attempt) = waiting.pop_front() {
@@ -76,18 +79,22 @@ pub(super) async fn best_offer(
         } else if running.is_empty() {
             break;
         }
+
         let next_start = runtime.now().mono + ATTEMPT_DELAY;
         let until = next_start.min(deadline.unwrap_or(next_start));
         match Alarm::new(runtime).race(until, first_finished(&mut running)).await {
+            // A seed's addresses are dialled before further seeds are looked up.
             Some(Outcome::Resolved(mut addrs)) => {
                 sources::rotate(rng, &mut addrs);
                 waiting = addrs.into_iter().map(Attempt::Dial).chain(waiting).collect();
             }
+            // The other attempts are not polled while this view is fetched.
             Some(Outcome::Connected(addr, member)) => {
                 match within(runtime, FOLLOW_TIMEOUT, Offer::of(shared, member)).await {
                     Ok(offer) if offer.candidate.rank() == Rank::Joined => return Some(offer),
                     Ok(offer) => {
-                        best = best.into_iter().chain([offer]).min_by_key(|it| it.candidate.rank());
+                        // This seed is alone, joining or cut off, so a better one may follow.
+                        best = Some(better_offer(best, offer));
                         deadline.get_or_insert(runtime.now().mono + BETTER_SEED_TIMEOUT);
                     }
                     Err(why) => tried.push((addr.to_string(), why.to_string())),
@@ -98,6 +105,14 @@ pub(super) async fn best_offer(
         }
     }
     best
+}
+
+/// Returns the offer with the better rank, or the `earlier` one if both are equal.
+fn better_offer(earlier: Option<Offer>, later: Offer) -> Offer {
+    match earlier {
+        Some(earlier) if earlier.candidate.rank() <= later.candidate.rank() => earlier,
+        _ => later,
+    }
 }
 
 /// Waits until one of `futures` finishes, and removes it.

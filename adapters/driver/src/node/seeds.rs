@@ -61,7 +61,7 @@ pub(super) struct Seeds {
     warn_at: Option<Instant>,
     /// The pause after the next "no seed has answered" warning. It doubles each time, up to
     /// `SEED_WARNING_MAX`.
-    distance: Duration,
+    warning_interval: Duration,
 }
 
 impl Seeds {
@@ -74,7 +74,7 @@ impl Seeds {
             has_begun: false,
             has_warned_of_address: false,
             warn_at: None,
-            distance: SEED_WARNING_MIN,
+            warning_interval: SEED_WARNING_MIN,
         }
     }
 
@@ -97,11 +97,13 @@ impl Seeds {
     /// Replaces the seeds with `list`. Seeds that remain keep their addresses and look-up state.
     pub(super) fn set_list(&mut self, list: &SeedList) {
         self.has_begun = false;
+
         let mut before = std::mem::take(&mut self.all);
         for (name, source) in list.iter() {
             let known = before.iter().position(|seed| seed.name == *name);
-            let mut seed = known.map_or_else(
-                || Seed {
+            let mut seed = match known {
+                Some(index) => before.swap_remove(index),
+                None => Seed {
                     name: name.clone(),
                     source: source.clone(),
                     addrs: Vec::new(),
@@ -109,11 +111,12 @@ impl Seeds {
                     is_due: false,
                     lookup: None,
                 },
-                |at| before.swap_remove(at),
-            );
+            };
+            // A known name may have got another provider.
             seed.source = source.clone();
             self.all.push(seed);
         }
+
         self.forget_failures();
     }
 
@@ -124,17 +127,18 @@ impl Seeds {
             IpAddr::V4(ip) => ip.is_loopback() || ip.is_link_local(),
             IpAddr::V6(ip) => ip.is_loopback() || ip.is_unicast_link_local(),
         };
-        if is_local(&addr)
-            && let Some(Seed { name, .. }) =
-                self.all.iter().find(|it| !it.addrs.iter().all(is_local))
-            && !std::mem::replace(&mut self.has_warned_of_address, true)
-        {
-            tracing::warn!(
-                target: "chinwag::node", %local,
-                "the node tells others to find it at {addr}, which the seed {name} cannot reach: \
-                 listen on an address of this host's network, or name one with `advertise`"
-            );
+        if self.has_warned_of_address || !is_local(&addr) {
+            return;
         }
+
+        let remote_seed = self.all.iter().find(|seed| !seed.addrs.iter().all(is_local));
+        let Some(Seed { name, .. }) = remote_seed else { return };
+        self.has_warned_of_address = true;
+        tracing::warn!(
+            target: "chinwag::node", %local,
+            "the node tells others to find it at {addr}, which the seed {name} cannot reach: \
+             listen on an address of this host's network, or name one with `advertise`"
+        );
     }
 
     /// Spawns the look-ups that are due, keeping at most `LOOKUPS_MAX` running.
@@ -207,15 +211,16 @@ impl Seeds {
     fn warning(&mut self, now: Instant, is_alone: bool) -> Option<String> {
         if !is_alone || !self.has_begun {
             self.warn_at = None;
-            self.distance = SEED_WARNING_MIN;
+            self.warning_interval = SEED_WARNING_MIN;
             return None;
         }
         if self.warn_at.is_some_and(|at| now < at) {
             return None;
         }
+
         let text = self.summary()?;
-        self.warn_at = Some(now + self.distance);
-        self.distance = (self.distance * 2).min(SEED_WARNING_MAX);
+        self.warn_at = Some(now + self.warning_interval);
+        self.warning_interval = (self.warning_interval * 2).min(SEED_WARNING_MAX);
         Some(text)
     }
 

@@ -120,14 +120,19 @@ pub(super) async fn open_fit(
 pub(super) async fn find_fit(shared: &Arc<Shared>, source: Option<NodeId>, mut rng: Rng) -> NodeId {
     let runtime = &*shared.node.runtime;
     let mut pause = BACKOFF_MIN;
+
+    // `fit_at` returns the member at an address, if that can replace `source`.
     let is_fit = async |member| Some(member) != source && open_fit(shared, member).await.is_ok();
     let fit_at = async |addr| {
         let member = within(runtime, FOLLOW_TIMEOUT, Dialer::new(shared).meet(addr)).await.ok()?;
         is_fit(member).await.then_some(member)
     };
+
     loop {
         // The runs that the source names may have been replaced.
         shared.links.table(Table::forget_runs);
+
+        // Ask a few known members first, dead ones too (§5.15.6).
         let mut addrs = alternatives(&shared.view.members(), source);
         rotate(&mut rng, &mut addrs);
         for addr in addrs.into_iter().take(MEMBERS_TRIED_MAX) {
@@ -135,8 +140,10 @@ pub(super) async fn find_fit(shared: &Arc<Shared>, source: Option<NodeId>, mut r
                 return member;
             }
         }
-        for (seed, of) in seeds(shared, &mut rng) {
-            let mut addrs = look_up(runtime, &seed, &of).await.unwrap_or_default();
+
+        // The source may know none of the members that run, so ask the seeds too.
+        for (name, seed_source) in seeds(shared, &mut rng) {
+            let mut addrs = look_up(runtime, &name, &seed_source).await.unwrap_or_default();
             rotate(&mut rng, &mut addrs);
             for addr in addrs {
                 if let Some(member) = fit_at(addr).await {
@@ -144,6 +151,7 @@ pub(super) async fn find_fit(shared: &Arc<Shared>, source: Option<NodeId>, mut r
                 }
             }
         }
+
         Alarm::new(runtime).sleep(runtime.now().mono + pause).await;
         pause = BACKOFF_MAX.min(2 * pause);
     }

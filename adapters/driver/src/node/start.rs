@@ -59,26 +59,33 @@ impl Builder {
                 warn_of_typos(list);
             }
         }
+
+        // The name from `Builder::cluster` takes precedence over that in the configuration.
         if let Some(cluster) = self.cluster.take() {
             self.config.cluster = cluster;
         }
         super::typos::warn_of(&self.config, &self.rpc);
         super::typos::warn_of_zeros(&self);
+
         let mut metadata = self.metadata.map_err(StartError::Metadata)?;
         let now = runtime.now();
         let seed = runtime.seed();
         let clock = Arc::new(SharedHlc::resume(self.clock_floor, self.drift_max));
         let cluster = self.config.cluster.clone();
         let started = clock.tick(now.wall);
+
         let security =
             secure::Security::new(self.encryption, runtime.clone(), &cluster, self.id, started);
         let security = security.map_err(StartError::of_security)?.map(Arc::new);
         if let Some(security) = &security {
+            // Peers learn from the metadata how this node encrypts.
             metadata = security.own(&metadata).map_err(StartError::Metadata)?;
             // Leave room for the encryption overhead, so that datagrams stay within the limit.
             let len_max = &mut self.config.datagram_len_max;
             *len_max = len_max.saturating_sub(seal::OVERHEAD);
         }
+
+        // A guest listens on no socket, so its hello has a zero address (§5.15.1).
         let nowhere = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0);
         let (addr, bound, is_guest) = match place {
             Place::Member { addr, bound } => (addr, bound, false),
@@ -86,6 +93,9 @@ impl Builder {
         };
         let id = self.id;
         let epoch = Epoch::at(now.wall);
+
+        // Only a member runs the membership protocol. A guest starts with an empty view, which a
+        // member fills later.
         let (view, membership) = if is_guest {
             self.config.validate().map_err(StartError::Config)?;
             let mut local = Member::new(id, epoch, addr);
@@ -103,6 +113,7 @@ impl Builder {
             }
             (membership.snapshot(), Some(membership))
         };
+
         let shared = Shared::new(Parts {
             node: NodeParts {
                 runtime,
@@ -128,6 +139,7 @@ impl Builder {
             call_timeout: self.call_timeout,
             connections_max: self.connections_max,
         });
+
         for (role, interceptor) in self.interceptors {
             shared.add_interceptor(role, interceptor);
         }
@@ -144,31 +156,34 @@ pub(super) fn announce(shared: &Shared, is_exposed: bool) {
     tracing::info!(
         target: "chinwag::node", local = %id, %epoch, %bound, %addr, cluster, "node starts"
     );
-    if shared.node.security.as_ref().is_some_and(|it| it.certified() == Certified::Partly) {
+
+    // The two transitional modes accept weaker peers, so they cause a warning at each start.
+    let security = shared.node.security.as_ref();
+    if security.is_some_and(|security| security.certified() == Certified::Partly) {
         tracing::warn!(
             target: "chinwag::security", local = %id,
             "the node also connects with nodes that have the secret and no certificate: give every \
              node one, and then call `require_certificates`"
         );
     }
-    if let Some(security) = shared.node.security.as_ref().filter(|it| it.is_transitional()) {
-        tracing::warn!(
+
+    match security {
+        Some(security) if security.is_transitional() => tracing::warn!(
             target: "chinwag::security", local = %id, key = %security.key_in_use(),
             "the node also hears nodes that do not encrypt: start every node with the secret, and \
              then call `require`"
-        );
-    } else if let Some(security) = &shared.node.security {
-        tracing::info!(
+        ),
+        Some(security) => tracing::info!(
             target: "chinwag::security", local = %id, key = %security.key_in_use(),
             "everything that the node sends and receives is encrypted"
-        );
-    } else if is_exposed {
-        tracing::warn!(
+        ),
+        None if is_exposed => tracing::warn!(
             target: "chinwag::node",
             local = %id,
             "nothing that this node sends or receives at {addr} is encrypted: give every node \
              of the cluster the same `secret`, or run it on a network that you trust"
-        );
+        ),
+        None => {}
     }
 }
 
@@ -187,8 +202,11 @@ pub(super) async fn bind(
             Ok(sockets) => return Ok(sockets),
             Err(error) => error,
         };
+
+        // Another port will do only if the user has not asked for a certain one.
         let may_retry = listen.port() == 0 && attempts < BIND_ATTEMPTS_MAX;
         match error.kind() {
+            // The system's choice is taken for UDP, so let it choose again.
             io::ErrorKind::AddrInUse if may_retry && addr.port() == 0 => {}
             // Windows reserves different blocks of ports for UDP and TCP, and refuses them with
             // this error. It assigns ports in order, so its next choice would fail too.

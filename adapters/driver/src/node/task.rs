@@ -68,6 +68,7 @@ pub(crate) struct NodeTask {
     /// The time of the next check for expiring certificates, or `None` without certificates.
     review_at: Option<Instant>,
     events: Vec<Event>,
+    /// The version of the member list that was last published.
     published: u64,
     _ends: EndsWithRuntime,
     _alive: Alive,
@@ -76,8 +77,11 @@ pub(crate) struct NodeTask {
 impl NodeTask {
     pub(crate) fn spawn(shared: &Arc<Shared>, sockets: Sockets) {
         let own_len_max = endpoint(shared).membership().config().datagram_len_max + OVERHEAD;
+        // A datagram that fills the extra byte may have been truncated.
+        let received_len = if sockets.udp.is_some() { own_len_max + 1 } else { 0 };
+
         let task = Self {
-            received: vec![0; if sockets.udp.is_some() { own_len_max + 1 } else { 0 }],
+            received: vec![0; received_len],
             sockets,
             shared: shared.clone(),
             seeds: seeds::of(&shared.node),
@@ -98,11 +102,13 @@ impl NodeTask {
         shared.node.tasks.spawn_driver(task);
     }
 
+    /// Accepts a bounded number of connections. Returns whether more may be waiting.
     fn accept(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
         if self.accept_at.is_some_and(|at| at > now.mono) {
             return false;
         }
         self.accept_at = None;
+
         for _ in 0..ACCEPTS_PER_TURN_MAX {
             match self.sockets.listener.poll_accept(cx) {
                 Poll::Pending => return false,
@@ -118,6 +124,9 @@ impl NodeTask {
                         );
                     }
                     self.shared.links.counters.accepts_failed.add(1);
+
+                    // The process may be out of file descriptors. Free one, and pause, because
+                    // every accept would fail at once.
                     self.shared.links.close_idle_stranger(now);
                     self.accept_at = Some(now.mono + ACCEPT_PAUSE);
                     return false;
@@ -201,8 +210,11 @@ impl NodeTask {
         has_any
     }
 
+    /// Passes a bounded number of datagrams to the endpoint. Returns whether the socket has
+    /// returned anything.
     fn receive(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
         let Some(udp) = &mut self.sockets.udp else { return false };
+
         for count in 0..DATAGRAMS_PER_TURN_MAX {
             match udp.poll_recv_from(cx, &mut self.received) {
                 Poll::Pending => return count > 0,
@@ -234,23 +246,29 @@ impl NodeTask {
     /// Handles the timeouts that are due, and returns whether it made progress. Call it after
     /// `receive`, so that an ack in the socket is not counted as lost.
     fn tick(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
-        let machine_at = endpoint(&self.shared).poll_timeout();
-        let own = [machine_at, self.accept_at, self.review_at];
-        let deadline = own.into_iter().flatten().min();
+        let endpoint_at = endpoint(&self.shared).poll_timeout();
+        let deadlines = [endpoint_at, self.accept_at, self.review_at];
+        let deadline = deadlines.into_iter().flatten().min();
+
         // A timer may round up to the next millisecond, so also compare the deadline directly.
         let is_due = deadline.is_some_and(|at| at <= now.mono);
         if self.alarm.poll_at(cx, now.mono, deadline).is_pending() && !is_due {
             self.stall.end();
             return false;
         }
-        match self.stall.poll_caught_up(cx, now.mono, machine_at) {
+
+        // If this task runs late, acks may have arrived that the runtime has not noticed yet. It
+        // then reads the socket again before any probe times out.
+        match self.stall.poll_caught_up(cx, now.mono, endpoint_at) {
             Poll::Pending => return false,
             Poll::Ready(CatchUp::ReadAgain) => return true,
             Poll::Ready(CatchUp::Done) => {}
         }
+
         if self.review_at.is_some_and(|at| at <= now.mono) {
             self.review_at = review(&self.shared, now);
         }
+
         // Keep the connection until the endpoint is unlocked, because dropping it may run user
         // code.
         let mut link = None;
@@ -259,14 +277,19 @@ impl NodeTask {
         true
     }
 
+    /// Carries out a bounded number of the endpoint's outputs. Returns whether it has made
+    /// progress.
     fn send(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
         for count in 0..DATAGRAMS_PER_TURN_MAX {
+            // The next output would overwrite `transmit`, so the socket must take this datagram
+            // first.
             if let Some(to) = self.unsent {
                 if !self.send_datagram(cx, to) {
                     return count > 0;
                 }
                 continue;
             }
+
             let output = endpoint(&self.shared).poll_output(now, &mut self.transmit);
             self.shared.links.run_deferred();
             match output {
@@ -282,8 +305,10 @@ impl NodeTask {
         true
     }
 
+    /// Gives the endpoint the secure random bytes that it has asked for.
     fn draw_random(&self, now: Now) {
-        if let Some(random) = self.shared.node.security.as_ref().and_then(|it| it.random(now)) {
+        let Some(security) = &self.shared.node.security else { return };
+        if let Some(random) = security.random(now) {
             endpoint(&self.shared).handle_report(now, Report::Random(random));
         }
     }
@@ -309,12 +334,18 @@ impl NodeTask {
         true
     }
 
+    /// Sends the gossip frame in `transmit` on the connection `id`, or reports it as undelivered.
     fn send_frame(&mut self, now: Now, id: ConnectionId, to: Destination) {
         if self.shared.links.get(id).is_none_or(|link| link.gossip(now, &self.transmit).is_err()) {
             self.shared.node.inbox.report(Report::Undelivered(to));
         }
+
+        // If the frame has gone to the member that is being probed, an answer is due on this
+        // connection.
         let probed = endpoint(&self.shared).membership().on_trial();
-        if let Some((member, ..)) = probed.filter(|(member, ..)| to.id == Some(*member)) {
+        if let Some((member, ..)) = probed
+            && to.id == Some(member)
+        {
             self.watch_for_silence(member);
         }
     }
@@ -327,7 +358,10 @@ impl NodeTask {
         }
     }
 
+    /// Publishes the member list if it has changed, and then the endpoint's events. Returns whether
+    /// there was anything to publish.
     fn publish(&mut self, now: Now) -> bool {
+        // The endpoint is locked only for this block, because logging and waking can run user code.
         let refused_stamp;
         let snapshot = {
             let mut endpoint = endpoint(&self.shared);
@@ -340,20 +374,25 @@ impl NodeTask {
                 && self.shared.node.life.leave.report().is_none();
             is_new.then(|| membership.snapshot())
         };
+
         if let Some((member, refusal)) = refused_stamp {
             self.warn_of_clock(now, member, refusal.by);
         }
         if self.events.is_empty() && snapshot.is_none() {
             return false;
         }
+
         if let Some(snapshot) = &snapshot {
             self.published = snapshot.version();
+            // Membership raises the epoch if the cluster knows a later one for this id.
             self.shared.node.set_epoch(snapshot.local().epoch);
             self.name_warnings.handle_view(snapshot);
         }
+        // Any event about a member shows that the node has found its cluster.
         if self.events.iter().any(|event| event.member().is_some()) {
             lock(&self.shared.node.seeds).has_joined = true;
         }
+
         self.shared.publish(snapshot, &self.events);
         for event in std::mem::take(&mut self.events) {
             self.act_on(&event);
@@ -389,6 +428,7 @@ impl NodeTask {
         }
     }
 
+    /// Runs turns until one makes no progress. Returns `Ready` when the task may end.
     fn poll_turns(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.shared.node.inbox.task_waker.begin(cx.waker());
         for _ in 0..TURNS_MAX {
@@ -399,8 +439,11 @@ impl NodeTask {
                 let waits = self.shared.links.len() > 0 && !self.shared.node.life.ends_abruptly();
                 return if waits { Poll::Pending } else { Poll::Ready(()) };
             }
+
             let now = self.shared.node.runtime.now();
             self.shared.node.coarse_wall.store(now.wall.as_nanos(), Ordering::Relaxed);
+
+            // Every step runs in every turn, so that each of them registers the task's waker.
             let mut has_progressed = self.accept(cx, now);
             has_progressed |= self.look_up(now);
             has_progressed |= self.take_inbox(now);
@@ -412,6 +455,8 @@ impl NodeTask {
                 return Poll::Pending;
             }
         }
+
+        // There is more to do, but the other tasks must get to run first.
         cx.waker().wake_by_ref();
         Poll::Pending
     }
