@@ -1,4 +1,8 @@
 //! [`Router`]: sends a request to the leader, and tries it again where that is safe.
+//!
+//! A request first waits for its *turn* at a *gate*, which limits the requests that one handle has
+//! in flight. The [`Finder`] then names the leader. A *refusal* is a node's reason for not serving
+//! the request, which the final error lists.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -161,6 +165,8 @@ impl Router {
         Box::pin(self.route(request, began, timeout))
     }
 
+    /// Waits for a turn, and then calls the leader until the request succeeds, must not be
+    /// repeated, or runs out of time. The error says whether any attempt may have run.
     async fn route(
         &self,
         request: Request<'_>,
@@ -170,6 +176,8 @@ impl Router {
         let mut refusals = Reasons::new();
         let deadline = began + timeout;
         let mut may_have_run = false;
+
+        // The request keeps its turn through all its attempts.
         let turn = match self.gate(request.kind) {
             Some(gate) => {
                 let turn = gate.enter(0, deadline.since(self.now())).await;
@@ -177,29 +185,26 @@ impl Router {
             }
             None => None,
         };
+
         let failure = loop {
             if self.peers.runtime.has_ended() {
                 break ended();
             }
+
             let found = self.peers.runtime.timeout_at(deadline, self.finder.leader()).await;
             let Found { leader, is_foreign } = match found {
                 Ok(Some(found)) if self.now() < deadline => found,
                 _ if self.peers.runtime.has_ended() => break ended(),
-                _ => {
-                    // A busy leader refuses requests for a moment if its heartbeats are late.
-                    // Its refusal is outdated once it has answered again.
-                    if let Some(leader) = self.finder.answering_since(began)
-                        && refusals.keys().all(|id| *id == leader)
-                    {
-                        break overloaded(leader, timeout);
-                    }
-                    refusals.extend(self.finder.reasons());
-                    break gave_up(self.name(), timeout, &refusals);
-                }
+                _ => break self.timed_out(began, timeout, &mut refusals),
             };
+            // This leader's group has had none of the handle's founders, so its state is not the
+            // one that the caller means.
             if is_foreign && request.kind.uses_state() {
                 break self.finder.founders.refusal(self.name());
             }
+
+            // A replaced leader may never answer, so the call also ends when another node leads.
+            // The arms that neither return nor break give the reason for trying again.
             let call = self.attempt(&request, leader, deadline);
             let reason = match or(call, self.replaced(leader, request.kind)).await {
                 Ok(Outcome::Done(value)) => {
@@ -210,6 +215,7 @@ impl Router {
                     return Ok(value);
                 }
                 Ok(Outcome::Refused(why)) => break Status::never_ran(Code::AppError, why),
+                // The node does lead, so a search would find no better one.
                 Ok(Outcome::NotNow(why)) if why == OVERLOADED => {
                     self.finder.confirm(Found { leader, is_foreign });
                     let why = format!("the leader, node {leader}, has not begun the write: {why}");
@@ -219,6 +225,8 @@ impl Router {
                 Err(status) if !is_passing(status.code) => break explained(status, leader),
                 // A leader that answers other requests is only busy, so no search is needed.
                 Err(status) if self.is_busy(leader, &status, began) => {
+                    // A busy leader gets the request again only if it has certainly not run. That
+                    // holds for an idempotent request too.
                     if status.may_have_run() {
                         break explained(status, leader);
                     }
@@ -227,6 +235,7 @@ impl Router {
                     continue;
                 }
                 Err(status) => {
+                    // A request that may have run is repeated only if running twice does no harm.
                     may_have_run |= status.may_have_run();
                     if may_have_run && !request.is_idempotent {
                         self.finder.forget(leader);
@@ -235,18 +244,22 @@ impl Router {
                     status.to_string()
                 }
             };
+
+            // Search again. No pause is needed if another leader is known already.
             self.finder.forget(leader);
             refusals.insert(leader, reason);
             if self.finder.trusted().is_none() {
                 self.peers.runtime.sleep(pause_after(self.now().since(began))).await;
             }
         };
+
         // After the node has ended, nothing above waits. A caller's loop must still let its runtime
         // shut down.
         self.peers.runtime.cooperate().await;
         Err(if may_have_run { failure.having_run() } else { failure })
     }
 
+    /// Returns the gate at which requests of this kind wait for their turn, if they have one.
     fn gate(&self, kind: Kind) -> Option<&Arc<Gate>> {
         match kind {
             Kind::Write => Some(&self.writes),
@@ -299,11 +312,27 @@ impl Router {
         Status::never_ran(Code::Unavailable, why)
     }
 
+    /// Returns the error of a request whose deadline has passed between two attempts, or during the
+    /// search for a leader.
+    fn timed_out(&self, began: Instant, timeout: Duration, refusals: &mut Reasons) -> Status {
+        // A busy leader refuses requests for a moment if its heartbeats are late. Its refusal is
+        // outdated once it has answered again.
+        if let Some(leader) = self.finder.answering_since(began)
+            && refusals.keys().all(|id| *id == leader)
+        {
+            return overloaded(leader, timeout);
+        }
+
+        refusals.extend(self.finder.reasons());
+        gave_up(self.name(), timeout, refusals)
+    }
+
     /// Waits until a node other than `leader` leads, and then returns an error for the call that
     /// `leader` has not answered. A read can be repeated, and so gets no [`GRACE_TIME`].
     async fn replaced<T>(&self, leader: u64, kind: Kind) -> Result<T, Status> {
         loop {
             self.peers.runtime.sleep(GRACE_TIME).await;
+
             // If the old leader answers no probe, the search counts towards its `GRACE_TIME`.
             let mut silent_since = Some(self.now());
             let probe = async {
@@ -311,14 +340,19 @@ impl Router {
                 silent_since = None;
                 std::future::pending().await
             };
-            if or(self.finder.leader(), probe).await.map(|it| it.leader) != Some(leader) {
-                if !matches!(kind, Kind::Read) {
-                    let since = silent_since.unwrap_or_else(|| self.now());
-                    self.peers.runtime.sleep_until(since + GRACE_TIME).await;
-                }
-                let why = format!("node {leader} has lost the leadership, and has not answered");
-                return Err(Status::new(Code::Unavailable, why).having_run());
+            // The probe never completes, so only the search ends this wait.
+            let found = or(self.finder.leader(), probe).await;
+            if found.is_some_and(|found| found.leader == leader) {
+                continue;
             }
+
+            // The old leader may still answer, which spares the caller an unknown outcome.
+            if !matches!(kind, Kind::Read) {
+                let since = silent_since.unwrap_or_else(|| self.now());
+                self.peers.runtime.sleep_until(since + GRACE_TIME).await;
+            }
+            let why = format!("node {leader} has lost the leadership, and has not answered");
+            return Err(Status::new(Code::Unavailable, why).having_run());
         }
     }
 
