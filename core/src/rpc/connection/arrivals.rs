@@ -26,6 +26,7 @@ use crate::rpc::types::status::{Code, Status};
 use crate::rpc::wire::frame::{
     Extension, FLAG_FROM_CALLEE, FLAG_NEVER_RAN, FrameHeader, Kind, split,
 };
+use crate::rpc::wire::numbered::Label;
 use crate::time::{Instant, Now};
 
 /// The close reason for an attachment table whose lengths do not add up to the frame's body
@@ -48,27 +49,40 @@ impl Connection {
     /// regardless of its contents. Returns `None` if it may run (§5.4.5, §5.7.4, §5.7.6, §5.9.1).
     #[inline(always)]
     pub(crate) fn refusal(&self, call: u32) -> Option<(Code, &'static str)> {
+        // The peer has gone away, or is no longer trusted.
         if self.away.refuses() {
-            Some((Code::Unavailable, "the called node takes no more calls on this connection"))
-        } else if !self.inbound.has_room(call) {
+            let why = "the called node takes no more calls on this connection";
+            return Some((Code::Unavailable, why));
+        }
+
+        // The request's slot is still in use, or lies beyond the limit in this side's hello.
+        if !self.inbound.has_room(call) {
             let why =
                 "the called node takes no more calls of this caller at once (`in_flight_max`)";
-            Some((Code::Overloaded, why))
-        } else if self.frame_buffer.len()
-            >= self.config.outbound_len_max.saturating_mul(ANSWERS_FACTOR)
-        {
-            Some((Code::Overloaded, "the caller does not read its answers (`outbound_len_max`)"))
-        } else if self.scheduler.inbound_count() > self.config.in_flight_max {
+            return Some((Code::Overloaded, why));
+        }
+
+        // The remaining checks bound the memory of unsent responses and of unhandled events.
+        let backlog_max = self.config.outbound_len_max.saturating_mul(ANSWERS_FACTOR);
+        if self.frame_buffer.len() >= backlog_max {
+            let why = "the caller does not read its answers (`outbound_len_max`)";
+            return Some((Code::Overloaded, why));
+        }
+        if self.scheduler.inbound_count() > self.config.in_flight_max {
             // A correct caller cannot cause this: it keeps a slot until it has the response or has
             // cancelled.
-            Some((Code::Overloaded, "the caller does not wait for its answers (`in_flight_max`)"))
-        } else if self.has_events_full() {
-            Some((Code::Overloaded, "the called node is behind with its work (`events_max`)"))
-        } else {
-            None
+            let why = "the caller does not wait for its answers (`in_flight_max`)";
+            return Some((Code::Overloaded, why));
         }
+        if self.has_events_full() {
+            let why = "the called node is behind with its work (`events_max`)";
+            return Some((Code::Overloaded, why));
+        }
+        None
     }
 
+    /// Returns whether `events_max` events wait for the driver. Requests, one-way messages and
+    /// gossip are then refused (§5.7.6).
     pub(crate) fn has_events_full(&self) -> bool {
         self.events.len() >= self.config.events_max
     }
@@ -90,6 +104,7 @@ impl Connection {
                 self.frame_buffer.refuse(header.call, self.stamps.next(now), &status)?;
             }
             Kind::OneWay => self.reports.drop_one_way(header, &self.config, &mut self.stats),
+            // The frame is a response, so its caller is on this side and needs no frame.
             _ => {
                 let result = Err(Status::new(code, why));
                 let held = Held::NOTHING;
@@ -100,30 +115,41 @@ impl Connection {
         Ok(())
     }
 
+    /// Opens an inbound call for a completely received request, or answers it with an error. Fails
+    /// only if the connection has to end.
     pub(crate) fn on_request(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
+        // A large request has had memory reserved since its first frame. A rejection drops the
+        // charge, which frees that memory.
         let charge = self.budgets.take(frame.header);
         let Frame { header, extension, body, since } = frame;
         let Extension { stamp, timeout, headers, parts, chunk_len_max, .. } = extension;
         self.stamps.observe(now, stamp);
+
         if let Some((code, why)) = self.refusal(header.call) {
             return self.reject(now, header, code, why);
         }
+
+        // The caller no longer waits for an expired request, so it does not run (§5.4.6).
         let deadline = timeout.map(|micros| since.after_micros(micros));
-        // `docs/protocol.md` §5.4.6
         if deadline.is_some_and(|at| at <= now.mono) {
             let why = "the deadline passed on the way";
             return self.reject(now, header, Code::DeadlineExceeded, why);
         }
+
         let shape = Shape::of(header.flags);
         let priority = Priority::of(header.flags);
         let (body, charge) = self.budgets.tie(body, charge);
         let (body, attachments) = split(body, &parts).ok_or(BAD_PARTS)?;
         let request = InboundRequest { stamp, deadline, shape, priority, chunk_len_max };
+
+        // A stream whose chunks may be too large is refused before it begins. Later, such a chunk
+        // would end the whole connection (§5.12.5).
         if chunk_len_max > self.config.message_len_max {
             let len_max = self.config.message_len_max;
             let why = format!("chunks may have {chunk_len_max} bytes, and {len_max} are accepted");
             return self.reject(now, header, Code::TooLarge, &why);
         }
+
         if !self.open_request(header, request, headers, body, attachments) {
             let why =
                 "the called node keeps no more for streams (`stream_reserve_max`, `held_max`)";
@@ -150,8 +176,10 @@ impl Connection {
             self.methods.has(header.method),
             "methods are looked for before a request is waited for"
         );
+
         let ends = Ends { has_deadline: deadline.is_some(), is_streaming: shape.is_streaming() };
         let id = self.inbound.open(header.call, priority, ends);
+        // A stream needs memory for its first receive window (§5.12.5).
         if ends.is_streaming && !self.streams.accept(id, shape, chunk_len_max) {
             self.inbound.end(id);
             return false;
@@ -159,6 +187,7 @@ impl Connection {
         if let Some(at) = deadline {
             self.deadlines.insert(at, StreamRef::Inbound(id));
         }
+
         self.stats.calls_in += 1;
         self.events.push_back(Event::Request {
             id,
@@ -174,25 +203,23 @@ impl Connection {
         true
     }
 
+    /// Emits the `OneWay` event for a completely received message, or drops and counts it.
     pub(crate) fn on_one_way(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
         let charge = self.budgets.take(frame.header);
         let Frame { header, extension, body, since } = frame;
         self.stamps.observe(now, extension.stamp);
+
         let deadline = extension.timeout.map(|micros| since.after_micros(micros));
         let is_late = deadline.is_some_and(|at| at <= now.mono);
         let (body, charge) = self.budgets.tie(body, charge);
         let (body, attachments) = split(body, &extension.parts).ok_or(BAD_PARTS)?;
-        // An expired message with a sequence number still goes to the driver, which must refuse it
-        // in order with the other messages of its channel.
+
         let label = self.reports.label_of(header, extension.number);
-        let is_kept = !(is_late && label.is_none()
-            || self.away.refuses()
-            || self.has_events_full())
-            && label.is_none_or(|label| self.reports.owed.arrive(label, self.config.methods_max));
-        if !is_kept {
+        if !self.admit_one_way(label, is_late) {
             self.reports.drop_one_way(header, &self.config, &mut self.stats);
             return Ok(());
         }
+
         self.reports.deliver(label);
         self.budgets.hand_over(charge);
         let method_id = header.method;
@@ -209,27 +236,55 @@ impl Connection {
         Ok(())
     }
 
+    /// Returns whether a received one-way message goes to the driver. If it does and has a `label`
+    /// (a mailbox and a sequence number), records that the peer awaits a receipt for it.
+    #[inline]
+    fn admit_one_way(&mut self, label: Option<Label>, is_late: bool) -> bool {
+        // An expired message with a sequence number still goes to the driver, which must refuse it
+        // in order with the other messages of its channel.
+        if is_late && label.is_none() {
+            return false;
+        }
+        if self.away.refuses() || self.has_events_full() {
+            return false;
+        }
+
+        label.is_none_or(|label| self.reports.owed.arrive(label, self.config.methods_max))
+    }
+
+    /// Ends an outbound call with its completely received `Response` frame, unless the call is kept
+    /// for a retry on the next connection.
     pub(crate) fn on_answer(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
         self.stamps.observe(now, frame.extension.stamp);
         let Frame { header, extension, body, .. } = frame;
         let (body, attachments) = split(body, &extension.parts).ok_or(BAD_PARTS)?;
-        let reserved = self.budgets.take(header).filter(|_| header.code == 0);
-        let held = reserved.map_or(Held::NOTHING, |reserved| {
-            Held(HeldKind::Answer { charge: charge_of_message(header), _reserved: reserved })
-        });
+
+        // A large body stays charged until the application takes it (§5.12.7). The body of an error
+        // is not passed on, so its memory is released at once.
+        let held = match self.budgets.take(header) {
+            Some(reserved) if header.code == 0 => {
+                Held(HeldKind::Answer { charge: charge_of_message(header), _reserved: reserved })
+            }
+            _ => Held::NOTHING,
+        };
         let result = match header.code {
             0 => Ok(body),
             code => Err(Status::decode(code, header.flags & FLAG_NEVER_RAN != 0, &body)),
         };
+
         if let Err(status) = &result
             && let Some(call) = self.calls.find(header.call)
         {
             if status.code == Code::DeadlineExceeded {
+                // The peer enforces the deadline too. Overload control must count this response as
+                // a missed deadline, and not as an answer (§5.12.12).
                 self.pending.handle_outcome(now.mono, call, Outcome::DeadlineMissed, &self.calls);
             } else if self.repeat_refused(call, status) {
+                // The call moves to the next connection, so its caller gets no event (§5.9.8).
                 return Ok(());
             }
         }
+
         self.on_response(now, header.call, held, extension.headers, attachments, result);
         Ok(())
     }
@@ -250,20 +305,25 @@ impl Connection {
             self.stats.late_replies += 1;
             return;
         };
+
+        // Overload control looks the call up, so it must learn the outcome before the call ends.
         self.pending.handle_outcome(now.mono, call, Outcome::Answered, &self.calls);
         let Some(open) = self.calls.end(call) else { return };
         self.close_call(call, &open);
         self.events.push_back(Event::Response { call, headers, result, attachments, held });
+
         // Start waiting calls now, not after all input is parsed, so that behaviour does not depend
         // on how the bytes are split into reads (§5.2).
         self.begin_waiting(now);
     }
 
+    /// Ends the peer's call with the wire id `call`, which the peer has cancelled (§5.4.3).
     pub(crate) fn on_cancel(&mut self, now: Now, call: u32) {
         // Do this for an answered call too: its response may still be queued, and is no longer
         // wanted.
         self.scheduler.handle_given_up(now.mono, Owner::Inbound(call));
         self.drop_queued(Owner::Inbound(call));
+
         if let Some((id, _)) = self.inbound.find(call) {
             self.close_inbound(id);
             self.events.push_back(Event::Cancelled(id));
@@ -271,6 +331,7 @@ impl Connection {
             // `docs/protocol.md` §5.4.4
             self.stats.late_cancels += 1;
         }
+
         // The cancel may have freed queue space or stream memory that outbound calls wait for.
         self.begin_waiting(now);
     }
@@ -283,6 +344,7 @@ impl Connection {
         &mut self,
         header: FrameHeader,
     ) -> Result<Option<StreamRef>, &'static str> {
+        // Each side numbers its own calls, so a flag says whose call the id names (§5.2.4).
         let found = if header.flags & FLAG_FROM_CALLEE != 0 {
             let found = self.calls.find_streaming(header.call);
             found.map(|(call, is_streaming)| (StreamRef::Call(call), is_streaming))
@@ -290,9 +352,12 @@ impl Connection {
             let found = self.inbound.find(header.call);
             found.map(|(id, is_streaming)| (StreamRef::Inbound(id), is_streaming))
         };
+
         match found {
-            Some((of, true)) => Ok(Some(of)),
+            Some((stream, true)) => Ok(Some(stream)),
+            // A unary call has no stream, so the peer has violated the protocol.
             Some((_, false)) => Err(ORDER),
+            // The peer may have sent the frame before it learned that the call had ended.
             None => {
                 self.stats.late_chunks += 1;
                 Ok(None)
@@ -305,30 +370,41 @@ impl Connection {
     pub(crate) fn on_data(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
         let Frame { header, extension, body, .. } = frame;
         self.stamps.observe(now, extension.stamp);
-        let of = if header.is_fragmented() {
-            let of = self.streams.end_chunk(header.lane());
-            self.stats.late_chunks += u64::from(of.is_none());
-            of
+
+        // The stream of a fragmented chunk was looked up at its first frame. Either way, the call
+        // may have ended meanwhile.
+        let stream = if header.is_fragmented() {
+            let stream = self.streams.end_chunk(header.lane());
+            self.stats.late_chunks += u64::from(stream.is_none());
+            stream
         } else {
             self.stream_of(header).map_err(CloseReason::Protocol)?
         };
-        if let Some(of) = of
+
+        // A small chunk is counted against its credit here. `judge_chunk` has counted the others.
+        if let Some(stream) = stream
             && !header.is_fragmented()
             && header.body_len as usize <= COPY_LEN_MAX
         {
-            self.streams.begin_chunk(now.mono, of, header).map_err(CloseReason::Protocol)?;
+            self.streams.begin_chunk(now.mono, stream, header).map_err(CloseReason::Protocol)?;
         }
+
         let (body, attachments) = split(body, &extension.parts).ok_or(BAD_PARTS)?;
-        let Some(stream) = of else { return Ok(()) };
+        let Some(stream) = stream else { return Ok(()) };
         let Some(held) = self.streams.hold(now.mono, stream, charge_of_message(header)) else {
             return Ok(());
         };
+
+        // Without capacity reports, a request counts against the peer's budget until its handler's
+        // first chunk (§5.12.3). Waiting calls may fit now.
         if let StreamRef::Call(call) = stream
             && !self.has_reports()
             && self.calls.uncharge(call)
         {
             self.begin_waiting(now);
         }
+
+        // A call cannot be retried once a chunk has passed (§5.9.8).
         self.streams.discard_repeat(stream, &mut self.frame_buffer.trash);
         self.stats.chunks_in += 1;
         self.events.push_back(Event::Chunk { stream, body, attachments, held });
@@ -342,6 +418,7 @@ impl Connection {
         let Some(header) = aborted else {
             return Ok(());
         };
+
         drop(self.budgets.take(header));
         match header.kind {
             Kind::Response if self.calls.find(header.call).is_some() => {
@@ -364,12 +441,19 @@ impl Connection {
             return Err(CloseReason::Protocol("a grant is a number of 8 bytes"));
         };
         let total = u64::from_le_bytes(total);
+
+        // The code of a `Credit` frame names its window, and 0 is that of a stream.
         match header.code {
             0 => {
-                if let Some(of) = self.stream_of(header).map_err(CloseReason::Protocol)? {
-                    let stream = self.streams.get(of).ok_or(CloseReason::Protocol(ORDER))?;
-                    stream.raise(total).map_err(CloseReason::Protocol)?;
-                    self.streams.notify(of, &self.scheduler, &self.frame_buffer, &mut self.events);
+                if let Some(stream) = self.stream_of(header).map_err(CloseReason::Protocol)? {
+                    let halves = self.streams.get(stream).ok_or(CloseReason::Protocol(ORDER))?;
+                    halves.raise(total).map_err(CloseReason::Protocol)?;
+                    self.streams.notify(
+                        stream,
+                        &self.scheduler,
+                        &self.frame_buffer,
+                        &mut self.events,
+                    );
                 }
                 Ok(())
             }

@@ -53,6 +53,7 @@ impl Connection {
         if self.is_closed() {
             return;
         }
+
         // If the driver does not move unsent calls to the replacing connection, waiting streams
         // stay on this one. Waiting unary calls fail, because the driver can retry those.
         let keeps_streams = self.away.is_only_replaced() && !self.unsent.is_enabled;
@@ -62,6 +63,7 @@ impl Connection {
                 self.end_call(call, status.code, &status.message);
             }
         }
+
         if self.away.begin(now.mono) {
             self.stats.gossip_dropped += self.pending.take_gossip().len() as u64;
         }
@@ -113,15 +115,24 @@ impl Connection {
     /// would overtake them, and none may follow it (§5.9.1).
     #[inline]
     pub(crate) fn send_owed_go_away(&mut self) {
-        if self.away.is_owed
-            && matches!(self.phase, Phase::Open(_))
-            && !(self.unnumbered.has_waiting()
-                || self.pending.has_calls()
-                || self.scheduler.has_new_calls())
-            && !(self.finishes_channels() && self.channels.has_backlog())
-        {
+        if self.away.is_owed && matches!(self.phase, Phase::Open(_)) && !self.must_delay_go_away() {
             self.away.send(&mut self.frame_buffer);
         }
+    }
+
+    /// Returns whether any accepted request or one-way message still has to precede the `GoAway`.
+    #[inline]
+    fn must_delay_go_away(&self) -> bool {
+        if self.unnumbered.has_waiting()
+            || self.pending.has_calls()
+            || self.scheduler.has_new_calls()
+        {
+            return true;
+        }
+
+        // In a leave, the messages of channels must also be settled, because one that the peer
+        // drops has to be sent again (§5.9.1).
+        self.finishes_channels() && self.channels.has_backlog()
     }
 
     /// Removes an inbound call, with its deadline and its stream. Returns whether it was open.
@@ -155,6 +166,7 @@ impl Connection {
             self.streams.end(StreamRef::Call(call));
         }
         self.stats.calls_out_ended += 1;
+
         let has_request = self.drop_queued(Owner::Call(call));
         if has_request && open.position().is_none() {
             // The peer never sees this request, so it will never report these bytes as released.
@@ -182,6 +194,7 @@ impl Connection {
         let Some(open) = self.calls.end(call) else {
             return;
         };
+
         // Bytes in the frame buffer are still sent. If they hold the whole request, the peer may
         // start the handler before it reads the `Cancel`. A partial request is aborted, and never
         // runs.
@@ -192,6 +205,7 @@ impl Connection {
             Some(_) => Status::new(code, message),
             None => Status::unsent(code, message),
         };
+
         self.give_up_call(call, open);
         self.events.push_back(Event::failed(call, status));
     }
@@ -220,38 +234,44 @@ impl Connection {
     pub(crate) fn expire_calls(&mut self, now: Now) {
         while let Some(due) = self.deadlines.pop_due(now.mono) {
             match due {
-                StreamRef::Call(call) => {
-                    if self.peer().is_some() {
-                        self.pending.handle_outcome(
-                            now.mono,
-                            call,
-                            Outcome::DeadlineMissed,
-                            &self.calls,
-                        );
-                        self.scheduler.handle_given_up(now.mono, Owner::Call(call));
-                    }
-                    let waiting = self.calls.get(call).filter(|open| open.number().is_none());
-                    let why = match waiting.and_then(|open| self.pending.blocked_by(open.class)) {
-                        Some(blocked_by) => &format!(
-                            "the deadline passed while the call waited for room: {}",
-                            blocked_by.text()
-                        ),
-                        None => "the deadline passed",
-                    };
-                    self.end_call(call, Code::DeadlineExceeded, why);
-                }
-                StreamRef::Inbound(id) => {
-                    if !self.close_inbound(id) {
-                        continue;
-                    }
-                    self.drop_queued(Owner::Inbound(id.call));
-                    self.events.push_back(Event::Cancelled(id));
-                    let why = "the deadline passed while the call ran";
-                    let status = Status::new(Code::DeadlineExceeded, why);
-                    self.send_response(now, id, &Headers::new(), &[], Err(status));
-                }
+                StreamRef::Call(call) => self.expire_outbound(now, call),
+                StreamRef::Inbound(id) => self.expire_inbound(now, id),
             }
         }
+    }
+
+    /// Fails an outbound call as `DeadlineExceeded`, if it is still open.
+    fn expire_outbound(&mut self, now: Now, call: CallId) {
+        // Before the hello a call waits for the connection, which says nothing about overload.
+        if self.peer().is_some() {
+            self.pending.handle_outcome(now.mono, call, Outcome::DeadlineMissed, &self.calls);
+            self.scheduler.handle_given_up(now.mono, Owner::Call(call));
+        }
+
+        // A call without a wire id has never begun, so its error names the resource that it lacked.
+        let waiting = self.calls.get(call).filter(|open| open.number().is_none());
+        let why = match waiting.and_then(|open| self.pending.blocked_by(open.class)) {
+            Some(blocked_by) => &format!(
+                "the deadline passed while the call waited for room: {}",
+                blocked_by.text()
+            ),
+            None => "the deadline passed",
+        };
+        self.end_call(call, Code::DeadlineExceeded, why);
+    }
+
+    /// Cancels the handler of the peer's call and answers `DeadlineExceeded`, if the call is still
+    /// open (§5.4.7).
+    fn expire_inbound(&mut self, now: Now, id: InboundId) {
+        if !self.close_inbound(id) {
+            return;
+        }
+        self.drop_queued(Owner::Inbound(id.call));
+        self.events.push_back(Event::Cancelled(id));
+
+        let why = "the deadline passed while the call ran";
+        let status = Status::new(Code::DeadlineExceeded, why);
+        self.send_response(now, id, &Headers::new(), &[], Err(status));
     }
 
     /// Runs the keepalive, hello and drain timers. Sends a ping or closes the connection if one has
@@ -264,6 +284,7 @@ impl Connection {
                 return self.close(CloseReason::HelloTimeout);
             }
             Phase::Open(_) if now >= self.pings.silent_at(&self.config, open) => {
+                // The first silence gets a ping. If that is still unanswered, the peer is lost.
                 if !self.pings.ask(now) {
                     return self.close(CloseReason::KeepaliveTimeout);
                 }
@@ -271,6 +292,7 @@ impl Connection {
             }
             Phase::Greeting { .. } | Phase::Open(_) => {}
         }
+
         if self.away.ends_at(&self.config).is_some_and(|at| now >= at) {
             self.close(CloseReason::DrainTimeout);
         }
@@ -293,27 +315,17 @@ impl Connection {
     /// slot order, and then emits `Closed` (§5.9.4). On a closed connection, it only stops the
     /// orderly shutdown of the socket.
     pub(crate) fn close(&mut self, reason: CloseReason) {
+        // Only a drained connection shuts its socket down in order. Any other reason stops that
+        // shutdown, also when the connection is closed already.
         self.away.closing = matches!(reason, CloseReason::Drained).then(Closing::default);
         if self.is_closed() {
             return;
         }
+
         let reason = self.away.explain(reason);
-        let mut slot = 0;
-        while let Some((call, open)) = self.calls.next_open(slot) {
-            slot = call.slot() + 1;
-            let has_left = open.position().is_some_and(|at| self.frame_buffer.has_left(at));
-            let status =
-                last_status(&reason, has_left, self.scheduler.has_request(Owner::Call(call)));
-            if self.set_aside(call, &status) {
-                continue;
-            }
-            self.stats.calls_out_ended += 1;
-            self.streams.discard_repeat(StreamRef::Call(call), &mut self.frame_buffer.trash);
-            if let Some(Open { progress: Progress::Waiting(waiting), .. }) = self.calls.end(call) {
-                waiting.discard(&mut self.frame_buffer.trash);
-            }
-            self.events.push_back(Event::failed(call, status));
-        }
+        self.end_open_calls(&reason);
+
+        // Free everything that was queued for the peer, or reserved for its messages.
         self.unnumbered.close(&mut self.frame_buffer.trash);
         self.pending = PendingCalls::new(&self.config, None);
         self.deadlines.clear();
@@ -322,11 +334,37 @@ impl Connection {
         self.scheduler.clear(&self.config, &mut self.frame_buffer.trash);
         self.answers.shrink(0);
         self.budgets.clear();
+
+        // An unsent hello is kept, so that the peer can name a mismatch too (§5.1.5).
         if matches!(self.phase, Phase::Open(_)) {
             self.frame_buffer.clear();
         }
         self.phase = Phase::Closed;
         self.events.push_back(Event::Closed(reason));
+    }
+
+    /// Fails each outbound call of a connection that ends for `reason`, in slot order, or keeps the
+    /// call for the next connection.
+    fn end_open_calls(&mut self, reason: &CloseReason) {
+        let mut slot = 0;
+        while let Some((call, open)) = self.calls.next_open(slot) {
+            slot = call.slot() + 1;
+
+            // How much of the request was sent decides whether its handler may have run (§5.5.3).
+            let has_left = open.position().is_some_and(|at| self.frame_buffer.has_left(at));
+            let has_request = self.scheduler.has_request(Owner::Call(call));
+            let status = last_status(reason, has_left, has_request);
+            if self.set_aside(call, &status) {
+                continue;
+            }
+
+            self.stats.calls_out_ended += 1;
+            self.streams.discard_repeat(StreamRef::Call(call), &mut self.frame_buffer.trash);
+            if let Some(Open { progress: Progress::Waiting(waiting), .. }) = self.calls.end(call) {
+                waiting.discard(&mut self.frame_buffer.trash);
+            }
+            self.events.push_back(Event::failed(call, status));
+        }
     }
 }
 

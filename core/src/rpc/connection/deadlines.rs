@@ -53,6 +53,8 @@ impl Deadlines {
         }
     }
 
+    /// Removes stale entries from the fronts, so that `next` sees an open call. Removes all of them
+    /// once they outnumber the live ones.
     #[inline(never)]
     fn sweep(&mut self, is_open: impl Fn(StreamRef) -> bool) {
         while self.queue.front().is_some_and(|&(_, due)| !is_open(due)) {
@@ -86,11 +88,19 @@ impl Deadlines {
         let heaped = self.heap.peek().map(|Reverse(entry)| *entry);
         match self.queue.front() {
             Some(&queued) if heaped.is_none_or(|heaped| queued <= heaped) => {
-                (queued.0 <= now).then(|| self.queue.pop_front())?.map(|(_, due)| due)
+                let (at, due) = queued;
+                if at > now {
+                    return None;
+                }
+                self.queue.pop_front();
+                Some(due)
             }
             _ => {
                 let (at, due) = heaped?;
-                (at <= now).then(|| self.heap.pop())?;
+                if at > now {
+                    return None;
+                }
+                self.heap.pop();
                 Some(due)
             }
         }

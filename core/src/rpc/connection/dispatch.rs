@@ -41,22 +41,28 @@ impl Connection {
             let Some(Accepted { peer, offer, reads_stream_stamps, len }) = accepted else {
                 return Ok(());
             };
+
             receiver.skip(len);
             receiver.open();
             self.stamps.are_on_streams = reads_stream_stamps;
             self.connected(now, peer, offer);
         }
+
         loop {
+            // The fast path takes as many frames as it can, and leaves the next one to this loop.
             self.read_plain(now, receiver);
+
             let frame = match receiver.header() {
                 Some(header) => match self.judge(now, receiver, header)? {
                     Verdict::Take if header.is_fragmented() => {
+                        // The first frame of a fragmented message has no body (§5.10.1).
                         receiver.begin(header, now.mono)?;
                         continue;
                     }
                     Verdict::Take => receiver.take(header, now.mono)?,
                     Verdict::Piece => match receiver.piece(header)? {
                         Some(frame) => Some(frame),
+                        // The message is incomplete, but other frames may follow its fragment.
                         None if receiver.has_more() => continue,
                         None => None,
                     },
@@ -70,8 +76,11 @@ impl Connection {
                         continue;
                     }
                 },
+                // No header is at hand, but the read may have completed a long body.
                 None => receiver.finished(),
             };
+
+            // Without a complete frame, more bytes have to arrive first.
             let Some(frame) = frame else {
                 return Ok(());
             };
@@ -91,12 +100,19 @@ impl Connection {
         }
         self.phase = Phase::Open(peer);
         self.unsent.was_established = true;
+
+        // A peer that reports waits for this side's capacity (§5.12.3). Any other peer acknowledges
+        // no one-way message, so a sender cannot wait for that (§5.6.8).
         if self.has_reports() {
             self.budgets.trust_quotas(&self.config);
         } else {
             self.unnumbered.withdraw_awaited(&mut self.frame_buffer.trash);
         }
-        self.pending.take_gossip().iter().for_each(|payload| self.frame_buffer.gossip(payload));
+
+        // Nothing but the hello could be sent until now.
+        for payload in &self.pending.take_gossip() {
+            self.frame_buffer.gossip(payload);
+        }
         self.send_queued_one_ways(now);
         self.begin_waiting(now);
         self.streams.notify_all(&self.scheduler, &self.frame_buffer, &mut self.events);
@@ -115,19 +131,26 @@ impl Connection {
         if body_len > SKIP_LEN_MAX {
             return Err(CloseReason::Protocol("a body has at most 256 MiB"));
         }
+
         match header.kind {
             Kind::Request | Kind::OneWay | Kind::Response => {
                 return self.judge_message(now, receiver, header);
             }
+
+            // Later frames depend on a method's definition, so it cannot be skipped.
             Kind::Intern if body_len > COPY_LEN_MAX || !receiver.is_extension_fitting(header) => {
                 return Err(CloseReason::Protocol("a method's definition is small"));
             }
             Kind::Intern => return Ok(Verdict::Take),
+
             Kind::Gossip if body_len > GOSSIP_LEN_MAX || !receiver.is_extension_fitting(header) => {
                 self.stats.gossip_dropped += 1;
                 return Ok(Verdict::Skip);
             }
             Kind::Gossip => return Ok(Verdict::Take),
+
+            // `Room` is a capacity report. It counts as unknown unless both hellos have offered
+            // reports (§5.12.11).
             Kind::Room if self.has_reports() => {
                 let is_fitting = receiver.is_extension_fitting(header);
                 if !is_fitting || !(Report::LEN..=COPY_LEN_MAX).contains(&body_len) {
@@ -135,6 +158,7 @@ impl Connection {
                 }
                 return Ok(Verdict::Take);
             }
+            // A later version may add kinds. It marks those that must not be skipped (§5.2.3).
             Kind::Unknown(_) | Kind::Room if header.flags & FLAG_ESSENTIAL != 0 => {
                 return Err(CloseReason::Protocol(
                     "an essential frame is of a kind this version has not",
@@ -144,6 +168,7 @@ impl Connection {
                 self.stats.unknown_frames += 1;
                 return Ok(Verdict::Skip);
             }
+
             Kind::Data if header.flags & FLAG_END != 0 => {
                 return self.judge_end(now, receiver, header).map_err(CloseReason::Protocol);
             }
@@ -152,10 +177,13 @@ impl Connection {
             }
             Kind::Fragment if header.flags & FLAG_ABORT != 0 => return Ok(Verdict::Abort),
             Kind::Fragment => return Ok(Verdict::Piece),
+
             Kind::Credit if body_len != 8 || !receiver.is_extension_fitting(header) => {
                 return Err(CloseReason::Protocol("a grant is a number of 8 bytes"));
             }
             Kind::Credit => return Ok(Verdict::Take),
+
+            // The remaining kinds have no body to wait for, so they are handled here and skipped.
             Kind::Cancel => {
                 let Some(stamp) = stamp_of_end(receiver, header) else {
                     return Ok(Verdict::Wait);
@@ -163,27 +191,35 @@ impl Connection {
                 self.stamps.observe(now, stamp);
                 self.on_cancel(now, header.call);
             }
-            Kind::Ping | Kind::Pong => {
-                // A keepalive with no call open means that the connection is idle, so free its
-                // buffers.
-                self.pings.is_resting = self.open() == 0;
-                if self.pings.is_resting {
-                    self.frame_buffer.rest();
-                }
-                if header.kind == Kind::Pong {
-                    self.pings.measured(now.mono, header.call);
-                } else if !self.frame_buffer.pong(header.call)? {
-                    self.stats.pings_merged += 1;
-                }
-            }
+            Kind::Ping | Kind::Pong => self.on_keepalive(now, header)?,
+            // This side answers with its own `GoAway` (§5.9.1).
             Kind::GoAway => {
                 self.reports.has_peer_gone = true;
                 self.away.hear(now.mono, header, &mut self.events);
                 self.give_way(now);
             }
         }
+
         self.stats.frames_in += 1;
         Ok(Verdict::Skip)
+    }
+
+    /// Answers a `Ping`, or measures the round trip with a `Pong`. Fails if the peer has left too
+    /// many pongs and refusals unread (§5.7.5).
+    fn on_keepalive(&mut self, now: Now, header: FrameHeader) -> Result<(), CloseReason> {
+        // A keepalive with no call open means that the connection is idle, so free its buffers.
+        self.pings.is_resting = self.open() == 0;
+        if self.pings.is_resting {
+            self.frame_buffer.rest();
+        }
+
+        if header.kind == Kind::Pong {
+            self.pings.measured(now.mono, header.call);
+        } else if !self.frame_buffer.pong(header.call)? {
+            // An earlier pong is still unsent, and answers this ping too.
+            self.stats.pings_merged += 1;
+        }
+        Ok(())
     }
 
     /// Decides whether to receive a request, one-way message or response, and reserves memory for a
@@ -198,15 +234,12 @@ impl Connection {
             return Err(CloseReason::Protocol("a method is defined before it is used"));
         }
         receiver.check_fragmented(header).map_err(CloseReason::Protocol)?;
-        let mut is_too_large = exceeds(header.body_len as usize, self.config.message_len_max);
-        if !receiver.is_extension_fitting(header) {
-            is_too_large = true;
-        } else if !is_too_large {
-            let Some(extension) = receiver.extension(header) else {
-                return Ok(Verdict::Wait);
-            };
-            is_too_large = exceeds(headers_len(extension), self.config.headers_len_max);
-        }
+        let Some(is_too_large) = self.exceeds_limits(receiver, header) else {
+            return Ok(Verdict::Wait);
+        };
+
+        // This bookkeeping also covers messages that are refused below. The peer has counted a
+        // large request as sent, and expects a report of its bytes either way (§5.12.11).
         if header.kind == Kind::Request {
             self.streams.handle_call(Priority::of(header.flags));
         }
@@ -218,7 +251,9 @@ impl Connection {
             }
             _ => {}
         }
-        // Whether the body is read separately from the header, into its own buffer.
+
+        // A large or fragmented body is read apart from its header, into its own buffer. A refusal
+        // now saves that buffer. Any other message is checked when it is complete.
         let is_apart = is_large || header.is_fragmented();
         if header.kind == Kind::Request
             && (is_too_large || is_apart)
@@ -227,11 +262,13 @@ impl Connection {
             self.reject(now, header, code, why)?;
             return Ok(Verdict::Skip);
         }
+
         match header.kind {
             _ if is_too_large => {
                 let why = Limits::of_config(&self.config).exceeded_by(header);
                 self.reject(now, header, Code::TooLarge, &why)?;
             }
+            // The call has ended, so its response is not needed.
             Kind::Response if is_apart && self.calls.find(header.call).is_none() => {
                 self.stats.late_replies += 1;
             }
@@ -241,6 +278,7 @@ impl Connection {
             // All other checks have passed. A large message must also fit its budget whole
             // (§5.12.3).
             _ if !is_large || self.budgets.try_reserve(header) => return Ok(Verdict::Take),
+            // The budget is full. The message is refused, because the reader never waits.
             Kind::Response => {
                 self.stats.answers_dropped += 1;
                 self.reject(now, header, Code::Overloaded, UNTAKEN)?;
@@ -248,6 +286,19 @@ impl Connection {
             _ => self.reject(now, header, Code::Overloaded, self.budgets.refusal(header))?,
         }
         Ok(Verdict::Skip)
+    }
+
+    /// Returns whether a message's body, extension or headers exceed this side's limits (§5.7.2).
+    /// Returns `None` if that depends on the headers, and they have not arrived yet.
+    #[inline]
+    fn exceeds_limits(&self, receiver: &Receiver, header: FrameHeader) -> Option<bool> {
+        let is_body_too_large = exceeds(header.body_len as usize, self.config.message_len_max);
+        if !receiver.is_extension_fitting(header) || is_body_too_large {
+            return Some(true);
+        }
+
+        let extension = receiver.extension(header)?;
+        Some(exceeds(headers_len(extension), self.config.headers_len_max))
     }
 
     /// Handles the `Data` frame that ends a stream, once its stamp has arrived. The error names the
@@ -292,19 +343,25 @@ impl Connection {
         {
             return Err("a chunk is within the limits of its reader");
         }
+
         if !header.is_fragmented() && header.body_len as usize <= COPY_LEN_MAX {
             return Ok(Verdict::Take);
         }
+
+        // A frame that waits is judged again, so the chunk is not counted before its extension has
+        // arrived.
         if receiver.extension(header).is_none() {
             return Ok(Verdict::Wait);
         }
-        let Some(of) = self.stream_of(header)? else {
+        let Some(stream) = self.stream_of(header)? else {
+            // The call has ended, so the chunk is not buffered.
             return Ok(Verdict::Skip);
         };
-        self.streams.begin_chunk(now.mono, of, header)?;
+        self.streams.begin_chunk(now.mono, stream, header)?;
         Ok(Verdict::Take)
     }
 
+    /// Passes a completely received frame to the method that handles its kind.
     fn dispatch(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
         let Frame { header, body, .. } = &frame;
         match header.kind {
@@ -313,25 +370,14 @@ impl Connection {
             Kind::Response => self.on_answer(now, frame),
             Kind::Data => self.on_data(now, frame),
             Kind::Credit => self.on_credit(*header, body),
-            Kind::Room => {
-                let more = self.reports.hear(body).map_err(CloseReason::Protocol)?;
-                if more.settled > 0 {
-                    self.unnumbered.settle(now.mono, more).map_err(CloseReason::Protocol)?;
-                    self.away.prolong(now.mono);
-                }
-                let heard =
-                    self.channels.handle_report(more, &body[Report::LEN..], &self.unnumbered);
-                if heard.map_err(CloseReason::Protocol)? {
-                    self.away.prolong(now.mono);
-                }
-                self.begin_waiting(now);
-                Ok(())
-            }
+            Kind::Room => self.on_report(now, body).map_err(CloseReason::Protocol),
             Kind::Intern => {
                 let defined = self.methods.define(header.method, body, self.config.methods_max);
                 defined.map_err(CloseReason::Protocol)
             }
             Kind::Gossip => {
+                // Gossip is dropped if the driver is behind (§5.7.6), or the peer is no longer
+                // trusted (§5.9.6).
                 if self.has_events_full() || self.away.is_shut_out {
                     self.stats.gossip_dropped += 1;
                 } else {
@@ -339,8 +385,31 @@ impl Connection {
                 }
                 Ok(())
             }
+            // No other kind gets here as a frame of its own: `judge` deals with them.
             _ => Ok(()),
         }
+    }
+
+    /// Applies a `Room` frame: the peer's capacity report (§5.12.11), followed by the receipts for
+    /// this side's channels (§5.6.3). The error names the violated protocol rule.
+    #[inline]
+    fn on_report(&mut self, now: Now, body: &[u8]) -> Result<(), &'static str> {
+        // Each settled one-way message restarts the time limit of a drain (§5.9.2).
+        let increase = self.reports.hear(body)?;
+        if increase.settled > 0 {
+            self.unnumbered.settle(now.mono, increase)?;
+            self.away.prolong(now.mono);
+        }
+
+        let receipts = &body[Report::LEN..];
+        let has_progress = self.channels.handle_report(increase, receipts, &self.unnumbered)?;
+        if has_progress {
+            self.away.prolong(now.mono);
+        }
+
+        // The report may have freed capacity that calls or messages wait for.
+        self.begin_waiting(now);
+        Ok(())
     }
 }
 

@@ -29,16 +29,20 @@ impl Connection {
     /// Handles received frames on the fast path. Stops at the first frame that is incomplete, might
     /// be refused, or is not a small request or successful response without headers or attachments.
     pub(crate) fn read_plain(&mut self, now: Now, receiver: &mut Receiver) {
+        // Consecutive small bodies share one allocation, which `take_plain` keeps in `run`.
         let mut run = Bytes::new();
         while let Some(plain @ Plain { header, stamp, timeout }) = receiver.plain()
             && !exceeds(header.body_len as usize, self.config.message_len_max)
         {
             match header.kind {
                 Kind::Request => {
+                    // Only the general path refuses a request, or reports an undefined method. The
+                    // frame is still in the receiver, so that path reads it next.
                     let is_known = self.methods.has(header.method);
                     if timeout == 0 || !is_known || self.refusal(header.call).is_some() {
                         return;
                     }
+
                     let body = receiver.take_plain(plain, &mut run);
                     self.stamps.observe(now, stamp);
                     let deadline = (timeout != NO_TIMEOUT).then(|| now.mono.after_micros(timeout));
@@ -51,6 +55,7 @@ impl Connection {
                     };
                     self.open_request(header, request, Headers::new(), body, Vec::new());
                 }
+                // Any other plain frame is a successful response.
                 _ => {
                     let body = receiver.take_plain(plain, &mut run);
                     self.stamps.observe(now, stamp);
@@ -75,6 +80,9 @@ impl Connection {
     ) -> Option<CallId> {
         let timeout = deadline.map_or(NO_TIMEOUT, micros);
         let Phase::Open(peer) = &self.phase else { return None };
+
+        // The general path fails a call that has expired, is too large, or comes after a `GoAway`.
+        // It also decides whether a call may overtake those that wait.
         if timeout == 0
             || exceeds(body.len(), peer.message_len_max)
             || self.is_going_away()
@@ -82,16 +90,21 @@ impl Connection {
         {
             return None;
         }
+
+        // Taking a slot is the last step that can fail, and the first that changes anything.
         let method = self.methods.known_id(name)?;
         let class =
             Class { depth, is_patient: self.config.is_patient(deadline), ..Class::default() };
         let limits = capacity!(self).call_limits()?;
         let position = Some(self.frame_buffer.position());
         let (call, number) = self.calls.open_begun(deadline.is_some(), class, limits, position)?;
+
+        // The code of a request carries its depth: the number of handlers that it is nested in.
         let header = FrameHeader::new(Kind::Request, number);
         let header = FrameHeader { method, code: depth.into(), ..header };
         self.frame_buffer.bare_message(header, self.stamps.next(now), timeout, body);
         self.share(now);
+
         self.stats.calls_out += 1;
         if let Some(timeout) = deadline {
             self.deadlines.insert(now.mono + timeout, StreamRef::Call(call));
@@ -103,10 +116,16 @@ impl Connection {
     /// `false`, and changes nothing, if the call has ended or has chunks queued, or if the body
     /// exceeds the peer's limit.
     pub(crate) fn respond_plain(&mut self, now: Now, id: InboundId, body: &[u8]) -> bool {
-        let is_taken = self.peer().is_some_and(|peer| !exceeds(body.len(), peer.message_len_max));
-        if !is_taken || self.scheduler.has(Owner::Inbound(id.call)) || !self.close_inbound(id) {
+        let is_within_limit =
+            self.peer().is_some_and(|peer| !exceeds(body.len(), peer.message_len_max));
+        // The response must not overtake queued chunks of its call (§5.10.7).
+        if !is_within_limit
+            || self.scheduler.has(Owner::Inbound(id.call))
+            || !self.close_inbound(id)
+        {
             return false;
         }
+
         let header = FrameHeader::new(Kind::Response, id.call);
         self.frame_buffer.bare_message(header, self.stamps.next(now), NO_TIMEOUT, body);
         self.share(now);

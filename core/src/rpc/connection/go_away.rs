@@ -132,6 +132,8 @@ impl GoAway {
         config: &Config,
     ) -> Option<Instant> {
         let Closing { moved_at, lost_at } = self.closing.as_mut()?;
+
+        // Only a peer that sends heartbeats can be given up for its silence.
         match (pings, *moved_at) {
             (Some(pings), None) => *lost_at = Some(pings.lost_at(config, now)),
             // The writes of the first instant only fill the socket's buffer, and prove nothing.
@@ -141,20 +143,34 @@ impl GoAway {
             _ => {}
         }
         let lost_at = lost_at.unwrap_or(Instant::FAR_FUTURE);
-        let moved_at = *moved_at.insert(moved_at.filter(|_| !has_moved).unwrap_or(now));
+
+        // The first call counts as movement, so that the time without movement starts with it.
+        let last_moved_at = match *moved_at {
+            Some(before) if !has_moved => before,
+            _ => now,
+        };
+        *moved_at = Some(last_moved_at);
+
         let until = match self.ends_at(config) {
             // A leave waits for this shutdown, and a lost host never closes its end.
             Some(at) => at.min(lost_at),
-            None => moved_at + config.drain_timeout,
+            // A replaced connection has no time limit while bytes move.
+            None => last_moved_at + config.drain_timeout,
         };
-        self.closing.take_if(|_| until <= now).is_none().then_some(until)
+        if until <= now {
+            self.closing = None;
+            return None;
+        }
+        Some(until)
     }
 
     /// Restarts the time limit of a graceful close, if one runs and the peer is still trusted.
     /// Called when a one-way message is acknowledged, so that a slow receiver loses no messages
     /// (§5.9.3).
     pub(crate) fn prolong(&mut self, now: Instant) {
-        if let Some(since) = self.drains_since.as_mut().filter(|_| !self.is_shut_out) {
+        if !self.is_shut_out
+            && let Some(since) = &mut self.drains_since
+        {
             *since = now;
         }
     }

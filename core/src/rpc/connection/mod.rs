@@ -290,10 +290,14 @@ impl Connection {
         clock: Arc<SharedHlc>,
         now: Now,
     ) -> (Self, Receiver) {
+        // Connections share the caller's configuration, unless a value had to be adjusted.
         let effective = config.modernized().clamped();
         let config = if effective == *config { config } else { Arc::new(effective) };
+
+        // Each side sends its hello at once, without waiting for the peer's (§5.1.1).
         let mut frame_buffer = FrameBuffer::default();
         frame_buffer.raw(&hello.encode(&config));
+
         let receiver = Receiver::new(&config);
         let connection = Self {
             side,
@@ -335,24 +339,33 @@ impl Connection {
         if len == 0 {
             return;
         }
+
         self.stats.bytes_in += receiver.filled(len) as u64;
         self.pings.received(now.mono);
         if let Err(reason) = self.read(now, receiver) {
             self.close(reason);
         }
+
         if self.is_closed() {
             receiver.close();
         } else if self.pings.is_resting {
+            // The connection is idle, so the receiver frees its buffers.
             receiver.rest();
-        } else if self.heartbeat.is_due(now.mono, self.stats.bytes_in, &self.config)
-            && self.frame_buffer.len() == 0
-            // Send no heartbeat to a peer of an older release, which has no channels. It may have
-            // closed its socket already, and any byte would then reset the connection.
-            && self.has_channels()
-        {
+        } else if self.owes_heartbeat(now) {
             self.frame_buffer.plain(FrameHeader::new(Kind::Pong, 0), &[]);
         }
         self.close_if_drained();
+    }
+
+    /// Returns whether to send an unsolicited pong, because this side has only received for a while
+    /// and has nothing else queued that would show that it is alive (§5.8.1).
+    #[inline]
+    fn owes_heartbeat(&self, now: Now) -> bool {
+        self.heartbeat.is_due(now.mono, self.stats.bytes_in, &self.config)
+&& self.frame_buffer.len() == 0
+// Send no heartbeat to a peer of an older release, which has no channels. It may have
+// closed its socket already, and any byte would then reset the connection.
+&& self.has_channels()
     }
 
     /// Closes the connection because its stream ended or was reset. Every call ends (§5.9.4).
@@ -372,12 +385,26 @@ impl Connection {
         if self.is_closed() {
             return;
         }
+
         self.expire_calls(now);
         self.pending.requeue(now.mono, &self.calls);
+
+        // The peer reports freed request budget only with its next write. A side that waits for
+        // that budget sends a ping to cause one (§5.12.11).
         if self.reports.ask_at.take_if(|at| *at <= now.mono).is_some() {
             self.ping();
         }
+
         self.begin_waiting(now);
+        self.fail_stalled_calls(now);
+
+        self.expire_timers(now.mono);
+        self.close_if_drained();
+    }
+
+    /// Fails the calls that have waited `room_wait_max` for capacity that may never be freed. They
+    /// could otherwise wait for each other for ever (§5.12.2).
+    fn fail_stalled_calls(&mut self, now: Now) {
         while let Some((call, blocked_by)) = self.pending.pop_stalled(now.mono, &self.calls) {
             let why = format!(
                 "{}, and no room came within `room_wait_max`: it is held by streams without a \
@@ -388,8 +415,6 @@ impl Connection {
             // The calls behind the failed one may need less capacity, and fit now.
             self.begin_waiting(now);
         }
-        self.expire_timers(now.mono);
-        self.close_if_drained();
     }
 
     /// Asks the peer for a sign of life. Does nothing while other frames are queued, so that pings
@@ -410,14 +435,19 @@ impl Connection {
     /// need to report a mismatch. Bytes returned earlier must still be written: see
     /// [`poll_closing`](Self::poll_closing).
     pub fn poll_transmit(&mut self, now: Now, out: &mut Transmit) -> usize {
+        // Capacity that a cancel or a release has freed is given out only now (§5.12.2).
         if self.pending.is_freed {
             self.pending.is_freed = false;
             self.begin_waiting(now);
         }
+
+        // Control frames go ahead of the chunks and large bodies of this write (§5.10.5).
         if self.is_grant_due() {
             // Each write carries at most one grant per window (§5.12.8, §5.12.11).
             self.reports.send(&self.budgets.requests, &mut self.frame_buffer);
             self.answers.send_grant(&mut self.frame_buffer);
+            // The size of a stream's window depends on the round trip, so a ping measures that
+            // while streams get credit.
             if self.streams.send_grants(&mut self.frame_buffer)
                 && let Some(number) = self.pings.next_probe(now.mono)
             {
@@ -427,9 +457,12 @@ impl Connection {
         if self.scheduler.is_ready() {
             self.fill_write_from_flows(now);
         }
+
         let moved = self.frame_buffer.transmit(out, self.config.transmit_len_max);
         if moved > 0 {
             self.heartbeat = Heartbeat::after_sending(now.mono, self.stats.bytes_in);
+
+            // The queues are shorter now, which may unblock calls and streams.
             self.answers.shrink(self.scheduler.answers_len());
             self.begin_waiting(now);
             self.streams.notify_all(&self.scheduler, &self.frame_buffer, &mut self.events);
@@ -498,16 +531,21 @@ impl Connection {
         let ready = self.scheduler.ready_count();
         let len = self.frame_buffer.len();
         let is_empty = len == 0 && !self.scheduler.is_ready();
+
         // Each large request that ends makes a report due, so a report shares the write of the
         // answers. A stream's sender may be idle until it gets its grant.
         let must_grant = (is_empty || self.streams.is_grant_due()) && self.is_grant_due();
         if must_grant || self.pending.is_freed {
+            // `poll_transmit` has to run even if nothing is queued: it adds the grants, and starts
+            // the calls for which capacity was freed.
             Flush::Now
         } else if is_empty {
             Flush::Nothing
         } else if len + self.scheduler.len() >= FLUSH_LEN
             || self.frame_buffer.batch() + ready >= open
         {
+            // The batch is large enough, or has a message for each open call, so that waiting is
+            // unlikely to add any.
             Flush::Now
         } else {
             Flush::AfterTurn

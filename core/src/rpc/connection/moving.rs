@@ -50,18 +50,28 @@ impl Connection {
     ) -> Result<Vec<(CallId, CallId)>, RequestError> {
         if next.is_closed() {
             return Err(RequestError::Closed);
-        } else if next.is_going_away() {
+        }
+        if next.is_going_away() {
             return Err(RequestError::GoingAway);
         }
+
+        // Any call can move to an established connection. One that is still being dialled takes
+        // only the calls that may wait for a dial.
         let (mut moving, staying): (Vec<_>, Vec<_>) = mem::take(&mut self.unsent.calls)
             .into_iter()
             .partition(|(_, call)| next.peer().is_some() || call.may_dial(now.mono));
         self.unsent.calls.extend(staying);
+
+        // The calls keep the order in which they were made.
         moving.sort_by_key(|(id, call)| (call.request.since, id.serial));
         let moved: Vec<_> = moving.into_iter().map(|(id, call)| (id, next.adopt(call))).collect();
         next.pending.put_first(moved.iter().map(|&(_, call)| call), &next.calls);
+
+        // Only the calls that cannot begin at once need memory for their wait.
         next.begin_waiting(now);
-        moved.iter().for_each(|&(_, call)| next.charge_waiting(now, call));
+        for &(_, call) in &moved {
+            next.charge_waiting(now, call);
+        }
         Ok(moved)
     }
 
@@ -104,6 +114,7 @@ impl Connection {
         self.unsent.was_established
     }
 
+    /// Returns the request of a call that waits for capacity here, or for the next connection.
     pub(super) fn waiting_or_unsent(&mut self, call: CallId) -> Option<&mut WaitingCall> {
         self.calls
             .waiting_mut(call)
@@ -134,12 +145,15 @@ impl Connection {
         if !self.unsent.is_enabled || status.may_have_run() {
             return false;
         }
-        let is_finished =
-            self.streams.get(StreamRef::Call(call)).is_some_and(|it| it.is_finished());
+
+        // A call that has begun has its request only if a copy was kept for a retry.
+        let stream = self.streams.get(StreamRef::Call(call));
+        let is_finished = stream.is_some_and(|stream| stream.is_finished());
         let repeat = self.streams.repeat(call).and_then(Option::take);
         if repeat.is_none() && !self.calls.is_waiting(call) {
             return false;
         }
+
         let Some(open) = self.calls.end(call) else { return false };
         self.close_call(call, &open);
         let Open { class, progress, .. } = open;
@@ -150,15 +164,20 @@ impl Connection {
             }
             (Progress::Begun { .. }, repeat) => repeat.expect("checked above"),
         };
+        // The next connection reserves its own memory if the call has to wait there.
         request.charge = None;
+
         let was_established = self.unsent.was_established;
         if was_established && self.away.is_only_replaced() {
+            // The connection broke or was replaced, so the peer is probably still there. The call
+            // survives failed dials (§5.9.8).
             request.outlast_dials(self.pings.last_received + self.config.drain_timeout);
         } else if was_established && request.dials != Dials::Never {
             // One of the two nodes is leaving or distrusts the other. Repeated dials would not
             // help, so the call fails with the first failed dial.
             request.dials = Dials::NoneYet;
         }
+
         let has_dial_failed = !was_established && status.code != Code::PeerGone;
         let status = status.clone();
         let unsent = UnsentCall { class, request, is_finished, has_dial_failed, status };

@@ -40,7 +40,7 @@ impl Connection {
     pub fn has_one_ways(&self) -> bool {
         let is_unconfirmed =
             self.reports.owes() || self.reports.owed.is_busy() || self.channels.is_busy();
-        !self.unnumbered.is_settled() || is_unconfirmed && !self.is_closed()
+        !self.unnumbered.is_settled() || (is_unconfirmed && !self.is_closed())
     }
 
     // ---- as the receiver ----
@@ -116,6 +116,7 @@ impl Connection {
         is_named && self.away.is_parting() && !self.is_closed()
     }
 
+    /// Returns whether channels may send here: any message, or during a leave the accepted ones.
     fn sends_messages(&self) -> bool {
         self.takes_channels() || self.finishes_channels()
     }
@@ -147,9 +148,12 @@ impl Connection {
         request: Request<'_>,
         is_promised: bool,
     ) -> Result<(), RequestError> {
+        // Every message uses part of its channel's window. A large one also needs the peer's
+        // request budget (§5.6.1).
         let len = content_len(request.body.len(), request.attachments);
         let large = if len > COPY_LEN_MAX { len } else { 0 };
         let need = Need { large, window: part_of_window(len, &request.headers) };
+
         let method = match self.admit_numbered(label.mailbox, &request, need, is_promised) {
             Ok(method) => method,
             Err(error) => {
@@ -157,8 +161,10 @@ impl Connection {
                 return Err(error);
             }
         };
+
         self.channels.sent(label);
         if self.channels.record() == Some(Record::Absent) {
+            // The peer keeps no record of numbers, and acknowledges only by count (§5.6.8).
             self.send_counted(now, label, method, request, need.window);
         } else {
             self.reports.sent += u64::from(charge_of_request(len));
@@ -187,6 +193,8 @@ impl Connection {
         self.methods.id_of(request, methods_max, &mut self.frame_buffer)
     }
 
+    /// Queues the `OneWay` frame of a numbered message that has passed all checks. `len` is the
+    /// bytes of its body and attachments.
     fn encode_numbered(
         &mut self,
         now: Now,
@@ -201,10 +209,14 @@ impl Connection {
             FrameHeader { flags, method, ..FrameHeader::new(Kind::OneWay, label.mailbox.0) };
         let owner = Owner::Mailbox(label.mailbox);
         let stamp = self.stamps.next(now);
+
+        // A small message goes straight into the frame buffer, unless it would overtake an earlier
+        // one of its mailbox, or the socket is behind.
         let is_next = len <= COPY_LEN_MAX
             && !self.scheduler.has(owner)
             && self.frame_buffer.len() < self.config.outbound_len_max;
         if is_next && let Some(body) = body.plain(&headers, attachments) {
+            // Without headers or attachments, the frame can be encoded without a `Message`.
             let timeout = deadline.map_or(NO_TIMEOUT, micros);
             self.frame_buffer.numbered(header, stamp, timeout, label.number, body);
         } else {
@@ -226,6 +238,7 @@ impl Connection {
                 is_next,
             );
         }
+
         if is_next {
             self.share(now);
         }

@@ -1,6 +1,7 @@
 //! Sends requests, one-way messages, responses and chunks, and starts waiting calls when capacity
 //! is free (`docs/protocol.md` §5.1.1, §5.3, §5.7, §5.12).
 
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
 
@@ -42,38 +43,50 @@ impl Connection {
         self.pending.has_calls() || self.unnumbered.has_waiting()
     }
 
+    /// Sends the waiting calls that have capacity. Deeper calls go first, because the handlers of
+    /// shallower ones may be waiting for them (§5.12.2).
     fn begin_by_level(&mut self, now: Now) {
         for level in (0..self.pending.levels()).rev() {
             while let Some(limits) = capacity!(self).call_limits()
                 && let Some(dequeued) =
                     self.pending.next(level, now.mono, limits, &mut self.calls, &mut self.streams)
             {
-                let (call, number, waited) = match dequeued {
-                    Dequeued::Begun(call, number, waited) => (call, number, waited),
+                match dequeued {
+                    Dequeued::Begun(call, number, waited) => {
+                        self.send_dequeued(now, call, number, waited)
+                    }
                     Dequeued::TooLate(call, blocked_by) => {
                         let why = format!(
                             "{}, and the call has waited so long that it has too little time left",
                             blocked_by.text()
                         );
                         self.end_call(call, Code::Overloaded, &why);
-                        continue;
                     }
-                };
-                let is_streaming = waited.shape.is_streaming();
-                if is_streaming {
-                    self.keep_repeat(call, &waited);
-                }
-                match self.send_waiting(now, Some((call, number)), *waited) {
-                    Ok(()) if is_streaming => {
-                        // The peer's chunks may arrive from now on. Ours may be sent once the
-                        // request has reached the frame buffer.
-                        self.streams.begin(StreamRef::Call(call), number);
-                        self.open_sender(now, call);
-                    }
-                    Ok(()) => {}
-                    Err((code, why)) => self.end_call(call, code, &why),
                 }
             }
+        }
+    }
+
+    /// Sends the request of a waiting call that has just got a slot and the wire id `number`. Fails
+    /// the call if the request has expired or exceeds the peer's limits.
+    #[inline]
+    fn send_dequeued(&mut self, now: Now, call: CallId, number: u32, waited: Box<WaitingCall>) {
+        // The driver retries a unary call itself. For a stream, the connection keeps a copy of the
+        // request (§5.9.8).
+        let is_streaming = waited.shape.is_streaming();
+        if is_streaming {
+            self.keep_repeat(call, &waited);
+        }
+
+        match self.send_waiting(now, Some((call, number)), *waited) {
+            Ok(()) if is_streaming => {
+                // The peer's chunks may arrive from now on. Ours may be sent once the request has
+                // reached the frame buffer.
+                self.streams.begin(StreamRef::Call(call), number);
+                self.open_sender(now, call);
+            }
+            Ok(()) => {}
+            Err((code, why)) => self.end_call(call, code, &why),
         }
     }
 
@@ -115,7 +128,11 @@ impl Connection {
         };
         let shape_flags = if call.is_some() { shape.flags() } else { 0 };
         let flags = shape_flags | priority.flags();
+
+        // A request is the first message of its call, so it overtakes nothing. A one-way message
+        // must stay behind the earlier ones that are still queued.
         let is_next = call.is_some() || !self.scheduler.has(owner);
+        // A large request counts against the peer's budget until a report releases it (§5.12.3).
         self.reports.sent += u64::from(charge_of_request(content_len(body.len(), attachments)));
         let message = Outgoing {
             owner,
@@ -128,6 +145,9 @@ impl Connection {
             attachments,
             chunk_len_max: if shape_flags == 0 { 0 } else { request.chunk_len_max },
         };
+
+        // The request has a position only if it has gone straight into the frame buffer. That
+        // position later shows whether it was sent (§5.5.3).
         let position = self.scheduler.send(now.mono, &mut self.frame_buffer, message, is_next);
         if let Some(position) = position {
             if let Some((call, _)) = call {
@@ -146,23 +166,12 @@ impl Connection {
         mut waited: WaitingCall,
     ) -> Result<(), (Code, String)> {
         let request = waited.take_request(now.mono);
-        let method = match &self.phase {
-            Phase::Open(peer) if !is_expired(&request) => match Limits::of(peer).check(&request) {
-                Ok(()) => {
-                    let id = self.methods.id_of(&request, peer.methods_max, &mut self.frame_buffer);
-                    let why = "the peer's table of methods is full (`methods_max`)";
-                    id.map_err(|_| (Code::Overloaded, why.into()))
-                }
-                Err(error) => Err((Code::TooLarge, error.to_string())),
-            },
-            // The request has expired. The phase is always `Open` here, because no other has
-            // capacity.
-            _ => Err((Code::DeadlineExceeded, "the deadline passed before there was room".into())),
-        };
-        let sent = match method {
+        let sent = match self.admit_waiting(&request) {
             Ok(method) => {
-                let priority = call
-                    .map_or(Priority::Normal, |(call, _)| self.priority_of(StreamRef::Call(call)));
+                let priority = match call {
+                    Some((call, _)) => self.priority_of(StreamRef::Call(call)),
+                    None => Priority::Normal,
+                };
                 self.send_request(now, call, priority, method, request);
                 Ok(())
             }
@@ -171,8 +180,30 @@ impl Connection {
                 Err(unsent)
             }
         };
+
+        // Dropping a user's buffer may run any code, so the driver does it outside its lock.
         self.frame_buffer.trash.extend(waited.attachments);
         sent
+    }
+
+    /// Checks a request again after its wait, and returns the id of its method. It may have expired
+    /// meanwhile, and the peer's limits were unknown if it was queued before the hello.
+    #[inline]
+    fn admit_waiting(&mut self, request: &Request<'_>) -> Result<u16, (Code, String)> {
+        let peer = match &self.phase {
+            Phase::Open(peer) if !is_expired(request) => peer,
+            // The request has expired. The phase is always `Open` here, because no other has
+            // capacity.
+            _ => {
+                let why = "the deadline passed before there was room";
+                return Err((Code::DeadlineExceeded, why.into()));
+            }
+        };
+        Limits::of(peer).check(request).map_err(|error| (Code::TooLarge, error.to_string()))?;
+
+        let id = self.methods.id_of(request, peer.methods_max, &mut self.frame_buffer);
+        let why = "the peer's table of methods is full (`methods_max`)";
+        id.map_err(|_| (Code::Overloaded, why.into()))
     }
 
     /// Queues the `Response` to the peer's call `id`, behind that call's chunks.
@@ -187,6 +218,8 @@ impl Connection {
         let call = id.call;
         let owner = Owner::Inbound(call);
         let stamp = self.stamps.next(now);
+
+        // The response ends the call, so it must not overtake the call's queued chunks (§5.10.7).
         let is_next = !self.scheduler.has(owner);
         let answer = Outgoing {
             owner,
@@ -199,18 +232,24 @@ impl Connection {
             attachments: &[],
             chunk_len_max: 0,
         };
+
         let position = match result {
             Ok(body) => {
                 let answer = Outgoing { body, attachments, ..answer };
                 self.scheduler.send(now.mono, &mut self.frame_buffer, answer, is_next)
             }
             Err(status) => {
+                // An error has its code in the frame header, its text as the body, and no
+                // attachments.
                 let header = failed(call, &status);
                 let message = status.wire_message();
                 let answer = Outgoing { header, body: message.as_bytes().into(), ..answer };
                 self.scheduler.send(now.mono, &mut self.frame_buffer, answer, is_next)
             }
         };
+
+        // A response that went straight into the frame buffer has overtaken the large messages of
+        // other calls, which may be due now (§5.10.6).
         if position.is_some() {
             self.share(now);
         }

@@ -174,6 +174,7 @@ impl PendingCalls {
             waiting.discard(trash);
             return Err(RequestError::Full);
         }
+
         if !self.has_calls() {
             self.overload.handle_first_waiter(now.mono);
         }
@@ -218,12 +219,15 @@ impl PendingCalls {
             return;
         };
         let WaitingCall { caller, since, .. } = **waiting;
+
+        // The first waiting call of a group adds a set of queues.
         let new_group = class.group().filter(|group| !self.groups.contains(group));
         self.groups.extend(new_group);
         let index = self.index_of(class);
         if self.queues.len() <= index {
             self.queues.resize_with((index + 1).next_multiple_of(QUEUES_OF_LEVEL), Queue::default);
         }
+
         let waiters = &mut self.queues[index].waiters;
         waiters.push(Waiter { call, caller, since });
         if waiters.len() > 2 * self.count + 64 {
@@ -288,6 +292,8 @@ impl PendingCalls {
         if !self.has_calls() {
             return None;
         }
+
+        // The search ends when each queue of this level has had a turn without yielding a call.
         let queue_count = QUEUES_OF_LEVEL * (1 + self.groups.len());
         let mut queues_left = queue_count;
         while queues_left > 0 {
@@ -297,23 +303,31 @@ impl PendingCalls {
             let set = nth / QUEUES_OF_LEVEL;
             let kind = nth % QUEUES_OF_LEVEL;
             let index = set * QUEUES_OF_SET + level * QUEUES_OF_LEVEL + kind;
+
             let Some(queue) = self.queues.get_mut(index) else { continue };
+
+            // The reason why the queue is blocked is worked out anew at each turn.
             let stalled_since = queue.stalled_since.take();
             queue.blocked_by = None;
             let Some((waiter, _)) = queue.waiters.next(|call| calls.is_waiting(call)) else {
                 continue;
             };
             let class = calls.get(waiter.call)?.class;
+
+            queue.blocked_by = calls.quotas.blocked_by(limits, class);
             // A stream also needs the memory for its initial receive window (§5.12.5).
-            queue.blocked_by = calls.quotas.blocked_by(limits, class).or_else(|| {
-                (!streams.reserve(StreamRef::Call(waiter.call))).then_some(BlockedBy::OwnReserve)
-            });
+            if queue.blocked_by.is_none() && !streams.reserve(StreamRef::Call(waiter.call)) {
+                queue.blocked_by = Some(BlockedBy::OwnReserve);
+            }
             if let Some(blocked_by) = queue.blocked_by {
                 queue.last_blocked_by = Some(blocked_by);
+                // A wait for capacity that may never be freed has a time limit, which runs from the
+                // first turn that found it (§5.12.2).
                 let may_stall = calls.quotas.may_stall(limits, class, blocked_by);
                 queue.stalled_since = may_stall.then(|| stalled_since.unwrap_or(now));
                 continue;
             }
+
             // Skip the overload check for the only waiting call. That call delays no other, and its
             // outcome says nothing about overload.
             let verdict = match self.count {
@@ -331,11 +345,14 @@ impl PendingCalls {
                     return Some(Dequeued::Begun(waiter.call, number, waited));
                 }
                 Verdict::Refuse => {
+                    // The call has too little time left to finish (§5.12.12).
                     queue.waiters.skip(waiter);
                     let blocked_by = queue.last_blocked_by.unwrap_or(BlockedBy::Slot);
                     return Some(Dequeued::TooLate(waiter.call, blocked_by));
                 }
                 Verdict::PassOver => {
+                    // The call lets later ones go first. The next call of this queue may fit, so
+                    // every queue gets another turn.
                     queue.waiters.skip(waiter);
                     queues_left = queue_count;
                 }
@@ -395,9 +412,13 @@ impl PendingCalls {
         calls: &Calls,
     ) -> Option<(CallId, BlockedBy)> {
         self.queues.iter_mut().rev().find_map(|queue| {
+            // Skip the entries of calls that no longer wait, and the queues that have no other.
             queue.waiters.next(|call| calls.is_waiting(call))?;
-            queue.ends_at(self.stall_max).filter(|&at| at <= now)?;
-            Some((queue.waiters.pop_oldest()?.call, queue.blocked_by?))
+            if queue.ends_at(self.stall_max)? > now {
+                return None;
+            }
+            let oldest = queue.waiters.pop_oldest()?;
+            Some((oldest.call, queue.blocked_by?))
         })
     }
 

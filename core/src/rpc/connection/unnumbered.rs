@@ -89,6 +89,8 @@ impl Connection {
         self.unnumbered.progress()
     }
 
+    /// Sends a one-way message, queues it, or counts it as lost if it has expired. Returns its
+    /// number. `is_awaited` says whether its sender waits until it is sent.
     fn accept_one_way(
         &mut self,
         now: Now,
@@ -104,9 +106,12 @@ impl Connection {
                 return Err(error);
             }
         };
+
+        // The time without progress starts when the first message is outstanding.
         if self.unnumbered.is_settled() {
             self.unnumbered.moved_at = Some(now.mono);
         }
+
         let len = content_len(request.body.len(), request.attachments);
         let part = part_of_window(len, &request.headers);
         if is_expired(&request) {
@@ -114,26 +119,39 @@ impl Connection {
             self.unnumbered.lose_unsent(1, Loss::Expired);
         } else if let Some(method) = method
             && !self.unnumbered.has_waiting()
-            && self.unnumbered.has_room(capacity!(self).call_limits(), len, part)
-            && self.scheduler.takes_one_way(Owner::UNNUMBERED, &self.frame_buffer)
+            && self.has_room_for_one_way(len, part)
         {
+            // The message overtakes no queued one, so it can be sent at once.
             self.unnumbered.begin(number, part, self.has_reports());
             self.send_request(now, None, Priority::Normal, method, request);
         } else {
             let message = WaitingCall::new(now, request);
-            if !self.unnumbered.keep(
-                message,
-                is_awaited,
-                &self.config,
-                &mut self.frame_buffer.trash,
-            ) {
+            let trash = &mut self.frame_buffer.trash;
+            if !self.unnumbered.keep(message, is_awaited, &self.config, trash) {
                 return Err(RequestError::Full);
             }
-            self.reports
-                .want(now.mono, self.unnumbered.lacks_budget || self.pending.lacks_budget());
+            self.update_report_timer(now);
         }
+
         self.unnumbered.accepted += 1;
         Ok(number)
+    }
+
+    /// Returns whether both the peer and the send queue have capacity for a one-way message of
+    /// `len` bytes, which uses `part` bytes of the one-way window. Records whether the peer's
+    /// request budget is lacking.
+    #[inline]
+    fn has_room_for_one_way(&mut self, len: usize, part: usize) -> bool {
+        self.unnumbered.has_room(capacity!(self).call_limits(), len, part)
+            && self.scheduler.takes_one_way(Owner::UNNUMBERED, &self.frame_buffer)
+    }
+
+    /// Runs the timer that asks the peer for a capacity report exactly while a message or a call
+    /// waits for the peer's request budget (§5.12.11).
+    #[inline]
+    fn update_report_timer(&mut self, now: Now) {
+        let lacks_budget = self.unnumbered.lacks_budget || self.pending.lacks_budget();
+        self.reports.want(now.mono, lacks_budget);
     }
 
     /// Sends queued one-way messages, in order, while there is capacity. Counts expired and
@@ -141,13 +159,13 @@ impl Connection {
     pub(crate) fn send_queued_one_ways(&mut self, now: Now) {
         self.unnumbered.lacks_budget = false;
         while let Some((number, len, part)) = self.unnumbered.first() {
+            // A message that exceeds the peer's limit must not wait for capacity, because it would
+            // block the queue. `send_waiting` refuses it.
             let is_unfit = self.peer().is_some_and(|peer| len > peer.message_len_max as usize);
-            let is_next = is_unfit
-                || self.unnumbered.has_room(capacity!(self).call_limits(), len, part)
-                    && self.scheduler.takes_one_way(Owner::UNNUMBERED, &self.frame_buffer);
-            if !is_next {
+            if !is_unfit && !self.has_room_for_one_way(len, part) {
                 break;
             }
+
             let Some(message) = self.unnumbered.take(number) else { break };
             match self.send_waiting(now, None, message) {
                 Ok(()) => self.unnumbered.begin(number, part, self.has_reports()),
@@ -155,8 +173,10 @@ impl Connection {
                 Err(_) => self.unnumbered.lose_unsent(1, Loss::Unfit),
             }
         }
+
+        // A pending `GoAway` may have waited for these messages (§5.9.1).
         self.send_owed_go_away();
-        self.reports.want(now.mono, self.unnumbered.lacks_budget || self.pending.lacks_budget());
+        self.update_report_timer(now);
     }
 
     /// Sends a channel's message without its number, to an older peer that acknowledges only by

@@ -48,6 +48,8 @@ impl Connection {
             service, method, fingerprint, headers, deadline, body, attachments, shape,
             chunk_len_max, depth, caller,
         } = request;
+
+        // A small unary call without headers or attachments tries the fast path first.
         let name = MethodName { service, method, fingerprint };
         if let Some(body) = body.plain(&headers, attachments)
             && !shape.is_streaming()
@@ -55,6 +57,7 @@ impl Connection {
         {
             return Ok(call);
         }
+
         #[rustfmt::skip]
         let request = Request {
             service, method, fingerprint, headers, deadline, body, attachments, shape,
@@ -97,6 +100,8 @@ impl Connection {
                 return Err(error);
             }
         };
+
+        // The class says which resources the call needs, and so in which queue it would wait.
         let len = content_len(request.body.len(), request.attachments);
         let deadline = request.deadline;
         let shape = request.shape;
@@ -111,17 +116,17 @@ impl Connection {
             isolated: sharing.is_isolated.then(|| ServiceHash::of(request.service)),
             priority: sharing.priority,
         };
-        // Queue a stream, which must reserve its window first, and any call that would overtake
-        // waiting calls of its class.
-        let method = method.filter(|_| !class.is_streaming && !self.pending.has_calls_of(class));
-        let begun = method.and_then(|method| {
-            let limits = capacity!(self).call_limits()?;
-            Some((self.calls.open_begun(deadline.is_some(), class, limits, None)?, method))
-        });
+
+        // A request without a method id cannot be sent now: the peer's hello has not arrived, or
+        // the deadline has passed.
+        let begun = match method {
+            Some(method) => self.try_open(class, deadline.is_some()).map(|ids| (ids, method)),
+            None => None,
+        };
         let call = match begun {
-            Some((begun, method)) => {
-                self.send_request(now, Some(begun), class.priority, method, request);
-                begun.0
+            Some(((call, number), method)) => {
+                self.send_request(now, Some((call, number)), class.priority, method, request);
+                call
             }
             None => {
                 let calls = &mut self.calls;
@@ -129,6 +134,7 @@ impl Connection {
                 self.pending.keep_call(now, class, request, calls, trash)?
             }
         };
+
         self.stats.calls_out += 1;
         self.streams.handle_call(class.priority);
         if class.is_streaming {
@@ -137,14 +143,32 @@ impl Connection {
         if let Some(timeout) = deadline {
             self.deadlines.insert(now.mono + timeout, StreamRef::Call(call));
         }
+
         if is_expired {
+            // An expired call still gets an id, and fails with an event like any other.
             let why = "the deadline had passed when the call was made";
             self.end_call(call, Code::DeadlineExceeded, why);
         } else if begun.is_none() {
+            // A queued call may begin at once, as a stream with capacity does. It needs memory for
+            // its wait only if it is still queued afterwards.
             self.begin_waiting(now);
             self.charge_waiting(now, call);
         }
         Ok(call)
+    }
+
+    /// Opens a call that can begin without waiting, and returns its local id and its wire id.
+    /// Returns `None` if the call has to be queued.
+    #[inline]
+    fn try_open(&mut self, class: Class, has_deadline: bool) -> Option<(CallId, u32)> {
+        // Queue a stream, which must reserve its window first, and any call that would overtake
+        // waiting calls of its class.
+        if class.is_streaming || self.pending.has_calls_of(class) {
+            return None;
+        }
+
+        let limits = capacity!(self).call_limits()?;
+        self.calls.open_begun(has_deadline, class, limits, None)
     }
 
     /// Reserves memory for a waiting call that no task awaits or that a handler made, because
@@ -233,29 +257,36 @@ impl Connection {
         attachments: &[Bytes],
         result: Result<Body<'_>, Status>,
     ) -> Result<(), RespondError> {
-        let limits = self.peer().map(Limits::of);
-        let Some(limits) = limits.filter(|_| self.close_inbound(id)) else {
-            if let Ok(body) = result {
-                self.frame_buffer.trash.put_body(body);
+        let limits = match self.peer().map(Limits::of) {
+            Some(limits) if self.close_inbound(id) => limits,
+            // The call or the connection has ended, so nothing is sent (§5.4.8).
+            _ => {
+                if let Ok(body) = result {
+                    self.frame_buffer.trash.put_body(body);
+                }
+                return Err(RespondError::Ended);
             }
-            // `docs/protocol.md` §5.4.8
-            return Err(RespondError::Ended);
         };
-        let (len, beside) = match &result {
+
+        // An error is sent without attachments, and its text is cut to a fixed length (§5.5.2).
+        let (len, sent_attachments) = match &result {
             Ok(body) => (content_len(body.len(), attachments), attachments),
             Err(_) => (0, &[][..]),
         };
-        let taken = if !limits.accept(len, beside, headers) {
+        let outcome = if !limits.accept(len, sent_attachments, headers) {
             Err(RespondError::TooLarge)
         } else if len > COPY_LEN_MAX && !self.answers.queue(self.scheduler.answers_len() + len) {
-            // `docs/protocol.md` §5.12.7
+            // There is no memory left for large responses that wait for the socket (§5.12.7).
             Err(RespondError::Full)
         } else {
             Ok(())
         };
-        match taken {
+
+        match outcome {
             Ok(()) => self.send_response(now, id, headers, attachments, result),
             Err(why) => {
+                // The caller still needs a response. It gets an error which says that the handler
+                // may have run, so that it does not take a retry for safe.
                 if let Ok(body) = result {
                     self.frame_buffer.trash.put_body(body);
                 }
@@ -264,7 +295,7 @@ impl Connection {
             }
         }
         self.close_if_drained();
-        taken
+        outcome
     }
 
     /// Cancels an outbound call, and notifies its handler. No further event is emitted for the
@@ -278,9 +309,12 @@ impl Connection {
             self.pending.handle_outcome(now.mono, call, Outcome::Cancelled, &self.calls);
         }
         self.scheduler.handle_given_up(now.mono, Owner::Call(call));
+
         let Some(open) = self.calls.end(call) else {
-            let unsent = self.unsent.calls.remove(&call);
-            return unsent.map(|it| it.request.discard(&mut self.frame_buffer.trash)).is_some();
+            // The call may have been set aside for the next connection.
+            let Some(unsent) = self.unsent.calls.remove(&call) else { return false };
+            unsent.request.discard(&mut self.frame_buffer.trash);
+            return true;
         };
         self.give_up_call(call, open);
         self.pending.is_freed = self.has_waiting();
@@ -313,8 +347,10 @@ impl Connection {
         } else {
             Err(StreamError::Ended)
         };
+
         match header {
             Ok(header) => {
+                // A call cannot be retried once a chunk has passed (§5.9.8).
                 self.streams.discard_repeat(stream, &mut self.frame_buffer.trash);
                 self.send_chunk(now, stream, header, body, attachments);
                 Ok(())
@@ -377,9 +413,11 @@ impl Connection {
         if payload.len() > GOSSIP_LEN_MAX {
             return Err(GossipError::TooLarge);
         }
+
         match self.phase {
             Phase::Closed => return Err(GossipError::Closed),
             Phase::Open(_) => {
+                // Gossip has a limit of its own, so that queued calls cannot block it (§5.7.4).
                 if self.frame_buffer.gossip_len() + payload.len() > GOSSIP_OUT_LEN_MAX {
                     return Err(GossipError::Full);
                 }
@@ -387,6 +425,7 @@ impl Connection {
                 self.share(now);
             }
             Phase::Greeting { .. } => {
+                // No frame may be sent before the peer's hello is accepted (§5.1.1).
                 if !self.pending.keep_gossip(payload) {
                     return Err(GossipError::Full);
                 }
