@@ -444,21 +444,19 @@ impl Connection {
 
         // The code of a `Credit` frame names its window, and 0 is that of a stream.
         match header.code {
-            0 => {
-                if let Some(stream) = self.stream_of(header).map_err(CloseReason::Protocol)? {
-                    let halves = self.streams.get(stream).ok_or(CloseReason::Protocol(ORDER))?;
-                    halves.raise(total).map_err(CloseReason::Protocol)?;
-                    self.streams.notify(
-                        stream,
-                        &self.scheduler,
-                        &self.frame_buffer,
-                        &mut self.events,
-                    );
-                }
-                Ok(())
-            }
+            0 => self.on_stream_credit(header, total).map_err(CloseReason::Protocol),
             ANSWERS => self.scheduler.grant_answers(total).map_err(CloseReason::Protocol),
             _ => Err(CloseReason::Protocol("a grant is of a stream, or of the answers")),
         }
+    }
+
+    /// Raises a stream's credit to `total` bytes, and notifies its sender if that is blocked. Only
+    /// counts the frame if the call has ended. The error names the violated protocol rule.
+    #[inline]
+    fn on_stream_credit(&mut self, header: FrameHeader, total: u64) -> Result<(), &'static str> {
+        let Some(stream) = self.stream_of(header)? else { return Ok(()) };
+        self.streams.get(stream).ok_or(ORDER)?.raise(total)?;
+        self.streams.notify(stream, &self.scheduler, &self.frame_buffer, &mut self.events);
+        Ok(())
     }
 }

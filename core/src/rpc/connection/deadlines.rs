@@ -86,6 +86,8 @@ impl Deadlines {
     /// call may have ended already.
     pub(crate) fn pop_due(&mut self, now: Instant) -> Option<StreamRef> {
         let heaped = self.heap.peek().map(|Reverse(entry)| *entry);
+
+        // The earliest entry is the front of the queue or the top of the heap.
         match self.queue.front() {
             Some(&queued) if heaped.is_none_or(|heaped| queued <= heaped) => {
                 let (at, due) = queued;

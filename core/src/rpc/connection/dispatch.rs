@@ -101,11 +101,11 @@ impl Connection {
         self.phase = Phase::Open(peer);
         self.unsent.was_established = true;
 
-        // A peer that reports waits for this side's capacity (§5.12.3). Any other peer acknowledges
-        // no one-way message, so a sender cannot wait for that (§5.6.8).
         if self.has_reports() {
+            // Such a peer keeps to the quota of each nesting depth itself (§5.12.3).
             self.budgets.trust_quotas(&self.config);
         } else {
+            // This peer acknowledges no one-way message, so no sender can wait for that (§5.6.8).
             self.unnumbered.withdraw_awaited(&mut self.frame_buffer.trash);
         }
 
@@ -216,7 +216,7 @@ impl Connection {
         if header.kind == Kind::Pong {
             self.pings.measured(now.mono, header.call);
         } else if !self.frame_buffer.pong(header.call)? {
-            // An earlier pong is still unsent, and answers this ping too.
+            // An earlier pong is still unsent, so this ping gets none.
             self.stats.pings_merged += 1;
         }
         Ok(())

@@ -91,7 +91,7 @@ impl Connection {
             return None;
         }
 
-        // Taking a slot is the last step that can fail, and the first that changes anything.
+        // The call takes its slot last, so that nothing has to be undone if a step fails.
         let method = self.methods.known_id(name)?;
         let class =
             Class { depth, is_patient: self.config.is_patient(deadline), ..Class::default() };

@@ -361,11 +361,10 @@ impl Connection {
     /// and has nothing else queued that would show that it is alive (§5.8.1).
     #[inline]
     fn owes_heartbeat(&self, now: Now) -> bool {
-        self.heartbeat.is_due(now.mono, self.stats.bytes_in, &self.config)
-&& self.frame_buffer.len() == 0
-// Send no heartbeat to a peer of an older release, which has no channels. It may have
-// closed its socket already, and any byte would then reset the connection.
-&& self.has_channels()
+        let is_due = self.heartbeat.is_due(now.mono, self.stats.bytes_in, &self.config);
+        // Send no heartbeat to a peer of an older release, which has no channels. It may have
+        // closed its socket already, and any byte would then reset the connection.
+        is_due && self.frame_buffer.len() == 0 && self.has_channels()
     }
 
     /// Closes the connection because its stream ended or was reset. Every call ends (§5.9.4).

@@ -53,7 +53,7 @@ impl Connection {
             {
                 match dequeued {
                     Dequeued::Begun(call, number, waited) => {
-                        self.send_dequeued(now, call, number, waited)
+                        self.send_dequeued(now, call, number, waited);
                     }
                     Dequeued::TooLate(call, blocked_by) => {
                         let why = format!(

@@ -303,7 +303,6 @@ impl PendingCalls {
             let set = nth / QUEUES_OF_LEVEL;
             let kind = nth % QUEUES_OF_LEVEL;
             let index = set * QUEUES_OF_SET + level * QUEUES_OF_LEVEL + kind;
-
             let Some(queue) = self.queues.get_mut(index) else { continue };
 
             // The reason why the queue is blocked is worked out anew at each turn.

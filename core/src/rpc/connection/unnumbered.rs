@@ -146,8 +146,8 @@ impl Connection {
             && self.scheduler.takes_one_way(Owner::UNNUMBERED, &self.frame_buffer)
     }
 
-    /// Runs the timer that asks the peer for a capacity report exactly while a message or a call
-    /// waits for the peer's request budget (§5.12.11).
+    /// Starts the timer that asks the peer for a capacity report if a message or a call waits for
+    /// the peer's request budget, and stops it otherwise (§5.12.11).
     #[inline]
     fn update_report_timer(&mut self, now: Now) {
         let lacks_budget = self.unnumbered.lacks_budget || self.pending.lacks_budget();

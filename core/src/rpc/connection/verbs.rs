@@ -285,8 +285,8 @@ impl Connection {
         match outcome {
             Ok(()) => self.send_response(now, id, headers, attachments, result),
             Err(why) => {
-                // The caller still needs a response. It gets an error which says that the handler
-                // may have run, so that it does not take a retry for safe.
+                // The caller still needs a response. Its error says that the handler may have run,
+                // because a retry is not safe.
                 if let Ok(body) = result {
                     self.frame_buffer.trash.put_body(body);
                 }

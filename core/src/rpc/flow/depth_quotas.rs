@@ -245,22 +245,38 @@ impl DepthQuotas {
         blocked_by: BlockedBy,
     ) -> bool {
         let level = class.level();
-        if blocked_by == BlockedBy::Socket || level == LEVELS - 1 {
-            // The last level holds all greater depths, so its calls may wait for each other.
-            return blocked_by != BlockedBy::Socket;
+        if blocked_by == BlockedBy::Socket {
+            // Both ends always read, so the socket drains (§5.12.10).
+            return false;
         }
-        let of_levels = self.levels[level..].iter().zip(&self.endless[level..]);
-        let ending = of_levels
-            .fold(Tally::default(), |ending, (&all, &endless)| ending.plus(all.minus(endless)));
+        if level == LEVELS - 1 {
+            // The last level holds all greater depths, so its calls may wait for each other.
+            return true;
+        }
+
+        let ending = self.sure_to_end(level);
         if blocked_by == BlockedBy::OwnReserve {
+            // Only a stream that ends can free the memory of a receive window.
             return ending.streams == 0;
         }
-        let rest = self.all.minus(ending);
+
+        // Check the call again as if those calls had ended. The peer would then hold less of its
+        // request budget, but still the requests of the remaining calls.
+        let remaining = self.all.minus(ending);
         let reported = limits.reported.map(|reported| {
-            let held = reported.held.saturating_sub(ending.charged);
-            Reported { held: held.max(reported.held.min(rest.charged)), ..reported }
+            let held_afterwards = reported.held.saturating_sub(ending.charged);
+            let held_min = reported.held.min(remaining.charged);
+            Reported { held: held_afterwards.max(held_min), ..reported }
         });
-        rest.blocked_by(self.endless[level], CallLimits { reported, ..limits }, class).is_some()
+        let limits = CallLimits { reported, ..limits };
+        remaining.blocked_by(self.endless[level], limits, class).is_some()
+    }
+
+    /// Returns the open calls that are sure to end while a call at `level` waits: those that are at
+    /// least as deep, except streams without a deadline.
+    fn sure_to_end(&self, level: usize) -> Tally {
+        let of_levels = self.levels[level..].iter().zip(&self.endless[level..]);
+        of_levels.fold(Tally::default(), |ending, (&all, &endless)| ending.plus(all.minus(endless)))
     }
 }
 
@@ -318,15 +334,24 @@ impl Tally {
         let level = class.level();
         let (calls, streams) = self.rivals(limits, class);
         let (own_calls, own_streams) = own.rivals(limits, class);
+
+        // A call is the first of its depth if no other of its kind, streaming or unary, is open.
         let is_first = if class.is_streaming { own_streams == 0 } else { own_calls == own_streams };
-        let deeper = u32::try_from(LEVELS - 1 - level).expect("there are few levels");
-        let left = limit.saturating_sub(streams) >> (level + 2);
-        let left = if is_first || deeper == 0 { left.min(deeper) } else { left };
-        // Streams may use three quarters of the slots, rounded up.
-        let has_stream_slot = streams < limit - limit / 4 || is_first && level > 0;
+
+        // Depth d leaves 1/2^(d+2) of the slots without a stream free for deeper calls. A first
+        // call leaves at most one for each deeper level, and the last level leaves none.
+        let deeper_levels = u32::try_from(LEVELS - 1 - level).expect("there are few levels");
+        let fraction = limit.saturating_sub(streams) >> (level + 2);
+        let kept_free =
+            if is_first || deeper_levels == 0 { fraction.min(deeper_levels) } else { fraction };
+
+        // Streams may use three quarters of the slots, rounded up. The first stream of a nested
+        // depth may exceed that, because the streams that are open may be waiting for it.
+        let has_stream_slot = streams < limit - limit / 4 || (is_first && level > 0);
+
         if class.is_streaming && !has_stream_slot {
             Some(BlockedBy::StreamSlot)
-        } else if limit.saturating_sub(calls) <= left {
+        } else if limit.saturating_sub(calls) <= kept_free {
             Some(BlockedBy::Slot)
         } else if class.is_charged() && !self.fits_budget(own.charged == 0, limits, class) {
             Some(BlockedBy::Budget)
@@ -337,11 +362,15 @@ impl Tally {
         }
     }
 
+    /// Returns whether a large request fits the peer's request budget (§5.12.3). `is_first` says
+    /// that no other large request of its depth and priority is open.
     fn fits_budget(self, is_first: bool, limits: CallLimits, class: Class) -> bool {
         let budget = limits.request_budget;
         let charge = u64::from(class.charge);
         let share = share_of_budget(budget as usize, class.depth) as u64;
         match limits.reported {
+            // The first request may exceed the budget by one largest message for each level, so
+            // that it fits beside all shallower ones.
             Some(Reported { held, charge_max, .. }) if is_first => {
                 held + charge <= u64::from(budget) + class.level() as u64 * u64::from(charge_max)
             }

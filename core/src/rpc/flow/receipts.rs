@@ -111,8 +111,13 @@ impl Owed {
     /// Appends the due acknowledgements of one-way messages to a capacity report (`Room` frame),
     /// after the token that identifies this side's record of the sender.
     pub(crate) fn encode(&mut self, out: &mut Vec<u8>) {
-        let Some(token) = self.token.filter(|_| self.is_due) else { return };
+        if !self.is_due {
+            return;
+        }
+        let Some(token) = self.token else { return };
         out.extend_from_slice(&token.0.to_le_bytes());
+
+        // Receipts that do not fit this frame stay due for the next one.
         let mut due = self.channels.iter_mut().filter(|(_, (_, is_due))| *is_due);
         for (&mailbox, (carried, is_due)) in due.by_ref().take(RECEIPTS_OF_FRAME_MAX) {
             carried.receipt.take().encode(mailbox, out);

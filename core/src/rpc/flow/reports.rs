@@ -163,10 +163,17 @@ impl Reports {
     pub(crate) fn is_due(&self, requests: &Budget) -> bool {
         self.next.settled != self.told.settled
             || self.owed.is_due()
-            || self.arrived != self.told.released
-                && self.agreed.is_some()
-                && !self.has_peer_gone
-                && self.released(requests) != self.told.released
+            || self.has_released_more(requests)
+    }
+
+    /// Returns whether request bytes were freed since the last report, and the peer wants to know.
+    #[inline]
+    fn has_released_more(&self, requests: &Budget) -> bool {
+        // Once all bytes that have arrived are reported, the budget's atomic counter is not read.
+        self.arrived != self.told.released
+            && self.agreed.is_some()
+            && !self.has_peer_gone
+            && self.released(requests) != self.told.released
     }
 
     /// Queues a `Room` frame, if there is anything new. It reports freed request bytes and

@@ -128,7 +128,8 @@ impl HandlerQueue {
     /// Shortens the wait of a call that must be over by `end`, as on a node that leaves.
     pub fn shorten(&mut self, now: Instant, call: CallId, end: Instant) {
         let at = now + limited_wait_max(end.since(now));
-        if let Some(entry) = self.entries.get_mut(call.slot()).filter(|it| it.serial == call.serial)
+        if let Some(entry) = self.entries.get_mut(call.slot())
+            && entry.serial == call.serial
         {
             entry.refuse_at = Some(entry.refuse_at.map_or(at, |earlier| earlier.min(at)));
         }

@@ -37,9 +37,15 @@ impl Plain {
         })
     }
 
-    /// Returns the body's length in bytes, without and with padding.
+    /// Returns the body's length in bytes, without padding.
     #[inline(always)]
-    pub(crate) fn body_len(&self) -> (usize, usize) {
-        (self.header.body_len as usize, padded(self.header.body_len as usize))
+    pub(crate) fn body_len(&self) -> usize {
+        self.header.body_len as usize
+    }
+
+    /// Returns the body's length in bytes, with padding.
+    #[inline(always)]
+    pub(crate) fn padded_len(&self) -> usize {
+        padded(self.body_len())
     }
 }

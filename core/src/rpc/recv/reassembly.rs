@@ -67,32 +67,36 @@ impl Reassembly {
     /// Validates the header of a fragment. Returns `true` and starts reading it if its message is
     /// wanted, or `false` if its bytes must be skipped.
     pub(crate) fn admit(&mut self, header: FrameHeader) -> Result<bool, CloseReason> {
-        let at = header.lane();
+        let lane = header.lane();
         let len = header.body_len as usize;
-        let rest = match &self.lanes[at] {
+        let rest = match &self.lanes[lane] {
             Lane::Idle => return Err(Protocol("a fragment has a message")),
             Lane::Taking(large) => large.header.body_len as usize - large.filled,
             Lane::Skipping { rest } => *rest,
         };
+
+        // These rules also hold for a message that is being skipped (§5.10.2).
         if header.extension_len != 0 || len == 0 {
             return Err(Protocol("a fragment has a body and nothing else"));
         }
         if len > rest {
             return Err(Protocol("fragments end where their message ends"));
         }
+        // Padding would otherwise end up in the middle of the reassembled body.
         if len < rest && !len.is_multiple_of(ALIGN) {
             return Err(Protocol("a fragment before the last is a multiple of 16 long"));
         }
-        match &mut self.lanes[at] {
+
+        match &mut self.lanes[lane] {
             Lane::Skipping { rest } => {
                 *rest -= len;
                 if *rest == 0 {
-                    self.lanes[at] = Lane::Idle;
+                    self.lanes[lane] = Lane::Idle;
                 }
                 Ok(false)
             }
             _ => {
-                self.piece = Some((at, header.body_padded()));
+                self.piece = Some((lane, header.body_padded()));
                 Ok(true)
             }
         }

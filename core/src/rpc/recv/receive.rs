@@ -209,6 +209,9 @@ impl Receiver {
             self.start = 0;
             self.end = 0;
         }
+
+        // The buffer grows if the last read filled it, or if unparsed bytes take half of it. It
+        // stays small until the peer's hello is accepted, so an unknown peer costs little memory.
         let waiting = self.end - self.start;
         let len_max = if self.has_greeted { self.slab_len_max } else { SLAB_LEN_MIN };
         let is_growing = self.is_short || 2 * waiting >= self.slab.len();
@@ -225,6 +228,7 @@ impl Receiver {
             self.start = 0;
             self.end = waiting;
         }
+
         self.is_short = false;
         debug_assert!(self.end < self.slab.len(), "a frame in the slab is smaller than the slab");
     }
@@ -232,6 +236,8 @@ impl Receiver {
     /// Records that `len` bytes were read into [`Receiver::buffer`]. Returns `len`, capped at the
     /// length of that buffer.
     pub(crate) fn filled(&mut self, len: usize) -> usize {
+        // The bytes are where `buffer` has pointed: in a long body's own buffer, in the message of
+        // the current fragment, or otherwise in the slab.
         if let Some(large) = &mut self.large
             && large.is_direct()
         {
@@ -242,10 +248,13 @@ impl Receiver {
         if self.reassembly.is_reading() {
             return self.reassembly.filled(len, &mut self.pool);
         }
+
         let room = self.room();
         let len = len.min(room);
         self.is_short = len == self.slab.len() - self.end;
         self.end += len;
+
+        // A medium body arrives through the slab, and is copied to its own buffer.
         if let Some(large) = &mut self.large {
             self.start += large.copy_from(&self.slab[self.start..self.end]);
         }
@@ -287,7 +296,7 @@ impl Receiver {
             return None;
         }
         let (head, rest) = self.waiting().split_first_chunk()?;
-        Plain::decode(head).filter(|plain| plain.body_len().1 <= rest.len())
+        Plain::decode(head).filter(|plain| plain.padded_len() <= rest.len())
     }
 
     /// Consumes the frame that [`Receiver::plain`] returned, and returns its body.
@@ -296,7 +305,8 @@ impl Receiver {
     /// previous frame left it.
     #[inline(always)]
     pub(crate) fn take_plain(&mut self, plain: Plain, run: &mut Bytes) -> Bytes {
-        let (len, padded) = plain.body_len();
+        let len = plain.body_len();
+        let padded = plain.padded_len();
         self.is_after_large = false;
         let at = self.start + HEAD_LEN;
         self.start = at + padded;
@@ -317,7 +327,8 @@ impl Receiver {
         let mut rest = &self.slab[self.start..self.end.min(at + RUN_LEN_MAX).max(self.start)];
         let limit = self.start + rest.len();
         while let Some((head, after)) = rest.split_first_chunk()
-            && let Some(after) = Plain::decode(head).and_then(|it| after.get(it.body_len().1..))
+            && let Some(plain) = Plain::decode(head)
+            && let Some(after) = after.get(plain.padded_len()..)
         {
             rest = after;
         }
@@ -420,9 +431,12 @@ impl Receiver {
     ) -> Result<Option<Frame>, CloseReason> {
         let body_at = FrameHeader::LEN + header.extension_padded();
         let body_len = header.body_len as usize;
+        // Nothing is consumed until the whole extension has arrived.
         let Some(after) = self.slab[self.start..self.end].get(body_at..) else {
             return Ok(None);
         };
+
+        // A small frame stays in the slab until it is complete, and its body is then copied out.
         if body_len <= COPY_LEN_MAX {
             let Some(body) = after.get(..header.body_padded()) else {
                 return Ok(None);
@@ -434,16 +448,22 @@ impl Receiver {
                 Kind::Data => Arena::copy_alone(&body[..body_len]),
                 _ => self.arena.copy(&body[..body_len]),
             };
+
             let extension = self.decode_extension(header)?;
             self.start += body_at + header.body_padded();
             return Ok(Some(Frame { header, extension, body, since: now }));
         }
+
         let extension = self.decode_extension(header)?;
         self.start += body_at;
+
+        // A new buffer's size follows the bytes that have arrived, and not the announced length. So
+        // a header alone cannot force a large allocation (§5.7.3).
         let target = header.body_padded();
-        let here = (self.end - self.start).min(target);
-        let first = len_of_buffer(target, self.first_len_max().max(here));
-        let buffer = self.pool.take(target + OVER_LEN).unwrap_or_else(|| Pool::fresh(first));
+        let arrived_len = (self.end - self.start).min(target);
+        let first_len = len_of_buffer(target, self.first_len_max().max(arrived_len));
+        let buffer = self.pool.take(target + OVER_LEN).unwrap_or_else(|| Pool::fresh(first_len));
+
         let mut large = Large { header, extension, since: now, buffer, filled: 0, target };
         self.start += large.copy_from(self.waiting());
         large.grow(&mut self.pool);

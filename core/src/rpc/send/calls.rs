@@ -157,7 +157,11 @@ impl Calls {
     /// Returns the open call whose id on the wire is `number`.
     pub(crate) fn find(&self, number: u32) -> Option<CallId> {
         let wire = self.wire.get(slot_of(number))?;
-        let slot = wire.call.filter(|_| wire.generation == number >> SLOT_BITS)?;
+        // The slot may have been reused, and `number` then belongs to an earlier call.
+        if wire.generation != number >> SLOT_BITS {
+            return None;
+        }
+        let slot = wire.call?;
         Some(CallId { slot, serial: self.entries.get(slot as usize)?.serial })
     }
 

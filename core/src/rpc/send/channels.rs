@@ -56,11 +56,11 @@ impl OutboundChannels {
         mailbox: MailboxId,
         need: Need,
     ) -> bool {
-        let fits = capacity.fits(mailbox, need, !self.is_unsettled(mailbox));
-        if !fits {
+        let has_room = capacity.fits(mailbox, need, !self.is_unsettled(mailbox));
+        if !has_room {
             self.needs.insert(mailbox, need);
         }
-        fits
+        has_room
     }
 
     /// Like [`ask_room`](Self::ask_room), but ignores the socket's backlog if `is_promised`: the
@@ -73,8 +73,10 @@ impl OutboundChannels {
         need: Need,
         is_promised: bool,
     ) -> bool {
-        is_promised && capacity.fits_peer(need, !self.is_unsettled(mailbox))
-            || self.ask_room(capacity, mailbox, need)
+        if is_promised && capacity.fits_peer(need, !self.is_unsettled(mailbox)) {
+            return true;
+        }
+        self.ask_room(capacity, mailbox, need)
     }
 
     /// Unblocks the channels that have capacity now. Unblocks all unless `is_sending`, so that they
@@ -132,7 +134,9 @@ impl OutboundChannels {
     }
 
     pub(crate) fn take_receipt(&mut self, mailbox: MailboxId) -> Receipt {
-        self.channels.get_mut(&mailbox).map_or_else(Receipt::default, |it| it.receipt.take())
+        self.channels
+            .get_mut(&mailbox)
+            .map_or_else(Receipt::default, |carried| carried.receipt.take())
     }
 
     /// Applies the acknowledgements in a capacity report (`Room` frame). `more` counts the

@@ -148,23 +148,27 @@ impl Overload {
         let times = CallTimes::of(waiting, now);
         let waited = now.since(waiting.since);
         let method = self.methods.entry(times.method).or_default();
+
+        // Keep the measurements until this call is expected to have ended, and a little longer.
         let ends_at = now + method.needs.unwrap_or(waited);
         self.remembered_until = self.remembered_until.max(ends_at + REMEMBERED_FOR);
         method.handle_age(waited);
-        let is_too_late = |timeout| {
-            waiting.is_limited && waited >= limited_wait_max(timeout)
-                || method.is_too_late(waited, waiting.usable(timeout))
-        };
-        if waiting.timeout.is_some_and(is_too_late) {
+
+        if waiting.timeout.is_some_and(|timeout| waiting.is_too_late(method, waited, timeout)) {
             return Verdict::Refuse;
         }
-        // Never defer a stream. It has already reserved memory for its receive window, and would
-        // keep that memory from the streams behind it.
-        let outer_timeout = method.outer_timeout.filter(|_| !waiting.is_streaming);
-        if let Some(timeout) = outer_timeout.filter(|it| is_too_late(*it)) {
+
+        // An outer timeout is only an estimate, so a call that would miss it is deferred and not
+        // refused. Never defer a stream. It has already reserved memory for its receive window, and
+        // would keep that memory from the streams behind it.
+        if !waiting.is_streaming
+            && let Some(timeout) = method.outer_timeout
+            && waiting.is_too_late(method, waited, timeout)
+        {
             self.passed_over.push(Reverse((waiting.since + clearly_after(timeout), call)));
             return Verdict::PassOver;
         }
+
         self.begun.insert(call, times);
         Verdict::Begin
     }
@@ -178,9 +182,11 @@ impl Overload {
         waiting: Option<Wait>,
         outcome: Outcome,
     ) {
+        // A call that ends in its queue counts as having begun now, with no time after its wait.
         let begun = self.begun.remove(&call);
         let unbegun = waiting.map(|waiting| CallTimes::of(waiting, now));
         let Some(times) = unbegun.or(begun) else { return };
+
         let age = now.since(times.made_at);
         let after_wait = now.since(times.begun_at);
         let method = self.methods.entry(times.method).or_default();
@@ -189,6 +195,7 @@ impl Overload {
             Outcome::DeadlineMissed => method.handle_miss(now, age, after_wait),
             Outcome::Cancelled => {
                 method.count_cancel(now, age);
+                // A cancel at the age of the caller's own timeout means that time ran out.
                 if method.outer_timeout.is_some_and(|timeout| is_about(age, timeout)) {
                     method.handle_miss(now, age, after_wait);
                 }
@@ -259,7 +266,20 @@ impl Wait {
     /// that is all of it. A server subtracts the round trip and a margin of one sixteenth, because
     /// it cannot observe whether its answers reach the caller in time.
     pub(crate) fn usable(self, timeout: Duration) -> Duration {
-        self.round_trip.map_or(timeout, |it| (timeout - timeout / 16).saturating_sub(it))
+        match self.round_trip {
+            Some(round_trip) => (timeout - timeout / 16).saturating_sub(round_trip),
+            None => timeout,
+        }
+    }
+
+    /// Returns whether this call of `method`, which has `waited`, can no longer finish within
+    /// `timeout`.
+    fn is_too_late(self, method: &Method, waited: Duration, timeout: Duration) -> bool {
+        // A call to a limited service may wait for only half of its time (§5.12.13).
+        if self.is_limited && waited >= limited_wait_max(timeout) {
+            return true;
+        }
+        method.is_too_late(waited, self.usable(timeout))
     }
 }
 
@@ -321,7 +341,7 @@ impl Method {
         if !is_about(age, self.cancel_age) {
             // Ignore the cancel of a younger call while the streak of cancels is recent. That
             // cancel probably has another cause than the timeout.
-            let is_recent = self.cancels.length(now).is_some_and(|it| it < self.cancel_age);
+            let is_recent = self.cancels.length(now).is_some_and(|length| length < self.cancel_age);
             if age < self.cancel_age && is_recent {
                 return;
             }
@@ -350,7 +370,10 @@ impl Streak {
 
     /// Returns for how long the streak has lasted, or `None` if it has ended.
     fn length(&self, now: Instant) -> Option<Duration> {
-        self.began_at.filter(|_| self.surplus > 0).map(|at| now.since(at))
+        if self.surplus == 0 {
+            return None;
+        }
+        self.began_at.map(|at| now.since(at))
     }
 }
 

@@ -239,7 +239,9 @@ impl UnnumberedQueue {
         self.unsent = self.unsent.or(self.waiting.front().map(|queued| queued.number));
         self.withdraw_awaited(trash);
         self.lose_unsent(self.waiting.len() as u64, Loss::Closed);
-        core::mem::take(&mut self.waiting).into_iter().for_each(|it| it.message.discard(trash));
+        for queued in core::mem::take(&mut self.waiting) {
+            queued.message.discard(trash);
+        }
         self.waiting_len = 0;
         self.unawaited_len = 0;
         self.lacks_budget = false;

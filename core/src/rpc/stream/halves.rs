@@ -83,7 +83,7 @@ impl Reader {
     pub(super) fn speed_up_to(&mut self, window: u64) {
         self.widen(window, |WindowCharge { pool, overflow, .. }, more| {
             pool.add(more, ALL_OF_IT)
-                || overflow.as_ref().is_some_and(|it| it.add(more, HALF_OF_IT))
+                || overflow.as_ref().is_some_and(|overflow| overflow.add(more, HALF_OF_IT))
         });
     }
 
@@ -204,8 +204,11 @@ impl Stream {
                 outflow.begin(charge_of(len));
                 return Ok(self.header(Kind::Data));
             }
+            // The chunk lacks credit or queue space, or the call's request is not sent yet.
             Sending::Open(_) | Sending::Held { .. } => {}
         }
+
+        // `Sendable` is emitted only once the credit is enough for this chunk (§5.11.5).
         self.is_blocked = true;
         self.blocked_charge = charge_of(len);
         Err(StreamError::Blocked)

@@ -87,7 +87,9 @@ impl Table {
 impl Streams {
     pub(crate) fn new(config: &Config, node: Option<&Arc<Budget>>) -> Self {
         let budget = |max: u32| Budget::within(max as usize, node.cloned());
-        let beyond = node.filter(|_| config.stream_reserve_max >= STREAM_RESERVE_DEFAULT);
+        // A limit that was lowered below its default is strict, so this side's calls then cannot
+        // use the node's overflow budget (§5.12.5).
+        let beyond = if config.stream_reserve_max >= STREAM_RESERVE_DEFAULT { node } else { None };
         Self {
             table: Table::default(),
             blocked: VecDeque::new(),
@@ -299,17 +301,22 @@ impl Streams {
         let stream = self.table.get(of).ok_or(ORDER)?;
         let priority = stream.priority;
         let is_too_large = header.body_len > stream.chunk_len_max;
+        // No chunk may begin after the end, after an abort, or while another is arriving (§5.11.4).
         let reader = stream.reader.as_mut().filter(|reader| reader.state == Reading::Open);
         let reader = reader.ok_or(ORDER)?;
         if is_too_large {
             return Err("a chunk is no longer than its call declares");
         }
+
         let overdrawn = |_: Overdrawn| "a chunk begins with credit";
         reader.inflow.begin_within(now, charge_of_message(header)).map_err(overdrawn)?;
         if header.is_fragmented() {
+            // Fragments carry no call id, so their lane has to identify the stream.
             reader.state = Reading::Arriving;
             self.arriving[header.lane()] = Some(of);
         }
+
+        // The stream is busy. A larger window may allow a grant before any chunk is taken.
         if 2 * reader.inflow.held() >= reader.inflow.window() {
             self.sizes.grow_half_full(reader, priority);
             if reader.owes_grant(now) {

@@ -312,7 +312,7 @@ impl Config {
         // `clamped` raises the field too.
         let wrong = RANGES
             .iter()
-            .find(|it| !(it.is_equal)(self, &clamped) && !(it.is_equal)(self, &default));
+            .find(|range| !(range.is_equal)(self, &clamped) && !(range.is_equal)(self, &default));
         let spoken = super::sizes::STREAM_VERSION_MIN..=super::sizes::STREAM_VERSION_MAX;
         let field = match wrong {
             Some(range) => range.field,
@@ -413,9 +413,13 @@ impl Config {
     #[must_use]
     pub fn clamped(&self) -> Self {
         let at_least = |timer: Duration| timer.max(Duration::from_millis(1));
+
+        // The first two values are also lower bounds of other fields: the request budget must hold
+        // two largest messages, and a stream's window never shrinks.
         let message_len_max = self.message_len_max.clamp(1_024, MESSAGE_LEN_CEILING);
         let stream_window = self.stream_window.clamp(WINDOW_FLOOR, WINDOW_CEILING / 4);
         let response_window = self.response_window.clamp(WINDOW_FLOOR, WINDOW_CEILING);
+
         Self {
             in_flight_max: self.in_flight_max.clamp(1, SLOTS_MAX),
             message_len_max,

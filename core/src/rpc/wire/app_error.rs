@@ -109,6 +109,9 @@ impl<E: AppError> From<E> for Status {
                 return Self::new(Code::Internal, why);
             }
         };
+
+        // The archive follows a hash of its size, alignment and format. Another header has the hash
+        // of its fields and variants, if known. The caller reads it only if they match.
         let mut value = layout::<E>().to_le_bytes().to_vec();
         value.extend_from_slice(&bytes);
         let headers = Headers::new().with(&key::<E>(), &value);
@@ -116,6 +119,7 @@ impl<E: AppError> From<E> for Status {
             Some(hash) => headers.and_then(|headers| headers.with(PREFIX, &hash.to_bytes())),
             None => headers,
         };
+
         match headers {
             Ok(headers) => Self::new(Code::AppError, error.to_string()).with_headers(headers),
             Err(why) => Self::new(

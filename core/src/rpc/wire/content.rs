@@ -83,6 +83,9 @@ impl Content {
             let piece = part.split_to(part.len().min(left));
             let padding = padded(piece.len()) - piece.len();
             left -= piece.len() + padding;
+
+            // Copying a small piece costs less than a slice of its own in the write. `encode` pads
+            // the copy, but a piece that is written by reference needs its zeros added.
             if piece.len() <= COPY_LEN_MAX {
                 out.encode(&[&piece]);
                 trash.put(piece);
@@ -90,6 +93,7 @@ impl Content {
                 out.splice(piece);
                 out.zeros(padding);
             }
+
             if part.is_empty() {
                 self.at += 1;
             }

@@ -135,17 +135,20 @@ impl FrameBuffer {
                 u32::try_from(body.len()).expect("bodies are checked against limits below 4 GiB");
             header.extension_len =
                 u16::try_from(extension_len).expect("header blocks have at most 32 KiB");
-            let len =
+            let headers_len =
                 u16::try_from(headers.encoded_len()).expect("header blocks have at most 32 KiB");
+
+            // Extension and body are appended separately, because each is padded (§5.2.1).
             let stamp = stamp.get().to_le_bytes();
             let timeout = timeout.to_le_bytes();
             let header = header.encode();
-            let len = len.to_le_bytes();
-            self.queue.encode(&[&header, &stamp, &timeout, &len, headers.as_bytes()]);
+            let headers_len = headers_len.to_le_bytes();
+            self.queue.encode(&[&header, &stamp, &timeout, &headers_len, headers.as_bytes()]);
             self.queue.encode(&[&body]);
             self.count(FrameHeader::LEN + padded(extension_len) + padded(body.len()));
             self.is_resting = false;
         }
+
         self.trash.put_body(body);
     }
 
@@ -201,6 +204,9 @@ impl FrameBuffer {
     /// or in fragments.
     pub(crate) fn head(&mut self, now: Instant, message: &Message) {
         let Message { header, stamp, deadline, headers, content, chunk_len_max, number } = message;
+
+        // Encode each field that the extension may have. The timeout is the time that is left now,
+        // after the message's wait in its queue.
         let mut table = [0; TABLE_LEN_MAX];
         let table = content.encode_table(&mut table);
         let timeout = deadline.map_or(NO_TIMEOUT, |at| micros(at.since(now))).to_le_bytes();
@@ -209,8 +215,12 @@ impl FrameBuffer {
         let headers_len =
             u16::try_from(headers_len).expect("header blocks have at most 32 KiB").to_le_bytes();
         let chunk_len = chunk_len_max.to_le_bytes();
+        // The sequence number follows the field for the largest chunk, which is zero here.
         let mut numbered = [0; 4 + 8];
         numbered[4..].copy_from_slice(&number.to_le_bytes());
+
+        // Unused fields at the end are left out (§5.3.1, §5.3.6). If a field follows the table of
+        // attachments, an empty table has to be written as a count of zero.
         let counted_table = if table.is_empty() { &[0][..] } else { table };
         let parts: [&[u8]; 6] = match header.kind {
             Kind::OneWay if header.flags & FLAG_NUMBERED != 0 => {
@@ -224,6 +234,7 @@ impl FrameBuffer {
             _ if headers.is_empty() && table.is_empty() => [&stamp, &timeout, &[], &[], &[], &[]],
             _ => [&stamp, &timeout, &headers_len, headers.as_bytes(), table, &[]],
         };
+
         let extension_len = parts.iter().map(|part| part.len()).sum();
         let header = FrameHeader {
             body_len: u32::try_from(content.len())

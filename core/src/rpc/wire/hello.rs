@@ -149,14 +149,22 @@ impl Hello {
         out.extend_from_slice(&self.epoch.get().to_le_bytes());
         out.extend_from_slice(&ip.octets());
         let limits = [config.in_flight_max, config.message_len_max, config.headers_len_max];
-        let flags = READS_STREAM_STAMPS | if self.is_guest { IS_GUEST } else { 0 };
-        let flags = if nonce.is_empty() { flags } else { flags | HAS_CHANNELS };
-        let (flags, reserve_max) =
-            offer.map_or((flags, 0), |it| (flags | REPORTS_ROOM, it.reserve_max));
+        let mut flags = READS_STREAM_STAMPS;
+        if self.is_guest {
+            flags |= IS_GUEST;
+        }
+        if offer.is_some() {
+            flags |= REPORTS_ROOM;
+        }
+        if !nonce.is_empty() {
+            flags |= HAS_CHANNELS;
+        }
+        let reserve_max = offer.map_or(0, |offer| offer.reserve_max);
         let windows = [config.response_window, config.request_budget, flags, 0, reserve_max];
         for limit in limits.into_iter().chain(windows) {
             out.extend_from_slice(&limit.to_le_bytes());
         }
+
         debug_assert_eq!(out.len(), PREFIX_LEN + FIXED_LEN, "the fixed part is as specified");
         out.extend_from_slice(name.as_bytes());
         out.extend_from_slice(nonce);
@@ -174,10 +182,13 @@ impl Hello {
         config: &Config,
         bytes: &[u8],
     ) -> Result<Option<Accepted>, CloseReason> {
+        // The first wrong byte is enough. A peer with another protocol may never send eight.
         let seen = bytes.len().min(MAGIC.len());
         if bytes[..seen] != MAGIC[..seen] {
             return Err(CloseReason::NotChinwag);
         }
+
+        // The length in the prefix is checked before the payload is waited for.
         let mut rest = Reader::new(bytes);
         let (Some(_), Some(payload_len), Some(_)) =
             (rest.take(MAGIC.len()), rest.u32(), rest.u32())
@@ -193,26 +204,16 @@ impl Hello {
         };
         let theirs = Payload::decode(&padded_payload[..payload_len])
             .ok_or(CloseReason::Protocol("a hello holds its fixed part"))?;
+
+        // Another cluster is the first reason to refuse a hello (§5.1.4).
         if theirs.fence != Fence::of(&self.cluster) {
             return Err(CloseReason::ForeignCluster {
                 ours: self.cluster.clone(),
                 theirs: theirs.cluster,
             });
         }
-        if theirs.is_too_old {
-            return Err(CloseReason::TooOld);
-        }
-        let ours = (config.version_min, config.version_max);
-        let version = ours.1.min(theirs.versions.1);
-        if version < ours.0.max(theirs.versions.0) {
-            return Err(CloseReason::Version { ours, theirs: theirs.versions });
-        }
-        if theirs.format != archive_format() {
-            return Err(CloseReason::Format { ours: archive_format(), theirs: theirs.format });
-        }
-        if theirs.epoch > Epoch::MAX.get() {
-            return Err(CloseReason::Protocol("an epoch has 47 bits"));
-        }
+        let version = Self::negotiate(config, &theirs)?;
+
         let peer = PeerHello { version, ..theirs.peer };
         Ok(Some(Accepted {
             peer,
@@ -220,6 +221,31 @@ impl Hello {
             reads_stream_stamps: theirs.reads_stream_stamps,
             len: PREFIX_LEN + padded_payload.len(),
         }))
+    }
+
+    /// Returns the highest protocol version that both sides speak, or the first reason to refuse
+    /// a hello from this cluster, in the order of §5.1.4.
+    fn negotiate(config: &Config, theirs: &Payload) -> Result<u8, CloseReason> {
+        // The older format also claims version 1, so a comparison of versions would accept it.
+        if theirs.is_too_old {
+            return Err(CloseReason::TooOld);
+        }
+
+        let (their_min, their_max) = theirs.versions;
+        let version = config.version_max.min(their_max);
+        if version < config.version_min.max(their_min) {
+            let ours = (config.version_min, config.version_max);
+            return Err(CloseReason::Version { ours, theirs: theirs.versions });
+        }
+
+        // Messages are rkyv archives, which a build with another format cannot read.
+        if theirs.format != archive_format() {
+            return Err(CloseReason::Format { ours: archive_format(), theirs: theirs.format });
+        }
+        if theirs.epoch > Epoch::MAX.get() {
+            return Err(CloseReason::Protocol("an epoch has 47 bits"));
+        }
+        Ok(version)
     }
 }
 

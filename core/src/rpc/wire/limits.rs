@@ -50,6 +50,7 @@ impl Limits {
         let chunk_len = chunk_len_max(request.chunk_len_max);
         let len_max = self.message_len_max;
         let headers_len_max = self.headers_len_max as usize;
+
         if !are_names_valid(request.service, request.method) {
             Err(RequestError::Name)
         } else if request.attachments.len() > ATTACHMENTS_MAX || exceeds(len, len_max) {
@@ -57,6 +58,7 @@ impl Limits {
         } else if headers_len > headers_len_max {
             Err(RequestError::HeadersTooLarge { len: headers_len, len_max: headers_len_max })
         } else if request.shape.is_streaming() && chunk_len > len_max {
+            // The peer would refuse a stream whose chunks may exceed its message limit (§5.12.5).
             let len = chunk_len as usize;
             let len_max = len_max as usize;
             Err(RequestError::ChunkTooLarge { len, len_max })

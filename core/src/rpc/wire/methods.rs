@@ -99,16 +99,20 @@ impl Methods {
         if let Some(id) = self.known_id(&MethodName { service, method, fingerprint }) {
             return Ok(id);
         }
+
+        // Ids count up from 0. The definition is queued now, so it precedes every frame that uses
+        // the id.
         let id = u16::try_from(self.ours.len()).ok().filter(|&id| id < max);
         let id = id.ok_or(RequestError::TooManyMethods)?;
         let named = Method { service: service.into(), method: method.into(), fingerprint };
         let mut body = Vec::new();
         named.encode(&mut body);
         frame_buffer.plain(FrameHeader { method: id, ..FrameHeader::new(Kind::Intern, 0) }, &body);
+
         self.ours.push(named);
         let hash_of = |&id: &u16| {
-            let it = &self.ours[usize::from(id)];
-            hash(&it.service, &it.method)
+            let known = &self.ours[usize::from(id)];
+            hash(&known.service, &known.method)
         };
         self.index.insert_unique(hash(service, method), id, hash_of);
         Ok(id)
@@ -157,7 +161,8 @@ impl Methods {
 
     /// Returns the layout hashes that the peer sent for the method `id`; none if it is undefined.
     pub(crate) fn layouts_of(&self, id: u16) -> LayoutHashes {
-        self.theirs.get(usize::from(id)).map_or(LayoutHashes::NONE, |it| it.fingerprint.layouts())
+        let method = self.theirs.get(usize::from(id));
+        method.map_or(LayoutHashes::NONE, |method| method.fingerprint.layouts())
     }
 }
 

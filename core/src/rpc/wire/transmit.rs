@@ -61,21 +61,25 @@ impl Transmit {
     pub fn slices(&self) -> impl Iterator<Item = &[u8]> {
         let mut at = self.at;
         let mut splices = self.splices.iter();
-        let mut body: Option<&Bytes> = None;
+        let mut pending_body: Option<&Bytes> = None;
+
+        // The slices alternate: the encoded bytes up to the next long body, and then that body.
         let next = move || {
-            if let Some(body) = body.take() {
+            if let Some(body) = pending_body.take() {
                 return Some(&body[..]);
             }
-            let (end, splice) = match splices.next() {
+
+            let (end, next_body) = match splices.next() {
                 Some(splice) => (splice.after, Some(&splice.body)),
                 None => (self.encoded.len(), None),
             };
             let run = &self.encoded[at..end];
             at = end;
             if run.is_empty() {
-                return splice.map(|body| &body[..]);
+                // A long body comes next, or nothing is left.
+                return next_body.map(|body| &body[..]);
             }
-            body = splice;
+            pending_body = next_body;
             Some(run)
         };
         core::iter::from_fn(next).take(SLICES_MAX)
@@ -85,6 +89,8 @@ impl Transmit {
     pub fn advance(&mut self, len: usize) {
         let mut rest = len.min(self.len);
         self.len -= rest;
+
+        // Each step consumes encoded bytes up to the next long body, or else that body.
         while rest > 0 {
             let end = self.splices.front().map_or(self.encoded.len(), |splice| splice.after);
             if self.at < end {
@@ -100,9 +106,12 @@ impl Transmit {
                 }
             }
         }
+
         if self.len == 0 {
             self.clear();
         } else if self.at > KEPT_CAPACITY && self.at > self.encoded.len() / 2 {
+            // A buffer that never drains would keep growing. Its written part is removed only when
+            // that is the larger half, so fewer bytes are moved than were written.
             self.encoded.drain(..self.at);
             self.splices.iter_mut().for_each(|splice| splice.after -= self.at);
             self.at = 0;
@@ -174,6 +183,8 @@ impl Transmit {
             core::mem::swap(self, queue);
             return self.len;
         }
+
+        // Otherwise encoded bytes are copied, and long bodies are passed on by reference.
         let mut left = len_max.min(queue.len);
         let taken = left;
         while left > 0 {
