@@ -119,6 +119,7 @@ impl Receiver {
         // The slab must hold the largest small frame with space to spare, so that parsing a full
         // slab always makes progress.
         let frame_len_max = FrameHeader::LEN + padded(extension_len_max) + padded(COPY_LEN_MAX);
+
         Self {
             slab: Vec::new(),
             slab_len_max: config.recv_len.max(frame_len_max + COPY_LEN_MAX),
