@@ -1,4 +1,7 @@
 //! [`Attempts`]: decides whether a failed balanced call is retried.
+//!
+//! A member does not *offer* a method if it lacks the method, or is still setting it up
+//! (`docs/protocol.md` §5.5.6 and §5.5.8).
 
 use std::time::Duration;
 
@@ -32,7 +35,8 @@ pub(super) struct Attempts {
     /// The selector's pick for the first attempt, if that could not begin at once.
     picked: Option<NodeId>,
     count: u32,
-    /// Whether members that are leaving or do not offer the method use no attempt.
+    /// Whether the call keeps its attempt when a member refuses it because that member is leaving
+    /// or does not offer the method.
     skips_for_free: bool,
     /// The number of attempts whose member was leaving.
     skipped: u32,
@@ -51,7 +55,7 @@ pub(super) struct Attempts {
     overloaded: u32,
     /// The status of the last attempt.
     last: Status,
-    /// The status of the latest attempt before the last whose member did not lack the method.
+    /// The latest status before `last` that does not merely say that a member lacks the method.
     earlier: Option<Box<Status>>,
     /// Whether the last attempt failed with a status that must not be retried.
     is_final: bool,
@@ -61,7 +65,9 @@ pub(super) struct Attempts {
 
 impl Attempts {
     pub(super) fn begin<S>(client: &Balanced<S>, now: Now) -> Self {
+        // Each call earns a fraction of a retry, which bounds the extra load when all calls fail.
         client.budget.deposit();
+
         Self {
             deadline: client.target.deadline(now.mono),
             tried: Picks::new(),
@@ -82,7 +88,8 @@ impl Attempts {
         }
     }
 
-    /// Begins an upload. Only checks ask the members that it skips, so they never use an attempt.
+    /// Begins a streaming call that sends chunks. It asks each member for the method before it
+    /// sends the call, so a member that it skips never uses an attempt.
     pub(super) fn begin_upload<S>(client: &Balanced<S>, now: Now) -> Self {
         Self { skips_for_free: true, ..Self::begin(client, now) }
     }
@@ -110,16 +117,15 @@ impl Attempts {
         client: &Balanced<S>,
         chooser: &Chooser<'_>,
     ) -> Option<NodeId> {
-        let free =
-            if self.skips_for_free { self.skipped.min(SKIPS_MAX) + self.unoffered } else { 0 };
-        if self.is_final || self.count - free >= client.attempts {
+        if self.is_final || self.count - self.free_count() >= client.attempts {
             return None;
         }
-        // Such a retry would only take the place of a call that can still finish.
+        // A retry that is too late would only take the place of a call that can still finish.
         if self.last.code == Code::Overloaded && chooser.is_too_late(self.deadline) {
             return None;
         }
         if is_unoffered(&self.last) {
+            // A refusal runs no handler, so its time is an estimate of the round trip.
             let took = chooser.now().mono.since(self.asked_at);
             self.quickest_refusal = self.quickest_refusal.min(took);
         }
@@ -153,10 +159,17 @@ impl Attempts {
                 %member, status = %self.last, "the call is tried on another member"
             );
         }
+
         self.count += 1;
         self.asked_at = chooser.now().mono;
         self.was_connected = chooser.is_connected(member);
         Some(member)
+    }
+
+    /// Returns the number of attempts so far that do not count against the client's limit.
+    #[inline]
+    fn free_count(&self) -> u32 {
+        if self.skips_for_free { self.skipped.min(SKIPS_MAX) + self.unoffered } else { 0 }
     }
 
     /// Returns whether the search for a member that offers the method must end before `member`. At
@@ -166,6 +179,7 @@ impl Attempts {
         is_unoffered(&self.last) && chooser.is_too_far(member, self.quickest_refusal, deadline)
     }
 
+    /// Records that the latest attempt has failed with `status`.
     pub(super) fn fail(&mut self, status: Status, is_idempotent: bool) {
         self.may_have_run |= status.may_have_run();
         self.is_final = !is_worth_another(&status, is_idempotent);
@@ -174,6 +188,7 @@ impl Attempts {
         if !lacks_method(&status) {
             self.lacking_left.clear();
         }
+
         let before = std::mem::replace(&mut self.last, status);
         if self.count > 1 && !lacks_method(&before) {
             self.earlier = Some(Box::new(before));
@@ -201,6 +216,8 @@ impl Attempts {
         request: &OutboundRequest,
     ) -> Status {
         client.target.shared.node.quick_calls.extend().await;
+
+        // No member was chosen, so no attempt has left a status.
         if self.count == 0 {
             let life = &client.target.shared.node.life;
             let why = if life.is_closed() { life.why_closed() } else { "there is no other member" };
@@ -208,6 +225,7 @@ impl Attempts {
             CallName::new(request, None).report_failure(&status);
             return status;
         }
+
         let status = match self.earlier {
             // A member that is still starting must not hide why the others have failed.
             Some(earlier) if lacks_method(&self.last) && !self.is_final => *earlier,

@@ -1,4 +1,12 @@
 //! [`Chooser`]: chooses the member for each attempt of one balanced call.
+//!
+//! - A *pick* is a member that the selector proposes. The call may pass over it.
+//! - A member *lacks* the method if it has refused a call as `UnknownService` or `UnknownMethod`.
+//!   The node keeps a *record* of that, and chooses the member last (`docs/protocol.md` §5.5.8).
+//! - A record is *stale* if no recent refusal has renewed it. A *check* is a request that only asks
+//!   whether a member has the method.
+//! - An *upload* is a streaming call that sends chunks. A *run* is one lifetime of a member's
+//!   process.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -33,16 +41,19 @@ const DIAL_ROUND_TRIPS: u32 = 2;
 /// The longest wait of a call for the check of a stale record. It allows for a dial.
 const CHECK_WAIT_MAX: Duration = BALANCED_DIAL_WAIT;
 
-/// The selector's choice, less the members that are unreachable, sick or busy.
+/// The inputs from which one call chooses its members. It follows the selector, but passes over
+/// members that are unreachable, sick or busy.
 pub(super) struct Chooser<'a> {
     shared: &'a Shared,
     selector: Option<&'a dyn NodeSelector>,
     group: Option<&'a Group>,
     includes_local: bool,
     is_by_key: bool,
-    /// Whether the call can go on without loss after a member has lacked the method.
+    /// Whether the call can afford to try a member that may lack the method. It can if such a
+    /// refusal uses none of its attempts, and it sends no chunks, which would be lost.
     may_ask_again: bool,
-    /// Whether the call has closely followed another, while members lack the service or a method.
+    /// Whether the call began shortly after the last call of its service. It is only set if some
+    /// member is on record as lacking the method.
     is_in_burst: bool,
     lacking: &'a Lacking,
     service: &'static str,
@@ -67,6 +78,13 @@ pub(super) struct Observation<'a> {
     outcome: Outcome,
 }
 
+/// The member to call if none can be connected to in time: the one whose dial is most likely to
+/// succeed.
+struct Fallback {
+    member: NodeId,
+    reach: Reach,
+}
+
 impl<'a> Chooser<'a> {
     pub(super) fn new<S>(client: &'a Balanced<S>, request: &OutboundRequest) -> Self {
         Self {
@@ -84,7 +102,8 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    /// Returns the chooser of an upload, which goes by the records even if they are stale.
+    /// Returns the chooser of an upload, which avoids a member that has lacked the method even if
+    /// the record of that is stale.
     pub(super) fn never_asking_again(self) -> Self {
         Self { may_ask_again: false, ..self }
     }
@@ -98,8 +117,9 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    /// Checks the selector's first pick, if its record is stale and the call is part of a burst.
-    /// `picked` is that pick, and so is the result. `None` means that the selector must be asked.
+    /// Returns the selector's first pick, or `None` if the selector must be asked for one. `picked`
+    /// is that pick, if the selector has been asked already. If the call is part of a burst and the
+    /// pick has a stale record, first checks it, and returns `None` if the check fails.
     ///
     /// Checks in the background end too late for a burst, which would all go to the few members
     /// without a record. A single call overloads no member, so it does not wait.
@@ -170,9 +190,12 @@ impl<'a> Chooser<'a> {
         Ok(())
     }
 
+    /// Returns whether a check has found the method in the connected run of `member`, and that
+    /// member has not refused the method since.
     fn is_confirmed(&self, member: NodeId) -> bool {
         let Some(epoch) = self.connected_run(member) else { return false };
-        let has_refused = self.lacking.of(self.method).is_some_and(|all| all.contains(member));
+        let has_refused =
+            self.lacking.of(self.method).is_some_and(|lacking| lacking.contains(member));
         !has_refused && lock(&self.meter.balancer).confirmed.get(&member) == Some(&epoch)
     }
 
@@ -189,6 +212,7 @@ impl<'a> Chooser<'a> {
             let is_usual =
                 |id: &NodeId| selection.is_answering(*id) && !selection.is_last_resort(*id);
             let member = picked.filter(is_usual).ok_or(picked)?;
+
             if !selection.allows_ejection() {
                 return Ok(Attempt { member, begun: now, observation: None });
             }
@@ -208,9 +232,10 @@ impl<'a> Chooser<'a> {
     }
 
     fn observe(&self, begun: Now, call: Call) -> Attempt<'_> {
+        let (member, _) = call;
         let since = begun.mono;
         let observation = Observation { chooser: self, call, since, outcome: Outcome::Abandoned };
-        Attempt { member: call.0, begun, observation: Some(observation) }
+        Attempt { member, begun, observation: Some(observation) }
     }
 
     /// Returns a member for the next attempt that is not in `tried`, preferably a reachable one. If
@@ -222,39 +247,19 @@ impl<'a> Chooser<'a> {
     pub(super) async fn choose_for(
         &self,
         last: &Status,
-        mut picked: Option<NodeId>,
+        picked: Option<NodeId>,
         tried: &mut Picks,
         lacking_left: &mut Vec<NodeId>,
         deadline: Option<Instant>,
     ) -> Option<NodeId> {
         let member = self.with_selection(self.now(), |selection| {
-            while let Some(member) = lacking_left.pop() {
-                if !tried.contains(&member) && !selection.avoids_as_silent(member) {
-                    return Some(member);
-                }
-            }
-            loop {
-                let may_return = last.code == Code::Overloaded && !tried.is_empty();
-                // A member that was overloaded is more likely to answer than these.
-                let is_unlikely =
-                    |id| selection.avoids_as_silent(id) || selection.is_last_resort(id);
-                let mut accepts = |member| !(may_return && is_unlikely(member));
-                let choice = search(selection, picked.take(), tried, &mut accepts);
-                if let Some(Choice::Lacking(_)) = choice {
-                    *lacking_left = selection.lacking_in_reverse();
-                }
-                match choice.map(Choice::member) {
-                    Some(first) if selection.is_connected(first) => {
-                        return Some(selection.balance(first, tried));
-                    }
-                    None if may_return => tried.clear(),
-                    first => return first,
-                }
-            }
+            next_lacking(selection, lacking_left, tried)
+                .or_else(|| choose_untried(selection, last, picked, tried, lacking_left))
         })?;
         if self.is_connected(member) {
             return Some(member);
         }
+
         // Boxed, so that this rare path does not enlarge the future of every call.
         Some(Box::pin(self.choose_reachable(member, tried, deadline)).await)
     }
@@ -286,6 +291,7 @@ impl<'a> Chooser<'a> {
         if self.selector.is_none() {
             self.warn_of_default_selector(&among.members);
         }
+
         self.with_selector(|selector| {
             let routes = shared.links.routes();
             let preference = selector.allows_ejection().then(|| selector.preference());
@@ -349,48 +355,76 @@ impl<'a> Chooser<'a> {
         tried: &Picks,
         deadline: Option<Instant>,
     ) -> NodeId {
-        let shared = self.shared;
-        let links = &shared.links;
-        let runtime = &shared.node.runtime;
-        let begun = runtime.now().mono;
+        let links = &self.shared.links;
+        let runtime = &self.shared.node.runtime;
+
         // Leave at least half of the remaining time for the call itself.
+        let begun = runtime.now().mono;
         let half = deadline.map_or(Duration::MAX, |deadline| deadline.since(begun) / 2);
         let until = begun + BALANCED_DIAL_WAIT.min(half);
+
         let mut passed = tried.clone();
-        let mut best = (Reach::Failed, first);
+        let mut fallback = Fallback { member: first, reach: Reach::Failed };
         let mut next = Some(first);
         while let Some(member) = next {
             let Some(to) = destination(self.shared, member) else { return member };
             let reach = links.reach(runtime.now(), to);
             links.dial_if_due(runtime.now(), to);
-            if reach == Reach::Connected
-                || reach == Reach::Untried && links.wait_for_dial(to, until).await
-            {
+            let is_connected = match reach {
+                Reach::Connected => true,
+                Reach::Untried => links.wait_for_dial(to, until).await,
+                // The last dial was slow or has failed, so no call waits for the next one.
+                _ => false,
+            };
+            if is_connected {
                 return member;
             }
+
             passed.push(member);
             let now = runtime.now();
             if reach == Reach::Untried && now.mono >= until {
                 self.dial_others(now);
             }
-            let mut is_worth_trying = |member| {
-                let Some(to) = destination(self.shared, member) else {
-                    return shared.node.is_at(member);
-                };
-                let reach = links.reach(now, to);
-                if reach < best.0 {
-                    best = (reach, member);
-                }
-                links.dial_if_due(now, to);
-                reach == Reach::Connected || reach == Reach::Untried && now.mono < until
-            };
-            // This member's dial may yet succeed, so it competes for `best` too.
+
+            let mut is_worth_trying =
+                |member| self.is_worth_trying(member, now, until, &mut fallback);
+            // This member's dial may yet succeed, so it can become the fallback too.
             is_worth_trying(member);
-            let choice =
-                self.with_selection(now, |it| search(it, None, &passed, &mut is_worth_trying));
+            let choice = self.with_selection(now, |selection| {
+                search(selection, None, &passed, &mut is_worth_trying)
+            });
             next = choice.map(Choice::member);
         }
-        best.1
+        fallback.member
+    }
+
+    /// Returns whether `member` is connected, or may be by `until`, when the call stops waiting for
+    /// dials. Also dials the member if that is due, and makes it the `fallback` if it is a better
+    /// one.
+    fn is_worth_trying(
+        &self,
+        member: NodeId,
+        now: Now,
+        until: Instant,
+        fallback: &mut Fallback,
+    ) -> bool {
+        let Some(to) = destination(self.shared, member) else {
+            // This node needs no dial. Any other member without an address is gone.
+            return self.shared.node.is_at(member);
+        };
+
+        let links = &self.shared.links;
+        let reach = links.reach(now, to);
+        if reach < fallback.reach {
+            *fallback = Fallback { member, reach };
+        }
+        links.dial_if_due(now, to);
+
+        match reach {
+            Reach::Connected => true,
+            Reach::Untried => now.mono < until,
+            _ => false,
+        }
     }
 
     /// Starts background dials to up to `DIALS_AHEAD_MAX` members that have not been dialled yet,
@@ -400,9 +434,11 @@ impl<'a> Chooser<'a> {
     /// member) behind a load balancer, and each would delay another call.
     fn dial_others(&self, now: Now) {
         let links = &self.shared.links;
-        let on = self.candidates().members;
-        let all = on.iter().filter_map(|member| destination(self.shared, member));
-        for to in all.filter(|to| links.reach(now, *to) == Reach::Untried).take(DIALS_AHEAD_MAX) {
+        let members = self.candidates().members;
+        let destinations = members.iter().filter_map(|member| destination(self.shared, member));
+        let untried = destinations.filter(|to| links.reach(now, *to) == Reach::Untried);
+
+        for to in untried.take(DIALS_AHEAD_MAX) {
             links.dial_if_due(now, to);
             if let Some(link) = to.id.and_then(|id| links.find(id)) {
                 links.note_slow_dial(&link);
@@ -414,16 +450,24 @@ impl<'a> Chooser<'a> {
     /// member is healthy, is not in `tried`, has no failed or slow dial on record, and has no calls
     /// waiting for it.
     pub(super) fn choose_roomy(&self, full: NodeId, tried: &Picks) -> Option<NodeId> {
-        let Shared { links, node, .. } = self.shared;
         let now = self.now();
-        let mut has_room = |member| {
-            let reach = destination(self.shared, member).map(|to| links.reach(now, to));
-            member != full
-                && (node.is_at(member) || matches!(reach, Some(Reach::Connected | Reach::Untried)))
-                && links.find(member).is_none_or(|link| !link.has_waiting_calls())
-        };
-        let choice = self.with_selection(now, |it| search(it, None, tried, &mut has_room));
+        let mut has_room = |member| self.can_take_over(member, full, now);
+        let choice =
+            self.with_selection(now, |selection| search(selection, None, tried, &mut has_room));
         if let Some(Choice::Healthy(member)) = choice { Some(member) } else { None }
+    }
+
+    /// Returns whether `member` would probably take a call at once that now waits for `full`.
+    fn can_take_over(&self, member: NodeId, full: NodeId, now: Now) -> bool {
+        let Shared { links, node, .. } = self.shared;
+        let reach = destination(self.shared, member).map(|to| links.reach(now, to));
+        if member == full {
+            return false;
+        }
+
+        let is_reachable =
+            node.is_at(member) || matches!(reach, Some(Reach::Connected | Reach::Untried));
+        is_reachable && links.find(member).is_none_or(|link| !link.has_waiting_calls())
     }
 
     /// Warns once if the default selector has to choose between the data centres of `on`. A guest
@@ -447,6 +491,53 @@ impl<'a> Chooser<'a> {
 
     pub(super) fn now(&self) -> Now {
         self.shared.node.runtime.now()
+    }
+}
+
+/// Takes the next member to ask from `lacking_left`, the members that have lacked the method. Skips
+/// those that the call has tried, and those whose connection is silent.
+fn next_lacking(
+    selection: &Selection<'_>,
+    lacking_left: &mut Vec<NodeId>,
+    tried: &Picks,
+) -> Option<NodeId> {
+    while let Some(member) = lacking_left.pop() {
+        if !tried.contains(&member) && !selection.avoids_as_silent(member) {
+            return Some(member);
+        }
+    }
+    None
+}
+
+/// Searches for a member outside `tried`. The arguments are those of [`Chooser::choose_for`].
+fn choose_untried(
+    selection: &Selection<'_>,
+    last: &Status,
+    mut picked: Option<NodeId>,
+    tried: &mut Picks,
+    lacking_left: &mut Vec<NodeId>,
+) -> Option<NodeId> {
+    loop {
+        // After `Overloaded`, the call may return to a member that it has tried. That one is more
+        // likely to answer than a member that is silent, is leaving or has lacked the method.
+        let may_return = last.code == Code::Overloaded && !tried.is_empty();
+        let is_unlikely = |id| selection.avoids_as_silent(id) || selection.is_last_resort(id);
+        let mut accepts = |member| !(may_return && is_unlikely(member));
+
+        let choice = search(selection, picked.take(), tried, &mut accepts);
+        if let Some(Choice::Lacking(_)) = choice {
+            // No better member is left, so later attempts go through this list without a search.
+            *lacking_left = selection.lacking_in_reverse();
+        }
+
+        match choice.map(Choice::member) {
+            Some(member) if selection.is_connected(member) => {
+                return Some(selection.balance(member, tried));
+            }
+            Some(unconnected) => return Some(unconnected),
+            None if may_return => tried.clear(),
+            None => return None,
+        }
     }
 }
 

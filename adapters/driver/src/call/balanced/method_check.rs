@@ -110,7 +110,7 @@ pub(super) async fn check(
 }
 
 /// Sends a check, and returns the status of its answer. The request passes no interceptor and no
-/// meter, because it is no call of the program.
+/// meter, because it is not one of the program's own calls.
 async fn send(
     target: &Target,
     service: &'static str,

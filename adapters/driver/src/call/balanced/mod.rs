@@ -19,6 +19,7 @@ use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::Status;
 use chinwag_core::select::{NodeSelector, Rendezvous};
+use chinwag_core::time::Instant;
 
 use self::attempts::Attempts;
 use self::chooser::{Attempt, Chooser};
@@ -320,14 +321,18 @@ impl<S: Service> Balanced<S> {
     ) -> Result<Received<M::Reply>, Status> {
         let mut outbound = request.packed::<S>(self.target.options.headers.clone())?;
         let request = request.encoder();
+
         let mut chooser = Chooser::new(self, &outbound);
         let now = chooser.now();
         chooser.review_lacking(&self.target.shared, now);
+
         let mut attempts = Attempts::begin(self, now);
         let mut first = attempts.first(&chooser, now);
         if first.is_none() {
+            // The search for a member may wait, so the body cannot stay in the scratch buffer.
             outbound.body.share();
         }
+
         loop {
             let mut attempt = match first.take() {
                 Some(attempt) => attempt,
@@ -336,18 +341,14 @@ impl<S: Service> Balanced<S> {
                     None => return Err(attempts.give_up(self, &outbound).await),
                 },
             };
+
             let result = self.send(&mut attempt, &chooser, &mut outbound, request, &attempts).await;
             chooser.note_answer(attempt.member, result.as_ref().err());
             let result = result.and_then(|arrived| receive::<M>(arrived.body));
             if let Some(observation) = attempt.observation {
-                observation.end(match (&result, M::__IS_ERROR) {
-                    (Err(status), _) if member_fault::is_marked(status) => Outcome::Failure,
-                    (Err(status), _) => Outcome::of(status),
-                    (Ok(_), None) => Outcome::OpaqueReply,
-                    (Ok(reply), Some(is_error)) if is_error(reply) => Outcome::RequestError,
-                    (Ok(_), Some(_)) => Outcome::Success,
-                });
+                observation.end(outcome_of::<M>(&result));
             }
+
             match result {
                 Ok(reply) => return Ok(reply),
                 Err(status) => attempts.fail(status, M::IDEMPOTENT),
@@ -405,6 +406,7 @@ impl<S: Service> Balanced<S> {
             attachments: attachments.to_vec().into(),
             ..request.outbound::<S>(self.target.options.headers.clone())?
         };
+
         let now = self.target.shared.node.runtime.now();
         let attempts = if M::SHAPE.streams_in {
             Attempts::begin_upload(self, now)
@@ -430,15 +432,19 @@ impl<S: Service> Balanced<S> {
             if attempts.tried.is_empty() {
                 chooser.review_lacking(&self.target.shared, chooser.now());
             }
+
             while let Some(member) = attempts.next(&self, &chooser).await {
                 attempts.tried.push(member);
                 let mut target = self.target.at(member);
                 target.end_all_at(attempts.deadline);
+
                 let mut admitted = target.admit_stream().await;
                 if admitted.is_ok() && M::SHAPE.streams_in {
                     admitted = chooser.confirm(&target, attempts.deadline).await;
                 }
+
                 match admitted.and_then(|()| stream_call::open::<M>(&target, request.clone())) {
+                    // An upload cannot move, because the chunks that it has sent would be lost.
                     Ok(call) if M::SHAPE.streams_in => return Ok(call),
                     Ok(call) => {
                         return Ok(call.when_refused(move |status| {
@@ -466,35 +472,42 @@ impl<S: Service> Balanced<S> {
         let deadline = attempts.deadline;
         let tried = &attempts.tried;
         let node = &self.target.shared.node;
-        let later = || {
-            // A call with a short timeout must move while it still has time.
-            let now = node.runtime.now().mono;
-            let half = deadline.map_or(Duration::MAX, |deadline| deadline.since(now) / 2);
-            now + node.rpc.room_wait_max.min(half.max(MOVE_WAIT_MIN))
-        };
+
         loop {
-            // An earlier connection has taken the body.
+            // The body is dropped once a connection has taken it, so a retry encodes it again.
             if outbound.body.is_empty() {
                 outbound.body = message.encode_request()?;
             }
+
             let member = attempt.member;
             let mut target = self.target.at(member);
             target.end_all_at(deadline);
+
             let mut timer = None;
             let mut next = None;
             let mut waiting = |call: &Call, cx: &mut Context<'_>| {
-                let (alarm, at) =
-                    timer.get_or_insert_with(|| (Alarm::new(&*node.runtime), Some(later())));
-                while at.is_some() && alarm.poll(cx, *at).is_ready() {
-                    let is_waiting = call.is_waiting();
-                    let roomy = is_waiting.then(|| chooser.choose_roomy(member, tried)).flatten();
-                    next = if roomy.is_some() && call.withdraw() { roomy } else { None };
-                    *at = (is_waiting && next.is_none()).then(later);
+                let (alarm, move_at) = timer.get_or_insert_with(|| {
+                    (Alarm::new(&*node.runtime), Some(self.next_move_at(deadline)))
+                });
+                while move_at.is_some() && alarm.poll(cx, *move_at).is_ready() {
+                    if !call.is_waiting() {
+                        // The request has been sent and may run, so the call can no longer move.
+                        *move_at = None;
+                    } else if let Some(roomy) = chooser.choose_roomy(member, tried)
+                        && call.withdraw()
+                    {
+                        next = Some(roomy);
+                        *move_at = None;
+                    } else {
+                        *move_at = Some(self.next_move_at(deadline));
+                    }
                 }
             };
             let result = Sending::new(&target, Source::own(outbound, message), Some(&mut waiting))
                 .beginning_at(attempt.begun, chooser.meter)
                 .await;
+
+            // A withdrawn call ends as never sent. It moves without using another attempt.
             let Some(next) = next else { return result };
             *attempt = chooser.begin(next);
         }
@@ -502,15 +515,40 @@ impl<S: Service> Balanced<S> {
 }
 
 impl<S> Balanced<S> {
+    /// Returns when a call that waits for a member's capacity next looks for another member.
+    fn next_move_at(&self, deadline: Option<Instant>) -> Instant {
+        let node = &self.target.shared.node;
+        let now = node.runtime.now().mono;
+
+        // A call with a short timeout must move while it still has time.
+        let half = deadline.map_or(Duration::MAX, |deadline| deadline.since(now) / 2);
+        now + node.rpc.room_wait_max.min(half.max(MOVE_WAIT_MIN))
+    }
+
     /// Returns whether a call that begins now may go to this node.
     fn may_choose_local(&self) -> bool {
         let includes_local = self.includes_local || matches!(self.policy, Policy::Key(_));
         includes_local && !self.target.shared.node.life.has_reached_or_ended(Phase::WorkEnded)
     }
 
-    /// Returns whether members that are leaving or do not offer the method use no attempt.
+    /// Returns whether a call keeps its attempt when a member refuses it because that member is
+    /// leaving, lacks the method or is still setting it up.
     fn skips_for_free(&self) -> bool {
         self.attempts >= RETRY_ATTEMPTS_DEFAULT
+    }
+}
+
+/// Returns what the `result` of an attempt shows about the health of its member.
+#[inline]
+fn outcome_of<M: Method>(result: &Result<Received<M::Reply>, Status>) -> Outcome {
+    match (result, M::__IS_ERROR) {
+        // The member has marked this error as its own fault (docs/protocol.md §5.5.7).
+        (Err(status), _) if member_fault::is_marked(status) => Outcome::Failure,
+        (Err(status), _) => Outcome::of(status),
+        // The method declares no way to recognise errors, so this reply may hide one.
+        (Ok(_), None) => Outcome::OpaqueReply,
+        (Ok(reply), Some(is_error)) if is_error(reply) => Outcome::RequestError,
+        (Ok(_), Some(_)) => Outcome::Success,
     }
 }
 

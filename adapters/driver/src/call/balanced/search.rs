@@ -1,4 +1,8 @@
 //! [`search`]: asks a selector again and again, until it picks a member that can take a call.
+//!
+//! A *pick* is a member that the selector proposes. A call *avoids* a pick that is ejected as sick,
+//! has lacked the method, has a silent connection, or is this node during its leave. It goes to
+//! such a member only as a last resort. The *substitutes* are the members that calls do not avoid.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
@@ -65,24 +69,30 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// Considers `picked`, and then ever larger selections, until a pick is good enough.
     fn run(&mut self, picked: NodeId) -> ControlFlow<Choice> {
         let selection = self.selection;
         let all = &*selection.among.members;
+
         // Even in an outage the first pick is from all members. So a sick member gets its trial
         // call, and a healthy one keeps its own calls.
         self.consider(picked)?;
         self.seen.push(picked);
+
+        // Finding the substitutes looks at every member, so use those of a recent call first.
         if selection.allows_ejection()
             && let Some(substitutes) = selection.among.recent_substitutes(selection.now.mono)
         {
             self.ask_for_few(&substitutes)?;
         }
         self.ask_for_few(all)?;
+
         // `All` has a fixed order, in which one member would stand in for all avoided ones.
         if selection.allows_ejection() && self.seen.iter().any(|id| selection.avoids(*id)) {
             self.seen.clear();
             self.ask_for_few(&selection.find_substitutes())?;
         }
+
         self.ask(all, Consistency::All)
     }
 
@@ -93,7 +103,8 @@ impl Search<'_> {
         let lacking = self.lacking.map(Choice::Lacking);
         let leaving = self.leaving.map(Choice::Sick);
 
-        // A call that cannot go on after a refusal needs a member that has the method.
+        // The leaving node is better for a call that cannot afford to be refused by a member that
+        // lacks the method.
         let answering =
             if self.selection.may_ask_again { lacking.or(leaving) } else { leaving.or(lacking) };
         ejected.or(answering).or(self.silent.map(Choice::Sick))
@@ -114,6 +125,7 @@ impl Search<'_> {
         Continue(())
     }
 
+    /// Asks the selector for `level` members of `on`, and considers those that are new.
     fn ask(&mut self, on: &Topology, level: Consistency) -> ControlFlow<Choice> {
         let mut picks = Picks::new();
         if self.selection.selector.select(on, level, &mut picks).is_ok() {
@@ -124,10 +136,13 @@ impl Search<'_> {
         Continue(())
     }
 
+    /// Chooses `pick` if the call accepts it and does not avoid it. Remembers an avoided pick for
+    /// [`Self::last_resort`].
     fn consider(&mut self, pick: NodeId) -> ControlFlow<Choice> {
         if self.passed.contains(&pick) || !(self.accepts)(pick) {
             return Continue(());
         }
+
         if self.selection.avoids_as_silent(pick) {
             // Further picks would advance the selector's rotation, which could then give every call
             // to the same member.

@@ -1,4 +1,6 @@
 //! [`Selection`]: the selector, the members and their connections, read once for one choice.
+//!
+//! The terms *pick*, *record*, *stale* and *check* are those of [`chooser`](super::chooser).
 
 use std::sync::Arc;
 
@@ -27,7 +29,8 @@ pub(super) struct Selection<'a> {
     pub(super) selector: &'a dyn NodeSelector,
     /// The selector's preference, or `None` if it allows no ejection.
     pub(super) preference: Option<Preference>,
-    /// Whether the call can go on without loss after a member has lacked the method.
+    /// Whether the call can afford to try a member that may lack the method. It can if such a
+    /// refusal uses none of its attempts, and it sends no chunks, which would be lost.
     pub(super) may_ask_again: bool,
     pub(super) is_by_key: bool,
 }
@@ -84,11 +87,13 @@ impl Selection<'_> {
         (self.allows_ejection() || self.is_by_key) && self.routes.is_silent(member)
     }
 
-    /// Returns whether the call goes to `member` last, because that has lacked the method.
+    /// Returns whether the call goes to `member` last, because that member has lacked the method.
     #[inline]
     pub(super) fn avoids_as_lacking(&self, member: NodeId) -> bool {
         let Some(lacking) = self.among.lacking else { return false };
-        // A selector that binds calls to members must find the same member on every node.
+
+        // A selector that binds calls to members must find the same member on every node. Nodes
+        // have different stale records, so the call ignores those if it can afford a refusal.
         if self.may_ask_again && !self.allows_ejection() {
             lacking.contains_recent(self.now.mono, member)
         } else {
@@ -132,7 +137,8 @@ impl Selection<'_> {
             || self.redials(member)
     }
 
-    /// Returns the members that have lacked the method, with the first one to ask last.
+    /// Returns the members that have lacked the method, in the reverse of the order in which to ask
+    /// them, so that `pop` yields the next one.
     pub(super) fn lacking_in_reverse(&self) -> Vec<NodeId> {
         let mut picks = Picks::new();
         _ = self.selector.select(&self.among.members, Consistency::All, &mut picks);
