@@ -128,6 +128,7 @@ impl<S: Service> FanOut<S> {
         // This function can return without waiting, for example if `needed` is 0. Yield now and
         // then, so that a loop of such fan-outs does not block the thread.
         self.target.shared.node.life.quick_results.extend().await;
+
         let members = self.members.len();
         let mut error = FanOutError { needed, answered: Vec::new(), failures: Vec::new(), members };
         let mut calls = match self.begin_body(&request) {
@@ -138,6 +139,8 @@ impl<S: Service> FanOut<S> {
                 return Err(error);
             }
         };
+
+        // Wait until enough replies have arrived, or too few calls are open to bring them.
         while error.answered.len() < needed && error.answered.len() + calls.open() >= needed {
             match calls.next().await {
                 Some((member, Ok(reply))) => error.answered.push((member, reply)),
@@ -145,6 +148,7 @@ impl<S: Service> FanOut<S> {
                 None => break,
             }
         }
+
         if self.keeps_rest {
             calls.detach();
         }

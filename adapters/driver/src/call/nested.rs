@@ -39,7 +39,8 @@ impl Context {
 
     fn target(&self, peer: NodeId) -> Target {
         let mut target = Target::new(self.shared().clone(), peer, self.caller_number());
-        target.options.trace = self.trace().map(|it| Parent::of_handler(it, self.headers()).into());
+        target.options.trace =
+            self.trace().map(|trace| Parent::of_handler(trace, self.headers()).into());
         target.options.deadline = self.deadline();
         target.depth = self.depth_within();
         target

@@ -35,6 +35,7 @@ impl Target {
     ) -> Status {
         let peer = link.and_then(Link::peer);
         let own = &self.shared.node.rpc;
+
         let text = match error {
             RequestError::TooLarge { .. } if request.attachments.len() > ATTACHMENTS_MAX => {
                 let len = request.attachments.len();
@@ -67,6 +68,8 @@ impl Target {
             exceeds(request.len(), peer.message_len_max)
                 || request.attachments.len() > ATTACHMENTS_MAX
         });
+
+        // `refused` takes the numbers from the request and the link, so only the variant matters.
         let len = request.len();
         let len_max = 0;
         let error = match is_message {
@@ -92,12 +95,14 @@ impl Target {
     ) -> Result<(), Status> {
         let own = &self.shared.node.rpc;
         let peer = link.and_then(Link::peer);
+
         let len_max = peer.map_or(own.message_len_max, |peer| peer.message_len_max);
         if exceeds(request.len(), len_max) || request.attachments.len() > ATTACHMENTS_MAX {
             let len = request.len();
             let len_max = len_max as usize;
             return Err(self.refused(link, request, RequestError::TooLarge { len, len_max }));
         }
+
         let len_max = peer.map_or(own.headers_len_max, |peer| peer.headers_len_max);
         if exceeds(request.headers.encoded_len(), len_max) {
             let len = request.headers.encoded_len();

@@ -20,7 +20,7 @@ use crate::call::source::Source;
 use crate::call::target::{Local, OutboundRequest, Streams, Target};
 use crate::link::call::Call;
 use crate::link::state::Ended;
-use crate::message::answer::ReplyParts;
+use crate::message::answer::{ReplyParts, Response};
 use crate::stats::meter::{Measured, Meter};
 
 /// An optional callback that runs on each poll of an unanswered call that may be waiting for the
@@ -36,7 +36,8 @@ pub(crate) struct Sending<'a> {
     /// The current time and the method's meter, if the caller has just read them.
     known: Option<(Now, &'a Meter)>,
     stage: Stage<'a>,
-    /// Whether the simulator is not asked about this call, because it is part of another.
+    /// Whether this future runs inside another `Sending` of the same call. The simulator's observer
+    /// has then been asked about the call already.
     is_inner: bool,
 }
 
@@ -60,6 +61,8 @@ impl<'a> Sending<'a> {
         Self { known: Some((now, meter)), ..self }
     }
 
+    /// Starts the call at its first poll. A plain call to another node is queued on its connection
+    /// here. Any other call continues as a boxed future, unless it ends at once.
     fn begin(
         &mut self,
         cx: &mut Context<'_>,
@@ -75,6 +78,7 @@ impl<'a> Sending<'a> {
         if self.target.holds_back_calls() {
             return self.go_on_when_admitted(cx, source, waiting);
         }
+
         let target = self.target;
         let request = source.request();
         let node = &*self.target.shared.node;
@@ -85,6 +89,8 @@ impl<'a> Sending<'a> {
         let deadline = target.deadline(now.mono);
         let measured = Measured::begin(meter, &*node.runtime, now.mono);
         measured.sent(request.len());
+
+        // Interceptors and tracing apply to local calls too, so they come first.
         if target.is_watched() {
             let transfer = target.transfer_watched(now, deadline, source.keep(), waiting);
             return self.go_on(cx, async move { finish(target, measured, transfer.await).await });
@@ -92,6 +98,7 @@ impl<'a> Sending<'a> {
         if node.is_at(target.peer) {
             return self.go_on_locally(cx, measured, now, source.keep(), deadline);
         }
+
         let remote = RemoteCall::new(target, now, source, deadline, waiting);
         // The old stage owns nothing. Skipping its drop lets the compiler write the new stage in
         // place.
@@ -99,6 +106,7 @@ impl<'a> Sending<'a> {
         let Stage::Remote(remote, measured) = &mut self.stage else {
             unreachable!("it is set above")
         };
+
         let Err(status) = remote.place(cx) else { return Poll::Pending };
         measured.end(Some(status.code), node.runtime.now().mono);
         self.end_soon(cx, Err(status))
@@ -224,6 +232,7 @@ pub(super) struct RemoteCall<'a> {
     now: Now,
     /// The handle of the current attempt on its connection. `None` until the first poll.
     call: Option<Call>,
+    /// The number of times that the call was repeated on another connection.
     turned_away: usize,
     _outstanding: Option<Outstanding>,
 }
@@ -279,26 +288,21 @@ impl<'a> RemoteCall<'a> {
         let (Some(call), Err(status)) = (self.call.take(), &response.result) else {
             return Poll::Ready((at, response));
         };
-        let Target { shared, peer, .. } = self.target;
-        // Whether the call has certainly not run, and another connection might accept it.
-        let is_turned_away = || match status.code {
-            // This connection is closing, or broke before the request was sent.
-            Code::Unavailable | Code::ConnectionLost => {
-                !status.may_have_run() && (call.link().is_leaving() || call.link().has_broken())
-            }
-            // The call waited for a peer process that has ended, and the peer has restarted.
-            Code::PeerGone => status.never_sent() && shared.view.members().get(*peer).is_some(),
-            _ => false,
-        };
-        if self.turned_away < CALL_ATTEMPTS_MAX && is_turned_away() {
+
+        if self.turned_away < CALL_ATTEMPTS_MAX && self.is_turned_away(&call, status) {
             self.turned_away += 1;
-            self.now = shared.node.runtime.now();
+            self.now = self.target.shared.node.runtime.now();
             let attempt = self.attempt(cx);
-            if let Some(repeated) = self.call.as_ref().filter(|_| !call.link().is_leaving()) {
+            // If the old connection ended without either side going away, the call survives a
+            // failed dial (docs/protocol.md §5.9.8).
+            if let Some(repeated) = &self.call
+                && !call.link().is_leaving()
+            {
                 repeated.outlast_dials();
             }
             return attempt;
         }
+
         // The call was queued before the peer's hello announced its size limits. Build an error
         // that names the exceeded limit.
         if status.code == Code::TooLarge && status.never_sent() {
@@ -307,6 +311,21 @@ impl<'a> RemoteCall<'a> {
             return Poll::Ready((at, failed.unwrap_or_else(too_large).into()));
         }
         Poll::Ready((at, response))
+    }
+
+    /// Returns whether `call`, which has failed with `status`, has certainly not run, and another
+    /// connection might accept it.
+    fn is_turned_away(&self, call: &Call, status: &Status) -> bool {
+        let Target { shared, peer, .. } = self.target;
+        match status.code {
+            // This connection is closing, or broke before the request was sent.
+            Code::Unavailable | Code::ConnectionLost => {
+                !status.may_have_run() && (call.link().is_leaving() || call.link().has_broken())
+            }
+            // The call waited for a peer process that has ended, and the peer has restarted.
+            Code::PeerGone => status.never_sent() && shared.view.members().get(*peer).is_some(),
+            _ => false,
+        }
     }
 }
 
@@ -317,7 +336,7 @@ impl Future for RemoteCall<'_> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Ended> {
         let Some(call) = &mut self.call else { return self.attempt(cx) };
         match Pin::new(call).poll(cx) {
-            Poll::Ready(ended) if ended.1.result.is_ok() => Poll::Ready(ended),
+            Poll::Ready(ended @ (_, Response { result: Ok(_), .. })) => Poll::Ready(ended),
             Poll::Ready(ended) => self.attempt_failed(cx, ended),
             Poll::Pending => {
                 self.wait(cx);

@@ -186,14 +186,18 @@ impl<M: Streaming> CallReader<M> {
         if let Failover::Failed(status) = self.failover() {
             return Err(status.clone());
         }
+
         let Self { incoming, mut answer, .. } = self;
         let deadline = incoming.deadline;
         drop(incoming);
         let parts = answer.end().await.into_parts();
-        let ReplyParts { headers, attachments, body } = parts.map_err(|it| deadline.explain(it))?;
+        let ReplyParts { headers, attachments, body } =
+            parts.map_err(|status| deadline.explain(status))?;
         Ok(Reply { headers, attachments: attachments.into(), body: receive::<M>(body)? })
     }
 
+    /// Polls for the next chunk. If the member has refused a balanced call, first reopens the call
+    /// on another member.
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Chunk<M::Out>, Status>>> {
         loop {
             if let Failover::Reopening(reopening) = self.failover() {
@@ -205,12 +209,16 @@ impl<M: Streaming> CallReader<M> {
                     }
                 }
             }
-            match (ready!(self.incoming.poll_chunk(cx)), mem::take(self.failover())) {
+
+            let next = ready!(self.incoming.poll_chunk(cx));
+            // Taking the state ends the failover: only the first item of a stream can be a refusal.
+            match (next, mem::take(self.failover())) {
                 (Some(Err(status)), Failover::Ready(reopen)) if is_refusal(&status) => {
                     let at = self.answer.shared.node.runtime.now().mono;
                     self.answer.ended(at, &status.clone().into());
                     *self.failover() = Failover::Reopening(reopen(status));
                 }
+                // `reply` must still find the final error.
                 (next, failed @ Failover::Failed(_)) => {
                     *self.failover() = failed;
                     return Poll::Ready(next);
@@ -330,23 +338,28 @@ fn begin(
 ) -> Result<(Pending, End, DeadlineOrigin), Status> {
     let shared = &target.shared;
     request.prepare_for_queue(shared);
+
     let begun = shared.node.runtime.now();
     let deadline = target.deadline(begun.mono);
     let meter = target.meter(&request).clone();
     let (mut entered, deadline) = target.enter(begun.mono, &mut request, deadline, false)?;
     let mut measured = Measured::begin(&meter, &*shared.node.runtime, begun.mono);
     meter.sent(request.len());
+
     let opened = if shared.node.is_at(target.peer) {
         open_locally(target, &request, deadline, shape, chunk_len_max)
     } else {
         open_remotely(target, &request, deadline, shape, chunk_len_max)
     };
+
+    // Only balanced calls record which members lack a method (docs/protocol.md §5.5.8).
     let asked = Asked { member: target.peer, service: request.service, method: request.method };
     let asked = target.is_balanced.then_some(asked);
     let name = CallName::new(&request, Some(target.peer));
     let (call, end, outstanding) = match opened {
         Ok(opened) => opened,
         Err(status) => {
+            // There is no `Pending` yet that would record the end of the call.
             name.report_failure(&status);
             if let Some(asked) = asked {
                 asked.note(shared, Some(&status));
@@ -359,6 +372,7 @@ fn begin(
             return Err(status);
         }
     };
+
     let answer = Pending {
         shared: shared.clone(),
         call,
@@ -370,6 +384,8 @@ fn begin(
         asked,
         _outstanding: outstanding,
     };
+
+    // The origin lets the error of a timeout say that the node's default has ended the stream.
     let is_default = matches!(target.options.timeout, Timeout::NodeDefault)
         && deadline == Some(begun.mono + shared.call_timeout);
     let origin = if is_default { DeadlineOrigin::NodeDefault } else { DeadlineOrigin::Other };

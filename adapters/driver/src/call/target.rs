@@ -218,6 +218,7 @@ impl Target {
         if !self.is_watched() {
             return Ok((None, deadline));
         }
+
         let call = CallInfo {
             role: Role::Outbound,
             service: request.service,
@@ -232,6 +233,8 @@ impl Target {
         let (entered, passed) =
             self.shared.outbound.enter(begun, call, parent.map(Parent::context))?;
         request.headers = passed.headers;
+
+        // The trace travels in headers, which must stay within the peer's limit.
         if let Some(context) = passed.trace {
             let len_max = self.headers_len_max();
             trace::forward(context, &mut request.headers, len_max);
@@ -283,11 +286,13 @@ impl Target {
         request: &OutboundRequest,
         mut waiting: WhileWaiting<'_>,
     ) -> Ended {
+        // The interceptors may change the headers, so they get a copy of the request.
         let mut request = request.clone();
         let (entered, deadline) = match self.enter(begun.mono, &mut request, deadline, false) {
             Ok(entered) => entered,
             Err(status) => return self.failed(status),
         };
+
         let transfer = async {
             if self.shared.node.is_at(self.peer) {
                 return match self.call_locally(begun, &request, deadline) {
@@ -295,16 +300,20 @@ impl Target {
                     Local::Waits(waiting) => waiting.await,
                 };
             }
+
             let mut now = begun;
             loop {
                 // The cast shortens the closure's lifetime to that of the request.
                 let waiting = waiting.as_deref_mut().map(|waiting| waiting as _);
                 let ended =
                     RemoteCall::new(self, now, Source::Kept(&request), deadline, waiting).await;
-                let status = ended.1.result.as_ref().err();
-                let is_too_large =
-                    status.is_some_and(|it| it.code == Code::TooLarge && it.never_sent());
-                // The trace may have been added before the peer's hello announced a lower limit.
+
+                let (_, response) = &ended;
+                let failure = response.result.as_ref().err();
+                let is_too_large = failure
+                    .is_some_and(|status| status.code == Code::TooLarge && status.never_sent());
+                // The trace may have been added before the peer's hello announced a lower limit for
+                // headers. The call is then repeated without the trace.
                 match entered.as_ref().map(Entered::headers) {
                     Some(untraced) if is_too_large && *untraced != request.headers => {
                         request.headers = untraced.clone();
@@ -314,6 +323,7 @@ impl Target {
                 }
             }
         };
+
         let span = entered.as_ref().map_or_else(Span::none, |entered| entered.span().clone());
         let (at, response) = transfer.instrument(span).await;
         if let Some(mut entered) = entered {
@@ -364,14 +374,18 @@ impl Target {
                 streams.port,
                 waker,
             );
+
             match begun {
                 Ok(begun) => {
                     let call = Call::new(link, begun);
+                    // A balanced call has other members to try, so it does not wait for a redial
+                    // (docs/protocol.md §5.9.8).
                     if self.is_balanced && (call.may_wait || streams.port.is_some()) {
                         call.fail_with_dials();
                     }
                     return Ok(call);
                 }
+                // Once the link is retired, the next round finds or dials another one.
                 Err(RequestError::GoingAway | RequestError::Closed) => link.retire(),
                 Err(error) => return Err(self.refused(Some(&link), request, error)),
             }
@@ -407,11 +421,12 @@ impl Target {
     /// list. Fails if this node is closed or cannot start a dial.
     #[inline]
     pub(super) fn link(&self, now: Now) -> Result<Arc<Link>, Status> {
-        let is_open = !self.shared.node.life.is_closed();
-        is_open
-            .then(|| self.shared.links.find(self.peer))
-            .flatten()
-            .map_or_else(|| self.dial(now), Ok)
+        if !self.shared.node.life.is_closed()
+            && let Some(link) = self.shared.links.find(self.peer)
+        {
+            return Ok(link);
+        }
+        self.dial(now)
     }
 
     #[cold]
@@ -419,16 +434,20 @@ impl Target {
         if self.shared.node.life.is_closed() {
             return Err(Status::unsent(Code::Unavailable, self.shared.node.life.why_closed()));
         }
+
         let members = self.shared.view.members();
-        let member = members.get(self.peer).map(|it| Destination::new(it.addr, Some(self.peer)));
-        // A handler may call back a peer that has left.
         let is_gone = || members.gone().iter().any(|gone| gone.member.id == self.peer);
-        let caller =
-            || (self.depth_now() > 0 && is_gone()).then(|| self.shared.links.caller(self.peer))?;
-        let Some(to) = member.or_else(caller) else {
+        let to = match members.get(self.peer) {
+            Some(member) => Some(Destination::new(member.addr, Some(self.peer))),
+            // A handler may call back a peer that has left (docs/protocol.md §5.9.5).
+            None if self.depth_now() > 0 && is_gone() => self.shared.links.caller(self.peer),
+            None => None,
+        };
+        let Some(to) = to else {
             self.dial_if_silent(now, &members);
             return Err(self.not_a_member(members.members().len()));
         };
+
         if self.shared.node.life.is_view_stale() && self.shared.links.is_backing_off(now, to) {
             // Fail at once. This leaving node does not learn which members are gone, and its leave
             // would be delayed if one call after another waited for the next dial.
@@ -436,6 +455,7 @@ impl Target {
             let why = format!("node {peer} could not be connected to, and this node is leaving");
             return Err(Status::unsent(Code::Unavailable, why));
         }
+
         self.shared.links.find_or_dial(now, to).map_err(|error| match error {
             NoConnection::Closed => {
                 Status::unsent(Code::Unavailable, self.shared.node.life.why_closed())
@@ -463,6 +483,7 @@ impl Target {
             };
         let runtime = &*self.shared.node.runtime;
         let mut measured = Measured::begin(&meter, runtime, now.mono);
+
         // The no-op waker is safe: a pending handler becomes a task, which polls it again at once
         // with a real waker.
         let polled = match InPlace::enter() {
@@ -479,6 +500,8 @@ impl Target {
             measured.end(response.error(), at);
             return Local::Ended((at, response));
         }
+
+        // The handler is pending, or was not polled here, so it continues in a task of its own.
         let begun = measured.go_on();
         let call = LocalCall::new(&self.shared.node, 0);
         call.go_on(future, meter, deadline, begun);
@@ -520,14 +543,17 @@ impl Target {
             let why = "the deadline had passed when the call was made";
             return Err(Status::unsent(Code::DeadlineExceeded, why));
         }
+
         let &OutboundRequest { service, method, fingerprint, .. } = request;
         let endpoint =
             shaped(shared.registry.find(MethodName { service, method, fingerprint })?, shape)?;
         endpoint.about().meter.received(request.len());
+
         let node = &shared.node;
         let epoch = node.epoch();
         let addr = node.addr();
         let caller = Caller { id: node.id, epoch, addr, is_guest: node.is_guest };
+
         let stamp = shared.node.clock.tick(now.wall);
         let headers = request.headers.clone();
         let attachments = request.attachments.clone();
