@@ -112,6 +112,9 @@ impl Gate {
         if !self.is_closed() {
             return Poll::Ready(());
         }
+
+        // A handler that is polled again keeps its place. Its old waker is dropped after the lock
+        // is released.
         let waker = cx.waker().clone();
         let _replaced = {
             let mut waiting = lock(&self.waiting);
@@ -120,6 +123,8 @@ impl Gate {
             self.has_waiting.store(true, SeqCst);
             waiting.handlers.insert(place, (entrant.deadline, waker))
         };
+
+        // The link's task may have opened the gate meanwhile, and found no handler to admit.
         if !self.is_closed() {
             task_waker.wake();
         }
@@ -141,7 +146,8 @@ impl Gate {
         if !self.has_waiting.load(SeqCst) || self.is_closed() {
             return;
         }
-        let admitted = {
+
+        let handler = {
             let Waiting { handlers, admitted, .. } = &mut *lock(&self.waiting);
             *admitted += 1;
             let next = match *admitted % 3 {
@@ -149,11 +155,13 @@ impl Gate {
                 1 => handlers.last_key_value(),
                 _ => handlers.iter().min_by_key(|(_, (deadline, _))| *deadline),
             };
-            let admitted = next.map(|(&place, _)| place).and_then(|place| handlers.remove(&place));
+            let place = next.map(|(&place, _)| place);
+            let handler = place.and_then(|place| handlers.remove(&place));
             self.has_waiting.store(!handlers.is_empty(), SeqCst);
-            admitted
+            handler
         };
-        if let Some((_, waker)) = admitted {
+
+        if let Some((_, waker)) = handler {
             waker.wake();
             task_waker.wake();
         }

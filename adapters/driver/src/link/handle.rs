@@ -76,10 +76,14 @@ impl Link {
         let side = if target.is_some() { Side::Dialer } else { Side::Acceptor };
         let (mut machine, receiver) =
             Connection::new(side, node.rpc.clone(), node.hello(), node.clock.clone(), now);
+
+        // Opt in to the node's memory budget (docs/protocol.md §5.12.9), channels (§5.6), moving
+        // unsent calls (§5.9.8), and charging a request until its handler ends (§5.12.4).
         machine.draw_on(&node.budget);
         machine.offer_channels(node.nonce);
         machine.keep_unsent();
         machine.hand_over_charges();
+
         let link = Arc::new(Self {
             key,
             target,
@@ -180,6 +184,7 @@ impl Link {
         port: Option<&Arc<Port>>,
         waker: Option<&Waker>,
     ) -> Result<Begun, RequestError> {
+        // A waker is user code, so it is cloned, and dropped after a failure, with no lock held.
         let mut waker = waker.cloned();
         let begun = self.state.with(
             #[inline(always)]
@@ -188,6 +193,7 @@ impl Link {
                 let id = request(&mut state.machine)?;
                 state.used_at = now.mono;
                 state.silence.expect_answer(now.mono);
+
                 if let Some(port) = port {
                     state.ports.open(StreamRef::Call(id), port.clone());
                 }
@@ -195,6 +201,7 @@ impl Link {
                 Ok(Begun { id, entry, may_wait: state.machine.has_waiting_calls() })
             },
         )?;
+
         self.task_waker.wake_after_unlock();
         Ok(begun)
     }
@@ -290,7 +297,10 @@ impl Link {
         let is_open = state.machine.peer().is_some();
         // A peer that has our hello may already be sending, and would count a close as a loss.
         let is_greeting = !is_open && state.has_stream && !state.machine.is_closed();
-        awaits_peer && (is_greeting || is_open && state.machine.awaits_go_away())
+        let awaits_go_away = || is_open && state.machine.awaits_go_away();
+        let may_get_calls = awaits_peer && (is_greeting || awaits_go_away());
+
+        may_get_calls
             || state.machine.calls_open() + state.machine.inbound_open() > 0
             || state.has_unwritten
             || state.machine.is_closing()
@@ -340,7 +350,7 @@ impl Link {
     /// Returns the dialled destination, or else the address and id in the peer's hello. Used to
     /// report undelivered gossip and to find a replacement link.
     pub(super) fn destination(&self) -> Option<Destination> {
-        let of_peer = |it: &PeerHello| Destination::new(it.addr, Some(it.id));
+        let of_peer = |peer: &PeerHello| Destination::new(peer.addr, Some(peer.id));
         self.target.or_else(|| self.peer().map(of_peer))
     }
 

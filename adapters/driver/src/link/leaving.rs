@@ -82,9 +82,12 @@ impl Links {
 }
 
 impl Link {
+    /// Cancels the idle subscriptions of this link, which would keep the leave from ending. Returns
+    /// the earliest time at which another one can become idle.
     fn cancel_idle_subscriptions(&self, now: Now) -> Option<Instant> {
         let mut state = self.state.lock();
         let mut wakers = Vec::new();
+
         let awaits_go_away = awaits_go_away(&state);
         let idle_times = state.ports.subscriptions().filter_map(|(stream, port)| {
             let subscription = Subscription {
@@ -97,11 +100,14 @@ impl Link {
         });
         let (idle, active): (Vec<_>, Vec<_>) =
             idle_times.partition(|(_, idle_at)| *idle_at <= now.mono);
+
         for &(stream, _) in &idle {
             let why = "this node is leaving, and the stream has no deadline and is idle";
             state.cancel_stream(now, stream, Status::new(Code::Cancelled, why), &mut wakers);
         }
         drop(state);
+
+        // Wakers are user code, so they run with no lock held. The link's task sends the cancels.
         wakers.into_iter().for_each(Waker::wake);
         if !idle.is_empty() {
             self.task_waker.wake();

@@ -116,7 +116,9 @@ impl LocalCall {
     /// nothing if the call has already ended.
     fn end(&self, ended: Ended) {
         let mut wakers = Vec::new();
-        let status = ended.1.failure();
+        let (_, response) = &ended;
+        let status = response.failure();
+
         // A second outcome is dropped after unlocking, because its drop can run user code.
         let mut ended = Some(ended);
         {
@@ -127,6 +129,7 @@ impl LocalCall {
             ending.ended = ended.take();
             wakers.extend(ending.waker.take());
         }
+
         self.to_callee.end_upload(status.as_ref(), &mut wakers);
         self.to_caller.end(status.as_ref(), &mut wakers);
         wakers.into_iter().for_each(Waker::wake);
@@ -163,11 +166,12 @@ impl InPlace {
     /// Enters one more level of inline polling. Returns `None` at `NESTED_IN_PLACE_MAX` levels,
     /// where the handler must be spawned as a task instead.
     pub(crate) fn enter() -> Option<Self> {
-        let around = NESTED.get();
-        (around < NESTED_IN_PLACE_MAX).then(|| {
-            NESTED.set(around + 1);
-            Self(())
-        })
+        let depth = NESTED.get();
+        if depth >= NESTED_IN_PLACE_MAX {
+            return None;
+        }
+        NESTED.set(depth + 1);
+        Some(Self(()))
     }
 }
 
@@ -193,9 +197,11 @@ impl Future for LocalTask {
         let this = &mut *self;
         this.call.task_waker.begin(cx.waker());
         let Some(answer) = &mut this.answer else { return Poll::Ready(()) };
+        // The caller has given up. Ending this task drops the handler.
         if lock(&this.call.ending).is_over {
             return Poll::Ready(());
         }
+
         let response = if let Poll::Ready(response) = Pin::new(answer).poll(cx) {
             response.within(&this.call.node.rpc)
         } else if this.alarm.poll(cx, this.deadline).is_ready() {

@@ -183,6 +183,7 @@ impl<B: Body> Incoming<B> {
         if !B::IS_CHUNK {
             return self.end.incoming().poll_cooperate(cx).map(|()| None);
         }
+
         let arrival = match self.end.incoming().poll_take(cx) {
             Poll::Ready(Some(Ok(arrival))) => arrival,
             Poll::Ready(Some(Err(status))) => {
@@ -191,11 +192,14 @@ impl<B: Body> Incoming<B> {
             Poll::Ready(None) => return Poll::Ready(None),
             Poll::Pending => return Poll::Pending,
         };
+
         self.meter.received(arrival.len());
         let Arrival { body, attachments, held } = arrival;
+        // The chunk is taken, so the peer may send more (docs/protocol.md §5.12.6).
         if let End::Remote(end) = &self.end {
             end.release(held);
         }
+
         let malformed = |error| Status::new(Code::SchemaMismatch, format!("{error} (a chunk)"));
         let body = B::receive(body).map_err(malformed);
         Poll::Ready(Some(body.map(|body| Chunk { body, attachments })))

@@ -56,11 +56,14 @@ impl RemoteEnd {
         body: &Bytes,
         attachments: &[Bytes],
     ) -> Poll<Result<(), Status>> {
+        // A waker is user code, so it is cloned and dropped with no lock held.
         let waker = cx.waker().clone();
         let now = self.link.runtime.now();
         let mut waker = Some(waker);
+
         let (sent, link) = self.with_state(|state, stream| {
             let sent = state.machine.send(now, stream, sent_as(body), attachments);
+
             // The state machine may have ended the call, or set it aside to move to another link,
             // before the link's task has updated the `Port`. Wait: that update wakes this sender.
             let is_unreported =
@@ -70,11 +73,13 @@ impl RemoteEnd {
                 swap(&mut *lock(&self.port.writer), &mut waker);
                 return Poll::Pending;
             }
+
             if sent.is_ok() {
                 state.used_at = now.mono;
             }
             Poll::Ready(sent)
         });
+
         sent.map(|sent| match sent {
             Ok(()) => {
                 link.task_waker.wake();
@@ -98,7 +103,8 @@ impl RemoteEnd {
 
     /// Returns the link that the call is on now.
     pub(crate) fn present_link(&self) -> Arc<Link> {
-        self.with_state(|_, _| ()).1.into_owned()
+        let ((), link) = self.with_state(|_, _| ());
+        link.into_owned()
     }
 
     /// Returns a consumed chunk's flow-control credit to the peer, so that the peer can send more.
@@ -106,7 +112,8 @@ impl RemoteEnd {
         if !held.is_nothing() {
             let now = self.link.runtime.now();
             self.port.note_read(now.mono);
-            self.with_state(|state, _| state.machine.release(now, held)).1.task_waker.wake();
+            let ((), link) = self.with_state(|state, _| state.machine.release(now, held));
+            link.task_waker.wake();
         }
     }
 

@@ -138,7 +138,10 @@ impl Links {
         result
     }
 
+    /// Takes the table's pending actions. Creates links and changes routes at once, and queues the
+    /// dials and closes for [`Links::run_deferred`].
     fn take_actions(&self, locked: &mut Locked) {
+        // The routes are copied at their first change, and all changes are published together.
         let mut routes = None;
         while let Some(action) = locked.table.poll_action() {
             match action {
@@ -161,6 +164,7 @@ impl Links {
                 }
             }
         }
+
         if let Some(routes) = routes {
             self.routes.store(Arc::new(routes));
         }
@@ -191,6 +195,7 @@ impl Links {
                     let (Some(serve), Some(to)) = (self.serve.upgrade(), link.target) else {
                         return;
                     };
+
                     let key = link.key;
                     let addr = to.addr;
                     let id = to.id;
@@ -264,12 +269,15 @@ impl Links {
     ) -> Option<Arc<Link>> {
         let peer = link.destination()?.id.or(link.peer().map(|peer| peer.id))?;
         let life = &self.node.life;
+
         let is_answered = link.state.lock().is_answered;
         let to = self.table(|table| {
+            // A connection that has worked causes no dial backoff (docs/protocol.md §5.9.7).
             if is_answered {
                 table.handle_answered(link.id());
             }
             table.handle_moving(now.mono, link.id());
+
             // A leaving node with a stale view does not learn which peers are gone, so it does not
             // wait for a dial's backoff.
             let is_in_time = |to: &_| !life.is_view_stale() || !table.is_backing_off(now.mono, *to);
@@ -278,9 +286,16 @@ impl Links {
         if life.is_closed() {
             return None;
         }
-        let caller = || self.caller(peer).filter(|to| !self.is_backing_off(now, *to));
-        let dial = || self.find_or_dial(now, to.or_else(caller).filter(|_| may_dial)?).ok();
-        self.find(peer).or_else(dial)
+
+        if let Some(next) = self.find(peer) {
+            return Some(next);
+        }
+
+        // A peer that has left can still be called back while this node handles a call of it
+        // (docs/protocol.md §5.9.5).
+        let as_caller = || self.caller(peer).filter(|to| !self.is_backing_off(now, *to));
+        let to = to.or_else(as_caller)?;
+        if may_dial { self.find_or_dial(now, to).ok() } else { None }
     }
 
     /// Dials `to` unless it has a link or is backing off, as [`Table::dial_if_due`] does. Takes no
@@ -334,17 +349,21 @@ impl Links {
     /// Closes the longest-idle connection of a peer that is not a member, to free a file
     /// descriptor.
     pub(crate) fn close_idle_stranger(self: &Arc<Self>, now: Now) {
-        self.change(|it| it.table.close_idle_stranger(now.mono, |id| it.links[&id].idle_since()));
+        self.change(|locked| {
+            locked.table.close_idle_stranger(now.mono, |id| locked.links[&id].idle_since())
+        });
     }
 
     /// Starts a link for an accepted socket. Closes the socket instead if the node has too many
     /// connections or has shut down.
     pub(crate) fn accept(self: &Arc<Self>, now: Now, stream: Box<dyn Stream>) {
         let (Some(serve), from) = (self.serve.upgrade(), stream.peer_addr().ok()) else { return };
-        let added = self.change(|it| {
-            let id = it.table.handle_accepted(now.mono, from, |id| it.links[&id].idle_since())?;
-            Ok(self.add(it, now, id, None))
+        let added = self.change(|locked| {
+            let idle_since = |id| locked.links[&id].idle_since();
+            let id = locked.table.handle_accepted(now.mono, from, idle_since)?;
+            Ok(self.add(locked, now, id, None))
         });
+
         match added {
             Ok((link, receiver)) => {
                 self.counters.accepted.add(1);

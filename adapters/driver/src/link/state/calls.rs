@@ -54,6 +54,7 @@ impl Entry {
 }
 
 impl Calls {
+    /// Adds an entry for the new `call`, and returns the entry's index.
     #[inline(always)]
     pub(in crate::link) fn begin(&mut self, call: CallId, waker: Option<Waker>) -> u32 {
         let entry = match self.free.pop() {
@@ -63,15 +64,19 @@ impl Calls {
         let free = &mut self.entries[entry as usize];
         free.call = Some(call);
         free.waker = waker;
+
         if self.by_slot.len() <= call.slot() {
             self.by_slot.resize(call.slot() + 1, u32::MAX);
         }
-        let last = replace(&mut self.by_slot[call.slot()], entry);
-        if last != entry
-            && let Some(displaced) = self.entries.get(last as usize).and_then(|last| last.call)
+        let previous = replace(&mut self.by_slot[call.slot()], entry);
+
+        // The slot's previous call is still pending if its final event is queued, and that event
+        // must find its entry. The entry may also serve a call in another slot by now.
+        if previous != entry
+            && let Some(displaced) = self.entries.get(previous as usize).and_then(|old| old.call)
             && displaced.slot() == call.slot()
         {
-            self.displaced.insert(displaced, last);
+            self.displaced.insert(displaced, previous);
         }
         entry
     }
@@ -100,17 +105,21 @@ impl Calls {
     /// capacity remains in use.
     #[inline(never)]
     fn trim(&mut self) {
-        while self.entries.len() > KEPT && self.entries.pop_if(|it| it.is_free()).is_some() {}
+        while self.entries.len() > KEPT && self.entries.pop_if(|last| last.is_free()).is_some() {}
         let len = self.entries.len();
         if len > self.entries.capacity() / 4 {
             return;
         }
+
         self.entries.shrink_to_fit();
         self.free.retain(|&entry| (entry as usize) < len);
         self.free.shrink_to_fit();
-        let waits =
-            |entry: &u32| self.entries.get(*entry as usize).is_some_and(|it| it.call.is_some());
-        self.by_slot.truncate(self.by_slot.iter().rposition(waits).map_or(0, |slot| slot + 1));
+
+        let is_pending = |index: &u32| {
+            self.entries.get(*index as usize).is_some_and(|entry| entry.call.is_some())
+        };
+        let slots_used = self.by_slot.iter().rposition(is_pending).map_or(0, |slot| slot + 1);
+        self.by_slot.truncate(slots_used);
         self.by_slot.shrink_to_fit();
     }
 
@@ -147,15 +156,16 @@ impl Calls {
         ended: Ended,
         held: Held,
     ) -> Result<Option<Waker>, Held> {
-        let latest = self.by_slot.get(of.slot()).copied();
-        let is_its = |entry: &&mut Entry| entry.call == Some(of);
-        let entry =
-            match latest.and_then(|entry| self.entries.get_mut(entry as usize)).filter(is_its) {
-                Some(entry) => Some(entry),
-                None => self.take_displaced(of),
-            };
+        let index = self.by_slot.get(of.slot()).copied();
+        let latest = index.and_then(|index| self.entries.get_mut(index as usize));
+        let entry = match latest {
+            Some(entry) if entry.call == Some(of) => Some(entry),
+            // A later call may have reused the slot.
+            _ => self.take_displaced(of),
+        };
         // There is no entry if the call's future was dropped.
         let Some(entry) = entry else { return Err(held) };
+
         entry.call = None;
         entry.ended.get_or_insert(ended);
         if !held.is_nothing() {
@@ -177,13 +187,16 @@ impl Calls {
         let old = &mut self.entries[entry as usize];
         debug_assert_eq!(old.call, Some(of), "a dropped call is cancelled under the same lock");
         old.call = None;
+
         let moved = next.begin(id, old.waker.take());
         let place = Place { link, id, entry: moved };
         let forward = if let Some(forward) = old.forward.take() {
+            // The call has moved before, so its future does not know the entry on this link.
             forward.set(place);
             self.free(entry);
             forward
         } else {
+            // The future knows only this entry, which therefore stays and points to the new one.
             old.forward.insert(Forward::new(place)).clone()
         };
         next.entries[moved as usize].forward = Some(forward.clone());

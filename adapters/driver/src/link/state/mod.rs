@@ -108,10 +108,13 @@ impl State {
     ) -> bool {
         self.machine.take_events(events);
         let has_any = !events.is_empty();
+
+        // `Closed` is always the last event. Its reason explains the failed calls before it.
         let ending = match events.back() {
             Some(Event::Closed(reason)) => Some(reason.clone()),
             _ => None,
         };
+
         // Fast path: a connection that only makes calls gets only successful responses. Remove
         // them, since no later step needs them.
         while let Some(Event::Response { result: Ok(_), .. }) = events.front() {
@@ -122,6 +125,7 @@ impl State {
                 self.answered(now, call, response, held, wakers);
             }
         }
+
         for event in events {
             match event {
                 Event::Response { call, headers, result, attachments, held } => {
@@ -139,6 +143,7 @@ impl State {
                     let body = take(body);
                     let attachments = take(attachments);
                     let arrival = Arrival { body, attachments, held: replace(held, Held::NOTHING) };
+                    // A chunk that no reader will take must release its reservation here.
                     if let Err(held) = self.ports.push(now.mono, *stream, arrival, wakers) {
                         self.machine.release(now, held);
                     }
@@ -152,6 +157,7 @@ impl State {
                     self.end_stream(now, StreamRef::Inbound(*id), Some(&cancelled), wakers);
                 }
                 Event::Closed(_) => self.ports.end_theirs(wakers),
+                // The link's task handles the other events, with no lock held.
                 _ => {}
             }
         }

@@ -27,13 +27,17 @@ impl State {
     /// arrived.
     #[inline]
     pub(in crate::link) fn poll_channel_news(&mut self, now: Now, is_usable: bool) -> bool {
-        let Some(told) = &mut self.notified_status else { return false };
+        let Some(notified) = &mut self.notified_status else { return false };
         let status = NotifiedStatus {
             is_usable,
             is_going_away: self.machine.is_going_away(),
             is_closed: self.machine.is_closed(),
             has_hello: self.machine.peer().is_some(),
         };
-        self.machine.poll_channels(now) | (std::mem::replace(told, status) != status)
+
+        // Both steps change state, so neither may be skipped.
+        let has_arrivals = self.machine.poll_channels(now);
+        let has_changed = std::mem::replace(notified, status) != status;
+        has_arrivals || has_changed
     }
 }

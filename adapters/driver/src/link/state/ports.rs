@@ -169,11 +169,13 @@ impl Ports {
         arrival: Arrival,
         wakers: &mut Vec<Waker>,
     ) -> Result<(), Held> {
-        let (Some(port), woken) = (self.get(of), wakers.len()) else { return Err(arrival.held) };
+        let Some(port) = self.get(of) else { return Err(arrival.held) };
+        let wakers_before = wakers.len();
         port.incoming.push(arrival, wakers).map_err(|arrival| arrival.held)?;
+
         // If a reader was waiting, count the chunk as read now. Otherwise a leave could cancel the
         // stream as idle before the woken reader runs.
-        if wakers.len() > woken {
+        if wakers.len() > wakers_before {
             port.note_read(now);
         }
         Ok(())

@@ -40,14 +40,10 @@ impl LinkTask {
     /// stream.
     fn exchange_last_bytes(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         let Io::Open(stream) = &mut self.io else { return Err(ErrorKind::NotConnected.into()) };
-        let moved = |polled: Poll<usize>| match polled {
-            Poll::Ready(0) => Err(io::Error::from(ErrorKind::UnexpectedEof)),
-            Poll::Ready(len) => Ok(len),
-            Poll::Pending => Ok(0),
-        };
+
         let mut written = 0;
         if !self.out.is_empty() {
-            written = moved(write(&mut **stream, cx, &self.out)?)?;
+            written = len_moved(write(&mut **stream, cx, &self.out)?)?;
             self.out.advance(written);
         } else if self.send_half != SendHalf::Closed
             && stream.poll_flush(cx)?.is_ready()
@@ -56,7 +52,10 @@ impl LinkTask {
             self.send_half = SendHalf::Closed;
             self.link.state.lock().is_gossip_unflushed = false;
         }
-        Ok(written + moved(stream.poll_read(cx, &mut [0; DISCARDED_LEN])?)? > 0)
+
+        // Unread input would reset the connection, and destroy answers that are on their way.
+        let discarded = len_moved(stream.poll_read(cx, &mut [0; DISCARDED_LEN])?)?;
+        Ok(written + discarded > 0)
     }
 
     /// Writes the last output as far as possible without waiting, and closes the socket. That
@@ -70,6 +69,7 @@ impl LinkTask {
         if self.ended.is_none() {
             self.link.state.lock().machine.go_away(now);
         }
+
         let Io::Open(stream) = &mut self.io else { return };
         loop {
             if self.out.is_empty()
@@ -79,9 +79,21 @@ impl LinkTask {
             }
             match write(&mut **stream, cx, &self.out) {
                 Poll::Ready(Ok(len)) if len > 0 => self.out.advance(len),
+                // The socket is full or has failed, so the rest of the output is dropped.
                 _ => break,
             }
         }
+
         let _closed_or_not = stream.poll_close(cx);
+    }
+}
+
+/// Returns the number of bytes that a read or write has moved, which is 0 if it is pending. Fails
+/// at the end of the stream.
+fn len_moved(polled: Poll<usize>) -> io::Result<usize> {
+    match polled {
+        Poll::Ready(0) => Err(io::Error::from(ErrorKind::UnexpectedEof)),
+        Poll::Ready(len) => Ok(len),
+        Poll::Pending => Ok(0),
     }
 }

@@ -21,9 +21,9 @@ pub(super) fn log_end(
     if std::thread::panicking() {
         return;
     }
-    let is_mismatch =
-        |it: &&CloseReason| matches!(it, CloseReason::Version { .. } | CloseReason::Format { .. });
-    if let Some(reason) = ended.filter(is_mismatch).map(ToString::to_string) {
+
+    if let Some(reason @ (CloseReason::Version { .. } | CloseReason::Format { .. })) = ended {
+        let reason = reason.to_string();
         let now = link.runtime.now().mono;
         let repeats = lock(warned).admit(now, &reason);
         if let Some(repeats) = repeats {
@@ -34,6 +34,8 @@ pub(super) fn log_end(
             );
         }
     }
+
+    // A mismatch whose warning the rate limit has suppressed gets a debug line too.
     let peer = link.peer().map(|peer| peer.id.get());
     let link = link.key;
     match ended {

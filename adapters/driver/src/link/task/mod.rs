@@ -147,11 +147,14 @@ impl LinkTask {
             Origin::Accepted(stream) => stream.peer_addr().ok(),
         };
         let remote = remote.map(|addr| Address::from(addr).into());
+
+        // The trust check must exist before the handshake is set up, or it could miss a change.
         let trust = node.security.clone().map(TrustCheck::new);
         let io = match origin {
             Origin::Dial(not_before) => Io::Waiting(not_before),
             Origin::Accepted(stream) => Io::Open(node.accepted(stream)),
         };
+
         let task = Self {
             io,
             remote,
@@ -206,6 +209,7 @@ impl LinkTask {
                     true
                 }
                 Poll::Ready(Err(error)) => {
+                    // A refusal shows that no process listens at the address.
                     let is_refused = error.kind() == std::io::ErrorKind::ConnectionRefused;
                     self.link.state.lock().was_refused = is_refused;
                     self.fail(now, &error);
@@ -260,6 +264,7 @@ impl LinkTask {
         if self.ended.is_some() {
             return 0;
         }
+
         match stream.poll_read(cx, self.receiver.buffer()) {
             Poll::Pending => 0,
             Poll::Ready(Ok(len)) if len > 0 => len,
@@ -286,6 +291,7 @@ impl LinkTask {
         if !take(&mut self.may_have_events) && received == 0 {
             return false;
         }
+
         let mut state = self.link.state.lock();
         if received > 0 {
             state.machine.handle_received(now, &mut self.receiver, received);
@@ -293,18 +299,23 @@ impl LinkTask {
             self.link.set_silent(false);
             state.has_partial_message = self.receiver.has_partial_message();
         }
+
         let has_events = state.take_events(now, &mut self.events, &mut self.wakers);
+        // A leave must not end between taking a request and starting its handler.
         let is_dispatching = has_events && self.node.life.leave.has_reached(Phase::Announced);
         state.is_dispatching = is_dispatching;
         let is_used = has_events || !self.wakers.is_empty();
         if is_used {
             state.used_at = now.mono;
         }
+
         self.link.gates.update_both(&state.machine);
         // The calls of a failed dial move later, in `finish`, when the backoff is known.
         let is_moving = state.machine.has_unsent() && state.machine.was_established();
         let has_channel_news = state.poll_channel_news(now, self.link.is_usable());
         drop(state);
+
+        // The remaining steps can run user code, such as wakers and handlers.
         self.link.gates.admit(&self.link.task_waker);
         self.wake_group();
         let mut events = take(&mut self.events);
@@ -312,6 +323,7 @@ impl LinkTask {
         for event in &mut events {
             self.handle_event(now, event);
         }
+
         if is_moving {
             self.move_unsent(now);
             self.fail_unsent(now);
@@ -323,11 +335,14 @@ impl LinkTask {
             self.trust.iter().for_each(|trust| trust.hear_go_away(now, &self.link));
             self.link.listeners.wake_all();
         }
+
         self.inbound.handle(now, &mut events);
         if is_dispatching {
             self.link.state.lock().is_dispatching = false;
             self.node.life.leave.notice_work();
         }
+
+        // Keep the buffers for the next batch, but not the capacity that a burst has left.
         events.clear();
         events.shrink_to(BATCH_KEPT_MAX);
         self.wakers.shrink_to(BATCH_KEPT_MAX);
@@ -339,14 +354,17 @@ impl LinkTask {
     /// if there is one (docs/protocol.md §5.9.8).
     fn move_unsent(&mut self, now: Now) {
         self.link.stop_calls();
+
         for _ in 0..CALL_ATTEMPTS_MAX {
             let may_dial = {
                 let state = self.link.state.lock();
-                state.machine.has_unsent().then(|| state.machine.wants_dial(now))
+                if !state.machine.has_unsent() {
+                    return;
+                }
+                state.machine.wants_dial(now)
             };
-            let next =
-                may_dial.and_then(|may_dial| self.links.successor(now, &self.link, may_dial));
-            let Some(next) = next else { return };
+            let Some(next) = self.links.successor(now, &self.link, may_dial) else { return };
+
             let place: Arc<dyn Any + Send + Sync> = next.clone();
             let moved = self.link.state.with_next(&next.state, |own, next| {
                 own.move_unsent(now, next, &place, &mut self.wakers)
@@ -354,6 +372,8 @@ impl LinkTask {
             if moved.is_ok() {
                 return next.task_waker.wake();
             }
+
+            // That link takes no calls either. Once it is retired, the table offers another.
             next.retire();
         }
     }
@@ -368,7 +388,7 @@ impl LinkTask {
         match event {
             Event::Connected(hello) => self.connected(now, hello.clone()),
             Event::Gossip(frame) => {
-                // docs/protocol.md §5.15.2
+                // A guest is not a member, so its gossip is ignored (docs/protocol.md §5.15.2).
                 if let Some(peer) = self.link.peer().filter(|peer| !peer.is_guest)
                     && !self.node.inbox.report(Report::Gossip(peer.into(), take(frame)))
                 {
@@ -383,6 +403,8 @@ impl LinkTask {
         }
     }
 
+    /// Handles the peer's hello. Disconnects if the peer's certificate or the connection table
+    /// shows that it is the wrong node.
     fn connected(&mut self, now: Now, mut hello: PeerHello) {
         // A guest does not listen, so its hello has no address.
         if hello.is_guest
@@ -395,13 +417,15 @@ impl LinkTask {
             link = self.link.key, peer = %hello.id, epoch = %hello.epoch, addr = %hello.addr,
             "connected"
         );
-        // docs/protocol.md §5.14.3
+
+        // The id in the hello must be one that the certificate allows (docs/protocol.md §5.14.3).
         if matches!(&self.io, Io::Open(stream) if !stream.may_be(hello.id)) {
             let why =
                 format!("its certificate is not that of node {}, which it says it is", hello.id);
             self.note_failure(&why);
             return self.reject_peer(now);
         }
+
         if self.link.peer.set(hello.clone()).is_err() {
             return;
         }
@@ -424,10 +448,13 @@ impl LinkTask {
         let mut group = self.wakers.len();
         if group > WAKE_GROUP_MIN {
             let batch = self.links.count_batch();
-            if std::mem::replace(&mut self.batch, batch).wrapping_add(1) == batch {
+            let own_last_batch = std::mem::replace(&mut self.batch, batch);
+            let is_only_busy_link = own_last_batch.wrapping_add(1) == batch;
+            if is_only_busy_link {
                 group = group.div_ceil(WAKE_GROUPS).max(WAKE_GROUP_MIN);
             }
         }
+
         self.woken += group;
         self.wakers.drain(..group).for_each(Waker::wake);
     }
@@ -444,8 +471,9 @@ impl LinkTask {
         }
     }
 
-    /// Wakes the leave, unless this poll has changed nothing. A flush can end the work of the link
-    /// without counting as progress.
+    /// Wakes the node's leave, which waits for this link's work, if this poll has made progress
+    /// (`has_changed`), or the link has become busy or quiet. A flush can make it quiet without
+    /// counting as progress.
     #[cold]
     fn notify_leave(&mut self, has_changed: bool) {
         // The receiver sees nothing of a message until its first record is complete.
@@ -465,6 +493,7 @@ impl LinkTask {
         if self.test_dial.is_some() {
             self.poll_test_dial(cx, now);
         }
+
         let deadline = {
             let state = self.link.state.lock();
             self.deadline(&state)
@@ -472,23 +501,10 @@ impl LinkTask {
         if self.alarm.poll_at(cx, now.mono, Some(deadline)).is_pending() {
             return false;
         }
+
         self.may_have_events = true;
         self.check_silence(now);
-        let is_kept = self.links.is_lifeline(&self.link);
-        let is_idle = {
-            let mut state = self.link.state.lock();
-            silence::run_timers(&mut state, now);
-            let is_quiet = self.link.idle_at(&state).is_some_and(|at| at <= now.mono);
-            if is_quiet {
-                state.used_at = now.mono;
-            }
-            let is_idle = is_quiet && !is_kept;
-            if is_idle {
-                self.link.stop_calls();
-                state.machine.give_way(now);
-            }
-            is_idle
-        };
+        let is_idle = self.run_timers(now);
         if is_idle {
             tracing::debug!(
                 target: "chinwag::link",
@@ -496,11 +512,37 @@ impl LinkTask {
             );
             self.link.retire();
         }
+
         // Take the events before the next read, because requests are refused while many are queued.
         self.handle(now, 0);
         true
     }
 
+    /// Runs the state machine's timers and the idle timeout. Returns whether the link begins to
+    /// close because it is idle.
+    fn run_timers(&self, now: Now) -> bool {
+        let is_lifeline = self.links.is_lifeline(&self.link);
+        let mut state = self.link.state.lock();
+        silence::run_timers(&mut state, now);
+
+        let is_idle = self.link.idle_at(&state).is_some_and(|at| at <= now.mono);
+        if !is_idle {
+            return false;
+        }
+        // Restart the idle timeout, or it would fire again at once.
+        state.used_at = now.mono;
+
+        // The node keeps this connection open in order to detect the peer's crash.
+        if is_lifeline {
+            return false;
+        }
+        // Calls of the peer may cross the close, and get no time limit (docs/protocol.md §5.9.3).
+        self.link.stop_calls();
+        state.machine.give_way(now);
+        true
+    }
+
+    /// Returns the earliest time at which [`Self::tick`] has something to do.
     fn deadline(&self, state: &State) -> Instant {
         let dial_at = if let Io::Waiting(until) = self.io { until } else { Instant::FAR_FUTURE };
         let others =
@@ -516,6 +558,7 @@ impl LinkTask {
             return;
         }
         self.activity = Activity::Finished;
+
         let now = self.node.runtime.now();
         self.link.stop_calls();
         let is_gossip_lost = {
@@ -523,12 +566,14 @@ impl LinkTask {
             state.machine.handle_closed(now);
             self.events.clear();
             state.take_events(now, &mut self.events, &mut self.wakers);
+            // `Closed` is the last event, unless an earlier poll has taken it.
             if let Some(Event::Closed(reason)) = self.events.pop_back() {
                 self.ended = Some(reason);
             }
             state.has_unwritten = false;
             state.is_gossip_unflushed
         };
+
         self.links.remove(&self.link, now);
         self.link.channel_tasks.wake_all();
         self.link.listeners.wake_all();
@@ -536,27 +581,17 @@ impl LinkTask {
             // During shutdown, the node task waits for the last link to end.
             self.node.inbox.task_waker.wake();
         }
-        if let Some(target) = self.link.target
-            && self.link.peer().is_none()
-        {
-            let reason = self.ended.as_ref().map(ToString::to_string).unwrap_or_default();
-            let why = self.dial_error.take().unwrap_or(reason);
-            let is_refused = self.link.state.lock().was_refused;
-            self.node.inbox.post_dial_failure(DialFailure { addr: target.addr, why, is_refused });
-        }
-        if let Some(broken) = self.broken
-            && let Some(peer) = self.link.peer().filter(|peer| !peer.is_guest)
-        {
-            self.node.inbox.report(match broken {
-                Break::EndOfStream => Report::Closed(peer.into()),
-                Break::Error => Report::Lost(peer.into()),
-            });
-        }
+
+        self.report_failed_dial();
+        self.report_break();
+
+        // The table now knows the dial backoff, on which the move of unsent calls depends.
         if may_move {
             self.move_unsent(now);
         }
         self.fail_unsent(now);
         self.inbound.finish();
+
         if is_gossip_lost && let Some(to) = self.link.destination() {
             self.node.inbox.report(Report::Undelivered(to));
         }
@@ -565,8 +600,36 @@ impl LinkTask {
         {
             self.node.inbox.report(Report::Foreign(from, theirs.to_string()));
         }
+
         self.node.life.leave.notice_work();
         log_end(&self.link, self.remote, self.ended.as_ref(), &self.links.warned);
+    }
+
+    /// Reports a failed dial to the node, if this side dialled and the peer's hello never came.
+    fn report_failed_dial(&mut self) {
+        let Some(target) = self.link.target else { return };
+        if self.link.peer().is_some() {
+            return;
+        }
+
+        // The first error of the socket says more than the reason of the close that followed it.
+        let reason = self.ended.as_ref().map(ToString::to_string).unwrap_or_default();
+        let why = self.dial_error.take().unwrap_or(reason);
+        let is_refused = self.link.state.lock().was_refused;
+        self.node.inbox.post_dial_failure(DialFailure { addr: target.addr, why, is_refused });
+    }
+
+    /// Reports to membership if the socket to a member has ended unexpectedly, because that member
+    /// may have crashed (`docs/protocol.md` §4.15.10).
+    fn report_break(&self) {
+        if let Some(broken) = self.broken
+            && let Some(peer) = self.link.peer().filter(|peer| !peer.is_guest)
+        {
+            self.node.inbox.report(match broken {
+                Break::EndOfStream => Report::Closed(peer.into()),
+                Break::Error => Report::Lost(peer.into()),
+            });
+        }
     }
 }
 
@@ -581,19 +644,26 @@ impl Future for LinkTask {
         }
         this.woken = 0;
         this.may_have_events = true;
+
+        // If the process has slept, the peer may have closed the connection, and the runtime may
+        // not have noticed yet (docs/protocol.md §5.8.4).
         let mut now = this.node.runtime.now();
-        let is_stale = std::mem::replace(&mut this.stale_at, now.mono + STALE_AFTER) <= now.mono;
+        let stale_at = std::mem::replace(&mut this.stale_at, now.mono + STALE_AFTER);
+        let is_stale = stale_at <= now.mono;
         if is_stale && let Io::Open(stream) = &mut this.io {
             stream.forget_readiness();
         }
+
         for _ in 0..TURNS_MAX {
             if this.node.life.is_closed() {
                 this.farewell(cx, now);
                 this.finish(true);
                 return Poll::Ready(());
             }
+
             let mut has_progressed = this.establish(cx, now);
             let received = this.read(cx, now);
+            // The peer must still be trusted before its bytes are handled.
             if let Some(trust) = &mut this.trust
                 && let Io::Open(stream) = &this.io
             {
@@ -601,17 +671,23 @@ impl Future for LinkTask {
             }
             has_progressed |= this.handle(now, received);
             let has_handled = has_progressed;
+
             if this.ended.is_some() {
                 ready!(this.close_in_order(cx, now));
                 this.farewell(cx, now);
                 this.finish(true);
                 return Poll::Ready(());
             }
+
+            // Read all input before writing, so that calls stay unsent if a close is among it.
             if is_stale && received > 0 {
                 has_changed = true;
                 continue;
             }
             has_progressed |= this.write(cx, now);
+
+            // The poll ends when there is no more work, or when a group of callers is still to be
+            // woken, so that the previous group runs first. A timer that fires brings new work.
             let is_over = !has_progressed || !this.wakers.is_empty();
             if is_over && !this.tick(cx, now) {
                 this.come_round(cx);
@@ -620,12 +696,14 @@ impl Future for LinkTask {
                 }
                 return Poll::Pending;
             }
+
             has_changed = true;
             // Read the clock again only after handlers, which can be slow. A write is fast.
             if has_handled {
                 now = this.node.runtime.now();
             }
         }
+
         // Check the timer even when the loop never runs out of work.
         this.tick(cx, now);
         cx.waker().wake_by_ref();

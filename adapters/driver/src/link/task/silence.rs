@@ -8,8 +8,8 @@ use chinwag_core::time::Now;
 use super::LinkTask;
 use crate::link::state::State;
 
-/// Runs the connection's timers. Watches for silence if they send a keepalive or end a call, whose
-/// reply may be stuck in the peer's backoff.
+/// Runs the connection's timers. If they send a keepalive or time a call out, begins to expect
+/// bytes from the peer: the call's reply may be stuck in the peer's TCP backoff.
 pub(super) fn run_timers(State { machine, silence, .. }: &mut State, now: Now) {
     let queued = machine.queued_len();
     let open = machine.calls_open();
@@ -23,7 +23,11 @@ impl LinkTask {
     /// Sends the ping or begins the test dial, if one is due.
     pub(super) fn check_silence(&mut self, now: Now) {
         let step = self.link.state.lock().silence.poll_step(now.mono);
-        let Some(peer) = self.link.peer().filter(|_| self.link.is_usable()) else { return };
+        let Some(peer) = self.link.peer() else { return };
+        if !self.link.is_usable() {
+            return;
+        }
+
         match step {
             Some(SilenceStep::Ping) => self.link.state.lock().machine.ping(),
             Some(SilenceStep::TestDial) => {
@@ -39,7 +43,11 @@ impl LinkTask {
     #[cold]
     pub(super) fn poll_test_dial(&mut self, cx: &mut Context<'_>, now: Now) {
         let is_silent = self.link.state.lock().silence.poll_timeout().is_some();
-        let Some(mut dial) = self.test_dial.take().filter(|_| is_silent) else { return };
+        let Some(mut dial) = self.test_dial.take() else { return };
+        if !is_silent {
+            return;
+        }
+
         let Poll::Ready(result) = dial.as_mut().poll(cx) else {
             self.test_dial = Some(dial);
             return;

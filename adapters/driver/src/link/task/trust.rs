@@ -60,8 +60,10 @@ impl TrustCheck {
         if is_handshaking || self.is_shut_out {
             return;
         }
+
         self.upgrade(now, link, stream);
         self.renew(now, link);
+
         let changes = self.security.trust_changes();
         let due_at = *self.due_at.get_or_insert(now.mono + CHECK_INTERVAL);
         if changes == self.changes && now.mono < due_at {
@@ -69,7 +71,9 @@ impl TrustCheck {
         }
         self.changes = changes;
         self.due_at = Some(now.mono + CHECK_INTERVAL);
+
         if let Err(why) = self.security.check_again(stream, link.target.is_some()) {
+            // Open calls get `drain_timeout` to end, and no others begin (docs/protocol.md §5.9.6).
             self.is_shut_out = true;
             link.state.lock().machine.shut_out_for(now, why);
             link.retire();
@@ -89,8 +93,15 @@ impl TrustCheck {
     /// Replaces the connection if a new one would be better protected. Only the side that dialled
     /// decides. It knows how it would dial next, so replacements cannot loop.
     fn upgrade(&mut self, now: Now, link: &Link, stream: &dyn Stream) {
-        let Some(peer) = link.peer().filter(|_| self.may_upgrade) else { return };
-        let can_upgrade = link.target.and_then(|_| self.security.can_upgrade(stream, peer.id));
+        let Some(peer) = link.peer() else { return };
+        if !self.may_upgrade {
+            return;
+        }
+
+        // `None` means that this side will never upgrade the connection, so it stops asking.
+        let has_dialled = link.target.is_some();
+        let can_upgrade =
+            if has_dialled { self.security.can_upgrade(stream, peer.id) } else { None };
         self.may_upgrade = can_upgrade == Some(false);
         if can_upgrade == Some(true) {
             link.give_way(now);

@@ -15,9 +15,10 @@ enum Fill {
     Nothing,
     /// The task must yield once first, so that other callers can add to the write.
     Later,
+    /// Output was taken, and can be written.
     Some,
     /// The state machine has events that must be handled first.
-    Left,
+    EventsFirst,
 }
 
 /// The maximum number of consecutive writes before the task reads again. It matters when callers
@@ -35,6 +36,7 @@ impl LinkTask {
         if !matches!(self.io, Io::Open(_)) {
             return false;
         }
+
         for _ in 0..WRITES_MAX {
             if self.out.is_empty() {
                 match self.fill(now) {
@@ -43,18 +45,19 @@ impl LinkTask {
                         cx.waker().wake_by_ref();
                         return false;
                     }
-                    Fill::Left => {
+                    Fill::EventsFirst => {
                         self.may_have_events = true;
                         return true;
                     }
                     Fill::Some => {}
                 }
             }
-            let is_much = self.out.len() >= WRITE_LEN_MUCH;
+
+            let is_large = self.out.len() >= WRITE_LEN_MUCH;
             if !self.write_once(cx, now) {
                 return self.may_have_events;
             }
-            if is_much || !self.out.is_empty() {
+            if is_large || !self.out.is_empty() {
                 break;
             }
         }
@@ -84,42 +87,46 @@ impl LinkTask {
     /// Moves the state machine's output into `self.out`, unless there is none, events must be
     /// handled first, or the write is to wait for a yield. The result says which.
     fn fill(&mut self, now: Now) -> Fill {
-        {
-            let mut state = self.link.state.lock();
-            if state.machine.has_events() {
-                return Fill::Left;
-            }
-            state.has_unwritten = false;
-            match state.machine.flush() {
-                // Output is queued, but must not be written before the peer's hello.
-                Flush::Nothing if state.machine.queued_len() > 0 => return Fill::Nothing,
-                Flush::Nothing => {
-                    self.turn = FlushTurn::Idle;
-                    state.is_gossip_unflushed = false;
-                    return Fill::Nothing;
-                }
-                Flush::AfterTurn if self.turn != FlushTurn::Done => {
-                    if self.turn == FlushTurn::Idle {
-                        self.turn = FlushTurn::Asked;
-                        return Fill::Later;
-                    }
-                    return Fill::Nothing;
-                }
-                Flush::AfterTurn | Flush::Now => self.turn = FlushTurn::Idle,
-            }
-            if state.machine.poll_transmit(now, &mut self.out) == 0 {
-                return if state.machine.has_events() { Fill::Left } else { Fill::Nothing };
-            }
-            state.has_unwritten = true;
-            // Taking output frees queue capacity. Blocked senders must learn of that even if the
-            // socket accepts nothing.
-            self.may_have_events |= state.machine.has_events()
-                || state.machine.has_blocked_channels()
-                || self.link.gates.is_any_closed();
+        let mut state = self.link.state.lock();
+        if state.machine.has_events() {
+            return Fill::EventsFirst;
         }
+
+        state.has_unwritten = false;
+        match state.machine.flush() {
+            // Output is queued, but must not be written before the peer's hello.
+            Flush::Nothing if state.machine.queued_len() > 0 => return Fill::Nothing,
+            Flush::Nothing => {
+                self.turn = FlushTurn::Idle;
+                state.is_gossip_unflushed = false;
+                return Fill::Nothing;
+            }
+            Flush::AfterTurn => match self.turn {
+                FlushTurn::Idle => {
+                    self.turn = FlushTurn::Asked;
+                    return Fill::Later;
+                }
+                // The task has woken itself already, and writes at its next poll.
+                FlushTurn::Asked => return Fill::Nothing,
+                FlushTurn::Done => self.turn = FlushTurn::Idle,
+            },
+            Flush::Now => self.turn = FlushTurn::Idle,
+        }
+
+        if state.machine.poll_transmit(now, &mut self.out) == 0 {
+            return if state.machine.has_events() { Fill::EventsFirst } else { Fill::Nothing };
+        }
+        state.has_unwritten = true;
+
+        // Taking output frees queue capacity. Blocked senders must learn of that even if the
+        // socket accepts nothing.
+        self.may_have_events |= state.machine.has_events()
+            || state.machine.has_blocked_channels()
+            || self.link.gates.is_any_closed();
         Fill::Some
     }
 
+    /// Writes to the socket once. Returns whether it took bytes or failed, which disconnects.
     fn write_once(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
         let Io::Open(stream) = &mut self.io else { return false };
         match write(&mut **stream, cx, &self.out) {
