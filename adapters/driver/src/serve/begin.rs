@@ -33,13 +33,15 @@ pub(crate) fn begin(
 ) -> HandlerFuture {
     // The code that awaits a call's answer enforces its deadline. A one-way message has no such
     // code, so it needs its own timer.
-    let own_deadline = request.deadline.filter(|_| request.is_one_way);
+    let own_deadline = if request.is_one_way { request.deadline } else { None };
     let depth = request.depth;
+
     let handling = if shared.inbound.is_watched(None) {
         boxed_watched(endpoint, shared, caller, request, body, end)
     } else {
         endpoint.begin(shared, caller, request, body, end)
     };
+
     let handling = match own_deadline {
         Some(deadline) => Box::pin(until(shared.clone(), deadline, handling)),
         None => handling,
@@ -130,9 +132,12 @@ async fn begin_watched(
         Ok(entered) => entered,
         Err(status) => return status.into(),
     };
+
+    // The handler sees the headers and the deadline as the interceptors have left them.
     request.headers = passed.headers;
     request.deadline = passed.deadline;
     request.trace = passed.trace.map(Box::new);
+
     let span = entered.span().clone();
     let response = endpoint.begin(&shared, &caller, request, body, end).instrument(span).await;
     entered.finish(response.result.as_ref().map(drop), shared.node.runtime.now().mono);

@@ -175,16 +175,18 @@ fn begin_call<S: Handler<M>, M: Method>(
     // Unlike `Box::pin`, this does not build the future on the stack and copy all of it.
     let place = Box::new_uninit();
     let cx = Context::new(shared, caller, request);
+
     let future = Box::write(place, async move {
         let result = match M::Request::receive(body) {
             Ok(request) => {
                 // The mailbox polls a one-way handler once, to learn whether the message is
                 // refused. That is now decided. Yield, so that a long handler runs in its own
                 // task.
-                let is_apart = <S as Handler<M>>::IS_LONG && !<S as Handler<M>>::IS_SERIAL;
-                if is_apart && cx.is_one_way() {
+                let needs_own_task = <S as Handler<M>>::IS_LONG && !<S as Handler<M>>::IS_SERIAL;
+                if needs_own_task && cx.is_one_way() {
                     yield_now().await;
                 }
+
                 let result = S::handle(offered.service(), &cx, request).await;
                 handled(M::__check_reply(), result)
             }
@@ -209,9 +211,11 @@ fn begin_stream<S: StreamHandler<M>, M: Streaming>(
             // The call ended before its stream could be opened.
             return Status::new(Code::Cancelled, "the call is over").into();
         };
+
         let meter = offered.about.meter.clone();
         let incoming = Incoming::new(end.twin(), meter.clone());
         let outgoing = Outgoing::new(end, meter, false, M::__check_out(), M::CHUNK_LEN_MAX);
+
         let result = match M::Request::receive(body) {
             Ok(request) => {
                 let result = S::handle(offered.service(), &cx, request, incoming, outgoing).await;

@@ -62,7 +62,10 @@ impl StreamHandler<Follow> for Guests {
                 // The `LeaveCompleted` event may be among the lost events, so do not wait for it.
                 return Ok(Vec::new().into());
             }
+
             while let Some(changed) = feed.next().await {
+                // A chunk without members still reports a change of this node's isolation. It is
+                // left out if the stream ends anyway.
                 if !changed.is_empty() || !feed.has_left {
                     outgoing.send(&feed.marked(changes(&changed))).await?;
                 }
@@ -107,6 +110,7 @@ impl<'a> GuestFeed<'a> {
     async fn next(&mut self) -> Option<Vec<Member>> {
         let mut changed = Vec::new();
         poll_fn(|cx| {
+            // Leave room in the chunk for this node's own record.
             while changed.len() < CHUNK_MEMBERS_MAX - 1 {
                 match self.watch.poll_next(cx) {
                     Poll::Ready(Some(Event::Lost(_))) => return Poll::Ready(None),
@@ -116,6 +120,7 @@ impl<'a> GuestFeed<'a> {
                     Poll::Ready(None) | Poll::Pending => break,
                 }
             }
+
             // No event reports a change of this node itself, so compare its record. The watch wakes
             // this task for every new view.
             let members = self.shared.view.members();
@@ -123,6 +128,7 @@ impl<'a> GuestFeed<'a> {
                 self.local = members.local().clone();
                 changed.push(self.local.clone());
             }
+
             let was_isolated = std::mem::replace(&mut self.is_isolated, is_isolated(self.shared));
             let has_news = !changed.is_empty() || self.has_left || was_isolated != self.is_isolated;
             if has_news { Poll::Ready(Some(())) } else { Poll::Pending }

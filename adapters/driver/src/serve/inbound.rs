@@ -174,13 +174,17 @@ impl InboundCalls {
         }
         self.tasks.trim(now.mono);
         self.arrivals.end_batch(now);
+
         if self.in_place.is_empty() {
             return;
         }
         let took = self.time_batch(now);
         self.ran_in_place = 0;
         for InPlace { method_id, answered, answered_len } in self.in_place.drain(..) {
-            if let Some(meter) = self.known.meter(method_id).filter(|_| answered > 0) {
+            // A handler that was pending is counted by its task, when it answers.
+            if let Some(meter) = self.known.meter(method_id)
+                && answered > 0
+            {
                 meter.answered(answered, answered_len, took);
             }
         }
@@ -191,7 +195,7 @@ impl InboundCalls {
     fn time_batch(&self, now: Now) -> Duration {
         let took = self.shared.node.runtime.now().mono.since(now.mono);
         if took >= LONG_BATCH {
-            let methods = self.in_place.iter().filter_map(|it| self.known.get(it.method_id));
+            let methods = self.in_place.iter().filter_map(|ran| self.known.get(ran.method_id));
             methods.for_each(|endpoint| endpoint.about().pace.mark_long());
         }
         took
@@ -261,6 +265,8 @@ impl InboundCalls {
         self.in_place.last_mut().expect("it is pushed above")
     }
 
+    /// Refuses the peer's call `id`, or starts its handler. A short handler is polled here, and its
+    /// answer is queued at once if it is ready. Any other handler goes to a task.
     #[inline(always)]
     fn dispatch(
         &mut self,
@@ -271,9 +277,11 @@ impl InboundCalls {
         body: Bytes,
         charge: Option<HandlerCharge>,
     ) {
+        // No handler runs for a peer whose hello was not accepted.
         if self.caller.is_none() {
             return;
         }
+
         self.calls_in += 1;
         let endpoint = match self.refusal(request.depth) {
             Some((code, why)) => return self.refuse(now, id, Status::never_ran(code, why)),
@@ -284,16 +292,21 @@ impl InboundCalls {
         };
         let about = endpoint.about();
         about.meter.arrived(body.len() + request.attachments.bytes_len());
+
         let end = shape.is_streaming().then(|| RemoteEnd::of_inbound(&self.link, id));
         let end = end.flatten().map(End::Remote);
         let at = now.mono;
         let entrant = Entrant::new(request.deadline);
+
+        // While answers pile up for the socket, a method with large answers must wait before it
+        // starts, which it can only do in a task (docs/protocol.md §5.12.7).
         let is_gated = self.link.gates.of(id.priority()).is_closed() && about.pace.answers_large();
-        let in_task =
-            (!self.is_short(now, about, body.len()) || is_gated).then(|| endpoint.clone());
+        let needs_task = !self.is_short(now, about, body.len()) || is_gated;
+        let endpoint_for_task = needs_task.then(|| endpoint.clone());
+
         let Some(caller) = &self.caller else { return };
         let mut future = begin::begin(&self.shared, endpoint, caller, request, body, end, charge);
-        if let Some(endpoint) = in_task {
+        if let Some(endpoint) = endpoint_for_task {
             return self.keep_running(Begun {
                 future,
                 id,
@@ -303,12 +316,15 @@ impl InboundCalls {
                 is_polled: false,
             });
         }
+
+        // The waker is that of an idle task, which takes the handler over if it is pending.
         let polled = Pin::new(&mut future).poll(&mut Context::from_waker(self.tasks.waker()));
         let in_place = self.note_in_place(method_id);
         let Poll::Ready(answer) = &polled else {
             let endpoint = self.known.get(method_id).expect("the handler keeps its method alive");
             return self.keep_running(Begun { future, id, endpoint, at, entrant, is_polled: true });
         };
+
         let len = answer.len();
         in_place.answered += 1;
         in_place.answered_len += len;
@@ -318,6 +334,7 @@ impl InboundCalls {
             meter.failed(code);
         }
         self.link.respond(now, id, answer);
+
         if len > COPY_LEN_MAX
             && let Some(endpoint) = self.known.get(method_id)
         {
@@ -338,18 +355,32 @@ impl InboundCalls {
     ) {
         let Some(caller) = self.caller else { return };
         let endpoint = self.endpoint(method_id, Shape::UNARY).ok();
-        let is_short = |it: &About| !it.is_serial && self.is_short(now, it, body.len());
-        let short = endpoint.as_ref().filter(|it| it.limit().is_none() && is_short(it.about()));
+        let short =
+            endpoint.as_ref().filter(|endpoint| self.may_start_inline(now, endpoint, body.len()));
+
         let delivery = self.arrivals.deliver(
             now,
             method_id,
             short,
             ReceivedRequest { caller, request, body, charge },
         );
+
         self.calls_in += u64::from(delivery != Delivery::NotTaken);
         if delivery == Delivery::InPlace {
             self.note_in_place(method_id);
         }
+    }
+
+    /// Returns whether a one-way message of `len` bytes may start in the connection's task. Its
+    /// method must be short and not serial, and its service must have no limit on handlers, because
+    /// messages wait for that in their mailbox (docs/protocol.md §5.12.13).
+    #[inline]
+    fn may_start_inline(&self, now: Now, endpoint: &Arc<dyn Endpoint>, len: usize) -> bool {
+        if endpoint.limit().is_some() {
+            return false;
+        }
+        let about = endpoint.about();
+        !about.is_serial && self.is_short(now, about, len)
     }
 
     /// Handles a cache miss: finds the method in the registry by the name that the peer has

@@ -52,11 +52,13 @@ pub fn layouts_text<S: Service>() -> Result<String, AddServiceError> {
     Ok(text_of(&Declaration::of::<S>()?))
 }
 
+/// Returns the layout file of `service`. Each entry is a line of the form `path: value`.
 fn text_of(service: &Declaration) -> String {
     let mut text = format!("# Written by chinwag's `check_layouts` with {WRITE}=1.\n");
     for (name, method) in &service.methods {
         let name = format!("{}.{name}", service.name);
         text += &format!("\n{name}: fingerprint {:016x}\n", method.fingerprint.get());
+
         for (part, layout) in method.layouts.parts() {
             let root = format!("{name} {part}");
             let lines = match layout {
@@ -64,12 +66,13 @@ fn text_of(service: &Declaration) -> String {
                     let hash = (format!("{root} (hash)"), layout.hash().to_string());
                     [hash].into_iter().chain(layout.lines(&root)).collect()
                 }
+                // Every method has a request and a reply, but only a stream has chunks.
                 None if matches!(part, CallPart::Request | CallPart::Reply) => {
                     vec![(root, "unchecked".to_owned())]
                 }
                 None => Vec::new(),
             };
-            text.extend(lines.into_iter().map(|(path, what)| format!("{path}: {what}\n")));
+            text.extend(lines.into_iter().map(|(path, value)| format!("{path}: {value}\n")));
         }
     }
     text
@@ -85,8 +88,10 @@ fn differences(recorded: &str, current: &str) -> Vec<String> {
             lines.filter(|line| !line.is_empty() && *line != "#" && !line.starts_with("# "));
         lines.map(|line| line.split_once(": ").unwrap_or((line, ""))).collect()
     }
+
     let recorded = entries(recorded);
     let current = entries(current);
+
     let changed = recorded.iter().filter_map(|(path, was)| match current.get(path) {
         Some(now) if now == was => None,
         Some(now) => Some((path, format!("{path} was `{was}`, and is `{now}`"))),
@@ -94,10 +99,11 @@ fn differences(recorded: &str, current: &str) -> Vec<String> {
     });
     let new = current.iter().filter(|(path, _)| !recorded.contains_key(*path));
     let new = new.map(|(path, now)| (path, format!("{path} is new: `{now}`")));
+
     let (hashes, fields): (Vec<_>, Vec<_>) =
         changed.chain(new).partition(|(path, _)| path.ends_with("(hash)"));
-    let named = if fields.is_empty() { hashes } else { fields };
-    named.into_iter().map(|(_, sentence)| sentence).collect()
+    let reported = if fields.is_empty() { hashes } else { fields };
+    reported.into_iter().map(|(_, sentence)| sentence).collect()
 }
 
 /// Why [`check_layouts`] failed.

@@ -1,5 +1,7 @@
 //! [`HandlerLimit`]: makes the handlers of one service wait for a place (`docs/protocol.md`
 //! §5.12.13).
+//!
+//! A call is *decided* when it stops waiting: its handler may run, or it is refused.
 
 use std::future::{Future, poll_fn};
 use std::num::NonZeroUsize;
@@ -54,7 +56,10 @@ pub(super) struct Limited {
 }
 
 /// A guard that subtracts the bytes of one waiting call from a total when dropped.
-struct WaitingLen<'a>(&'a AtomicUsize, usize);
+struct WaitingLen<'a> {
+    total: &'a AtomicUsize,
+    len: usize,
+}
 
 impl HandlerLimit {
     pub(super) fn new(handlers_max: NonZeroUsize) -> Arc<Self> {
@@ -128,16 +133,20 @@ impl Place {
         let mut alarm = Alarm::new(runtime);
         let mut decided = self.decided();
         let mut leaving = Some(Leaving::new(&node.life, Phase::Announced));
+
         poll_fn(|cx| {
-            if leaving.take_if(|it| Pin::new(it).poll(cx).is_ready()).is_some()
-                && let Some(end) = node.life.leave.deadline()
-            {
+            // The future is dropped once it is ready, so the time is shortened only once.
+            let is_announced =
+                leaving.take_if(|leaving| Pin::new(leaving).poll(cx).is_ready()).is_some();
+            if is_announced && let Some(end) = node.life.leave.deadline() {
                 limit.change(runtime, |queue, now| queue.shorten(now, call, end));
             }
+
             let timeout = lock(&limit.queue).poll_timeout(call);
             if let (Poll::Ready(()), Some(at)) = (alarm.poll(cx, timeout), timeout) {
                 lock(&limit.queue).handle_timeout(at, call);
             }
+
             Pin::new(&mut decided).poll(cx)
         })
         .await;
@@ -174,16 +183,19 @@ impl Limited {
             let is_leaving = node.life.leave.has_reached(Phase::Announced);
             Status::never_ran(if is_leaving { Code::Unavailable } else { Code::Overloaded }, text)
         };
+
         let place = self.limit.join(shared, peer, method, request.deadline, request.priority);
         if place.is(Admission::Waiting) {
+            // Waiting calls hold their requests in memory, so their bytes are limited.
             let total = &self.limit.waiting_len;
             let len = (body_len + request.attachments.bytes_len()).max(WAITING_LEN_MIN);
-            let _waiting = WaitingLen(total, len);
+            let _waiting = WaitingLen { total, len };
             if total.fetch_add(len, Relaxed) > node.budget.max() / 4 {
                 return Err(refusal("and its waiting calls fill a quarter of `held_max`"));
             }
             place.decided_in_time(node).await;
         }
+
         if place.is(Admission::Refused) {
             return Err(refusal("and the call has too little time left to wait any longer"));
         }
@@ -204,6 +216,7 @@ impl Endpoint for Limited {
             // A one-way message has already waited for the handler limit, while in its mailbox.
             return self.method.clone().begin(shared, caller, request, body, end);
         }
+
         let shared = shared.clone();
         let caller = *caller;
         Box::pin(async move {
@@ -211,6 +224,7 @@ impl Endpoint for Limited {
                 Ok(place) => place,
                 Err(status) => return status.into(),
             };
+
             let answer = self.method.clone().begin(&shared, &caller, request, body, end).await;
             place.finish();
             answer
@@ -228,6 +242,6 @@ impl Endpoint for Limited {
 
 impl Drop for WaitingLen<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(self.1, Relaxed);
+        self.total.fetch_sub(self.len, Relaxed);
     }
 }

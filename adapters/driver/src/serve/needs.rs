@@ -43,6 +43,7 @@ impl Endpoint for Conditional {
     ) -> BoxFuture<Answer> {
         let shared = shared.clone();
         let caller = *caller;
+
         // The future owns `self`, because a connection expects a handler to keep its method alive.
         Box::pin(async move {
             if let Err(status) =
@@ -50,7 +51,9 @@ impl Endpoint for Conditional {
             {
                 return set_up_refusal(&shared, &self.needs).unwrap_or(status).into();
             }
+
             let mut answer = self.method.clone().begin(&shared, &caller, request, body, end).await;
+            // Balanced callers may retry an error due to this member (docs/protocol.md §5.5.7).
             member_fault::mark(&mut answer, &self.needs);
             answer
         })

@@ -79,7 +79,7 @@ impl About {
     /// Returns whether a request of `len` bytes is known in advance to be too slow to handle
     /// inline: the handler is declared long, or the request is too large to validate quickly.
     pub(crate) fn is_long(&self, len: usize) -> bool {
-        self.pace.is_long || self.is_validated && len > VALIDATED_IN_PLACE_MAX
+        self.pace.is_long || (self.is_validated && len > VALIDATED_IN_PLACE_MAX)
     }
 }
 
@@ -133,6 +133,7 @@ impl Registry {
         self.insert(&service, &Declaration::of::<S>()?, handlers_max, conditions)
     }
 
+    /// Registers the methods of `declaration`, bound to `service`. Changes nothing if it fails.
     fn insert(
         &self,
         service: &Instance,
@@ -141,21 +142,26 @@ impl Registry {
         conditions: &Conditions,
     ) -> Result<(), AddServiceError> {
         let name = declaration.name;
-        let mut needs =
-            declaration.needs.iter().chain(declaration.methods.values().flat_map(|it| it.needs));
+        let needs_of_methods = declaration.methods.values().flat_map(|method| method.needs);
+        let mut needs = declaration.needs.iter().chain(needs_of_methods);
         if let Some(condition) = needs.find(|name| !conditions.has(name)) {
             return Err(AddServiceError::UnknownCondition { service: name, condition });
         }
+
+        // All methods of the service share one limit.
         let checked = |max| NonZeroUsize::new(max).ok_or(AddServiceError::NoHandlers(name));
         let limit = handlers_max.map(checked).transpose()?.map(HandlerLimit::new);
+
         let writer = lock(&self.writer);
-        if *writer {
+        let is_closed = *writer;
+        if is_closed {
             return Err(AddServiceError::Closed);
         }
         let mut services = Services::clone(&self.services.load());
         if services.contains_key(name) {
             return Err(AddServiceError::DuplicateService(name));
         }
+
         let meters = self.meters.of(name);
         let offer = |enrolment: &Enrolment| {
             let needs = [declaration.needs, enrolment.needs].concat();
@@ -165,12 +171,15 @@ impl Registry {
             if let Some(limit) = limit.clone() {
                 method = Arc::new(Limited { method, limit });
             }
+            // This wrapper is the outer one, so a call is refused for an unmet condition before it
+            // waits for the limit.
             if !needs.is_empty() {
                 method = Arc::new(Conditional { method, needs });
             }
             (enrolment.name, method)
         };
         services.insert(name, declaration.methods.values().map(offer).collect());
+
         lock(&self.instances).insert(name, Arc::downgrade(service));
         self.replace(services, writer);
         Ok(())
@@ -200,7 +209,15 @@ impl Registry {
 
     /// Returns the registered service of this name, if it has the type `S`.
     pub(crate) fn instance<S: Service>(&self) -> Option<Arc<S>> {
-        let instance = lock(&self.instances).get(S::NAME).filter(|_| self.has(S::NAME))?.clone();
+        let instance = {
+            let instances = lock(&self.instances);
+            let instance = instances.get(S::NAME)?;
+            // A removed service keeps its entry, and stays alive while calls to it run.
+            if !self.has(S::NAME) {
+                return None;
+            }
+            instance.clone()
+        };
         instance.upgrade()?.downcast().ok()
     }
 
@@ -232,6 +249,7 @@ impl Registry {
                 ),
             ));
         };
+
         let Some(endpoint) = methods.get(call.method) else {
             let text = format!(
                 "the service {:?} of the called node has no method {:?}: add it in \
@@ -240,6 +258,7 @@ impl Registry {
             );
             return Err(Status::new(Code::UnknownMethod, text));
         };
+
         let About { fingerprint, is_strict, .. } = *endpoint.about();
         mismatch::check(call, fingerprint, is_strict)?;
         Ok(endpoint.clone())
@@ -270,13 +289,15 @@ impl LastMethod {
         call: MethodName<'_>,
     ) -> Result<Arc<dyn Endpoint>, Status> {
         let version = registry.version.load(Ordering::Acquire);
-        if let Some((_, last)) = self.0.as_ref().filter(|(known, _)| *known == version)
+        if let Some((cached_version, last)) = &self.0
+            && *cached_version == version
             && let Some(last) = last.upgrade()
             && let &About { service, method, fingerprint, .. } = last.about()
             && call == (MethodName { service, method, fingerprint })
         {
             return Ok(last);
         }
+
         let endpoint = registry.find(call)?;
         self.0 = Some((version, Arc::downgrade(&endpoint)));
         Ok(endpoint)
@@ -289,10 +310,10 @@ impl LastMethod {
 #[derive(Default)]
 pub(crate) struct MethodCache {
     version: u64,
-    methods: Vec<Option<Met>>,
+    methods: Vec<Option<CachedMethod>>,
 }
 
-type Met = (Weak<dyn Endpoint>, Arc<Meter>);
+type CachedMethod = (Weak<dyn Endpoint>, Arc<Meter>);
 
 impl MethodCache {
     /// Clears the cache if the registry has changed. Call it before each batch of calls, never
@@ -308,7 +329,8 @@ impl MethodCache {
     /// Returns the cached method that the peer has numbered `id`, or `None` if it is not cached or
     /// its service has been dropped.
     pub(crate) fn get(&self, id: u16) -> Option<Arc<dyn Endpoint>> {
-        self.methods.get(usize::from(id))?.as_ref()?.0.upgrade()
+        let (endpoint, _) = self.methods.get(usize::from(id))?.as_ref()?;
+        endpoint.upgrade()
     }
 
     /// Looks up the method `call` in `registry`, and caches it under the peer's number `id`.

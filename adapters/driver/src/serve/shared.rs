@@ -157,23 +157,31 @@ impl Shared {
     pub(crate) fn new(parts: Parts) -> Arc<Self> {
         let Parts { node, membership, view, selector, seed, call_timeout, connections_max } = parts;
         let node = Arc::new(NodeState::new(node, seed));
+
         let ids = Arc::new(TraceIds::new(seed));
         let chain = |role| Chain::new(role, ids.clone(), node.runtime.clone());
         let outbound = chain(Role::Outbound);
         let inbound = chain(Role::Inbound);
+
         let conditions = Arc::new(Conditions::new(node.runtime.clone()));
         let registry = Registry::on(node.tasks.clone());
+        // Every member streams its member list to guests (docs/protocol.md §5.15).
         if !node.is_guest {
             registry.add(Guests, &conditions).expect("it is the first service");
         }
+
+        // The links pass inbound calls back to this value, through a weak reference.
         Arc::new_cyclic(|this: &Weak<Self>| {
             let links =
                 Links::new(node.clone(), this.clone(), LinkTask::spawn, seed, connections_max);
             let links = Arc::new(links);
             let seal = node.security.clone().map(SharedSeal);
             let table = SharedTable(links.clone());
+            let endpoint = membership
+                .map(|membership| Mutex::new(Endpoint::with_parts(membership, seal, table)));
+
             Self {
-                endpoint: membership.map(|it| Mutex::new(Endpoint::with_parts(it, seal, table))),
+                endpoint,
                 links,
                 view: SharedView::new(view, seed),
                 has_selector: selector.is_some().into(),
@@ -263,10 +271,13 @@ impl Shared {
                     security.handle_gone(member.id);
                 }
             }
+            // A connection may now be due for replacement by a better protected one.
             if security.is_transitional() || security.certified() == Certified::Partly {
                 self.check_connections();
             }
         }
+
+        // Publish before connections close, so that a retried call finds the member's current run.
         self.view.publish(snapshot, events);
         if events.iter().any(|event| event.member().is_some()) {
             self.links.table(Table::handle_published);
@@ -310,7 +321,9 @@ impl Shared {
     /// Publishes a view that comes from another member, with the events that led to it.
     pub(crate) fn publish_followed(&self, snapshot: Snapshot, events: &[Event]) {
         for event in events {
-            self.node.security.iter().for_each(|it| it.with_seal(|it| it.handle_event(event)));
+            if let Some(security) = &self.node.security {
+                security.with_seal(|seal| seal.handle_event(event));
+            }
             self.links.table(|table| table.handle_event(event));
         }
         self.publish(Some(snapshot), events);
@@ -318,7 +331,7 @@ impl Shared {
 
     /// Returns whether no member answers this node.
     pub(crate) fn is_cut_off(&self) -> bool {
-        self.membership(|it| it.is_cut_off()) == Some(true)
+        self.membership(|membership| membership.is_cut_off()) == Some(true)
     }
 
     /// Returns whether the node has not joined yet, and has a seed that may be another node: one
@@ -328,12 +341,15 @@ impl Shared {
         if !self.view.members().members().is_empty() {
             return false;
         }
+
         let own = [self.node.addr(), self.node.bound];
         let seeds = lock(&self.node.seeds);
         let names = seeds.iter().map(|(name, _)| name);
         let given = names.filter(|&name| Some(name) != seeds.member_file.as_ref());
-        let mut addrs = given.map(|name| seeds.addrs(name));
+        let mut addrs_of_seeds = given.map(|name| seeds.addrs(name));
+
         !seeds.has_joined
-            && addrs.any(|addrs| addrs.is_empty() || addrs.iter().any(|addr| !own.contains(addr)))
+            && addrs_of_seeds
+                .any(|addrs| addrs.is_empty() || addrs.iter().any(|addr| !own.contains(addr)))
     }
 }

@@ -114,13 +114,16 @@ impl Tasks {
     pub(super) fn start(&mut self, begun: Begun) {
         let id = begun.id;
         if !begun.is_polled {
+            // This refills `spares`. For a handler that was polled, it has happened already.
             self.waker();
         }
         self.home.shared.node.begin_handler(begun.endpoint.about().is_background);
+
         let seat = match self.spares.pop() {
             Some(idle) => idle.give(begun).unwrap_or_else(|begun| self.spawn(begun)),
             None => self.spawn(begun),
         };
+
         if self.running.len() <= id.slot() {
             self.running.resize_with(id.slot() + 1, || None);
         }
@@ -236,18 +239,21 @@ impl Home {
             ready!(gate.poll(cx, &mut begun.entrant, &self.link.task_waker));
         }
         begun.is_polled = true;
+
         let service = about.service;
         if !self.shared.registry.has(service) {
             // The service was removed meanwhile, so refuse the call like one that arrives now.
             let why = format!("the service {service:?} was removed before the call began");
             return Poll::Ready(Status::never_ran(Code::UnknownService, why).into());
         }
+
         // A method that is known to be fast got a task for a reason specific to this call, such as
         // a large request. Timing this poll would say nothing about the method. One that is
         // declared `long` never runs inline, whatever its times.
         if about.pace.is_long || about.pace.is_short() {
             return Pin::new(&mut begun.future).poll(cx);
         }
+
         let began = self.shared.node.runtime.now().mono;
         let polled = Pin::new(&mut begun.future).poll(cx);
         about.pace.polled(self.shared.node.runtime.now().mono.since(began));
@@ -303,12 +309,15 @@ impl Future for HandlerTask {
         if self.look(cx.waker()) {
             return Poll::Ready(());
         }
-        let Self { begun: held, seat, home } = &mut *self;
-        let Some(begun) = held else { return Poll::Pending };
+
+        let Self { begun: current, seat, home } = &mut *self;
+        // An idle task waits until the pool gives it a handler.
+        let Some(begun) = current else { return Poll::Pending };
         let response = ready!(match begun.is_polled {
             true => Pin::new(&mut begun.future).poll(cx),
             false => home.poll_first(cx, begun),
         });
+
         let now = home.shared.node.runtime.now();
         let id = begun.id;
         let about = begun.endpoint.about();
@@ -316,8 +325,11 @@ impl Future for HandlerTask {
         about.meter.answered(1, len, now.mono.since(begun.at));
         response.error().into_iter().for_each(|code| about.meter.failed(code));
         about.pace.answered(len);
+
         home.release(begun);
-        let _ended = held.take();
+        // The finished handler is dropped at the end of this poll, after its answer is queued.
+        let _ended = current.take();
+
         // Rejoin the pool before answering, because the answer may trigger the next call.
         let is_kept = home.keep(Idle { seat: seat.clone(), waker: cx.waker().clone() });
         home.link.respond(now, id, &response);
