@@ -2,16 +2,10 @@
 //! assignment. A swap is allowed, and so is a tuple that a `match`, an `if let` or a `let … else`
 //! examines.
 
-use std::path::Path;
-
 use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 
 use crate::layers::is_punct;
-use crate::{assert_none, read, root, walk};
-
-/// The folders of the libraries. The rule holds in each `src` below them.
-const LIBRARIES: [&str; 8] =
-    ["adapters", "core", "extensions", "integrations", "journal", "macros", "sim", "tools"];
+use crate::{assert_none, library_sources, read, root};
 
 /// Returns the statements of `text` that build a tuple only to take it apart.
 fn joined_statements(text: &str) -> Vec<String> {
@@ -89,20 +83,10 @@ fn elements(group: &Group) -> Vec<String> {
 
 #[test]
 fn each_statement_of_the_libraries_binds_one_value() {
-    let mut files = Vec::new();
-    for library in LIBRARIES {
-        walk(&root().join(library), &mut files, &[".rs"]);
-    }
-    let names = files.iter().map(|path| path.strip_prefix(root()).expect("walked from the root"));
-    let mut sources: Vec<&Path> =
-        names.filter(|name| name.iter().any(|folder| folder == "src")).collect();
-    sources.sort();
-    assert!(sources.len() > 500, "the sources were found: {}", sources.len());
-
     let mut complaints = Vec::new();
-    for name in sources {
+    for name in library_sources() {
         // Splitting all files into tokens takes seconds. rustfmt leaves only these two spellings.
-        let text = read(&root().join(name));
+        let text = read(&root().join(&name));
         if !text.contains(") = (") && !text.contains(") =\n") {
             continue;
         }
