@@ -67,7 +67,7 @@ impl Medium {
 fn open_synchronous(path: &Path, first: &File) -> io::Result<Option<File>> {
     use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
     let second = File::options().write(true).custom_flags(libc::O_DSYNC).open(path)?;
-    let identity = |file: &File| file.metadata().map(|it| (it.dev(), it.ino()));
+    let identity = |file: &File| file.metadata().map(|metadata| (metadata.dev(), metadata.ino()));
     if identity(first)? != identity(&second)? {
         return Err(io::Error::other("the file was replaced while it was being opened"));
     }

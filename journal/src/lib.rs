@@ -180,7 +180,7 @@ impl<C: Changes> Journal<C> {
     /// Returns whether the disk has filled, but reads still work. A commit that has failed is then
     /// not in the file.
     pub fn is_merely_full(&self) -> bool {
-        let is_readable = self.halves.as_ref().is_some_and(|it| it.device.check().is_ok());
+        let is_readable = self.halves.as_ref().is_some_and(|halves| halves.device.check().is_ok());
         is_readable && self.check_space().is_err()
     }
 

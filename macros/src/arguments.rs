@@ -62,5 +62,5 @@ pub(crate) fn mentions(tokens: &impl ToTokens, word: &str) -> bool {
 
 pub(crate) fn is_deprecated(attributes: &[Attribute]) -> bool {
     named(attributes, "deprecated").next().is_some()
-        || named(attributes, "cfg_attr").any(|it| mentions(it, "deprecated"))
+        || named(attributes, "cfg_attr").any(|attribute| mentions(attribute, "deprecated"))
 }

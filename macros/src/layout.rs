@@ -86,7 +86,8 @@ impl Steps {
                     _ => Err(meta.error("a field takes `rename = \"..\"` and `opaque = \"..\"`")),
                 })?;
             }
-            let own = field.ident.as_ref().map_or(at.to_string(), |it| it.unraw().to_string());
+            let own =
+                field.ident.as_ref().map_or(at.to_string(), |ident| ident.unraw().to_string());
             let name = format!("{prefix}{}", rename.map_or(own, |old| old.value()));
             let ty = &field.ty;
             let root = &self.root;

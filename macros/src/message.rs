@@ -85,7 +85,9 @@ impl Arguments {
         let mut impls = TokenStream::new();
         if self.wire.name.is_some() {
             impls.extend(implement(quote!(Message), self.wire.items(root, &quote!(Message))));
-            impls.extend(self.wire.stream_items(root).map(|it| implement(quote!(Streaming), it)));
+            impls.extend(
+                self.wire.stream_items(root).map(|items| implement(quote!(Streaming), items)),
+            );
         }
         if let Some(name) = &self.app_error {
             let items = quote! {
@@ -122,7 +124,8 @@ fn parse_type(item: &TokenStream) -> Result<DeriveInput> {
 
 /// Whether the type's own attributes derive `wanted`.
 fn is_derived(attributes: &[Attribute], wanted: &Path) -> bool {
-    let name = wanted.segments.last().map(|it| it.ident.to_string()).unwrap_or_default();
-    let conditional = named(attributes, "cfg_attr").filter(|it| !mentions(it, "rkyv"));
-    named(attributes, "derive").chain(conditional).any(|it| mentions(it, &name))
+    let name = wanted.segments.last().map(|segment| segment.ident.to_string()).unwrap_or_default();
+    let conditional =
+        named(attributes, "cfg_attr").filter(|attribute| !mentions(attribute, "rkyv"));
+    named(attributes, "derive").chain(conditional).any(|attribute| mentions(attribute, &name))
 }

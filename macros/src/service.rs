@@ -60,7 +60,9 @@ pub(crate) fn expand(root: Path, arguments: TokenStream, item: TokenStream) -> T
     let checked = parsed.parse(arguments);
     let root = parsed.root.clone().unwrap_or(root);
     let service = match &mut item {
-        Item::Impl(item) => Service::of_impl(root, item).map(|it| (it, TokenStream::new())),
+        Item::Impl(item) => {
+            Service::of_impl(root, item).map(|service| (service, TokenStream::new()))
+        }
         Item::Trait(item) => Service::of_trait(root, item),
         item => Err(Error::new_spanned(item, "`#[service]` belongs on an `impl` block or a trait")),
     };
@@ -101,10 +103,10 @@ impl Arguments {
 
 impl Service {
     fn of_impl(root: Path, item: &mut ItemImpl) -> Result<Self> {
-        let ident = last_segment(&item.self_ty).map(|it| it.ident.clone());
+        let ident = last_segment(&item.self_ty).map(|segment| segment.ident.clone());
         let owner = ident.clone().unwrap_or_else(|| format_ident!("Service"));
         let mut functions: Vec<_> = item.items.iter_mut().filter_map(as_function).collect();
-        let signatures = functions.iter().map(|it| &it.sig);
+        let signatures = functions.iter().map(|function| &function.sig);
         let mut block = Block::new(&root, &owner, &item.generics, &["Client"], signatures);
         for function in &mut functions {
             block.add(&function.vis, &mut function.attrs, &function.sig);
@@ -229,7 +231,7 @@ fn never_called(attributes: &[Attribute], signature: &Signature) -> TokenStream 
         }
     }
     let conditions = attributes::conditions(attributes);
-    let this = match signature.receiver().map(|it| &it.kind) {
+    let this = match signature.receiver().map(|receiver| &receiver.kind) {
         Some(ReceiverKind::Value) => quote!(self),
         _ => quote!(*self),
     };

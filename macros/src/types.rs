@@ -28,8 +28,8 @@ pub(crate) fn is_plain(ty: &Type) -> bool {
 
 /// Whether the type names one of the type or const parameters.
 pub(crate) fn is_generic(ty: &Type, generics: &Generics) -> bool {
-    let types = generics.type_params().map(|it| &it.ident);
-    let mut parameters = types.chain(generics.const_params().map(|it| &it.ident));
+    let types = generics.type_params().map(|parameter| &parameter.ident);
+    let mut parameters = types.chain(generics.const_params().map(|parameter| &parameter.ident));
     parameters.any(|parameter| mentions(ty, &parameter.to_string()))
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn last_segment(ty: &Type) -> Option<&PathSegment> {
 
 /// The last word of a path, or nothing for another type.
 pub(crate) fn name(ty: &Type) -> String {
-    last_segment(ty).map(|it| it.ident.to_string()).unwrap_or_default()
+    last_segment(ty).map(|segment| segment.ident.to_string()).unwrap_or_default()
 }
 
 /// The type arguments of a path, or the types inside a tuple, an array, a slice or a reference.
@@ -61,7 +61,7 @@ pub(crate) fn arguments(ty: &Type) -> Vec<&Type> {
         Type::Array(it) => vec![&it.elem],
         Type::Slice(it) => vec![&it.elem],
         Type::Reference(it) => vec![&it.elem],
-        ty => match last_segment(ty).map(|it| &it.arguments) {
+        ty => match last_segment(ty).map(|segment| &segment.arguments) {
             Some(PathArguments::AngleBracketed(it)) => it.args.iter().filter_map(as_type).collect(),
             _ => Vec::new(),
         },

@@ -36,7 +36,8 @@ fn plan(root: &Path, shape: &Type) -> TokenStream {
         // It may be an alias of a list or a map.
         inner = vec![exact.clone(), exact];
     }
-    let mut plans = inner.iter().enumerate().map(|(at, it)| quote!(__of.at::<#at>().plan(#it)));
+    let mut plans =
+        inner.iter().enumerate().map(|(at, element)| quote!(__of.at::<#at>().plan(#element)));
     let first = plans.next();
     quote!(#first #(.and(#plans))*)
 }

@@ -94,7 +94,7 @@ impl Wire {
     /// The items of `impl Streaming`, if the method streams.
     pub(crate) fn stream_items(&self, root: &Path) -> Option<TokenStream> {
         let [incoming, outgoing] = [&self.incoming, &self.outgoing]
-            .map(|chunk| chunk.as_ref().map_or_else(|| quote!(#root::Never), |it| quote!(#it)));
+            .map(|chunk| chunk.as_ref().map_or_else(|| quote!(#root::Never), |ty| quote!(#ty)));
         let len_max = self.chunk_len_max.iter();
         let checks = [
             hook("in", root, &incoming, self.incoming.as_ref()),

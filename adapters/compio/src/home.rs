@@ -144,7 +144,8 @@ impl Porter {
             let waker = cx.waker().clone();
             let mut state = self.shared.state();
             let mut due = Vec::new();
-            while let Some(first) = state.timers.first_entry().filter(|it| it.key().0 <= now) {
+            while let Some(first) = state.timers.first_entry().filter(|timer| timer.key().0 <= now)
+            {
                 due.push(first.remove());
             }
             let wakes_at = state.timers.keys().next().map(|key| key.0.min(now + SLEEP_MAX));

@@ -15,7 +15,10 @@ use crate::tools::{Tally, poll_and_drop, spawn};
 
 /// The ids of the current runtime and of the current node; 0 for none.
 fn current() -> [u64; 2] {
-    let ids = [NodeRuntime::try_current().map(|it| it.id()), Node::current().map(|it| it.id())];
+    let ids = [
+        NodeRuntime::try_current().map(|runtime| runtime.id()),
+        Node::current().map(|node| node.id()),
+    ];
     ids.map(|id| id.map_or(0, |id| id.get()))
 }
 

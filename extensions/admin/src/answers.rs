@@ -149,7 +149,8 @@ impl Counts {
         let stats = node.stats();
         let totals = Metric::ALL.iter();
         let totals = totals.filter_map(|metric| Some((metric.name.into(), metric.total(&stats)?)));
-        let totals = totals.chain(stats.extensions.iter().map(|it| (it.name.into(), it.value)));
+        let totals =
+            totals.chain(stats.extensions.iter().map(|metric| (metric.name.into(), metric.value)));
         let methods = stats.methods.iter().map(|method| MethodCounts {
             is_inbound: method.role == Role::Inbound,
             service: method.service.into(),

@@ -72,10 +72,10 @@ impl NodeStatus {
     pub(crate) fn of(node: &Node) -> Self {
         let stats = node.stats();
         let parts = node.parts().all().into_iter();
-        let conditions = stats.conditions.into_iter().map(|it| ConditionReport {
-            has_failed: it.state == ConditionState::Failed,
-            reason: (!it.is_ready()).then_some(it.reason),
-            name: it.name,
+        let conditions = stats.conditions.into_iter().map(|condition| ConditionReport {
+            has_failed: condition.state == ConditionState::Failed,
+            reason: (!condition.is_ready()).then_some(condition.reason),
+            name: condition.name,
         });
         let mut conditions = Vec::from_iter(conditions);
         for need in stats.needs.into_iter().filter(|need| need.is_refusing) {
@@ -93,7 +93,7 @@ impl NodeStatus {
 /// Adds to the reason of the condition `name` that calls are refused for it.
 fn report_refusal(conditions: &mut Vec<ConditionReport>, name: String) {
     let refusal = |cause: &str| Some(format!("{cause}; calls that need it are refused"));
-    if let Some(report) = conditions.iter_mut().find(|it| it.name == name) {
+    if let Some(report) = conditions.iter_mut().find(|report| report.name == name) {
         report.reason = refusal(report.reason.as_deref().unwrap_or("it has only just recovered"));
     } else {
         let reason = refusal("the node has no such condition");

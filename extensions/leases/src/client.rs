@@ -96,7 +96,8 @@ impl<S: Service> SlotClient<S> {
         let mut has_run = false;
         let mut last = String::new();
         // The voters name a holder whose host is lost until its grants have expired.
-        let is_alive = |id: &_| set.shared.member(*id).is_some_and(|it| it.state == State::Alive);
+        let is_alive =
+            |id: &_| set.shared.member(*id).is_some_and(|member| member.state == State::Alive);
         let failure = loop {
             let own = set.held(slot).map(|_| runtime.id());
             // Follow at most one redirect in a row, so that nodes with outdated member lists cannot
@@ -111,7 +112,9 @@ impl<S: Service> SlotClient<S> {
                     Err(status) => status,
                 };
                 match status.app_error::<NotHolder>() {
-                    Some(not_holder) => hint = not_holder.hint.filter(|_| hinted.is_none()),
+                    Some(not_holder) => {
+                        hint = if hinted.is_none() { not_holder.hint } else { None }
+                    }
                     None if is_repeated::<M>(&status) => has_run |= status.may_have_run(),
                     None => break status,
                 }

@@ -58,7 +58,11 @@ pub(crate) async fn check(set: Arc<Set>) {
             state.conflicts.is_checked = !state.others.foreign.is_empty() && state.users > 0;
             state.conflicts.is_checked.then(|| state.others.foreign.clone())
         });
-        let Some(foreign) = foreign.filter(|_| !shared.is_leaving()) else { return };
+        let Some(foreign) = foreign else { return };
+        if shared.is_leaving() {
+            return;
+        }
+
         for (hash, members) in foreign {
             let member = members[turn % members.len()];
             match settings_of(&set, member).await {
@@ -104,7 +108,7 @@ fn compare(set: &Arc<Set>, (hash, member): (u64, NodeId), theirs: &Settings) {
     } else {
         false
     };
-    if let Some(node) = shared.node.upgrade().filter(|_| has_changed) {
+    if has_changed && let Some(node) = shared.node.upgrade() {
         set.follow(&node);
         shared.recheck.notify_one();
     }

@@ -170,7 +170,7 @@ impl Leases {
         if set.count != count {
             return Err(LeasesError::CountDiffers(set.count));
         }
-        if let Some(placement) = placement.filter(|it| set.state().placement != Some(*it)) {
+        if let Some(placement) = placement.filter(|wanted| set.state().placement != Some(*wanted)) {
             let role = set.state().role_with(placement);
             self.shared.announce(&node, &sets, Some((&set, role)))?;
             set.update(|state, _| {

@@ -151,8 +151,10 @@ impl Drop for Lease {
             tracing::warn!(target: LOG, %local, name, slot, "inherited state was never taken");
         }
         if !self.is_handed_over {
-            let seen = self.signal.next.get().filter(|_| self.signal.is_seen.load(Relaxed));
-            let next = seen.copied().flatten();
+            let next = match self.signal.next.get() {
+                Some(next) if self.signal.is_seen.load(Relaxed) => *next,
+                _ => None,
+            };
             self.pass(if next.is_some() { Cargo::Pushed } else { Cargo::Nothing }).finish(next);
         }
     }

@@ -102,8 +102,9 @@ impl Competitors {
             let (entry, hash) = entry.split_once(':').unwrap_or((entry, ""));
             let hash = u64::from_str_radix(hash, 16).unwrap_or(settings);
             let marks = known.entry(hash).or_insert_with(|| Marks::new(hash, name, count));
-            let has =
-                |mark: &str| entry.as_bytes().chunks(MARK_LEN).any(|it| it == mark.as_bytes());
+            let has = |mark: &str| {
+                entry.as_bytes().chunks(MARK_LEN).any(|listed| listed == mark.as_bytes())
+            };
             let competes = has(&marks.competes);
             let is_conflict = conflicts.contains(&hash);
             if is_conflict || (competes && hash != settings) {

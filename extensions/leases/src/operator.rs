@@ -68,7 +68,9 @@ impl Operator {
         let voter = lock(&self.0.voter);
         let now = self.0.runtime.now().mono;
         let grants = voter.iter().flat_map(|voter| voter.grants(now, &name.0));
-        grants.map(|(it, holder)| Grant { slot: it.slot, holder, token: it.token }).collect()
+        grants
+            .map(|(ticket, holder)| Grant { slot: ticket.slot, holder, token: ticket.token })
+            .collect()
     }
 }
 

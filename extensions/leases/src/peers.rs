@@ -41,7 +41,7 @@ pub(crate) fn poll(set: &Arc<Set>, peer: NodeId) -> Option<Result<Peer, Status>>
     }
     let now = runtime.now().mono;
     let mut answers = lock(&set.peers.answers);
-    let is_fresh = |answer: &Entry| answer.as_ref().is_none_or(|it| now < it.1);
+    let is_fresh = |answer: &Entry| answer.as_ref().is_none_or(|(_, until)| now < *until);
     if let Some(known) = answers.get(&peer).filter(|answer| is_fresh(answer)) {
         return known.as_ref().map(|(answer, _)| answer.clone());
     }

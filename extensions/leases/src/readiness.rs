@@ -57,16 +57,17 @@ impl Survey {
         {
             return None;
         }
-        let missing = self.0.iter().filter(|(id, _)| !is_ready(**id)).map(|(id, it)| match it {
-            Ok(state) => format!("voter {id} {}", describe(*state)),
-            Err(status) if status.code == Code::UnknownService => {
-                format!("voter {id}: it has not added the extension `Leases`")
-            }
-            Err(_) if *id != local && shared.member(*id).is_none() => {
-                format!("voter {id}: it is not a live member")
-            }
-            Err(status) => format!("voter {id}: {status}"),
-        });
+        let missing =
+            self.0.iter().filter(|(id, _)| !is_ready(**id)).map(|(id, answer)| match answer {
+                Ok(state) => format!("voter {id} {}", describe(*state)),
+                Err(status) if status.code == Code::UnknownService => {
+                    format!("voter {id}: it has not added the extension `Leases`")
+                }
+                Err(_) if *id != local && shared.member(*id).is_none() => {
+                    format!("voter {id}: it is not a live member")
+                }
+                Err(status) => format!("voter {id}: {status}"),
+            });
         let lists = lock(&shared.quorum).lists().clone();
         let differ = format!("the nodes have different voters, {lists:?}, and need each list");
         let missing = missing.chain((lists.len() > 1).then_some(differ));
@@ -130,8 +131,9 @@ fn note_evictions(Shared { node, quorum, term, runtime, .. }: &Shared) {
     let Some(view) = node.upgrade().map(|node| node.view()) else { return };
     let gone = |id| view.gone().iter().find(|gone| gone.member.id == id);
     let is_evicted = |id| {
-        let gone = gone(id).filter(|it| it.age(runtime.now()) >= term.ending_max() * 2);
-        gone.and_then(|it| it.member.death.as_ref()).is_some_and(|it| it.cause == Cause::Evicted)
+        let gone = gone(id).filter(|gone| gone.age(runtime.now()) >= term.ending_max() * 2);
+        gone.and_then(|gone| gone.member.death.as_ref())
+            .is_some_and(|death| death.cause == Cause::Evicted)
     };
     lock(quorum).retire(is_evicted, |id| view.get(id).is_some() || gone(id).is_some());
 }
@@ -195,7 +197,8 @@ impl Monitor {
             self.record(&survey);
             let missing = conflict(&shared).or_else(|| survey.missing(&shared));
             let missing = missing.or_else(|| stalled(&shared));
-            let contact_at = lock(&shared.quorum).contact_at().filter(|_| missing.is_none());
+            let contact_at =
+                if missing.is_none() { lock(&shared.quorum).contact_at() } else { None };
             let due = contact_at.map(|at| at.min(began) + term.0 / 2).unwrap_or_default();
             checks_counts = missing.is_some() || survey.refusal().is_some();
             missing.map_or_else(|| condition.set_ready(), |why| condition.set_waiting(why));
@@ -226,7 +229,7 @@ impl Monitor {
             let why = "a lease needs a majority of each until all nodes have the same";
             warn!(target: LOG, %local, "the nodes have different voters, {lists:?}: {why}");
         }
-        let granting = answers.iter().filter(|(_, it)| matches!(it, Ok(VoterState::Ready)));
+        let granting = answers.iter().filter(|(_, answer)| matches!(answer, Ok(VoterState::Ready)));
         let margins = lists.iter().map(|list| {
             let ready = granting.clone().filter(|(id, _)| list.0.contains(id));
             ready.count().saturating_sub(list.0.len() / 2)

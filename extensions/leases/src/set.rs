@@ -209,8 +209,8 @@ impl Set {
     }
 
     pub(crate) fn held(&self, slot: u32) -> Option<Ticket> {
-        let held = self.read(|state, now| state.holder.held(now, slot));
-        held.filter(|_| !self.shared.runtime.has_ended())
+        let ticket = self.read(|state, now| state.holder.held(now, slot))?;
+        if self.shared.runtime.has_ended() { None } else { Some(ticket) }
     }
 
     /// Returns up to `count` candidates, ranked for `slot` by rendezvous hashing, but with the
@@ -283,7 +283,7 @@ impl Set {
             }
             stops
         });
-        if let Some(node) = node.as_ref().filter(|_| has_stopped) {
+        if has_stopped && let Some(node) = &node {
             _ = self.shared.announce(node, &sets, None); // fails only on a node that has left
             self.shared.recheck.notify_one();
         }

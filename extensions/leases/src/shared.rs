@@ -134,7 +134,8 @@ impl Shared {
         sets: &Sets,
         planned: Option<(&Set, Role)>,
     ) -> Result<(), LeasesError> {
-        let others = sets.values().filter(|set| planned.is_none_or(|(it, _)| it.name != set.name));
+        let others =
+            sets.values().filter(|set| planned.is_none_or(|(changed, _)| changed.name != set.name));
         let roles = others.filter_map(|set| Some((&**set, set.state().role()?))).chain(planned);
         let names: Vec<_> = roles.map(|(set, role)| set.marks.of(role)).collect();
         marks::announce(node, self.settings, &names)

@@ -72,7 +72,8 @@ impl Slots {
 
     fn add_needs(&self, conditions: Vec<String>) -> Result<(), LeasesError> {
         let node = self.set().shared.node.upgrade().ok_or(LeasesError::Leaving)?;
-        let known = Vec::from_iter(node.stats().conditions.into_iter().map(|it| it.name));
+        let known =
+            Vec::from_iter(node.stats().conditions.into_iter().map(|condition| condition.name));
         // The condition of a set-up that has ended is met, but no longer listed.
         let is_unknown = |name: &&String| !known.contains(name) && node.check_need(name).is_err();
         if let Some(name) = conditions.iter().find(is_unknown) {
@@ -132,7 +133,10 @@ impl Slots {
     /// competes. This is a hint for routing: the slot may be vacant, or still moving to that node.
     pub fn holder(&self, slot: u32) -> Option<NodeId> {
         let set = self.set();
-        set.owners(&set.state(), slot, 1).pop().filter(|_| slot < set.count)
+        if slot >= set.count {
+            return None;
+        }
+        set.owners(&set.state(), slot, 1).pop()
     }
 
     /// Checks that this node holds the slot of `key`, and returns the slot and its fencing token.

@@ -126,7 +126,7 @@ impl Task {
         drop(quorum);
         effects.has_stalled = state.holder.is_stalled() && !was_stalled;
         state.leads = state.placement == Some(Placement::Election)
-            && state.holder.held(now, 0).is_some_and(|it| !state.holder.is_ending(now, it));
+            && state.holder.held(now, 0).is_some_and(|ticket| !state.holder.is_ending(now, ticket));
         let role = state.role();
         effects.has_new_role = role != self.role;
         self.role = role;

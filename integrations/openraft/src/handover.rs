@@ -26,7 +26,7 @@ pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>
         // The leadership of a shard may be on its way to this member just now.
         let election = async {
             let _metrics_are_current = member.with_state(|_| ()).await;
-            raft.metrics().wait_until(|it| !it.state.is_candidate()).await
+            raft.metrics().wait_until(|metrics| !metrics.state.is_candidate()).await
         };
         let _may_be_undecided = member.node.runtime().timeout(ASK_TIMEOUT, election).await;
     }
@@ -75,7 +75,7 @@ pub(crate) async fn transfer_or_resume<C: RaftGroup<Term = u64>, M: Machine<C>>(
     let candidate = C::LeaderId::new(before.current_term + 1, target);
     let mut metrics = raft.server_metrics();
     loop {
-        let election = metrics.wait_until(|it| it.vote != before.vote);
+        let election = metrics.wait_until(|metrics| metrics.vote != before.vote);
         if member.node.runtime().timeout(timeout, election).await.is_ok() {
             return Ok(());
         }

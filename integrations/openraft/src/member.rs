@@ -119,7 +119,7 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         let stand = async {
             if stands_later {
                 let mut metrics = self.raft.data_metrics();
-                if metrics.wait_until(|it| it.last_log >= self.floor).await.is_ok() {
+                if metrics.wait_until(|metrics| metrics.last_log >= self.floor).await.is_ok() {
                     self.set_may_stand(true);
                 }
             }

@@ -214,7 +214,9 @@ pub(crate) fn admit(cx: &Context) -> Result<(), Status> {
     // next election.
     let view = cx.node().map(|node| node.members()).filter(|view| view.get(caller.id).is_none());
     let mut gone = view.iter().flat_map(|view| view.gone()).map(|gone| &gone.member);
-    if gone.any(|it| (it.id, it.epoch, it.state) == (caller.id, caller.epoch, State::Left)) {
+    if gone.any(|member| {
+        (member.id, member.epoch, member.state) == (caller.id, caller.epoch, State::Left)
+    }) {
         return Err(Status::new(Code::AppError, "the caller has left the cluster"));
     }
     Ok(())
@@ -224,7 +226,7 @@ pub(crate) fn admit(cx: &Context) -> Result<(), Status> {
 /// at different times, and a follower of the earlier leader would apply an overwritten entry.
 pub(crate) fn check_commit<C: RaftGroup>(request: &AppendEntriesRequest<C>) -> Result<(), Status> {
     let leader = request.vote.leader_id().to_committed();
-    if request.leader_commit.as_ref().is_some_and(|it| *it.committed_leader_id() > leader) {
+    if request.leader_commit.as_ref().is_some_and(|commit| *commit.committed_leader_id() > leader) {
         return Err(failed("the request has the commit index of a later leader"));
     }
     Ok(())

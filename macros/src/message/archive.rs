@@ -36,7 +36,7 @@ pub(super) fn expand(shape: &Shape, serialize: &TokenStream) -> TokenStream {
 fn has_undocumented_resolver(shape: &Shape) -> bool {
     shape.is_enum()
         && matches!(shape.vis, Visibility::Public(_))
-        && shape.variants.iter().any(|it| it.style == Style::Named)
+        && shape.variants.iter().any(|variant| variant.style == Style::Named)
         && !["archived", "remote"].iter().any(|key| shape.options.has(key))
         && !shape.fields().any(|field| field.options.has("niche"))
 }

@@ -57,9 +57,9 @@ fn with_owned(shape: &Shape) -> TokenStream {
     };
     let (types, traits): (Vec<_>, Vec<_>) = shape.fields().map(comparer).unzip();
     let arms = shape.variants.iter().map(|variant| {
-        let members: Vec<_> = variant.fields.iter().map(|it| &it.member).collect();
-        let ours: Vec<_> = variant.fields.iter().map(|it| &it.binding).collect();
-        let theirs: Vec<_> = ours.iter().map(|it| format_ident!("{it}_owned")).collect();
+        let members: Vec<_> = variant.fields.iter().map(|field| &field.member).collect();
+        let ours: Vec<_> = variant.fields.iter().map(|field| &field.binding).collect();
+        let theirs: Vec<_> = ours.iter().map(|binding| format_ident!("{binding}_owned")).collect();
         let (types, traits): (Vec<_>, Vec<_>) = variant.fields.iter().map(comparer).unzip();
         let left = variant.of(&archived);
         let right = variant.of(ident);

@@ -37,7 +37,7 @@ impl Options {
 
     /// Returns the type or the list of each argument called `key`.
     pub(super) fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = TokenStream> + 'a {
-        self.0.iter().filter(move |it| it.key == key).map(|it| match &it.value {
+        self.0.iter().filter(move |option| option.key == key).map(|option| match &option.value {
             Value::Flag => TokenStream::new(),
             Value::Type(tokens) | Value::List(tokens) => tokens.clone(),
         })
@@ -72,7 +72,7 @@ impl Options {
     }
 
     pub(super) fn remove(&mut self, key: &str) {
-        self.0.retain(|it| it.key != key);
+        self.0.retain(|option| option.key != key);
     }
 }
 

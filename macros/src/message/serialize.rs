@@ -16,10 +16,13 @@ pub(super) fn expand(shape: &Shape) -> TokenStream {
     with_serializer.params.insert(0, parse_quote!(__S: #rkyv::rancor::Fallible + ?Sized));
     let (parameters, _, _) = with_serializer.split_for_impl();
     let (_, arguments, written) = generics.split_for_impl();
-    let written = written.iter().flat_map(|it| &it.predicates);
+    let written = written.iter().flat_map(|clause| &clause.predicates);
     let added = [options.list("archive_bounds"), options.list("serialize_bounds")];
-    let (types, traits): (Vec<_>, Vec<_>) =
-        shape.fields().filter(|it| it.is_bounded()).map(|it| serializer(shape, it)).unzip();
+    let (types, traits): (Vec<_>, Vec<_>) = shape
+        .fields()
+        .filter(|field| field.is_bounded())
+        .map(|field| serializer(shape, field))
+        .unzip();
     let (serialize, archive, function) = match options.get("remote") {
         Some(remote) => (
             quote!(with::SerializeWith<#remote, __S>),
@@ -80,7 +83,7 @@ fn arm(shape: &Shape, variant: &Variant) -> TokenStream {
 
 /// Matches the variant, and binds its fields.
 fn pattern(shape: &Shape, variant: &Variant) -> TokenStream {
-    let remote = shape.options.get("remote").and_then(|it| syn::parse2::<Path>(it).ok());
+    let remote = shape.options.get("remote").and_then(|tokens| syn::parse2::<Path>(tokens).ok());
     let mut owner = remote.unwrap_or_else(|| shape.ident.clone().into());
     owner.segments.iter_mut().for_each(|segment| segment.arguments = PathArguments::None);
     let path = variant.of(&owner);
@@ -111,9 +114,9 @@ fn check(shape: &Shape, field: &Field) -> Option<TokenStream> {
 pub(super) fn widths(shape: &Shape) -> TokenStream {
     let Shape { root, ident, generics, .. } = shape;
     let (parameters, arguments, written) = generics.split_for_impl();
-    let written = written.iter().flat_map(|it| &it.predicates);
+    let written = written.iter().flat_map(|clause| &clause.predicates);
     let widths = quote!(#root::__private::Widths);
-    let types: Vec<_> = generics.type_params().map(|it| &it.ident).collect();
+    let types: Vec<_> = generics.type_params().map(|parameter| &parameter.ident).collect();
     let arms = shape.variants.iter().map(|variant| {
         let generic = variant.fields.iter().filter(|field| shape.is_generic(field));
         let checks = generic.filter_map(|field @ Field { binding, path, .. }| {

@@ -85,22 +85,28 @@ impl Shape {
             root: root.clone(),
             derives: derives
                 .iter()
-                .filter_map(|it| Some(it.segments.last()?.ident.clone()))
+                .filter_map(|path| Some(path.segments.last()?.ident.clone()))
                 .collect(),
             vis,
             ident,
             generics,
             options: options_with_layout(&attrs)?,
             repr: repr(&attrs),
-            has_deprecated_field: matches!(&data, Data::Struct(it)
-                if is_deprecated(&attrs) || it.fields.iter().any(|it| is_deprecated(&it.attrs))),
+            has_deprecated_field: matches!(&data, Data::Struct(body)
+                if is_deprecated(&attrs)
+                    || body.fields.iter().any(|field| is_deprecated(&field.attrs))),
             variants: Vec::new(),
         };
         match data {
             Data::Struct(data) => shape.add_variant(None, &[], &data.fields, None)?,
-            Data::Enum(data) => data.variants.into_iter().try_for_each(|it| {
-                let discriminant = it.discriminant.map(|(_, value)| value);
-                shape.add_variant(Some(it.ident), &it.attrs, &it.fields, discriminant)
+            Data::Enum(data) => data.variants.into_iter().try_for_each(|variant| {
+                let discriminant = variant.discriminant.map(|(_, value)| value);
+                shape.add_variant(
+                    Some(variant.ident),
+                    &variant.attrs,
+                    &variant.fields,
+                    discriminant,
+                )
             })?,
             Data::Union(_) => return Err(Error::new_spanned(shape.ident, "a union is no message")),
         }
@@ -136,7 +142,8 @@ impl Shape {
         });
         let mut fields = Vec::new();
         for (at, (field, member)) in written.iter().zip(written.members()).enumerate() {
-            let name = field.ident.as_ref().map_or(at.to_string(), |it| it.unraw().to_string());
+            let name =
+                field.ident.as_ref().map_or(at.to_string(), |ident| ident.unraw().to_string());
             fields.push(Field {
                 vis: field.vis.clone(),
                 member,
@@ -152,7 +159,7 @@ impl Shape {
             Fields::Unit => Style::Unit,
         };
         let discriminant =
-            discriminant.map(|it| syn::parse2(self.without_self(&it))).transpose()?;
+            discriminant.map(|value| syn::parse2(self.without_self(&value))).transpose()?;
         let options = Options::of(attributes)?;
         self.variants.push(Variant { ident, options, discriminant, style, fields });
         Ok(())
@@ -175,7 +182,7 @@ impl Shape {
     /// Removes those bounds, and adds the ones that replace them.
     fn allow_recursion(&mut self) {
         let name = self.ident.to_string();
-        for field in self.variants.iter_mut().flat_map(|it| &mut it.fields) {
+        for field in self.variants.iter_mut().flat_map(|variant| &mut variant.fields) {
             if mentions(&field.ty, &name) && field.is_bounded() {
                 field.options.set_flag("omit_bounds");
             }
@@ -210,7 +217,9 @@ impl Shape {
         for (path, name) in derives.iter().zip(self.derives.clone()) {
             // Most archived types cannot be cloned, and none is made out of nothing or by serde.
             let is_clone = name == "Clone" && !self.derives("Copy");
-            if is_clone || ["Default", "Serialize", "Deserialize"].iter().any(|it| name == it) {
+            if is_clone
+                || ["Default", "Serialize", "Deserialize"].iter().any(|skipped| name == skipped)
+            {
                 continue;
             }
             if !mentions(&present, &name.to_string()) {
@@ -220,7 +229,8 @@ impl Shape {
                 continue;
             };
             let module = format_ident!("{module}");
-            let generic = self.fields().filter(|it| it.is_bounded() && self.is_generic(it));
+            let generic =
+                self.fields().filter(|field| field.is_bounded() && self.is_generic(field));
             let archived: Vec<_> = generic.map(|field| self.archived_type(field)).collect();
             self.options.append("archive_bounds", quote!(#(#archived: ::core::#module::#name,)*));
         }
@@ -232,11 +242,11 @@ impl Shape {
     }
 
     pub(super) fn fields(&self) -> impl Iterator<Item = &Field> {
-        self.variants.iter().flat_map(|it| &it.fields)
+        self.variants.iter().flat_map(|variant| &variant.fields)
     }
 
     pub(super) fn is_enum(&self) -> bool {
-        self.variants.iter().all(|it| it.ident.is_some())
+        self.variants.iter().all(|variant| variant.ident.is_some())
     }
 
     pub(super) fn is_recursive(&self) -> bool {
@@ -248,7 +258,7 @@ impl Shape {
     }
 
     pub(super) fn derives(&self, name: &str) -> bool {
-        self.derives.iter().any(|it| it == name)
+        self.derives.iter().any(|derive| derive == name)
     }
 
     /// The name of the archived type.
@@ -271,7 +281,8 @@ impl Shape {
     /// Whether the constant `FIELDS` checks that rkyv knows the field's type.
     pub(super) fn is_checked(&self, field: &Field) -> bool {
         let with = field.with().map(Type::Verbatim);
-        let is_generic_with = with.as_ref().is_some_and(|it| is_generic(it, &self.generics));
+        let is_generic_with =
+            with.as_ref().is_some_and(|wrapper| is_generic(wrapper, &self.generics));
         let is_certain = is_plain(&field.ty) && with.is_none();
         field.is_bounded() && !is_certain && !is_generic_with && !self.is_generic(field)
     }
@@ -306,9 +317,12 @@ impl Shape {
 
     /// The predicates under which the archived type exists, each with a comma.
     pub(super) fn archive_bounds(&self) -> TokenStream {
-        let written = self.generics.where_clause.iter().flat_map(|it| &it.predicates);
-        let (types, traits): (Vec<_>, Vec<_>) =
-            self.fields().filter(|it| it.is_bounded()).map(|it| self.archiver(it)).unzip();
+        let written = self.generics.where_clause.iter().flat_map(|clause| &clause.predicates);
+        let (types, traits): (Vec<_>, Vec<_>) = self
+            .fields()
+            .filter(|field| field.is_bounded())
+            .map(|field| self.archiver(field))
+            .unzip();
         let added = self.options.list("archive_bounds");
         quote!(#(#written,)* #added #(#types: #traits,)*)
     }
@@ -344,6 +358,7 @@ fn options_with_layout(attributes: &[Attribute]) -> Result<Options> {
 fn repr(attributes: &[Attribute]) -> Ident {
     let widths = ["8", "16", "32", "64", "128", "size"];
     let mut integers = widths.iter().flat_map(|width| [format!("u{width}"), format!("i{width}")]);
-    let written = integers.find(|name| named(attributes, "repr").any(|it| mentions(it, name)));
+    let written =
+        integers.find(|name| named(attributes, "repr").any(|attribute| mentions(attribute, name)));
     format_ident!("{}", written.as_deref().unwrap_or("isize"))
 }

@@ -17,7 +17,9 @@ pub(super) fn take_cases(attributes: &mut Vec<Attribute>) -> Vec<Case> {
     *attributes = std::mem::take(attributes).into_iter().flat_map(flatten).collect();
 
     let mut cases = vec![Case { conditions: conditions(attributes), options: Vec::new() }];
-    for attribute in attributes.extract_if(.., |it| split(it).1.path().is_ident("method")) {
+    for attribute in
+        attributes.extract_if(.., |attribute| split(attribute).1.path().is_ident("method"))
+    {
         let (predicate, method) = split(&attribute);
         let method: Attribute = parse_quote!(#[#method]);
         let Some(predicate) = predicate else {
@@ -38,7 +40,8 @@ pub(super) fn take_cases(attributes: &mut Vec<Attribute>) -> Vec<Case> {
 
 /// The function's `#[cfg]` attributes, after [`take_cases`].
 pub(super) fn conditions(attributes: &[Attribute]) -> TokenStream {
-    let conditions = attributes.iter().filter(|it| split(it).1.path().is_ident("cfg"));
+    let conditions =
+        attributes.iter().filter(|attribute| split(attribute).1.path().is_ident("cfg"));
     quote!(#(#conditions)*)
 }
 
@@ -63,7 +66,7 @@ fn split(attribute: &Attribute) -> (Option<TokenStream>, Meta) {
 
 /// The parts of a well-formed `cfg_attr`. The compiler reports any other.
 fn parse(attribute: &Attribute) -> Option<(TokenStream, Vec<Meta>)> {
-    let list = attribute.meta.require_list().ok().filter(|it| it.path.is_ident("cfg_attr"))?;
+    let list = attribute.meta.require_list().ok().filter(|list| list.path.is_ident("cfg_attr"))?;
     let tokens: Vec<_> = list.tokens.clone().into_iter().collect();
     let is_comma = |token: &TokenTree| matches!(token, TokenTree::Punct(it) if it.as_char() == ',');
     let parts = tokens.split(is_comma).filter(|part| !part.is_empty());

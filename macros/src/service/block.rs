@@ -32,7 +32,8 @@ impl Block {
         suffixes: &[&str],
         signatures: impl Iterator<Item = &'a Signature>,
     ) -> Self {
-        let generated = [""].iter().chain(suffixes).map(|it| format!("{}{it}", ident.unraw()));
+        let generated =
+            [""].iter().chain(suffixes).map(|suffix| format!("{}{suffix}", ident.unraw()));
         let mut taken = generated.collect();
         for signature in signatures {
             add_local_names(signature.to_token_stream(), &mut taken);
@@ -75,8 +76,9 @@ impl Block {
     pub(super) fn has_parameter_in(&self, ty: &Type) -> bool {
         let mut names = BTreeSet::new();
         add_local_names(ty.to_token_stream(), &mut names);
-        let types = self.generics.type_params().map(|it| &it.ident);
-        let mut parameters = types.chain(self.generics.const_params().map(|it| &it.ident));
+        let types = self.generics.type_params().map(|parameter| &parameter.ident);
+        let mut parameters =
+            types.chain(self.generics.const_params().map(|parameter| &parameter.ident));
         parameters.any(|parameter| names.contains(&parameter.unraw().to_string()))
     }
 

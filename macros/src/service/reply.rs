@@ -37,7 +37,10 @@ impl Reply {
 
 /// The reply if the return type is what its name suggests.
 pub(super) fn likely(output: &Type) -> &Type {
-    arguments(output).first().copied().filter(|_| is_called_result(output)).unwrap_or(output)
+    match arguments(output).first() {
+        Some(success) if is_called_result(output) => success,
+        _ => output,
+    }
 }
 
 /// Returns the item that infers the reply of the generated `method`, and the type that names it.

@@ -31,9 +31,12 @@ impl Request {
     /// `is_named` says whether the function has `#[method(name = ..)]`.
     pub(super) fn read(inputs: &[&PatType], is_named: bool) -> Result<Self> {
         let viewed = |input: &PatType| {
-            arguments(&input.ty).first().filter(|_| name(&input.ty) == "View").map(|&it| it.clone())
+            if name(&input.ty) != "View" {
+                return None;
+            }
+            arguments(&input.ty).first().map(|&message| message.clone())
         };
-        if let Some(unnamed) = inputs.iter().find(|it| !is_named && viewed(it).is_none()) {
+        if let Some(unnamed) = inputs.iter().find(|input| !is_named && viewed(input).is_none()) {
             let why = "add `#[method(name = \"..\")]` to take this as the request; a function \
                        without a name takes `View<Message>`, `&Context`, `Incoming<T>` and \
                        `Outgoing<T>`";
@@ -45,7 +48,7 @@ impl Request {
                 Some(ty) => Self::Viewed(Value { ty, ..Value::of(0, one) }),
                 None => Self::One(Value::of(0, one)),
             }),
-            [_, second, ..] if inputs.iter().any(|it| viewed(it).is_some()) => {
+            [_, second, ..] if inputs.iter().any(|input| viewed(input).is_some()) => {
                 let why = "a `View` is the whole request: put the values into one message, or \
                            take each of them by value";
                 Err(Error::new_spanned(&second.ty, why))
@@ -55,7 +58,7 @@ impl Request {
                 Err(Error::new_spanned(&last.ty, why))
             }
             _ => Ok(Self::Many(
-                inputs.iter().enumerate().map(|(at, it)| Value::of(at, it)).collect(),
+                inputs.iter().enumerate().map(|(at, input)| Value::of(at, input)).collect(),
             )),
         }
     }
@@ -118,7 +121,7 @@ impl Request {
             }
             Self::Many(values) => {
                 let (names, types): (Vec<_>, Vec<_>) =
-                    values.iter().map(|it| (&it.name, &it.ty)).unzip();
+                    values.iter().map(|value| (&value.name, &value.ty)).unzip();
                 (quote!(#(#names: #types),*), quote!(&(#(#names,)*)))
             }
         }

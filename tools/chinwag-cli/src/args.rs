@@ -41,7 +41,7 @@ impl Args {
         Self::try_parse().unwrap_or_else(|mut error| {
             // clap blames the flag also for a value that came from its variable.
             let blamed = error.get(ContextKind::InvalidArg).map(ToString::to_string);
-            let blamed = blamed.as_deref().and_then(|it| it.split(' ').next());
+            let blamed = blamed.as_deref().and_then(|argument| argument.split(' ').next());
             if blamed == Some("<KEY>") {
                 // The value may be the secret itself, in place of its id.
                 error.insert(ContextKind::InvalidValue, ContextValue::String("(hidden)".into()));
@@ -57,7 +57,9 @@ impl Args {
     /// Warns of the values that may explain a failure to connect.
     pub(crate) fn warn_of_typos(&self) {
         let empty = empty_variables().into_iter().map(|(_, why)| why);
-        empty.chain(text::cluster_warning(&self.cluster.name)).for_each(|it| output::warn(&it));
+        empty
+            .chain(text::cluster_warning(&self.cluster.name))
+            .for_each(|warning| output::warn(&warning));
     }
 
     /// Warns of mistyped seeds, which would go unnoticed while another seed answers.
@@ -72,7 +74,8 @@ impl Args {
 fn empty_variables() -> Vec<(String, String)> {
     let command = Args::command();
     let all = command.get_arguments().filter_map(|arg| arg.get_long().zip(arg.get_env()));
-    let empty = all.filter(|(_, name)| std::env::var_os(name).is_some_and(|it| it.is_empty()));
+    let empty =
+        all.filter(|(_, name)| std::env::var_os(name).is_some_and(|value| value.is_empty()));
     let described = empty.map(|(flag, name)| {
         (format!("--{flag}"), format!("{} is empty: give it a value, or unset it", name.display()))
     });

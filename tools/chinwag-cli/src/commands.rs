@@ -159,8 +159,9 @@ pub(crate) async fn evict(session: &Session, who: &Who) -> Result<(), Failure> {
     let warnings = losses(&survey, &member, Part::lose);
     let view = session.guest.members();
     let silent = survey.silent();
-    let mut recipients = Vec::from_iter(view.members().iter().filter(|it| it.id != member.id));
-    recipients.sort_by_key(|it| silent.contains(&it.id.get()));
+    let mut recipients =
+        Vec::from_iter(view.members().iter().filter(|other| other.id != member.id));
+    recipients.sort_by_key(|recipient| silent.contains(&recipient.id.get()));
     let mut failure =
         Failure::Refused(format!("there is no other member to put node {member} out"));
     for other in recipients {
@@ -234,7 +235,8 @@ pub(crate) async fn call(
 }
 
 fn counts_json(counts: &Counts, names: &Names) -> Value {
-    let connections = counts.connections.iter().map(|it| names.annotate(json!(it), &["peer"]));
+    let connections =
+        counts.connections.iter().map(|connection| names.annotate(json!(connection), &["peer"]));
     let totals = counts.totals.iter().map(|(name, count)| (name.clone(), json!(count)));
     json!({
         "totals": totals.collect::<serde_json::Map<_, _>>(),

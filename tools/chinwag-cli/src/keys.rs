@@ -170,8 +170,10 @@ pub(crate) async fn remove(
     let listed = any_answered(session.ask_all(&ListKeys).await)?;
     let Standing { mut used_by, accepted_by, .. } =
         standings(&listed).remove(&key).unwrap_or_default();
-    let silent = listed.iter().filter(|it| it.result.is_err() && announces(&it.member, key));
-    used_by.extend(silent.map(|it| it.member.id));
+    let silent = listed
+        .iter()
+        .filter(|answered| answered.result.is_err() && announces(&answered.member, key));
+    used_by.extend(silent.map(|answered| answered.member.id));
     if !used_by.is_empty() {
         return Err(Failure::Refused(format!(
             "key {key} is still used by {}",
@@ -241,8 +243,10 @@ async fn maybe_running(
         result.map_err(|status| Failure::of(&title_of(&member), &status))?;
     }
     let ended = [Cause::Refused, Cause::Superseded, Cause::Evicted].map(Cause::name);
-    let dead = gone.iter().filter(|it| it.cause.as_deref().is_some_and(|it| !ended.contains(&it)));
-    let dead: Vec<u64> = dead.map(|it| it.id).collect();
+    let dead = gone
+        .iter()
+        .filter(|member| member.cause.as_deref().is_some_and(|cause| !ended.contains(&cause)));
+    let dead: Vec<u64> = dead.map(|member| member.id).collect();
     Ok((!dead.is_empty()).then(|| session.names().with_gone(&gone).list(&dead)))
 }
 

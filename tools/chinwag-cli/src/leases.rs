@@ -24,8 +24,11 @@ pub(crate) async fn run(session: &Session, name: Option<&str>) -> Result<(), Fai
         return Err(Failure::Refused(format!("no majority of the voters {list} answers")));
     }
     let known = voters.values().flatten().flat_map(|report| report.names.iter().cloned());
-    let known: BTreeMap<_, _> = known.filter(|it| name.is_none_or(|name| name == it.0)).collect();
-    if let Some(name) = name.filter(|_| known.is_empty()) {
+    let known: BTreeMap<_, _> =
+        known.filter(|(lease, _)| name.is_none_or(|name| name == lease)).collect();
+    if let Some(name) = name
+        && known.is_empty()
+    {
         return Err(Failure::Refused(format!("no voter knows a lease named {name:?}")));
     }
     let names = session.names();
@@ -34,7 +37,7 @@ pub(crate) async fn run(session: &Session, name: Option<&str>) -> Result<(), Fai
         let grants = grants(session, &voters, lease).await?;
         for slot in 0..(*count).min(chinwag_leases::limits::SLOTS_MAX) {
             let grant = agreed(&lists, |voter| grants.get(&(voter, slot)).copied());
-            let (holder, token) = grant.map(|it| (it.holder, it.token)).unzip();
+            let (holder, token) = grant.map(|grant| (grant.holder, grant.token)).unzip();
             if session.json {
                 let holder = holder.map(NodeId::get);
                 let line =
@@ -43,7 +46,7 @@ pub(crate) async fn run(session: &Session, name: Option<&str>) -> Result<(), Fai
                 continue;
             }
             let holder = holder.map_or_else(|| "vacant".to_owned(), |id| names.label(id));
-            let token = token.map(|it| it.to_string()).unwrap_or_default();
+            let token = token.map(|token| token.to_string()).unwrap_or_default();
             table.row([lease.clone(), slot.to_string(), holder, token]);
         }
     }
@@ -61,15 +64,19 @@ async fn voters(session: &Session) -> Result<(Voters, BTreeSet<Vec<NodeId>>), Fa
         taken_out::<Report>(&client.call(&Describe).await?)
     };
     let answers = session.visit(|_| true, describe).await.into_iter();
-    let mut reports: BTreeMap<_, _> = answers.map(|it| (it.member.id, it.result)).collect();
-    let lists: BTreeSet<_> = reports.values().flatten().map(|it| it.voters.clone()).collect();
+    let mut reports: BTreeMap<_, _> =
+        answers.map(|answered| (answered.member.id, answered.result)).collect();
+    let lists: BTreeSet<_> =
+        reports.values().flatten().map(|report| report.voters.clone()).collect();
     if lists.is_empty() {
         return Err(Failure::Refused("no live member has leases that answer this tool".into()));
     }
     // A node that has never voted and is not ready may have a wrong list, which binds no other.
-    let voting =
-        reports.values().flatten().filter(|it| it.problem.is_none() || !it.names.is_empty());
-    let in_use: BTreeSet<_> = voting.map(|it| it.voters.clone()).collect();
+    let voting = reports
+        .values()
+        .flatten()
+        .filter(|report| report.problem.is_none() || !report.names.is_empty());
+    let in_use: BTreeSet<_> = voting.map(|report| report.voters.clone()).collect();
     let why_not = |status: Status| match status.code {
         Code::UnknownService => "it has no leases that answer this tool".into(),
         _ => reason(&status),
@@ -116,7 +123,9 @@ async fn grants(
     let mut grants = BTreeMap::new();
     for answered in session.visit(|id| voters.get(&id).is_some_and(Result::is_ok), list).await {
         let voter = answered.member.id;
-        let own = answered.result.map_err(|it| Failure::of(&session.names().label(voter), &it))?;
+        let own = answered
+            .result
+            .map_err(|status| Failure::of(&session.names().label(voter), &status))?;
         grants.extend(own.into_iter().map(|grant| ((voter, grant.slot), grant)));
     }
     Ok(grants)

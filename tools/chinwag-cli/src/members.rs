@@ -56,7 +56,8 @@ pub(crate) async fn list(session: &Session, states: &[State]) -> Result<(), Fail
     let mut live = session.visit(|_| true, |id| details(session, &gone, id)).await;
     let mut gone = gone.into_list();
     let names = session.names().with_gone(&gone);
-    let is_shown = |state: &str| states.is_empty() || states.iter().any(|it| it.covers(state));
+    let is_shown =
+        |state: &str| states.is_empty() || states.iter().any(|wanted| wanted.covers(state));
     live.retain(|answered| is_shown(&answered.member.state.to_string()));
     gone.retain(|gone| is_shown(&gone.state));
     if session.json {

@@ -71,8 +71,9 @@ pub(crate) fn shorten(name: &str, width_max: usize) -> String {
         return name.to_owned();
     }
     let cuts = || name.char_indices().map(|(at, _)| name.split_at(at));
-    let start = cuts().map(|it| it.0).take_while(|start| width(start) < width_max / 2).last();
-    let end = cuts().rev().map(|it| it.1).take_while(|end| width(end) <= width_max / 2).last();
+    let start =
+        cuts().map(|(start, _)| start).take_while(|start| width(start) < width_max / 2).last();
+    let end = cuts().rev().map(|(_, end)| end).take_while(|end| width(end) <= width_max / 2).last();
     format!("{}…{}", start.unwrap_or_default(), end.unwrap_or_default())
 }
 

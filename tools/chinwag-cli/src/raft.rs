@@ -76,8 +76,9 @@ impl Group {
         let survey = Survey::take_briefly(session).await;
         let found = self.find_in(session, &survey);
         let suffices = |part: &Part| {
-            let is_host =
-                |who: &Who| who.live(session).is_ok_and(|it| part.hosts.contains(&it.id.get()));
+            let is_host = |who: &Who| {
+                who.live(session).is_ok_and(|member| part.hosts.contains(&member.id.get()))
+            };
             part.leader.is_some() && part.may_have_majority() && needed.iter().all(is_host)
         };
         if survey.silent().is_empty() || found.as_ref().is_ok_and(suffices) {

@@ -133,10 +133,12 @@ async fn look(session: Session, looks: mpsc::Sender<Look>) {
         let begun = session.guest.now();
         let answers = session.ask_all(&Count).await;
         let answering = answers.iter().filter(|answered| answered.result.is_ok());
-        let mut oldest: Vec<_> = answering.map(|it| (it.member.epoch, it.member.id)).collect();
+        let mut oldest: Vec<_> =
+            answering.map(|answered| (answered.member.epoch, answered.member.id)).collect();
         oldest.sort_unstable();
         oldest.truncate(WITNESSES);
-        let (gone, asked) = gone::ask(&session, |id| oldest.iter().any(|it| it.1 == id)).await;
+        let (gone, asked) =
+            gone::ask(&session, |id| oldest.iter().any(|(_, member)| *member == id)).await;
         // An empty list may mean unknown: older releases send guests no former members.
         let is_known = !gone.is_empty() || asked.iter().any(|answered| answered.result.is_ok());
         let gone = is_known.then_some(gone);
@@ -145,7 +147,7 @@ async fn look(session: Session, looks: mpsc::Sender<Look>) {
         });
         let survey = Survey::take_except(&session, failed.collect()).await;
         let status = Screen::new(&survey, &survey.parts(), &session.names());
-        let states = survey.members.iter().map(|(id, it)| (*id, it.name())).collect();
+        let states = survey.members.iter().map(|(id, state)| (*id, state.name())).collect();
         if looks.send(Look { begun, answers, status, states, gone }).await.is_err() {
             return;
         }
@@ -308,7 +310,11 @@ impl SceneMember {
             state: member.state.to_string(),
             addr: member.addr.to_string(),
             data_center: member.data_center().into(),
-            metadata: member.metadata.iter().map(|(key, it)| (key.into(), it.into())).collect(),
+            metadata: member
+                .metadata
+                .iter()
+                .map(|(key, value)| (key.into(), value.into()))
+                .collect(),
             since_ms,
             status: None,
             load: None,

@@ -87,7 +87,7 @@ pub(crate) fn losses(survey: &Survey, member: &Found, depart: fn(&mut Part, u64)
     parts.retain(|part| part.may_have_majority() && part.may_count_on(id));
     parts.iter_mut().for_each(|part| depart(part, id));
     parts.retain(|part| part.spare().is_none());
-    let (unsure, lost): (Vec<_>, Vec<_>) = parts.iter().partition(|it| it.may_have_majority());
+    let (unsure, lost): (Vec<_>, Vec<_>) = parts.iter().partition(|part| part.may_have_majority());
     let mut warnings = Vec::new();
     for (parts, verb) in [(lost, "is"), (unsure, "may be")] {
         if !parts.is_empty() {

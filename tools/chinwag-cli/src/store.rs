@@ -44,7 +44,7 @@ type Reports = BTreeMap<u64, Result<Report, String>>;
 
 async fn reports(session: &Session) -> Result<Reports, Failure> {
     let view = session.guest.members();
-    let is_replica = |id| view.get(id).is_some_and(|it| it.metadata.get("store").is_some());
+    let is_replica = |id| view.get(id).is_some_and(|member| member.metadata.get("store").is_some());
     let describe = |id| async move {
         let client = session.guest.client::<Operator>(id).timeout(session.timeout);
         taken_out::<Report>(&client.call(&Describe).await?)
@@ -57,7 +57,10 @@ async fn reports(session: &Session) -> Result<Reports, Failure> {
         Code::UnknownService => "its release of chinwag-store does not answer this tool".into(),
         _ => status.to_string(),
     };
-    Ok(answers.into_iter().map(|it| (it.member.id.get(), it.result.map_err(why_not))).collect())
+    Ok(answers
+        .into_iter()
+        .map(|answered| (answered.member.id.get(), answered.result.map_err(why_not)))
+        .collect())
 }
 
 /// The replicas that are gone without a finished hand-over, or `None` if no replica has said which.
@@ -111,11 +114,15 @@ fn list(session: &Session, reports: &Reports, pending: &Pending) -> Result<(), F
         let report = reports.get(&id).and_then(|report| report.as_ref().ok());
         let error = reports.get(&id).and_then(|report| report.as_ref().err());
         let is_joining = state == ReplicaState::Joining.to_string();
-        let percent = report.filter(|_| is_joining).and_then(|report| {
+        let percent = report.and_then(|report| {
+            if !is_joining {
+                return None;
+            }
             let held = report.documents.saturating_add(report.tombstones);
             Some(held.saturating_mul(100).checked_div(report.source_keys)?.min(100))
         });
-        let (documents, tombstones) = report.map(|it| (it.documents, it.tombstones)).unzip();
+        let (documents, tombstones) =
+            report.map(|report| (report.documents, report.tombstones)).unzip();
         if session.json {
             let line = json!({
                 "id": id, "state": state, "documents": documents, "tombstones": tombstones,
@@ -129,7 +136,7 @@ fn list(session: &Session, reports: &Reports, pending: &Pending) -> Result<(), F
         let others = others.map(|(other, by)| format!("{other} for {}", names.list(by)));
         let note = pending.needs_note(reports, id).then(|| "hand-over pending".to_owned());
         let detail: Vec<String> = others.chain(note).chain(error.cloned()).collect();
-        let number = |count: Option<u64>| count.map(|it| it.to_string()).unwrap_or_default();
+        let number = |count: Option<u64>| count.map(|count| count.to_string()).unwrap_or_default();
         table.row([
             id.to_string(),
             names.get(id).unwrap_or_default().to_owned(),

@@ -105,7 +105,8 @@ impl Screen {
     fn draw(&mut self, frame: &mut Frame<'_>) {
         let members = self.scene.members.len() + self.scene.gone.len();
         let room = usize::from(frame.area().height / 3);
-        let status = self.scene.status.as_ref().map_or_else(Vec::new, |it| status::lines(it, room));
+        let status =
+            self.scene.status.as_ref().map_or_else(Vec::new, |screen| status::lines(screen, room));
         let [head, verdict, table, _, events] = Layout::vertical([
             Constraint::Length(1),
             Constraint::Length(u16::try_from(status.len()).unwrap_or(u16::MAX)),

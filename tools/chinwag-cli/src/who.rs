@@ -32,7 +32,9 @@ impl Who {
         let found = self.among(view.members().iter().map(|member| (member.id, member.name())))?;
         found.and_then(|found| view.get(found.id).cloned()).ok_or_else(|| {
             let mut others: Vec<_> = view.members().iter().collect();
-            others.sort_by_cached_key(|it| (!it.name().contains(&self.0), order(it.id, it.name())));
+            others.sort_by_cached_key(|member| {
+                (!member.name().contains(&self.0), order(member.id, member.name()))
+            });
             let others: Vec<_> = others.iter().map(|member| member.id).collect();
             let kind = if self.id().is_some() { "id" } else { "name" };
             let others = session.names().list(&others);

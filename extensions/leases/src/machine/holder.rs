@@ -137,7 +137,7 @@ impl Holder {
     /// removed.
     pub fn release(&mut self, now: Instant, ticket: Ticket) {
         let slot = &mut self.slots[ticket.slot as usize];
-        if let Some(at) = slot.leases.iter().position(|it| it.ticket == ticket) {
+        if let Some(at) = slot.leases.iter().position(|tenure| tenure.ticket == ticket) {
             slot.leases.remove(at);
             self.common.release(ticket); // rule 4
             if slot.heir_of.is_none() {
@@ -172,7 +172,7 @@ impl Holder {
         for (at, (ask, ticket)) in asks.into_iter().enumerate() {
             let slot = &mut self.slots[ticket.slot as usize];
             let mut tenures = slot.leases.iter_mut().chain(&mut slot.attempt);
-            let Some(tenure) = tenures.find(|it| it.ticket == ticket) else { continue };
+            let Some(tenure) = tenures.find(|tenure| tenure.ticket == ticket) else { continue };
             if !matches!(ask, Ask::Undo | Ask::Release) {
                 let reply = answer.map_or(Reply::Lost, |answer| Reply::Said(answer.verdicts[at]));
                 tenure.count(now, (term, quorum), (voter, sent), reply);
@@ -187,7 +187,7 @@ impl Holder {
         if slot.attempt.as_ref().is_none_or(|attempt| attempt.ticket != ticket) {
             return;
         }
-        if let Some(lease) = slot.attempt.take_if(|it| it.phase == Phase::Held) {
+        if let Some(lease) = slot.attempt.take_if(|attempt| attempt.phase == Phase::Held) {
             let before = slot.heir_of.take().map(|(before, _)| before);
             slot.leases.push(lease);
             slot.latest = (ticket.token, before);
@@ -224,7 +224,7 @@ impl Holder {
     /// Returns the next message to send, with its voter, and includes the renewals that are due. A
     /// voter gets no other message until [`Holder::handle_answer`] has completed this one.
     pub fn poll_request(&mut self, now: Now, quorum: &Quorum) -> Option<(NodeId, Request)> {
-        for (voter, line) in self.common.lines.iter_mut().filter(|(_, it)| it.sent.is_none()) {
+        for (voter, line) in self.common.lines.iter_mut().filter(|(_, line)| line.sent.is_none()) {
             let mut is_due = false;
             if now.mono >= line.renew_at {
                 is_due = line.silent_since.is_some(); // even an empty message shows if it is back
@@ -268,8 +268,12 @@ impl Holder {
     /// Returns the unexpired lease that this node holds on `slot`, if any. A lease that is being
     /// handed over does not count.
     pub fn held(&mut self, now: Now, slot: u32) -> Option<Ticket> {
-        let lease =
-            self.slots.get_mut(slot as usize)?.leases.iter_mut().find(|it| !it.is_passed())?;
+        let lease = self
+            .slots
+            .get_mut(slot as usize)?
+            .leases
+            .iter_mut()
+            .find(|tenure| !tenure.is_passed())?;
         lease.lasts(now).then_some(lease.ticket)
     }
 

@@ -27,7 +27,7 @@ impl VoterList {
     pub fn agreed<T: Ord + Copy + Default>(&self, value: &impl Fn(NodeId) -> T) -> T {
         let mut values = [T::default(); VOTERS_MAX];
         let values = &mut values[..self.0.len()];
-        values.iter_mut().zip(&self.0).for_each(|(it, id)| *it = value(*id));
+        values.iter_mut().zip(&self.0).for_each(|(entry, id)| *entry = value(*id));
         values.sort_unstable();
         values[(values.len() - 1) / 2]
     }
@@ -147,7 +147,8 @@ impl Quorum {
     /// answered or are known as members (rule 14). A voter's own list goes only with that voter.
     pub fn retire(&mut self, evicted: impl Fn(NodeId) -> bool, known: impl Fn(NodeId) -> bool) {
         let may_vote = |id| !evicted(id) && (known(id) || self.voters[&id].answered.is_some());
-        let stays = |it: &VoterList| !it.0.iter().any(|id| evicted(*id)) || it.agreed(&may_vote);
+        let stays =
+            |list: &VoterList| !list.0.iter().any(|id| evicted(*id)) || list.agreed(&may_vote);
         self.heard.retain(|id, heard| !evicted(*id) || heard.lists[0].agreed(&may_vote));
         for Heard { lists, replaced, .. } in self.heard.values_mut() {
             lists.extract_if(1.., |list| !stays(list)).for_each(drop);

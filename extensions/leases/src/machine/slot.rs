@@ -126,8 +126,13 @@ impl Slot {
 
     /// Returns the healthy lease of this slot, if another node should hold it.
     pub(super) fn misplaced(&mut self, now: Instant) -> Option<&mut Tenure> {
-        let can_move = |it: &&mut Tenure| it.phase == Phase::Held && now >= it.stays_until;
-        self.leases.iter_mut().find(can_move).filter(|_| !self.is_wanted)
+        if self.is_wanted {
+            return None;
+        }
+
+        let can_move =
+            |tenure: &&mut Tenure| tenure.phase == Phase::Held && now >= tenure.stays_until;
+        self.leases.iter_mut().find(can_move)
     }
 
     /// Cancels the current attempt to acquire the slot, if any, at each voter that may have granted

@@ -202,6 +202,9 @@ impl Voter {
     /// Returns the unexpired grants of `name` with their nodes, in the order of the slots.
     pub fn grants(&self, now: Instant, name: &str) -> Vec<(Ticket, NodeId)> {
         let slots = self.names.get(name).into_iter().flat_map(|records| records.slots.values());
-        slots.filter_map(|record| record.holder(now)).map(|it| (it.ticket, it.to.id)).collect()
+        slots
+            .filter_map(|record| record.holder(now))
+            .map(|grant| (grant.ticket, grant.to.id))
+            .collect()
     }
 }

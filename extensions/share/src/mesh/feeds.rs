@@ -85,10 +85,12 @@ impl<P: Protocol> Feeds<P> {
     pub(super) fn handle_lost_events(&mut self, view: &Snapshot, effects: &mut Effects) {
         let is_gone =
             |feed: &Feed| view.get(feed.ticket.run.id).map(Run::of) != Some(feed.ticket.run);
-        let gone = self.all.iter().filter(|(_, feed)| is_gone(feed)).map(|(_, it)| it.ticket.run);
+        let gone =
+            self.all.iter().filter(|(_, feed)| is_gone(feed)).map(|(_, feed)| feed.ticket.run);
         for run in gone.collect::<Vec<_>>() {
             let mut former = view.gone().iter().map(|gone| &gone.member);
-            let has_left = former.any(|it| Run::of(it) == run && it.state == State::Left);
+            let has_left =
+                former.any(|member| Run::of(member) == run && member.state == State::Left);
             self.remove(run.id, if has_left { Detached::Left } else { Detached::Gone }, effects);
         }
     }

@@ -152,8 +152,10 @@ impl<P: Protocol> Reader<'_, P> {
     /// leaves. The present stream then has to carry requests and updates until the end.
     async fn can_move(&self) -> bool {
         self.mesh.runtime.sleep(MOVE_PAUSE).await;
-        let client = self.mesh.client(self.ticket.run).filter(|_| !self.mesh.is_leaving());
-        let Some(client) = client else { return false };
+        let Some(client) = self.mesh.client(self.ticket.run) else { return false };
+        if self.mesh.is_leaving() {
+            return false;
+        }
         client.call(&Probe).await.is_ok()
     }
 

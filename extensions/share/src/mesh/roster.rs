@@ -68,7 +68,8 @@ impl<P: Protocol> Roster<P> {
                     let view = watch.members();
                     self.0.with(|state, effects| state.feeds.handle_lost_events(view, effects));
                     view.members().iter().for_each(|member| self.see(member));
-                    if view.local().state == State::Left && !self.0.with(|it, _| it.is_closed) {
+                    if view.local().state == State::Left && !self.0.with(|state, _| state.is_closed)
+                    {
                         return;
                     }
                 }

@@ -123,11 +123,12 @@ impl<P: Protocol> Mesh<P> {
             Probing::WhileStarting | Probing::Never => return Vec::new(),
         };
         let Some(view) = self.node.upgrade().map(|node| node.view()) else { return Vec::new() };
-        let unknown = view.members().iter().filter(|it| it.metadata.get(P::NAME).is_none());
+        let unknown = view.members().iter().filter(|member| member.metadata.get(P::NAME).is_none());
         let asked = unknown.map(Run::of).filter(|run| !skipped.contains(run));
         let answers = asked.map(|run| async move {
             let answer = self.client(run)?.timeout(timeout).call(&Probe).await;
-            let is_silent = answer.as_ref().is_err_and(|it| it.code == Code::DeadlineExceeded);
+            let is_silent =
+                answer.as_ref().is_err_and(|status| status.code == Code::DeadlineExceeded);
             if is_silent && timeout == MEMBER_WAIT_MAX && probing == Probing::WhileStarting {
                 self.with(|state, _| state.silent.insert(run));
             }
@@ -149,7 +150,8 @@ impl<P: Protocol> State<P> {
         view: &Snapshot,
         unannounced: &[Run],
     ) -> impl Iterator<Item = Run> {
-        let runs_it = |it: &&Member| announces::<P>(it) || unannounced.contains(&Run::of(it));
+        let runs_it =
+            |member: &&Member| announces::<P>(member) || unannounced.contains(&Run::of(member));
         let runs = view.members().iter().filter(runs_it).map(Run::of);
         runs.filter(|run| !self.feeds.has_finished(*run))
     }

@@ -186,7 +186,8 @@ impl Source<Entries> for Journal {
             }
             let removed = std::mem::take(&mut reader.removed).into_iter().map(Unsent::Removed);
             let set = self.by_version.range(before.unwrap_or(0) + 1..);
-            reader.unsent = removed.chain(set.map(|(_, it)| Unsent::Set(it.clone()))).collect();
+            reader.unsent =
+                removed.chain(set.map(|(_, entry)| Unsent::Set(entry.clone()))).collect();
         }
         let mut items = Vec::new();
         let mut len = 0;

@@ -59,7 +59,10 @@ impl Mirrors {
     /// Returns whether the stream from `run` is open, and has delivered its initial copy of all
     /// entries.
     pub(super) fn is_current(&self, run: Run) -> bool {
-        self.all.get(&run).and_then(|it| it.stream.as_ref()).is_some_and(|it| it.has_first_cut)
+        self.all
+            .get(&run)
+            .and_then(|mirror| mirror.stream.as_ref())
+            .is_some_and(|stream| stream.has_first_cut)
     }
 }
 

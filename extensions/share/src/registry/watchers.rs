@@ -113,7 +113,7 @@ impl Watchers {
         for prefix in self.lengths.keys().filter_map(|&len| entry.key.get(..len)) {
             let watchers =
                 self.by_prefix.get_mut(prefix).into_iter().flat_map(BTreeMap::values_mut);
-            for watcher in watchers.filter(|it| it.changed.contains_key(&place)) {
+            for watcher in watchers.filter(|watcher| watcher.changed.contains_key(&place)) {
                 watcher.last_values.insert(&place, entry);
             }
         }
@@ -133,7 +133,10 @@ impl Watchers {
     /// Records changes of no further entry, so that each watch ends after those that it has.
     pub(super) fn close(&mut self, effects: &mut Effects) {
         self.is_closed = true;
-        self.by_prefix.values().flat_map(BTreeMap::values).for_each(|it| effects.wake(&it.waker));
+        self.by_prefix
+            .values()
+            .flat_map(BTreeMap::values)
+            .for_each(|watcher| effects.wake(&watcher.waker));
     }
 }
 

@@ -76,7 +76,7 @@ impl Absent {
 
     /// Returns whether `run`, or the next known run of its id, has had its last gap.
     pub(super) fn has_ended(&self, run: Run) -> bool {
-        let next = self.runs.range(run..).next().filter(|(it, _)| it.id == run.id);
+        let next = self.runs.range(run..).next().filter(|(later, _)| later.id == run.id);
         matches!(next, Some((_, Absence::Ended | Absence::Forgotten)))
     }
 
@@ -100,8 +100,8 @@ impl Absent {
     /// not draining. Returns whether a gap is due.
     pub(super) fn handle_return(&mut self, run: Run) -> bool {
         let count = self.runs.len();
-        self.runs.retain(|it, absence| {
-            it.id != run.id || matches!(absence, Absence::Ended | Absence::Ending(..))
+        self.runs.retain(|other, absence| {
+            other.id != run.id || matches!(absence, Absence::Ended | Absence::Ending(..))
         });
         self.runs.len() < count
     }
@@ -123,7 +123,7 @@ impl Absent {
         for (run, absence) in &mut self.runs {
             let Absence::Ending(member, until) = absence else { continue };
             // Two processes cannot have one address.
-            let is_replaced = view.get(run.id).is_some_and(|it| it.addr == member.addr);
+            let is_replaced = view.get(run.id).is_some_and(|current| current.addr == member.addr);
             if (*until <= now.mono || is_replaced) && !is_read(run) {
                 let has_left = member.state == State::Left;
                 *absence = if has_left { Absence::Ended } else { Absence::Forgotten };
@@ -139,7 +139,7 @@ impl Absent {
         let run = Run::of(&gone.member);
         let age = gone.age(now);
         let cause = member.death.as_ref().map(|death| death.cause);
-        let announced = member.metadata.get(DRAIN_KEY).and_then(|it| it.parse().ok());
+        let announced = member.metadata.get(DRAIN_KEY).and_then(|seconds| seconds.parse().ok());
         let lasts = match member.state {
             State::Left => Some(announced.map_or(self.drain_time, Duration::from_secs)),
             _ => (cause == Some(Cause::Evicted)).then_some(EVICTION_TIME),
@@ -153,7 +153,7 @@ impl Absent {
             None => true,
             Some(Absence::Broken) => false,
             Some(Absence::Dead { member: known, .. }) => known != member,
-            Some(Absence::Ending(_, known)) if until.is_some_and(|it| it < *known) => false,
+            Some(Absence::Ending(_, known)) if until.is_some_and(|until| until < *known) => false,
             Some(_) => return None,
         };
         let absence = match until {

@@ -49,8 +49,9 @@ pub(super) async fn run(mesh: Arc<Mesh<Messages>>, watch: Watch) {
 async fn follow(mesh: &Mesh<Messages>, mut watch: Watch) {
     let now = || mesh.runtime.now().wall;
     let is_recent = |at: WallTime| now() < at + JOIN_TIME;
-    let start_of = |it: &Member| WallTime::UNIX_EPOCH + Duration::from_millis(it.epoch.get());
-    let is_joining = || mesh.node.upgrade().is_some_and(|it| it.health() == Health::Joining);
+    let start_of =
+        |member: &Member| WallTime::UNIX_EPOCH + Duration::from_millis(member.epoch.get());
+    let is_joining = || mesh.node.upgrade().is_some_and(|node| node.health() == Health::Joining);
     let started_at = now();
     let mut alone_at = None;
     while review(mesh).is_some() {
@@ -67,7 +68,9 @@ async fn follow(mesh: &Mesh<Messages>, mut watch: Watch) {
             }
             // The member has run for a while without this node knowing it.
             Some(Event::Joined(it)) if !is_recent(start_of(&it)) => (Some(start_of(&it)), vec![it]),
-            Some(Event::Lost(_)) => (None, review(mesh).map_or(vec![], |it| it.members().to_vec())),
+            Some(Event::Lost(_)) => {
+                (None, review(mesh).map_or(vec![], |view| view.members().to_vec()))
+            }
             _ => continue,
         };
         for member in met.into_iter().filter(announces::<Messages>) {
@@ -107,7 +110,7 @@ async fn ask(mesh: &Mesh<Messages>, is_wanted: impl Fn(&Member) -> bool) -> Opti
     let view = review(mesh)?;
     let (absent, asked) = mesh.with(|state, _| {
         let sink = &state.feeds.sink;
-        let absent = sink.absent.members().filter(|it| is_wanted(it)).map(Run::of);
+        let absent = sink.absent.members().filter(|member| is_wanted(member)).map(Run::of);
         let absent = Vec::from_iter(absent.filter(|run| !sink.hears(*run)));
         let heard = view.members().iter().map(Run::of).filter(|run| sink.hears(*run));
         let asked =

@@ -141,7 +141,8 @@ impl Source<Messages> for Publisher {
                 return Err(Refusal(why));
             }
             let known = self.by_topic.get_key_value(added.topic.as_str());
-            let topic = known.map_or_else(|| added.topic.as_str().into(), |(it, _)| it.clone());
+            let topic =
+                known.map_or_else(|| added.topic.as_str().into(), |(topic, _)| topic.clone());
             number = added.number.to_native();
             published.extend(self.published.may_have(&topic).then_some(number));
             if reader.topics.insert(topic.clone()) {

@@ -102,7 +102,7 @@ impl Subscribers {
         let topic = self.topics.get_mut(&id.topic)?;
         let inbox = topic.inboxes.remove(&id.inbox);
         if topic.inboxes.is_empty() {
-            for stream in self.streams.values_mut().filter(|it| it.sent >= Some(id.topic)) {
+            for stream in self.streams.values_mut().filter(|stream| stream.sent >= Some(id.topic)) {
                 stream.dropped.push(topic.name.clone());
                 effects.wake(&stream.waker);
             }
@@ -152,8 +152,8 @@ impl Subscribers {
         effects: &mut Effects,
     ) {
         let inboxes = self.topics.values_mut().flat_map(|topic| topic.inboxes.values_mut());
-        let open =
-            inboxes.filter(|it| it.opened_at.is_some() && (end.is_none() || it.opened_at < end));
+        let open = inboxes
+            .filter(|inbox| inbox.opened_at.is_some() && (end.is_none() || inbox.opened_at < end));
         open.for_each(|inbox| inbox.push_gap(from, GapReason::Disconnected, effects));
     }
 
@@ -219,7 +219,7 @@ impl Sink<Messages> for Subscribers {
                     // earlier subscription to the same name.
                     let number = self.numbers.get(topic.as_str());
                     let number = number.filter(|number| Some(**number) <= stream.confirmed);
-                    let Some(topic) = number.and_then(|it| self.topics.get_mut(it)) else {
+                    let Some(topic) = number.and_then(|number| self.topics.get_mut(number)) else {
                         continue;
                     };
                     let lens: Vec<_> = lens.iter().map(|len| len.to_native()).collect();
@@ -305,7 +305,7 @@ impl Sink<Messages> for Subscribers {
 /// Checks that messages of the lengths `lens`, with alignment padding, fill exactly `len` bytes.
 fn check_lens(lens: &[u32], len: usize) -> Result<(), Refusal> {
     let end =
-        lens.iter().fold(0, |end: u64, &it| end.next_multiple_of(ALIGN as u64) + u64::from(it));
+        lens.iter().fold(0, |end: u64, &len| end.next_multiple_of(ALIGN as u64) + u64::from(len));
     if end == len as u64 {
         return Ok(());
     }

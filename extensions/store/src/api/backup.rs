@@ -63,7 +63,9 @@ impl Store {
             while let Some(from) = next {
                 let page = keyspace.scan((from, Bound::Unbounded), BATCH_MAX).await?;
                 let values = Vec::from_iter(
-                    page.items.into_iter().filter_map(|(key, it)| Some((key, it.value?))),
+                    page.items
+                        .into_iter()
+                        .filter_map(|(key, document)| Some((key, document.value?))),
                 );
                 writer.write(&name, &values).await?;
                 count += values.len() as u64;
@@ -83,8 +85,9 @@ impl Store {
     /// Fails unless the replica is a ready voter whose count of dropped documents is `dropped`.
     fn check_voter(&self, dropped: u64) -> Result<(), ExportError> {
         let replica = &self.shared.replica;
-        let votes =
-            |it: &Census<'_>| it.is_alone() || it.state.is_voting() && it.merging().is_empty();
+        let votes = |census: &Census<'_>| {
+            census.is_alone() || census.state.is_voting() && census.merging().is_empty()
+        };
         let votes = replica.standing.census(votes).map_err(ReadError::from)? && self.is_ready();
         (votes && replica.counters().dropped == dropped).then_some(()).ok_or(ExportError::NotReady)
     }

@@ -194,7 +194,8 @@ impl Store {
     fn is_joining(&self) -> bool {
         let replica = &self.shared.replica;
         replica.standing.is_joining()
-            && !(self.is_ready() && replica.standing.census(|it| it.is_alone()).unwrap_or(false))
+            && !(self.is_ready()
+                && replica.standing.census(|census| census.is_alone()).unwrap_or(false))
     }
 
     pub(super) fn remove_services(node: &Node) {

@@ -437,7 +437,8 @@ mod tests {
             let deleted = DELETED_KEYS + u64::from(world.choose(3));
             let value = Some(Bytes::from(format!("{number}")));
             honest.write(at, put, value.clone(), level).await;
-            honest.write(at, deleted, value.filter(|_| number % 3 == 0), level).await;
+            let value = if number % 3 == 0 { value } else { None };
+            honest.write(at, deleted, value, level).await;
             world.run_for(millis(200)).await;
         }
     }

@@ -170,7 +170,8 @@ impl RedbStorage {
         pacing: Pacing,
     ) -> Result<Self, RedbError> {
         let mut storage = Self::without_threads(medium, cache_len, path, pacing)?;
-        storage.jobs = storage.lease.clone().map(|it| writer::start(it, JOBS_MAX)).transpose()?;
+        storage.jobs =
+            storage.lease.clone().map(|lease| writer::start(lease, JOBS_MAX)).transpose()?;
         Ok(storage)
     }
 

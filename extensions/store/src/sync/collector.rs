@@ -40,7 +40,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         replica
             .standing
             .receipts()
-            .retain(|it, _| !overdue.is_zero() && state.keepers().record(*it).is_open());
+            .retain(|keeper, _| !overdue.is_zero() && state.keepers().record(*keeper).is_open());
         not_before.retain(|_, time| now < *time);
         let mut due = if overdue >= period && state.is_voting() {
             replica.standing.census(sources)?
@@ -67,13 +67,13 @@ fn sources(census: &Census<'_>) -> Vec<Source> {
     let voters = || {
         census
             .voting_peers()
-            .filter(|peer| peer.heard.is_some_and(|it| census.state.agrees(&it.badge)))
+            .filter(|peer| peer.heard.is_some_and(|heard| census.state.agrees(&heard.badge)))
     };
     let pairs = census
         .state
         .keepers()
         .open()
-        .flat_map(|(keeper, _)| voters().map(move |it| (keeper, it.id)));
+        .flat_map(|(keeper, _)| voters().map(move |voter| (keeper, voter.id)));
     pairs.filter(|(keeper, voter)| keeper.id == *voter || !census.is_live(keeper.id)).collect()
 }
 
@@ -113,7 +113,8 @@ async fn collect(replica: &Replica, (keeper, voter): Source) -> Result<(), Statu
                 batch.iter().zip(receipts.are_held.iter()).filter(|(_, is_held)| **is_held);
             let mut all = replica.standing.receipts();
             let held = all.entry(keeper).or_default();
-            held.tombstones.extend(confirmed.map(|(it, _)| TombstoneId::of(&keyspace, it)));
+            held.tombstones
+                .extend(confirmed.map(|(tombstone, _)| TombstoneId::of(&keyspace, tombstone)));
             held.turn = held.turn.max(receipts.turn.of_third());
         }
     }
@@ -125,7 +126,7 @@ async fn drop_outdated(replica: &Replica) {
     let mut present = BTreeSet::new();
     for keyspace in replica.documents.keyspaces() {
         for batch in replica.documents.tombstones(&keyspace, Timestamp::MAX) {
-            present.extend(batch.iter().map(|it| TombstoneId::of(&keyspace, it)));
+            present.extend(batch.iter().map(|tombstone| TombstoneId::of(&keyspace, tombstone)));
             yield_now().await;
         }
     }
@@ -150,7 +151,7 @@ pub(super) fn answer(
         return Ok(Some(ReceiptsReply { are_held, turn: replica.standing.turn()?.into() }));
     }
     Ok(replica.standing.receipts().get(&keeper).map(|held| ReceiptsReply {
-        are_held: tombstones.iter().map(|it| held.contains(keyspace, it)).collect(),
+        are_held: tombstones.iter().map(|tombstone| held.contains(keyspace, tombstone)).collect(),
         turn: held.turn.into(),
     }))
 }

@@ -135,7 +135,8 @@ async fn hand_over_finally(shared: &Shared, asked: Tick) -> Result<bool, Failure
     loop {
         let before = replica.standing.state();
         let has_sent =
-            hand_over(shared, asked, replica.standing.census(|it| it.recipients_min())?).await?;
+            hand_over(shared, asked, replica.standing.census(|census| census.recipients_min())?)
+                .await?;
         if replica.standing.state().roster().id() != before.roster().id() {
             continue;
         }
@@ -161,7 +162,7 @@ async fn hand_over_finally(shared: &Shared, asked: Tick) -> Result<bool, Failure
 async fn announce(replica: &Replica) -> Result<(), Failure> {
     let until = replica.node()?.now().mono + replica.config.timeout;
     let voters: Vec<_> =
-        replica.standing.census(|it| it.voting_peers().map(|peer| peer.id).collect())?;
+        replica.standing.census(|census| census.voting_peers().map(|peer| peer.id).collect())?;
     let mut greetings: FuturesUnordered<_> =
         voters.into_iter().map(|peer| peers::greet(replica, peer, until)).collect();
     while let Some(Err(_)) = greetings.next().await {}
@@ -172,7 +173,7 @@ async fn announce(replica: &Replica) -> Result<(), Failure> {
 /// Returns whether most live voters, if there are any, hold the local replica's roster.
 fn is_roster_known(census: &Census<'_>) -> bool {
     let knows =
-        |peer: &&Peer<'_>| peer.heard.is_some_and(|it| it.badge.holds(census.roster().id()));
+        |peer: &&Peer<'_>| peer.heard.is_some_and(|heard| heard.badge.holds(census.roster().id()));
     let live = census.voting_peers().count();
     let knowing = census.voting_peers().filter(knows).count();
     live == 0 || 2 * knowing > live
@@ -267,8 +268,9 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
 async fn mark_forgotten(replica: &Replica, id: NodeId) -> Result<(), ForgetError> {
     let marked = replica.amend(|state| {
         let owes_hand_over = replica.standing.census_of(&replica.node()?, state, |census| {
-            let names =
-                |it: &Peer<'_>| it.statement().is_some_and(|it| it.members.contains_key(&id));
+            let names = |peer: &Peer<'_>| {
+                peer.statement().is_some_and(|statement| statement.members.contains_key(&id))
+            };
             // Only the roster names the id under which this storage has run before.
             let is_known = census.state.ledger.members.contains_key(&id)
                 || census.roster().voters().contains_key(&id)

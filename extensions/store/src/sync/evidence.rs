@@ -74,12 +74,16 @@ impl Evidence {
 
     /// Returns when the latest request under `roster` arrived.
     pub(crate) fn latest_request(&self, roster: RosterId) -> Option<Tick> {
-        self.requests.values().map(|(_, arrived)| *arrived).max().filter(|_| roster == self.roster)
+        if roster != self.roster {
+            return None;
+        }
+        self.requests.values().map(|(_, arrived)| *arrived).max()
     }
 
     /// Returns the voters with which a comparison under `roster` began after `since`, and finished.
     pub(crate) fn compared(&self, roster: RosterId, since: Tick) -> BTreeSet<NodeId> {
-        let fresh = self.compared.iter().filter(|it| roster == self.roster && *it.1 > since);
+        let fresh =
+            self.compared.iter().filter(|(_, began)| roster == self.roster && **began > since);
         fresh.map(|(id, _)| *id).collect()
     }
 

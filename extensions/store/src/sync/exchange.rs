@@ -196,7 +196,9 @@ impl<'a> Exchange<'a> {
             self.terms.surplus = surplus;
         }
         let generation = state.ledger.own.generation;
-        replica.amend(|it| it.ledger.cleansed = it.ledger.cleansed.max(generation)).await?;
+        replica
+            .amend(|state| state.ledger.cleansed = state.ledger.cleansed.max(generation))
+            .await?;
         self.shared.readiness.note_cleansed(state.roster().id());
         Ok(())
     }
@@ -221,7 +223,8 @@ impl<'a> Exchange<'a> {
         let mut terms = self.terms;
         // The list of keepers changes whenever any replica starts, which voids no comparison.
         terms.badge.suffix = None;
-        let stopped = lock(&self.shared.walks).remove(&self.peer).filter(|it| it.terms == terms);
+        let stopped =
+            lock(&self.shared.walks).remove(&self.peer).filter(|walk| walk.terms == terms);
         let mut walk = stopped.unwrap_or(Walk {
             terms,
             begun: self.begun,
@@ -299,11 +302,11 @@ impl<'a> Exchange<'a> {
                         if list.len() > if is_one { BATCH_MAX } else { LISTED_MAX } {
                             return Err(self.replica.refuse("the number of entries"));
                         }
-                        let listed = |it: &rkyv::Archived<(u64, u64, u64)>| Listed {
-                            hash: it.0.to_native(),
+                        let listed = |entry: &rkyv::Archived<(u64, u64, u64)>| Listed {
+                            hash: entry.0.to_native(),
                             version: Version {
-                                stamp: Timestamp::from_raw(it.1.to_native()),
-                                node: NodeId::new(it.2.to_native()),
+                                stamp: Timestamp::from_raw(entry.1.to_native()),
+                                node: NodeId::new(entry.2.to_native()),
                             },
                         };
                         let theirs = list.iter().map(listed).collect();
@@ -358,7 +361,7 @@ impl<'a> Exchange<'a> {
         }
         for (hash, versions) in &by_hash {
             let ours = self.replica.documents.index(name, |index| index.list(Range::one(*hash)));
-            let is_ours = |version: &Version| ours.iter().any(|it| it.version == *version);
+            let is_ours = |version: &Version| ours.iter().any(|entry| entry.version == *version);
             // If each side has one key with this hash, the greater version is newer. If keys
             // collide, all of them are fetched.
             let is_older = |version: &Version| {
@@ -442,10 +445,11 @@ impl<'a> Exchange<'a> {
             Surplus::Dropped(floor) => {
                 // Tombstones stay, because they cannot revive a deleted key.
                 let documents =
-                    surplus.into_iter().filter(|it| !it.is_tombstone && !is_unsettled(it));
+                    surplus.into_iter().filter(|entry| !entry.is_tombstone && !is_unsettled(entry));
                 let documents = documents.map(|entry| (entry.key, entry.version));
                 let handed_over_at = state.keeping.handed_over_at;
-                let (older, newer) = documents.partition(|(_, it)| it.stamp <= handed_over_at);
+                let (older, newer) =
+                    documents.partition(|(_, version)| version.stamp <= handed_over_at);
                 self.replica.cleanse(name, older, floor).await?;
                 self.lost.fetch_add(self.replica.cleanse(name, newer, floor).await?, Relaxed);
             }
@@ -459,7 +463,8 @@ fn roots_of(reply: &ArchivedRootsReply) -> Result<BTreeMap<String, u64>, Invalid
     if reply.roots.len() > KEYSPACES_MAX {
         return Err(Invalid("the number of its keyspaces"));
     }
-    reply.roots.iter().map(|it| Ok((wire::keyspace(&it.0)?.to_owned(), it.1.to_native()))).collect()
+    let roots = reply.roots.iter();
+    roots.map(|root| Ok((wire::keyspace(&root.0)?.to_owned(), root.1.to_native()))).collect()
 }
 
 #[cfg(test)]

@@ -108,7 +108,7 @@ where
                     }
                     // A backup request may already be in flight. A new one is appended to `open`,
                     // so this loop polls it too.
-                    let open = self.open.iter().filter(|it| it.group == group).count();
+                    let open = self.open.iter().filter(|request| request.group == group).count();
                     self.begin(group, self.missing(group).saturating_sub(open));
                 }
             }

@@ -29,8 +29,11 @@ impl Greetings {
         let now = replica.runtime().now().mono;
         let silence_max = replica.node()?.pause_forgiven().saturating_mul(2);
         let mut lacking: BTreeSet<NodeId> = replica.standing.census(|census| {
-            let peers = census.voting_peers().filter(|it| !it.is_old);
-            peers.filter(|it| it.data_center == census.data_center).map(|it| it.id).collect()
+            let peers = census.voting_peers().filter(|peer| !peer.is_old);
+            peers
+                .filter(|peer| peer.data_center == census.data_center)
+                .map(|peer| peer.id)
+                .collect()
         })?;
         self.silent_since.retain(|id, _| lacking.contains(id));
         let until = now + shared.config.timeout;
@@ -41,7 +44,8 @@ impl Greetings {
         }
         loop {
             let now = replica.runtime().now().mono;
-            let may_be_dead = self.silent_since.values().any(|it| now.since(*it) < silence_max);
+            let may_be_dead =
+                self.silent_since.values().any(|since| now.since(*since) < silence_max);
             if !may_be_dead && shared.readiness.could_vote_without(&lacking)? {
                 if let Some(mark) = replica.standing.census(|census| census.vetting_mark())? {
                     replica.standing.save_vetting(mark).await?;

@@ -84,8 +84,8 @@ impl Janitor {
                 let state = self.replica.standing.state();
                 let count = tombstones.len();
                 let (voters, absent) =
-                    self.replica.standing.census_of(&self.replica.node()?, &state, |it| {
-                        (it.may_purge().then(|| it.voting()), it.unable_to_confirm())
+                    self.replica.standing.census_of(&self.replica.node()?, &state, |census| {
+                        (census.may_purge().then(|| census.voting()), census.unable_to_confirm())
                     });
                 let turns = self.keep_receipted(&absent, &keyspace, &mut tombstones);
                 let Some((voters, turns)) = voters.zip(turns) else {

@@ -14,14 +14,20 @@ use crate::replica::{Failure, Replica, members};
 type Counted = (&'static str, &'static str, fn(&Stats) -> u64);
 
 const COUNTERS: [Counted; 8] = [
-    ("chinwag_store_written_total", "Keys written through this node.", |it| it.written),
-    ("chinwag_store_shed_total", "Documents left to exchanges by a full queue.", |it| it.shed),
-    ("chinwag_store_repaired_total", "Stale copies that reads have found.", |it| it.repaired),
-    ("chinwag_store_exchanges_total", "Exchanges that were finished.", |it| it.exchanges),
-    ("chinwag_store_exchanges_failed_total", "Exchanges that failed.", |it| it.exchanges_failed),
-    ("chinwag_store_purged_total", "Tombstones purged.", |it| it.purged),
-    ("chinwag_store_refused_total", "Messages refused as invalid.", |it| it.refused),
-    ("chinwag_store_storage_errors_total", "Failures of the storage.", |it| it.storage_errors),
+    ("chinwag_store_written_total", "Keys written through this node.", |stats| stats.written),
+    ("chinwag_store_shed_total", "Documents left to exchanges by a full queue.", |stats| {
+        stats.shed
+    }),
+    ("chinwag_store_repaired_total", "Stale copies that reads have found.", |stats| stats.repaired),
+    ("chinwag_store_exchanges_total", "Exchanges that were finished.", |stats| stats.exchanges),
+    ("chinwag_store_exchanges_failed_total", "Exchanges that failed.", |stats| {
+        stats.exchanges_failed
+    }),
+    ("chinwag_store_purged_total", "Tombstones purged.", |stats| stats.purged),
+    ("chinwag_store_refused_total", "Messages refused as invalid.", |stats| stats.refused),
+    ("chinwag_store_storage_errors_total", "Failures of the storage.", |stats| {
+        stats.storage_errors
+    }),
 ];
 
 const GAUGES: [(&str, &str); 7] = [
@@ -60,10 +66,10 @@ pub(crate) fn export(replica: Arc<Replica>, node: &Node) -> impl Future<Output =
 fn measure(replica: &Replica) -> Result<[u64; GAUGES.len()], Failure> {
     let (documents, tombstones) = replica.documents.held();
     let failed = members::failed(&replica.node()?);
-    let [voters, missing, pending] = replica.standing.census(|it| {
-        let voters = it.roster().voters();
+    let [voters, missing, pending] = replica.standing.census(|census| {
+        let voters = census.roster().voters();
         let failed = failed.iter().filter(|id| voters.contains_key(id)).count();
-        [voters.len(), it.missing().len() + failed, it.pending_hand_overs().len()]
+        [voters.len(), census.missing().len() + failed, census.pending_hand_overs().len()]
             .map(|count| count as u64)
     })?;
     let age = replica.tombstone_age().as_secs();
@@ -75,7 +81,7 @@ impl Replica {
     /// Returns the age of the oldest tombstone, or zero if there is none.
     pub(crate) fn tombstone_age(&self) -> Duration {
         let oldest = |name: &String| {
-            self.documents.index(name, |it| Some(it.tombstones_after(None).next()?.0.stamp))
+            self.documents.index(name, |index| Some(index.tombstones_after(None).next()?.0.stamp))
         };
         let Some(stamp) = self.documents.keyspaces().iter().filter_map(oldest).min() else {
             return Duration::ZERO;

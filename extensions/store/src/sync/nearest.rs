@@ -26,7 +26,7 @@ pub(super) fn by_distance(topology: &Topology, turn: usize) -> Vec<NodeId> {
 /// Changes an order by distance so that at most `local_max` local replicas precede the remote ones.
 /// A write that needs more answers then waits for another data centre.
 pub(super) fn limit_local<T>(order: &mut [T], local_max: usize, is_local: impl Fn(&T) -> bool) {
-    let local = order.iter().take_while(|it| is_local(it)).count();
+    let local = order.iter().take_while(|candidate| is_local(candidate)).count();
     let first = local.min(local_max);
     order[first..].rotate_left(local - first);
 }

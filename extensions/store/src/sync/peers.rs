@@ -58,7 +58,8 @@ where
 {
     loop {
         let result = ask().await;
-        let is_refused = |it: &Status| it.code == Code::AppError && it.message == NOT_A_REPLICA;
+        let is_refused =
+            |status: &Status| status.code == Code::AppError && status.message == NOT_A_REPLICA;
         // A peer that refuses a run which has left will not admit it later.
         if !result.as_ref().is_err_and(is_refused)
             || replica.node()?.members().local().state == State::Left
@@ -134,11 +135,16 @@ pub(crate) async fn agree(
         // Adopt the peer's earlier absence times. If each deployment uses new ids, no replica might
         // otherwise live long enough to remove a dead voter.
         let away = reply.body.away.iter().take(ROSTER_MAX);
-        let away: Vec<(NodeId, WallTime)> =
-            away.map(|it| (NodeId::new(it.0.to_native()), it.1.reading())).collect();
+        let away: Vec<(NodeId, WallTime)> = away
+            .map(|absentee| (NodeId::new(absentee.0.to_native()), absentee.1.reading()))
+            .collect();
         let noted = replica.amend(|state| {
             for (id, since) in away {
-                state.agreement.away.entry(id).and_modify(|it| it.since = it.since.min(since));
+                state
+                    .agreement
+                    .away
+                    .entry(id)
+                    .and_modify(|absence| absence.since = absence.since.min(since));
             }
         });
         noted.await?;

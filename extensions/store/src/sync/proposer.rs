@@ -153,7 +153,7 @@ impl Proposer {
         let (now, has_seeds) =
             replica.node().map(|node| (node.now().mono, !node.seeds().is_empty()))?;
         let (roster, is_alone) =
-            replica.standing.census(|it| (it.founding(drawn), it.is_alone()))?;
+            replica.standing.census(|census| (census.founding(drawn), census.is_alone()))?;
         let Some(roster) = roster else { return Ok(Some(now + UPKEEP_EVERY)) };
         // A lone, unused replica creates no roster: it may be an emptied one that finds the others
         // late.
@@ -170,7 +170,7 @@ impl Proposer {
         }
         // Founders vote at once, so they must first be keepers and hold each other's records.
         let state = replica.standing.state();
-        let new = replica.standing.census(|it| it.new_peers_in(&roster))?;
+        let new = replica.standing.census(|census| census.new_peers_in(&roster))?;
         if state.is_new() || !new.is_empty() {
             replica.become_keeper().await?;
             let motion = (&Motion::Prepare { ballot: 1, removes: None }, self.request);
@@ -240,8 +240,8 @@ impl Proposer {
             if current != self.under {
                 return Ok(None);
             }
-            let is_needed =
-                is_departure && !replica.standing.census(|it| it.can_do_without_me(&granted))?;
+            let is_needed = is_departure
+                && !replica.standing.census(|census| census.can_do_without_me(&granted))?;
             if is_decided && !is_needed {
                 return Ok(Some(votes));
             }
@@ -269,8 +269,9 @@ impl Proposer {
         self.failures += 1;
         let pause = Duration::from_nanos(self.rng.below_u64(nanos(longest.min(PAUSE_MAX))));
         let under = self.under;
-        let moved =
-            self.shared.wait_for(now + pause, |it| (it.roster().id() != under).then_some(()));
+        let moved = self
+            .shared
+            .wait_for(now + pause, |census| (census.roster().id() != under).then_some(()));
         moved.await.map(drop)
     }
 }

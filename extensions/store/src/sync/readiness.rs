@@ -58,7 +58,8 @@ impl Readiness {
         let wanted = self.replica.standing.census(|census| {
             let state = census.state;
             let roster = census.roster().id();
-            let asked = self.evidence().latest_request(roster).filter(|_| state.is_voting());
+            let asked =
+                if state.is_voting() { self.evidence().latest_request(roster) } else { None };
             let mut compared = self.evidence().compared(roster, asked.unwrap_or_default());
             if self.must_cleanse(state) {
                 compared.clear();
@@ -128,14 +129,16 @@ impl Readiness {
                 && self
                     .replica
                     .node()
-                    .is_ok_and(|it| self.replica.standing.census_of(&it, state, has_compared))
+                    .is_ok_and(|node| self.replica.standing.census_of(&node, state, has_compared))
         };
         if may_vote(&self.replica.standing.state()) {
             // The first term begins last, so that a replica which dies earlier holds back no purge.
             self.replica.become_keeper().await?;
             let finished = self.replica.amend(|state| {
                 let is_known = |node| {
-                    self.replica.standing.census_of(&node, state, |it| it.is_known_as_keeper())
+                    self.replica
+                        .standing
+                        .census_of(&node, state, |census| census.is_known_as_keeper())
                 };
                 if may_vote(state) && self.replica.node().is_ok_and(is_known) {
                     state.finish_joining();

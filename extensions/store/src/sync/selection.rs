@@ -264,7 +264,7 @@ impl Selection {
         let is_local =
             |id: &NodeId| topology.data_center(*id) == Some(topology.local_data_center());
         let stays_local =
-            || node.select_on(&topology, level).is_ok_and(|it| it.iter().all(is_local));
+            || node.select_on(&topology, level).is_ok_and(|picks| picks.iter().all(is_local));
         if access == Access::Write && !stays_local() {
             // The default selector would have made this write outlast the local data centre.
             let local_max = match (level, groups) {
@@ -279,7 +279,9 @@ impl Selection {
     /// Logs the absent replicas after an operation found too few replicas, unless the same list was
     /// logged last time.
     pub(crate) fn report(&self, replica: &Replica) {
-        let Ok(missing) = replica.standing.census(|it| it.awaited_absentees()) else { return };
+        let Ok(missing) = replica.standing.census(|census| census.awaited_absentees()) else {
+            return;
+        };
         if std::mem::replace(&mut *lock(&self.reported), missing.clone()) == missing {
             return;
         }
@@ -305,8 +307,11 @@ impl Selection {
         }
         let local = members.local();
         let replicas = members.members().iter().filter(|member| is_replica(member));
-        let others =
-            replicas.map(|it| Candidate { id: it.id, data_center: it.data_center(), rtt: it.rtt });
+        let others = replicas.map(|member| Candidate {
+            id: member.id,
+            data_center: member.data_center(),
+            rtt: member.rtt,
+        });
         let version = members.version();
         let id = local.id;
         let data_center = local.data_center();

@@ -350,7 +350,7 @@ impl Handler<MergeKeepers> for StoreService {
         let theirs = self.replica.checked(given.keepers.check())?;
         // The caller may be a leaver, which does not wait long and cannot try again.
         let merged = async move {
-            replica.review_after(|it| it.handle_keepers(theirs.records().collect())).await
+            replica.review_after(|state| state.handle_keepers(theirs.records().collect())).await
         };
         self.replica.to_the_end(merged).await??;
         self.show_badge(cx)?;
@@ -388,7 +388,7 @@ impl Handler<Purge> for StoreService {
         let is_known = |node| {
             self.replica.standing.is_live(node)
                 || state.ledger.members.contains_key(&node)
-                || state.keepers().records().any(|(it, _)| it.id == node)
+                || state.keepers().records().any(|(keeper, _)| keeper.id == node)
         };
         if !turns.iter().all(|(node, _)| is_known(*node)) {
             return Err(self.replica.refuse("a node of a turn"));

@@ -25,8 +25,9 @@ struct Setback {
 impl Setbacks {
     /// Records a failed exchange with `peer`, and returns when the next one may begin.
     pub(crate) fn note_failure(&mut self, peer: NodeId, now: Instant) -> Instant {
-        let pause = self.0.get(&peer).map_or(PAUSE_FIRST, |it| PAUSE_MAX.min(2 * it.pause));
-        let since = self.0.get(&peer).map_or(now, |it| it.since);
+        let pause =
+            self.0.get(&peer).map_or(PAUSE_FIRST, |setback| PAUSE_MAX.min(2 * setback.pause));
+        let since = self.0.get(&peer).map_or(now, |setback| setback.since);
         self.0.insert(peer, Setback { since, failed_at: now, pause });
         now + pause
     }
@@ -41,12 +42,16 @@ impl Setbacks {
 
     /// Returns the peers with which all exchanges have failed for at least `time`.
     pub(crate) fn failing_for(&self, time: Duration) -> BTreeSet<NodeId> {
-        let failing = self.0.iter().filter(|(_, it)| it.failed_at.since(it.since) >= time);
+        let failing =
+            self.0.iter().filter(|(_, setback)| setback.failed_at.since(setback.since) >= time);
         failing.map(|(peer, _)| *peer).collect()
     }
 
     /// Returns the peers with which no exchange may begin yet.
     pub(crate) fn paused(&self, now: Instant) -> impl Iterator<Item = NodeId> {
-        self.0.iter().filter(move |(_, it)| now < it.failed_at + it.pause).map(|(peer, _)| *peer)
+        self.0
+            .iter()
+            .filter(move |(_, setback)| now < setback.failed_at + setback.pause)
+            .map(|(peer, _)| *peer)
     }
 }

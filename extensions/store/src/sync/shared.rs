@@ -159,7 +159,8 @@ impl Shared {
                 Ok(_) => is_starting && !replica.standing.has_heard_all(node),
                 Err(_) => {
                     let wall = node.now().wall;
-                    let may_improve = |it: &Census<'_>| it.is_in_flux() || it.expects_voters(wall);
+                    let may_improve =
+                        |census: &Census<'_>| census.is_in_flux() || census.expects_voters(wall);
                     is_starting || counts && replica.standing.census(may_improve).unwrap_or(false)
                 }
             };

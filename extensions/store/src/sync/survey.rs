@@ -120,7 +120,7 @@ impl Survey {
         let view = self.replica.node()?.members();
         self.replica.standing.census(|census| {
             let is_heard =
-                |id: &NodeId| census.peer(*id).is_some_and(|it| it.statement().is_some());
+                |id: &NodeId| census.peer(*id).is_some_and(|peer| peer.statement().is_some());
             view.members().iter().map(|member| member.id).filter(|id| !is_heard(id)).collect()
         })
     }

@@ -78,7 +78,7 @@ async fn stay_in_touch(shared: &Shared, peer: NodeId) -> Result<(), Failure> {
         let state = replica.standing.state();
         let until = replica.node()?.now().mono + shared.config.timeout;
         let is_known = replica.standing.census(|census| {
-            census.peer(peer).is_some_and(|it| !it.is_old && it.statement().is_some())
+            census.peer(peer).is_some_and(|peer| !peer.is_old && peer.statement().is_some())
         })?;
         let _failed = match is_known {
             true => peers::greet(replica, peer, until).await,

@@ -88,9 +88,9 @@ pub(super) fn create(
 fn create_as_private_as(path: &Path, source: &Path) -> std::io::Result<File> {
     use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
     let source = fs::metadata(source).ok();
-    let mode = 0o600 | source.as_ref().map_or(0, |it| it.mode() & 0o066);
+    let mode = 0o600 | source.as_ref().map_or(0, |metadata| metadata.mode() & 0o066);
     let file = File::options().read(true).write(true).create_new(true).mode(mode).open(path)?;
-    if fchown(&file, None, source.map(|it| it.gid())).is_err() {
+    if fchown(&file, None, source.map(|metadata| metadata.gid())).is_err() {
         let _fails_only_without_modes = file.set_permissions(fs::Permissions::from_mode(0o600));
     }
     Ok(file)

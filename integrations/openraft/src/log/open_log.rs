@@ -190,7 +190,8 @@ impl OpenLog {
             return Ok(false);
         }
         let mut parts = Vec::from_iter(snapshot.parts());
-        let has_journal = self.state().database.as_ref().is_ok_and(|it| it.has_journal());
+        let has_journal =
+            self.state().database.as_ref().is_ok_and(|database| database.has_journal());
         if has_journal && parts.len() > 1 {
             // A cancelled call may have queued its last part, which still needs the spare table.
             self.flush(None).await?;

@@ -28,7 +28,8 @@ impl Originals {
         entries: &[C::Entry],
         bytes: Vec<Bytes>,
     ) -> io::Result<Arc<Batch>> {
-        let by_id = entries.iter().zip(bytes).map(|(it, bytes)| Ok((encode(&it.log_id())?, bytes)));
+        let by_id =
+            entries.iter().zip(bytes).map(|(entry, bytes)| Ok((encode(&entry.log_id())?, bytes)));
         let batch = Arc::new(Batch(by_id.collect::<io::Result<_>>()?));
         let mut batches = lock(&self.0);
         batches.retain(|batch| batch.strong_count() > 0);

@@ -168,7 +168,8 @@ pub(super) fn open(medium: Medium, cache_len: usize) -> Result<Database, LogFaul
 }
 
 fn check_format(database: &redb::Database) -> Result<(), LogFault> {
-    let format = database.begin_read()?.open_table(HEAD)?.get(FORMAT_KEY)?.map(|it| it.value());
+    let format =
+        database.begin_read()?.open_table(HEAD)?.get(FORMAT_KEY)?.map(|format| format.value());
     match format {
         Some(FORMAT) => Ok(()),
         Some(found) => Err(LogFault::Format { found, known: FORMAT }),
@@ -297,7 +298,7 @@ impl Reader {
     }
 
     pub(super) fn snapshot_end(&self) -> Result<Option<u64>, LogFault> {
-        Ok(self.tables.open_table(HEAD)?.get(SNAPSHOT_END_KEY)?.map(|it| it.value()))
+        Ok(self.tables.open_table(HEAD)?.get(SNAPSHOT_END_KEY)?.map(|end| end.value()))
     }
 
     pub(super) fn snapshot(&self) -> Result<Option<StoredSnapshot>, LogFault> {

@@ -47,7 +47,8 @@ impl Tail {
     /// entries beyond `KEPT_LEN_MAX` bytes.
     pub(super) fn saved(&mut self, transaction: u64) {
         while self.len > KEPT_LEN_MAX
-            && let Some(first) = self.entries.first_entry().filter(|it| it.get().1 <= transaction)
+            && let Some(first) =
+                self.entries.first_entry().filter(|entry| entry.get().1 <= transaction)
         {
             self.len -= first.remove().0.len();
         }

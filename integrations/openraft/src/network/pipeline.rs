@@ -135,8 +135,9 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
             Event::Reply(reply)
         };
         let request = async {
-            let Some(requests) = self.requests.as_mut().filter(|_| has_room) else {
-                return pending().await;
+            let requests = match &mut self.requests {
+                Some(requests) if has_room => requests,
+                _ => return pending().await,
             };
             if let Some(rest) = self.rest.take() {
                 return Event::Rest(rest);

@@ -191,7 +191,7 @@ impl Standing {
 
     /// Returns whether the replica leads the group of `other`, and knows all its changes of voters.
     pub(crate) fn leads_past(&self, other: Progress) -> bool {
-        let last = self.progress.and_then(|it| it.last);
+        let last = self.progress.and_then(|progress| progress.last);
         self.leads && self.is_in(other.group) && last >= other.last.max(other.floor)
     }
 
@@ -199,7 +199,7 @@ impl Standing {
     /// leader of release 0.1.4 tells only its last entry.
     pub(crate) fn committed(&self) -> Option<Position> {
         let progress = self.progress?;
-        progress.committed.or(progress.last.filter(|_| self.leads))
+        if self.leads { progress.committed.or(progress.last) } else { progress.committed }
     }
 }
 

@@ -25,7 +25,7 @@ impl Cuts {
     pub(super) async fn find(session: &Session, parts: &[Part]) -> Self {
         let mut peers = BTreeMap::<u64, Ids>::new();
         let groups = parts.iter().map(|part| &part.voters() & &part.hosts);
-        for group in groups.filter(|it| (2..=VOTERS_MAX).contains(&it.len())) {
+        for group in groups.filter(|group| (2..=VOTERS_MAX).contains(&group.len())) {
             for &id in &group {
                 peers.entry(id).or_default().extend(group.iter().filter(|peer| **peer != id));
             }

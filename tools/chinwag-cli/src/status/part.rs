@@ -19,17 +19,18 @@ pub(super) struct Evidence<'a> {
 
 impl Evidence<'_> {
     pub(super) fn is_ready_nowhere(&self) -> bool {
-        !self.conditions.is_empty() && self.conditions.values().all(|it| it.reason.is_some())
+        !self.conditions.is_empty()
+            && self.conditions.values().all(|condition| condition.reason.is_some())
     }
 
     /// Returns the newest report. Among equals it prefers the leader's, then the most common
     /// voters, since one node may have wrong settings, and then the best connected node's.
     fn best_report(&self) -> Option<&PartReport> {
         let mut counts = BTreeMap::<_, usize>::new();
-        self.reports.values().for_each(|it| *counts.entry(&it.voters).or_default() += 1);
-        let best = self.reports.iter().max_by_key(|(id, it)| {
-            let leader = it.leader.map(|leader| leader == **id);
-            (it.version, leader, counts[&it.voters], Reverse(it.missing.len()))
+        self.reports.values().for_each(|report| *counts.entry(&report.voters).or_default() += 1);
+        let best = self.reports.iter().max_by_key(|(id, report)| {
+            let leader = report.leader.map(|leader| leader == **id);
+            (report.version, leader, counts[&report.voters], Reverse(report.missing.len()))
         });
         best.map(|(_, report)| *report)
     }
@@ -37,7 +38,7 @@ impl Evidence<'_> {
     /// Returns whether the node `id` itself says that its vote counts.
     fn votes(&self, id: u64) -> bool {
         self.reports.get(&id).is_some_and(|own| !own.missing.contains(&id))
-            && !self.conditions.get(&id).is_some_and(|it| it.has_failed)
+            && !self.conditions.get(&id).is_some_and(|condition| condition.has_failed)
     }
 }
 
@@ -112,7 +113,7 @@ impl Part {
         let silent_leader = best.leader.filter(|id| silent.contains(id));
         let unknown: Ids = unknown.iter().copied().chain(silent_leader).collect();
         let mut warnings = BTreeMap::<_, Ids>::new();
-        for (text, nodes) in reports.values().flat_map(|it| &it.warnings) {
+        for (text, nodes) in reports.values().flat_map(|report| &report.warnings) {
             warnings.entry(text.clone()).or_default().extend(nodes);
         }
         Self {
@@ -121,7 +122,7 @@ impl Part {
             hosts: reports.keys().copied().collect(),
             answering: reached.iter().copied().filter(|id| evidence.votes(*id)).collect(),
             unknown: if reports.is_empty() { unknown } else { &reached & &unknown },
-            lag: reports.values().filter_map(|it| it.lag).max(),
+            lag: reports.values().filter_map(|report| report.lag).max(),
             warnings,
             cuts: cuts.among(&best.voters.iter().flatten().copied().collect()),
             sets: best.voters.into_iter().map(Ids::from_iter).collect(),

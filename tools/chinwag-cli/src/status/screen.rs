@@ -52,7 +52,7 @@ impl Section {
 impl Screen {
     pub(crate) fn new(survey: &Survey, parts: &[Part], names: &Names) -> Self {
         let mut counts = BTreeMap::<_, usize>::new();
-        survey.members.values().for_each(|it| *counts.entry(it.name()).or_default() += 1);
+        survey.members.values().for_each(|state| *counts.entry(state.name()).or_default() += 1);
         let counts = Vec::from_iter(counts.iter().map(|(state, count)| format!("{count} {state}")));
         let absent = Vec::from_iter(survey.absent());
         let warning = (!absent.is_empty()).then(|| {
@@ -82,7 +82,7 @@ impl Screen {
     pub(super) fn print(&self) -> Result<(), Failure> {
         output::line(&self.summary)?;
         let sections = [&self.members, &self.conditions, &self.parts];
-        for section in sections.into_iter().filter(|it| !it.rows.is_empty()) {
+        for section in sections.into_iter().filter(|section| !section.rows.is_empty()) {
             let mut table = Table::new(section.headings);
             section.rows.iter().for_each(|row| table.row(row.clone()));
             output::line("")?;
@@ -98,7 +98,8 @@ impl Screen {
 fn failure(survey: &Survey, parts: &[Part]) -> Option<String> {
     let verdicts = [(State::Down, "cannot serve"), (State::Unknown, "may be unable to serve")];
     let mut sentences = Vec::from_iter(verdicts.into_iter().filter_map(|(state, verdict)| {
-        let parts = titles(parts.iter().filter(|it| it.state() == state).map(|it| &*it.name));
+        let parts =
+            titles(parts.iter().filter(|part| part.state() == state).map(|part| &*part.name));
         (!parts.is_empty()).then(|| format!("{parts} {verdict}"))
     }));
     // One of the two groups may serve, but it lacks the writes of the other.
@@ -122,14 +123,14 @@ fn failure(survey: &Survey, parts: &[Part]) -> Option<String> {
 /// Returns the members. Live ones with a problem come first.
 fn members(survey: &Survey, names: &Names) -> Section {
     let mut all = Vec::from_iter(&survey.members);
-    all.sort_by_cached_key(|(id, it)| {
+    all.sort_by_cached_key(|(id, state)| {
         let place = order((**id).into(), names.get(**id).unwrap_or_default());
-        (it.is_ready(), matches!(it, MemberState::Dead(_)), place)
+        (state.is_ready(), matches!(state, MemberState::Dead(_)), place)
     });
-    let rows = all.into_iter().map(|(id, it)| {
-        let unmet = || titles(it.unmet().map(|(name, ..)| name));
+    let rows = all.into_iter().map(|(id, member)| {
+        let unmet = || titles(member.unmet().map(|(name, ..)| name));
         let name = shorten(&names.label(*id), 2 * NAME_WIDTH_MAX);
-        vec![name, it.name().into(), it.reason().map_or_else(unmet, str::to_owned)]
+        vec![name, member.name().into(), member.reason().map_or_else(unmet, str::to_owned)]
     });
     Section::new(&["MEMBER", "STATE", "DETAIL"], rows.collect(), ROWS_MAX)
 }
@@ -156,25 +157,26 @@ fn parts_section(parts: &[Part], names: &Names) -> Section {
     let mut alike = BTreeMap::<_, Vec<_>>::new();
     for part in parts {
         let (group, shard) = split_shard(&part.name);
-        let name = (group, shard.filter(|_| parts.len() <= PARTS_MAX));
+        let shard = if parts.len() <= PARTS_MAX { shard } else { None };
+        let name = (group, shard);
         let voters = (part.spare(), part.answering.len(), part.size());
         alike.entry((part.state(), name, voters, detail(part, names))).or_default().push(part);
     }
     let rows = alike.into_iter().map(|((state, _, (spare, answering, size), detail), parts)| {
-        let leaders: Ids = parts.iter().filter_map(|it| it.leader).collect();
+        let leaders: Ids = parts.iter().filter_map(|part| part.leader).collect();
         let leader = match Vec::from_iter(leaders)[..] {
             [] => String::new(),
             [leader] => shorten(&names.label(leader), NAME_WIDTH_MAX),
             ref several => format!("{} nodes", several.len()),
         };
-        let lag = parts.iter().filter_map(|it| it.lag).max();
+        let lag = parts.iter().filter_map(|part| part.lag).max();
         vec![
-            short_titles(parts.iter().map(|it| &*it.name)),
+            short_titles(parts.iter().map(|part| &*part.name)),
             state.name().into(),
             leader,
             if size == 0 { String::new() } else { format!("{answering}/{size}") },
-            spare.map(|it| it.to_string()).unwrap_or_default(),
-            lag.map(|it| it.to_string()).unwrap_or_default(),
+            spare.map(|spare| spare.to_string()).unwrap_or_default(),
+            lag.map(|lag| lag.to_string()).unwrap_or_default(),
             detail,
         ]
     });

@@ -38,7 +38,9 @@ impl Survey {
     /// Asks all members, but waits only briefly for their reports. A slow one counts as silent.
     pub(crate) async fn take_briefly(session: &Session) -> Self {
         let answers = session.with_short_timeout().ask_all(&GetStatus).await;
-        let states = answers.into_iter().map(|it| (it.member.id.get(), MemberState::of(it.result)));
+        let states = answers
+            .into_iter()
+            .map(|answered| (answered.member.id.get(), MemberState::of(answered.result)));
         Self::complete(session, states.collect()).await
     }
 
@@ -75,11 +77,11 @@ impl Survey {
 
     /// Returns the members that answer, but cannot report.
     pub(crate) fn unknown(&self) -> Ids {
-        self.select(|it| matches!(it, MemberState::Unknown(_)))
+        self.select(|state| matches!(state, MemberState::Unknown(_)))
     }
 
     pub(crate) fn silent(&self) -> Ids {
-        self.select(|it| matches!(it, MemberState::Silent(_)))
+        self.select(|state| matches!(state, MemberState::Silent(_)))
     }
 
     /// Returns the live members that have given no report.
@@ -89,7 +91,7 @@ impl Survey {
 
     /// Returns the members that are dead or silent.
     pub(super) fn absent(&self) -> Ids {
-        self.select(|it| matches!(it, MemberState::Dead(_) | MemberState::Silent(_)))
+        self.select(|state| matches!(state, MemberState::Dead(_) | MemberState::Silent(_)))
     }
 
     /// Returns the names of the Raft groups that have met another group of the same name.
@@ -99,7 +101,7 @@ impl Survey {
     }
 
     fn select(&self, fits: fn(&MemberState) -> bool) -> Ids {
-        self.members.iter().filter(|(_, it)| fits(it)).map(|(id, _)| *id).collect()
+        self.members.iter().filter(|(_, state)| fits(state)).map(|(id, _)| *id).collect()
     }
 
     /// Returns the parts that have voters, and the conditions that no member meets.
@@ -114,10 +116,12 @@ impl Survey {
                 all.entry(&condition.name).or_default().conditions.insert(id, condition);
             }
         }
-        all.retain(|_, it| !it.reports.is_empty() || it.is_ready_nowhere());
+        all.retain(|_, evidence| !evidence.reports.is_empty() || evidence.is_ready_nowhere());
         let unknown = self.unknown();
         let silent = self.silent();
-        let parts = all.iter().map(|(name, it)| Part::new(name, it, &unknown, &silent, &self.cuts));
+        let parts = all
+            .iter()
+            .map(|(name, evidence)| Part::new(name, evidence, &unknown, &silent, &self.cuts));
         let mut parts = Vec::from_iter(parts);
         parts.sort_by(|a, b| split_shard(&a.name).cmp(&split_shard(&b.name)));
         parts
@@ -172,9 +176,9 @@ impl MemberState {
     /// Returns the name, the state and the reason of each condition that is not met.
     pub(super) fn unmet(&self) -> impl Iterator<Item = (&str, &'static str, &str)> {
         let all = if let Self::Reported(status) = self { &status.conditions[..] } else { &[] };
-        all.iter().filter_map(|it| {
-            let state = if it.has_failed { "failed" } else { "waiting" };
-            Some((&*it.name, state, it.reason.as_deref()?))
+        all.iter().filter_map(|condition| {
+            let state = if condition.has_failed { "failed" } else { "waiting" };
+            Some((&*condition.name, state, condition.reason.as_deref()?))
         })
     }
 }

@@ -94,7 +94,9 @@ fn fit(mut columns: Vec<Column>, room: usize, has_long_ids: bool) -> Vec<Column>
         columns.retain(|column| Some(column.kind) != first);
     }
     let name_room = room.saturating_sub(others(&columns));
-    if let Some(names) = columns.iter_mut().find(|it| is_name(it) && it.width > name_room) {
+    if let Some(names) =
+        columns.iter_mut().find(|column| is_name(column) && column.width > name_room)
+    {
         let whole: Vec<&str> = names.cells.iter().map(|cell| &*cell.content).collect();
         names.cells = shorten_all(&whole, name_room).into_iter().map(Span::from).collect();
         names.width = name_room;

@@ -64,13 +64,14 @@ impl Keyspace {
         put: Put,
         level: Consistency,
     ) -> Result<Written, WriteError> {
-        let is_small = put.1.as_ref().is_none_or(|it| it.len() <= GROUPED_LEN_MAX);
+        let is_small = put.1.as_ref().is_none_or(|value| value.len() <= GROUPED_LEN_MAX);
         let caller =
             (level != Consistency::None && is_small).then(|| Caller::enter(&self.groups.puts));
-        if caller.as_ref().is_some_and(|it| !it.is_alone) {
+        if caller.as_ref().is_some_and(|caller| !caller.is_alone) {
             let waiting = Arc::new(());
             let put = (put.clone(), Arc::downgrade(&waiting));
-            let outcome = self.in_group(|it| &it.puts, put, level, Self::write_group).await?;
+            let outcome =
+                self.in_group(|groups| &groups.puts, put, level, Self::write_group).await?;
             if let Some(written) = outcome {
                 return written;
             }
@@ -86,7 +87,7 @@ impl Keyspace {
     ) -> Result<Option<Document>, ReadError> {
         let waits = level != Consistency::None || self.shared.replica.disk.has_waited();
         let caller = waits.then(|| Caller::enter(&self.groups.gets));
-        if caller.as_ref().is_some_and(|it| !it.is_alone) {
+        if caller.as_ref().is_some_and(|caller| !caller.is_alone) {
             return self.read_in_group(key, level).await;
         }
         let timeout = self.shared.config.timeout;
@@ -105,7 +106,8 @@ impl Keyspace {
         level: Consistency,
     ) -> BoxFuture<'_, Result<Option<Document>, ReadError>> {
         Box::pin(async move {
-            let got = self.in_group(|it| &it.gets, key.clone(), level, Self::read_group).await?;
+            let got =
+                self.in_group(|groups| &groups.gets, key.clone(), level, Self::read_group).await?;
             let alone = |timeout| async move {
                 Ok(self.read_boxed(vec![key], level, timeout).await?.pop().flatten())
             };
@@ -213,9 +215,11 @@ impl<O, R> Queue<O, R> {
         level: Consistency,
         member: Member<O, R>,
     ) -> Option<u64> {
-        let latest =
-            self.open.values_mut().rfind(|it| it.level == level && it.keyspace == *keyspace);
-        if let Some(group) = latest.filter(|it| it.members.len() < GROUP_MAX) {
+        let latest = self
+            .open
+            .values_mut()
+            .rfind(|group| group.level == level && group.keyspace == *keyspace);
+        if let Some(group) = latest.filter(|group| group.members.len() < GROUP_MAX) {
             group.members.push(member);
             return None;
         }
@@ -258,10 +262,10 @@ impl<O, R> Runner<O, R> {
         // The callers that the previous group has woken get to join first.
         yield_now().await;
         let Some(Group { level, mut members, .. }) = self.take() else { return };
-        members.retain(|it| !it.sender.is_closed());
-        let span = span_of_group(members.iter().map(|it| &it.span));
+        members.retain(|member| !member.sender.is_closed());
+        let span = span_of_group(members.iter().map(|member| &member.span));
         let (all, mut senders): (Vec<_>, Vec<_>) =
-            members.into_iter().map(|it| (it.operation, it.sender)).unzip();
+            members.into_iter().map(|member| (member.operation, member.sender)).unzip();
         let abandoned = async {
             for sender in &mut senders {
                 sender.closed().await;

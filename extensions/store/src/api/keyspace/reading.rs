@@ -124,7 +124,9 @@ impl Keyspace {
         }
         if gathered.lacking == 0 && is_remote {
             let mut newest = BTreeMap::<Key, Document>::new();
-            for (key, document) in gathered.answers.into_iter().flat_map(|(_, it)| it.documents) {
+            for (key, document) in
+                gathered.answers.into_iter().flat_map(|(_, answer)| answer.documents)
+            {
                 if newest.get(&key).is_none_or(|held| held.version < document.version) {
                     newest.insert(key, document);
                 }

@@ -115,7 +115,7 @@ impl Keyspace {
         let node = shared.replica.node().ok()?;
         let until = node.now().mono + shared.config.timeout;
         let plan = shared.plan(&node, (level, Access::Write), until).now_or_never()?;
-        let plan = plan.ok().filter(|it| !self.must_announce(it))?;
+        let plan = plan.ok().filter(|plan| !self.must_announce(plan))?;
         let mut caller = shared.replica.disk.queue.caller();
         let results = match self.store(node, batch, &mut caller).await {
             Ok((stored, rest)) => {
@@ -193,7 +193,8 @@ impl Keyspace {
         let replica = self.shared.replica.clone();
         let saved = shared.replica.to_the_end(async move { replica.become_keeper().await });
         shared.replica.disk.unless_stalled(saved).await???;
-        let announced = shared.wait_for(until, |it| shared.is_announced(it).then_some(())).await?;
+        let announced =
+            shared.wait_for(until, |census| shared.is_announced(census).then_some(())).await?;
         announced.ok_or(WriteError::Select(SelectError::NotEnoughNodes { live: 0, required: 1 }))
     }
 
@@ -367,7 +368,8 @@ impl Sending<'_> {
         let replica = &shared.replica;
         let begun = self.node.now().mono;
         let client = peers::client(self.node, peer, self.until);
-        let documents = self.documents.iter().map(|(key, it)| Doc::new(key, it)).collect();
+        let documents =
+            self.documents.iter().map(|(key, document)| Doc::new(key, document)).collect();
         let (origin, mut badge) = self.origin;
         let mut message = Replicate { origin, keyspace: name.to_string(), documents };
         let mut is_again = false;

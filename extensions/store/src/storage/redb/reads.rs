@@ -43,7 +43,8 @@ pub(super) fn scan(
             if existing == max {
                 break;
             }
-            let found = document.as_ref().map(|it| (it.version, it.is_tombstone()));
+            let found =
+                document.as_ref().map(|document| (document.version, document.is_tombstone()));
             existing += usize::from(changed.entry(key.clone()).or_insert(found).is_some());
         }
     })?;
@@ -100,7 +101,8 @@ fn look_up<T>(
     let reads = database.read(|recent| {
         for (change, &(keyspace, key)) in changes.iter_mut().zip(places) {
             if change.is_none() {
-                *change = recent.keyspaces.get(keyspace).and_then(|it| it.get(key)).cloned();
+                *change =
+                    recent.keyspaces.get(keyspace).and_then(|changed| changed.get(key)).cloned();
             }
         }
     })?;

@@ -48,7 +48,9 @@ impl Write {
     /// Returns whether this write may use the journal's last room on a full disk.
     fn is_urgent(&self, database: &Database) -> Result<bool, RedbError> {
         Ok(match self {
-            Self::Merge { documents, .. } => documents.iter().all(|(_, it)| it.is_tombstone()),
+            Self::Merge { documents, .. } => {
+                documents.iter().all(|(_, document)| document.is_tombstone())
+            }
             Self::Purge { .. } => true,
             // A replica saves an unchanged mark to find out whether its disk works again.
             Self::Mark { name, mark } => reads::mark(database, name)?.as_ref() != Some(mark),

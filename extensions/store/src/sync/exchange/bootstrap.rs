@@ -53,9 +53,9 @@ impl Exchange<'_> {
                 continue;
             }
             let is_done = last.is_none();
-            let noted = replica.amend(|state| match last.filter(|_| state.join.is_joining) {
-                Some(last) => state.join.copied.insert(name.into(), last),
-                None => state.join.copied.remove(name),
+            let noted = replica.amend(|state| match last {
+                Some(last) if state.join.is_joining => state.join.copied.insert(name.into(), last),
+                _ => state.join.copied.remove(name),
             });
             noted.await?;
             if is_done {

@@ -101,8 +101,8 @@ enum Finding {
 impl Finder {
     pub(crate) fn new(peers: Arc<Peers>, named: Ids, local: Weak<Replica>) -> Self {
         let shared = local.upgrade().map(|replica| replica.shared.clone());
-        let founders = shared.as_ref().map(|it| it.founders.clone()).unwrap_or_default();
-        let group = shared.map(|it| it.identity.saved.clone()).unwrap_or_default();
+        let founders = shared.as_ref().map(|shared| shared.founders.clone()).unwrap_or_default();
+        let group = shared.map(|shared| shared.identity.saved.clone()).unwrap_or_default();
         Self {
             peers,
             named,
@@ -243,7 +243,8 @@ impl Finder {
         let with_reported = &logged | &lock(&self.known).voters;
         if !logged.contains(&self.peers.runtime.id().get()) {
             (&with_reported | &self.named, FIRST_ROUND_TIME)
-        } else if local.is_some_and(|it| it.shared.leadership().hears_leader(self.now())) {
+        } else if local.is_some_and(|replica| replica.shared.leadership().hears_leader(self.now()))
+        {
             (logged, ROUND_TIME)
         } else {
             // The voters in the log may have been replaced while this replica was down.

@@ -26,14 +26,17 @@ impl Part for Operator {
         status.needs_leader = true;
         status.voters = standing.voters;
         // A replica that has lost its file is of no use until it has copied the log again.
-        let lacks_log = standing.progress.is_none_or(|it| it.last < it.floor);
+        let lacks_log = standing.progress.is_none_or(|progress| progress.last < progress.floor);
         if lacks_log || shared.is_outside() || shared.is_disk_hung(now) {
             status.missing.insert(id);
         }
         let Some(member) = replica.member.get() else { return Some(status) };
         let metrics = member.raft.metrics().borrow_watched().clone();
         if let Some(voters_entry) = metrics.membership_config.log_id() {
-            let term = standing.progress.and_then(|it| it.last).map_or(0, |it| it.leader.term);
+            let term = standing
+                .progress
+                .and_then(|progress| progress.last)
+                .map_or(0, |last| last.leader.term);
             status.version = (term, voters_entry.index + 1);
             if !standing.leads && is_outgoing(id, &status.voters) {
                 // The change has probably ended. If not, a remaining voter's report takes priority.
@@ -41,7 +44,7 @@ impl Part for Operator {
                 status.version.1 -= 1;
             }
         } else {
-            status.voters = replica.standing(|it| it.voters.clone());
+            status.voters = replica.standing(|answer| answer.voters.clone());
         }
         if standing.leads {
             status.leader = Some(id);

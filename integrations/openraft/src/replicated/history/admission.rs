@@ -44,7 +44,8 @@ impl Applicant<'_> {
     /// describes the missing condition, and completes the sentence "the replica waits for".
     pub(crate) fn decide(&self, answers: &BTreeMap<u64, Standing>) -> Result<Admission, String> {
         // A founder saw this very run with an empty log, so this run has lost no promise.
-        if let Some(founder) = answers.values().find(|it| it.founded_with.contains(&self.run))
+        if let Some(founder) =
+            answers.values().find(|answer| answer.founded_with.contains(&self.run))
             && self.may_found
         {
             return Ok(Admission::Found {
@@ -59,7 +60,7 @@ impl Applicant<'_> {
         let groups: BTreeSet<u64> = answers.values().filter_map(Standing::group).collect();
         let join_group = |group: Option<u64>| {
             let mut own = answers.clone();
-            own.retain(|_, it| it.group().is_none_or(|id| Some(id) == group));
+            own.retain(|_, answer| answer.group().is_none_or(|id| Some(id) == group));
             join(self.id, &own, group)
         };
         let attempts = groups.into_iter().map(|id| join_group(Some(id)));
@@ -81,17 +82,17 @@ impl Applicant<'_> {
         } else if !voters.contains(&self.id) {
             return Err(format!("the voters {voters:?} to form the group"));
         }
-        if let Some((id, _)) = answers.iter().find(|(_, it)| it.waits_for == LOADING) {
+        if let Some((id, _)) = answers.iter().find(|(_, answer)| answer.waits_for == LOADING) {
             return Err(format!("node {id} to read its log, which may hold an existing group"));
         }
         let (agreeing, others): (Vec<_>, Vec<_>) = answers
             .iter()
             .filter(|(id, _)| voters.contains(id))
-            .filter(|(_, it)| it.may_found)
-            .partition(|(_, it)| it.voters == std::slice::from_ref(voters));
+            .filter(|(_, answer)| answer.may_found)
+            .partition(|(_, answer)| answer.voters == std::slice::from_ref(voters));
         let count = agreeing.len() + 1;
         if count == voters.len() || (count > voters.len() / 2 && self.has_waited) {
-            let with = agreeing.iter().map(|(_, it)| it.run).chain([self.run]).collect();
+            let with = agreeing.iter().map(|(_, answer)| answer.run).chain([self.run]).collect();
             return Ok(Admission::Found { with, is_first: self.is_first(answers) });
         }
         Err(match others.first() {
@@ -112,9 +113,12 @@ fn join(
 ) -> Result<Admission, String> {
     let floor = reach(answers.values());
     // A replica that is still catching up may know only earlier voters.
-    let newest = answers.values().find(|it| it.progress.is_some_and(|it| it.last == floor));
+    let newest = answers
+        .values()
+        .find(|answer| answer.progress.is_some_and(|progress| progress.last == floor));
     for voters in &newest.ok_or("an answer from a voter that has caught up")?.voters {
-        let is_admitted = |id: &&u64| answers.get(id).is_some_and(|it| it.progress.is_some());
+        let is_admitted =
+            |id: &&u64| answers.get(id).is_some_and(|answer| answer.progress.is_some());
         let heard = voters.iter().filter(is_admitted).count();
         let needed = voters.len().div_ceil(2);
         if heard < needed {
@@ -126,7 +130,8 @@ fn join(
             ));
         }
     }
-    let vote = answers.values().filter_map(|it| it.progress).map(|it| it.vote).max();
+    let vote =
+        answers.values().filter_map(|answer| answer.progress).map(|progress| progress.vote).max();
     Ok(Admission::Join { vote: vote.unwrap_or_default(), floor, group })
 }
 
@@ -134,11 +139,16 @@ fn join(
 /// log has only its first entry, or if a replica may have held a later entry than any holds now.
 pub(crate) fn is_left_out(id: u64, answers: &BTreeMap<u64, Standing>) -> bool {
     let Some(end) = reach(answers.values()).filter(|end| end.index > 0) else { return false };
-    let newest = answers.values().find(|it| it.progress.is_some_and(|it| it.last == Some(end)));
-    newest.is_some_and(|it| !it.all_voters().contains(&id))
+    let newest = answers
+        .values()
+        .find(|answer| answer.progress.is_some_and(|progress| progress.last == Some(end)));
+    newest.is_some_and(|answer| !answer.all_voters().contains(&id))
 }
 
 /// Returns the id of the last entry that any of these replicas holds, or may have held.
 fn reach<'a>(answers: impl Iterator<Item = &'a Standing>) -> Option<Position> {
-    answers.filter_map(|it| it.progress).filter_map(|it| it.last.max(it.floor)).max()
+    answers
+        .filter_map(|answer| answer.progress)
+        .filter_map(|progress| progress.last.max(progress.floor))
+        .max()
 }

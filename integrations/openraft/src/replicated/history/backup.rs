@@ -120,7 +120,8 @@ async fn write(
 ) -> Result<Backup, BackupError> {
     let member = replica.member.get().ok_or(BackupError::NoReplica)?;
     let log = &replica.shared.log;
-    let copy = member.raft.with_state_machine(|it| Box::pin(std::future::ready(it.copy())));
+    let copy =
+        member.raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.copy())));
     let mut copy = copy.await.map_err(|_| BackupError::NoReplica)?;
     let last = last_of(&copy.meta)?;
     let data = copy.encode().await?;
@@ -198,9 +199,9 @@ impl Survey {
     /// enough, because it may have been replaced while it was paused or cut off.
     fn has_leader(&self) -> bool {
         let vote = |id: &u64| Some(self.answers.get(id)?.progress?.vote);
-        self.answers
-            .iter()
-            .any(|(leader, it)| it.leads && it.is_majority(|id| vote(id) == vote(leader)))
+        self.answers.iter().any(|(leader, answer)| {
+            answer.leads && answer.is_majority(|id| vote(id) == vote(leader))
+        })
     }
 }
 
@@ -221,7 +222,7 @@ async fn check(
         let longest = [&*seen]
             .into_iter()
             .chain(answers.values())
-            .max_by_key(|it| it.progress.map(|it| it.last));
+            .max_by_key(|answer| answer.progress.map(|progress| progress.last));
         *seen = longest.cloned().unwrap_or_default();
         seen.clone()
     };

@@ -46,9 +46,11 @@ impl Founders {
 
     /// Drops the answers of groups without a founder, if a group with one has answered too.
     pub(crate) fn prefer_own_group(&self, answers: &mut BTreeMap<u64, Standing>) {
-        let own = answers.values().filter(|it| !self.are_missing_from(&it.all_voters()));
+        let own = answers.values().filter(|answer| !self.are_missing_from(&answer.all_voters()));
         let own: BTreeSet<u64> = own.filter_map(Standing::group).collect();
-        answers.retain(|_, it| own.is_empty() || it.group().is_none_or(|id| own.contains(&id)));
+        answers.retain(|_, answer| {
+            own.is_empty() || answer.group().is_none_or(|id| own.contains(&id))
+        });
     }
 
     /// Ends the wait if `answer` names a founder as a voter of `group`, which is this replica's.
@@ -84,9 +86,9 @@ impl Founders {
         let in_log = async {
             // Entry 1 gives the group its id, by which the handle then tells it from others.
             let mut metrics = member.raft.metrics();
-            let named = metrics.wait_until(|it| {
-                it.last_applied.index() > Some(0)
-                    && !self.are_missing_from(&it.membership_config.voter_ids().collect())
+            let named = metrics.wait_until(|metrics| {
+                metrics.last_applied.index() > Some(0)
+                    && !self.are_missing_from(&metrics.membership_config.voter_ids().collect())
             });
             if named.await.is_ok() {
                 let _may_be_set = self.was_voter.set(());

@@ -105,24 +105,32 @@ impl Rivals {
         let mut found = BTreeMap::<(u64, Epoch), (Finding, Instant)>::new();
         loop {
             let leads = role.borrow_watched().state.is_leader();
-            let view = peers.view().filter(|_| leads && shared.identity.saved().is_some());
+            let view = if leads && shared.identity.saved().is_some() { peers.view() } else { None };
             let live = view.iter().flat_map(|view| view.members());
-            let mut due: Vec<_> = live.map(|it| (it.id.get(), it.epoch)).collect();
+            let mut due: Vec<_> = live.map(|member| (member.id.get(), member.epoch)).collect();
             found = due.iter().filter_map(|run| found.remove_entry(run)).collect();
             let probers = take(&mut lock(&self.state).probers);
-            found.retain(|(id, _), it| it.0 == Finding::Rival || !probers.contains(id));
+            found.retain(|(id, _), (finding, _)| {
+                *finding == Finding::Rival || !probers.contains(id)
+            });
 
-            due.retain(|run| found.get(run).is_none_or(|it| it.0 != Finding::NoRival));
+            due.retain(|run| {
+                found.get(run).is_none_or(|(finding, _)| *finding != Finding::NoRival)
+            });
             due.sort_by_key(|run| found.get(run).map(|(_, at)| *at));
             due.truncate(ROUND_LEN_MAX);
             let findings = join_all(due.iter().map(|(id, _)| examine(member, shared, *id))).await;
             let now = peers.runtime.now().mono;
             for (run, finding) in due.into_iter().zip(findings) {
-                let earlier = found.get(&run).filter(|_| finding == Finding::Silent);
-                found.insert(run, (earlier.map_or(finding, |it| it.0), now));
+                let finding = match found.get(&run) {
+                    Some((earlier, _)) if finding == Finding::Silent => *earlier,
+                    _ => finding,
+                };
+                found.insert(run, (finding, now));
             }
 
-            let rival = found.iter().find(|(_, it)| it.0 == Finding::Rival).map(|(run, _)| run.0);
+            let rival = found.iter().find(|(_, (finding, _))| *finding == Finding::Rival);
+            let rival = rival.map(|((id, _), _)| *id);
             let before = std::mem::replace(&mut lock(&self.state).leader, rival);
             if let (None, Some(leader)) = (before, rival) {
                 let shard = member.shard;
@@ -160,7 +168,7 @@ async fn examine(member: &RaftMember, shared: &Shared, id: u64) -> Finding {
     for voters in &leader.voters {
         let answers =
             join_all(voters.iter().map(|&id| peers.probe(id, shared.timing.silence_max))).await;
-        let count = answers.iter().flatten().filter(|it| it.is_in(leader.group())).count();
+        let count = answers.iter().flatten().filter(|answer| answer.is_in(leader.group())).count();
         if count <= voters.len() / 2 {
             return Finding::Open;
         }

@@ -48,7 +48,8 @@ impl Replica {
             return Ok(Cbor::new(AppendEntriesResponse::Conflict));
         }
         let vote = request.vote;
-        let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|it| it.log_id));
+        let ids =
+            request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
         let ids: Vec<LogId> = ids.collect();
         let append = async {
             if originals.is_empty() {

@@ -87,7 +87,7 @@ impl Leader {
         };
         let peers = Peers::of(&self.0);
         let caught_up = async {
-            while peers.probe(id, ASK_TIMEOUT).await.is_ok_and(|it| it.is_catching_up) {
+            while peers.probe(id, ASK_TIMEOUT).await.is_ok_and(|answer| answer.is_catching_up) {
                 peers.runtime.sleep(ASK_TIMEOUT / 10).await;
             }
         };

@@ -158,13 +158,14 @@ impl Life {
         let saved_floor = self.log.mark::<Option<Position>>(Mark::Floor)?;
         let reach = last.map(Position::from).max(saved_floor.flatten());
         let has_history = reach.is_some_and(|reach| reach.index > 0);
-        self.replica.standing(|it| it.may_found = self.may_found && !has_history);
+        self.replica.standing(|answer| answer.may_found = self.may_found && !has_history);
         let (floor, first_term) = match saved_floor {
             Some(floor) => (floor, None),
             // The log was written under `crate::start`, which has no admission and saves no floor.
             None if has_history => (None, None),
             None => {
-                self.replica.standing(|it| it.waits_for = "the other replicas to answer".into());
+                self.replica
+                    .standing(|answer| answer.waits_for = "the other replicas to answer".into());
                 let _is_the_first = self.signals.started.set(());
                 self.enter(self.apply_for_admission(&mut known).await).await?
             }
@@ -271,7 +272,7 @@ impl Life {
         let GroupName { machine: group, shard } = shared.name;
         let peers = Peers::new(Origin::Node(self.node.clone()), shared.shell.names, shard);
         let runtime = &peers.runtime;
-        let run = self.replica.standing(|it| it.run);
+        let run = self.replica.standing(|answer| answer.run);
         let id = runtime.id().get();
         let began = runtime.now().mono;
         let founders = &shared.founders;
@@ -286,7 +287,8 @@ impl Life {
             asked.remove(&id);
             let (mut answers, silent) = probe_all(&peers, &asked).await;
             founders.prefer_own_group(&mut answers);
-            let is_named = answers.values().any(|it| it.leads && it.all_voters().contains(&id));
+            let is_named =
+                answers.values().any(|answer| answer.leads && answer.all_voters().contains(&id));
             shared.leadership().contact.is_named_voter |= is_named;
             let applicant = Applicant {
                 id,
@@ -305,7 +307,7 @@ impl Life {
             let is_outside = is_moved && (decision.is_err() || shared.is_outside());
             shared.leadership().contact.is_outside = is_outside;
             let would_found = matches!(decision, Ok(Admission::Found { .. }));
-            let was_founded = answers.values().any(|it| it.founded_with.contains(&run));
+            let was_founded = answers.values().any(|answer| answer.founded_with.contains(&run));
             let is_unasked = |member: &u64| *member != id && !asked.contains(member);
             let missing = match decision {
                 Ok(admission) if !would_found || was_founded => return admission,
@@ -329,8 +331,8 @@ impl Life {
             } else {
                 self.condition.set_waiting(format!("the replica waits for {missing}"));
             }
-            self.replica.standing(|it| it.waits_for = missing);
-            known.extend(answers.into_values().flat_map(|it| it.voters).flatten());
+            self.replica.standing(|answer| answer.waits_for = missing);
+            known.extend(answers.into_values().flat_map(|answer| answer.voters).flatten());
             runtime.sleep((waited / 8).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
     }
@@ -340,9 +342,9 @@ impl Life {
     async fn enter(&self, admission: Admission) -> io::Result<(Option<Position>, Option<u64>)> {
         if let Admission::Join { .. } = admission {
             // This replica knows of a history now, but cannot report it until openraft runs.
-            self.replica.standing(|it| {
-                it.may_found = false;
-                it.waits_for = LOADING.into();
+            self.replica.standing(|answer| {
+                answer.may_found = false;
+                answer.waits_for = LOADING.into();
             });
         }
         let mut log = self.replica.shared.entry_log();
@@ -355,7 +357,7 @@ impl Life {
                 let first = EntryOf::<AnyTypes>::new_membership(Position::default().into(), voters);
                 log.blocking_append([first]).await.map_err(io::Error::other)?;
                 let term = first_term(with.iter().copied().max().unwrap_or_default());
-                self.replica.standing(|it| it.founded_with = with);
+                self.replica.standing(|answer| answer.founded_with = with);
                 (Vote::new(term, 0), None, None, is_first.then_some(term))
             }
             Admission::Join { vote, floor, group } => {

@@ -70,7 +70,7 @@ impl Replica {
     /// Returns this replica's answer to a probe.
     pub(crate) fn answer(&self) -> Standing {
         let shared = &self.shared;
-        let standing = self.standing(|it| it.clone());
+        let standing = self.standing(|answer| answer.clone());
         let standing = Standing { is_learner: shared.is_learner, ..standing };
         let Some(member) = self.member.get() else { return standing };
         let leads = self.leader().is_some();
@@ -88,7 +88,7 @@ impl Replica {
             waits_for: String::new(),
             differs: shared.snapshots.differs(),
             is_catching_up,
-            lag: shared.gate.backlog(|it| it.lag(now, shared.timing.stall_max)),
+            lag: shared.gate.backlog(|backlog| backlog.lag(now, shared.timing.stall_max)),
             activity: Some(Activity {
                 transactions: shared.log.transactions(),
                 received_len: self.received_len.load(Ordering::Relaxed),
@@ -100,14 +100,16 @@ impl Replica {
     /// Returns the voters that this replica's log names.
     pub(crate) fn voters(&self) -> Ids {
         let metrics = self.member.get().map(|member| member.raft.server_metrics());
-        metrics
-            .map_or_else(Ids::new, |it| it.borrow_watched().membership_config.voter_ids().collect())
+        metrics.map_or_else(Ids::new, |metrics| {
+            metrics.borrow_watched().membership_config.voter_ids().collect()
+        })
     }
 
     /// Returns the running member, or an error that says why the replica has none yet.
     pub(crate) fn member(&self) -> Result<&Arc<RaftMember>, Status> {
         self.member.get().ok_or_else(|| {
-            let why = self.standing(|it| format!("this replica waits for {}", it.waits_for));
+            let why =
+                self.standing(|answer| format!("this replica waits for {}", answer.waits_for));
             Status::new(Code::Unavailable, why)
         })
     }

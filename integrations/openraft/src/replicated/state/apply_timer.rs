@@ -30,7 +30,7 @@ impl ApplyTimer {
     /// thread take their turns.
     pub(crate) async fn measure<T>(&mut self, apply: impl FnOnce() -> T) -> T {
         let began = self.runtime.now().mono;
-        self.gate.backlog(|it| it.handle_apply_start(began));
+        self.gate.backlog(|backlog| backlog.handle_apply_start(began));
         let output = apply();
         let mut now = self.runtime.now().mono;
         // A simulated clock advances only between polls.
@@ -44,7 +44,7 @@ impl ApplyTimer {
             self.runtime.sleep(PAUSE).await;
             now = self.runtime.now().mono;
         }
-        self.gate.backlog(|it| it.handle_apply_end(now));
+        self.gate.backlog(|backlog| backlog.handle_apply_end(now));
         output
     }
 }

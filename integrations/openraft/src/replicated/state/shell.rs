@@ -54,7 +54,8 @@ impl Shell {
                 snapshots: CodecFns {
                     encode: |copy| CborCodec::encode(&copy.downcast::<S::Snapshot>()),
                     decode: |bytes| {
-                        CborCodec::decode(bytes).map(|it: S::Snapshot| AnyValue::new(it))
+                        CborCodec::decode(bytes)
+                            .map(|snapshot: S::Snapshot| AnyValue::new(snapshot))
                     },
                 },
                 appends: CodecFns {

@@ -168,7 +168,7 @@ impl Snapshots {
             let mut metrics = raft.data_metrics();
             loop {
                 raft.trigger().snapshot().await.map_err(io::Error::other)?;
-                let saved = metrics.wait_until(|it| it.snapshot.index() >= Some(copied));
+                let saved = metrics.wait_until(|metrics| metrics.snapshot.index() >= Some(copied));
                 if runtime.timeout(REQUEST_EVERY, saved).await.is_ok() {
                     break;
                 }
