@@ -16,6 +16,9 @@
 #[doc = include_str!("../docs/store.md")]
 pub mod rules {}
 
+#[doc = include_str!("glossary.md")]
+mod glossary {}
+
 // The layers, lowest first, are `model`, `storage`, `roster`, `replica`, `sync`, `api` and
 // `fuzzing`. A file imports its own layer and those below it.
 mod api;

@@ -2,6 +2,8 @@
 //!
 //! Each crate that awaits an `async fn` compiles its body again. So the public methods reach large
 //! bodies through `#[inline(never)]` functions that return a boxed future.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 pub(crate) mod backup;
 pub(crate) mod extension;

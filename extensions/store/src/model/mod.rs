@@ -1,4 +1,6 @@
 //! The lowest layer: documents, keys, limits, settings and counters.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 pub(crate) mod config;
 pub(crate) mod document;

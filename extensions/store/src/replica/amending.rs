@@ -1,14 +1,10 @@
 //! Changes the replica's saved [`State`], and logs the changes that matter to an operator.
 //!
 //! - To *amend* the state is to change a copy, save it, and only then show it to other tasks.
-//! - The *roster* is the numbered list of voters. Its *origin* names the chain of rosters that it
-//!   belongs to, and changes only if a roster is made without a majority of the previous one.
-//! - A *keeper* is a replica for which purges wait. A *new* replica becomes one by beginning its
-//!   first *term*, a numbered period in which it takes writes.
-//! - The *ledger* is a replica's record of the other replicas and of past purges. A peer's ledger
-//!   arrives as a *statement*, together with its *badge*: its phase, storage id and roster id.
-//! - The *census* is the state together with the live replicas. A *review* brings the state's
-//!   records of live, absent and removed replicas up to date with it.
+//! - A *review* brings the state's records of live, absent and removed replicas up to date with the
+//!   census.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::sync::Arc;
 

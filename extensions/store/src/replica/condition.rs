@@ -1,11 +1,8 @@
-//! The replica's *condition*: its entry in the readiness of its node (PROTOCOL.md §6.1.5, §6.1.6).
+//! The replica's condition: its entry in the readiness of its node (PROTOCOL.md §6.1.5, §6.1.6).
 //!
-//! - A storage is *stalled* while writes wait for it and none completes. It has *failed* after an
-//!   error or a long stall. It is *slow* if its transactions complete, but take too long.
-//! - A *probe* is a small write that shows whether the storage works again.
-//! - An index is *doubtful* if a write has failed, and may have taken effect all the same.
-//! - The replica is *ready* once it has caught up with a majority of the voters.
-//! - It is *advertised* by an entry in its node's metadata, which also tells peers of a failure.
+//! The metadata entry that advertises the replica also tells peers of a failure.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! Finds the cluster members that are replicas, by their metadata (PROTOCOL.md §6.1.1).
 //!
-//! A *replica* is a member with the metadata entry `store`. The value says whether it is *joining*,
-//! and so does not vote yet. An *old* replica runs release 0.1.1 or 0.1.2, which have other values.
-//! A *run* is one lifetime of a member's process, and its *epoch* names it. A *leaver* has left the
-//! cluster on purpose.
+//! The value of the entry `store` says whether the replica is joining. Old replicas have other
+//! values.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::collections::{BTreeMap, BTreeSet};
 

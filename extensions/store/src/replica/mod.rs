@@ -10,13 +10,10 @@
 //! `Replica` has the operations that need several parts: [`writing`], [`purging`], [`reading`],
 //! [`amending`] the saved state, and reporting the replica's [`condition`].
 //!
-//! The store is *closed* once the disk has dropped its handle to the storage. The node may go on,
-//! but the replica then treats it as ended. The *counters* are the numbers that users read as
-//! [`Stats`].
+//! Once the store is closed, the node may go on, but the replica treats it as ended. The *counters*
+//! are the numbers that users read as [`Stats`].
 //!
-//! A *document* is the result of a write: a *version*, which is a stamp and the writer's id, and a
-//! value. A *tombstone*, the record of a delete, is a document without a value. But the index, the
-//! watchers and the counts for users mean by "document" only one with a value.
+//! The [glossary](crate::glossary) defines the other terms.
 //!
 //! # Order of locks
 //!

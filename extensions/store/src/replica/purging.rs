@@ -1,15 +1,6 @@
 //! Removes tombstones that are no longer needed, and documents that others have deleted.
 //!
-//! - A *tombstone* is the record of a delete. It is *purged* once every *keeper*, a replica that
-//!   may hold documents which no other has, has stored it.
-//! - A *turn* is the sequence number of a message with documents. After a purge, messages with
-//!   earlier turns are refused, because they could bring the deleted keys back. The *gate* has the
-//!   lowest accepted turn of each node.
-//! - The *floor* is the stamp up to which tombstones may have been purged.
-//! - A *joining* replica does not vote yet. If purges have not waited for it, it *cleanses* itself:
-//!   it drops its documents up to the floor that a voter lacks.
-//! - The *vetting* mark says that a joining replica had the `LocalQuorum` writes of its data
-//!   centre. It lets the replica vote although some voters are *sick*: exchanges with them fail.
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
 //! Reads documents from the storage in parts that fit into a message.
 //!
 //! The index knows no sizes, so a read fetches a few documents at a time until it has enough bytes.
-//! A *probe* is a small write that shows whether the storage still works.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 use chinwag::Bytes;
 use futures_lite::future::or;

@@ -3,7 +3,9 @@
 //!
 //! The greater version of a key wins, and peers refuse stamps that are far in the future. So a
 //! document with such a stamp cannot spread, and no peer's write replaces it. To *restamp* it is to
-//! give it a current stamp. The *ledger*, the saved record of past purges, can need that too.
+//! give it a current stamp. The ledger can need that too.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::BTreeSet;
 

@@ -1,16 +1,12 @@
 //! The messages between replicas, and the validation of received ones (PROTOCOL.md §6.6.1).
 //!
-//! - A *claim* is a value from a peer that is not validated yet. A type `ArchivedX` is an `X` as it
-//!   lies in a received message, and its method `check` validates it.
-//! - A *tombstone* is the record of a delete, and a *purge* removes it. Purges wait for the
-//!   *keepers*. A *receipt* is a keeper's word that it holds a tombstone.
-//! - The *freshness* of a message shows that its documents were not read before a purge. It has the
-//!   sender's *turn*, a sequence number, and may have a *ticket*, the receiver's count of purges.
-//!   The fields called `origin` hold the freshness, and have nothing to do with a roster's origin.
-//! - The *roster* is the list of voters. A *motion* is a Paxos request about the next one.
-//! - The *ledger* is a replica's record of the other replicas and of past purges. A field `roster`
-//!   of the type `LedgerClaim` holds a ledger, despite its name.
-//! - A *range* is an interval of key hashes, by which replicas compare their documents.
+//! - A type `ArchivedX` is an `X` as it lies in a received message, and its method `check`
+//!   validates it.
+//! - A *motion* is a Paxos request about the next roster.
+//! - The fields called `origin` hold a message's freshness. A field `roster` of the type
+//!   `LedgerClaim` holds a ledger, despite its name.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::BTreeSet;
 

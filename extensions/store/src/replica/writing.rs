@@ -1,17 +1,9 @@
 //! Stores the writes of local users, and the documents that peers send.
 //!
-//! - A *tombstone* is the record of a delete. *Purging* removes it. An older document of its key
-//!   that arrives afterwards would *revive* the key, so such documents must be refused.
-//! - The *floor* is the stamp up to which tombstones may have been purged.
-//! - A message is *stale* if its sender read the documents before it agreed to a purge. The sender
-//!   then gets a *ticket*, reads them again, and shows the ticket as proof. A message's *freshness*
-//!   is its evidence of not being stale. The fields called `origin` hold the freshness, and have
-//!   nothing to do with a roster's origin.
-//! - A *keeper* is a replica for which purges wait. A *term* is a numbered period in which it takes
-//!   writes. These are *unsettled* until it has handed them over to the voters, or was given up.
-//! - A user's write waits for a *permit* from the disk's queue, and every write needs *room*: a
-//!   share of the memory for pending writes.
-//! - The *gate* is the lock that orders writes against purges. [`Storing`] holds it.
+//! A document that would revive a purged key must be refused. So a write holds the gate, through
+//! [`Storing`]. The fields called `origin` hold a message's freshness.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -1,13 +1,10 @@
 //! [`Badge`]: the sender's phase, storage id and roster id, sent in a message header
 //! (PROTOCOL.md §6.8.2).
 //!
-//! - The *roster* is the numbered list of voters. It *seats* a replica if it lists both its node id
-//!   and its storage id. A seated replica *votes* once it has finished *joining*.
-//! - A *keeper* is a replica for which purges of tombstones wait. It is *intact* if no purge has
-//!   ignored it since it began to vote. A *term* is a numbered period in which it takes writes.
-//! - To *found* a store is to create its first roster.
-//! - Releases 0.1.1 and 0.1.2 send no badge, so their *holder* is unknown. Releases up to 0.1.4
-//!   know no keepers, so their badge has no *suffix*.
+//! The [glossary](crate::glossary) defines the other terms.
+//!
+//! Releases 0.1.1 and 0.1.2 send no badge, so their *holder* is unknown. Releases up to 0.1.4 know
+//! no keepers, so their badge has no *suffix*.
 
 use chinwag::{Headers, NodeId};
 

@@ -1,18 +1,7 @@
 //! [`Census`]: a replica's saved state combined with the list of live replicas (PROTOCOL.md
 //! §6.8.4).
 //!
-//! - A *peer* is another live replica. It is *heard* once it has sent a *badge*, the summary of its
-//!   state. Its *statement* is its *ledger*: its record of the other replicas and of past purges.
-//! - The *roster* is the numbered list of voters. A replica that it lists is *seated*, and *votes*
-//!   once it has finished *joining*. To *found* a store is to create its first roster.
-//! - A voter that is not live is *absent*, or *missing*. It has *left* if it stopped on purpose. It
-//!   is *gone* if an operator has forgotten it, or its id runs with another storage. It is *lost*
-//!   if it is not gone, but is to be removed without further waiting.
-//! - A *purge* removes tombstones, the records of deletes. The *floor* is the stamp up to which
-//!   that may have happened. A *keeper* is a replica for which purges wait, and it is *intact* if
-//!   none has ignored it. A *generation* counts the purges that a replica has missed.
-//! - An *old* replica runs release 0.1.1 or 0.1.2. These have no roster, and count by the ledger. A
-//!   store of theirs is *upgrading* until it has a roster.
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,20 +1,10 @@
 //! Decides which roster change a replica proposes next, and which votes are enough to agree on it
 //! (PROTOCOL.md §6.8.3 to §6.8.7).
 //!
-//! - The *roster* is the numbered list of voters. A replica that it lists is *seated*, and *votes*
-//!   once it has finished *joining*. A *change* adds or removes one voter, by one Paxos *ballot*.
-//! - A voter is *gone* if it is not live and an operator has forgotten it, or if its id is live
-//!   with another storage. One that is merely *absent* may return with its documents.
-//! - Two replicas have *compared* when each has copied all that it lacked from the other. A peer is
-//!   *sick* if all such exchanges with it have failed for a while.
-//! - To *found* is to create a roster without a ballot. Its random *origin* names the new chain of
-//!   rosters. When two chains meet, the stores *merge*.
-//! - A *keeper* is a replica for which purges wait. Its *record* says so, and its *admission* is
-//!   the time at which it began to vote. A *new* replica has begun no *term*, and is no keeper yet.
-//! - An *old* replica runs release 0.1.1 or 0.1.2, which takes no part in ballots.
-//! - The *configured minimum* is the number of replicas that the user has said to expect.
-//! - `may_found` is the user's setting that lets a replica begin a new store. With it off, empty
-//!   replicas wait for the existing one.
+//! The [glossary](crate::glossary) defines the terms.
+//!
+//! `may_found` is the user's setting that lets a replica begin a new store. With it off, empty
+//! replicas wait for the existing one.
 
 use std::collections::{BTreeMap, BTreeSet};
 

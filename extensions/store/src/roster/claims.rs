@@ -4,11 +4,10 @@
 //! Each claim type keeps its number in a private field, which only its methods release. They
 //! compare the number with the receiver's own clock and limits, never with another peer's values.
 //!
-//! A *purge record*, which is a horizon or a floor, is a stamp up to which tombstones may have been
-//! purged. A *generation* counts the purges that a replica has missed. Its claim type also serves
-//! for the numbers of rosters, ballots and terms, which have the same limit. A *turn* is the
-//! sequence number that orders a message against purges, and its *epoch* names one run of the
-//! sender. A *ticket* lets a sender repeat a message that was refused for its turn.
+//! A *purge record* is a horizon or a floor. The claim type of a generation also serves for the
+//! numbers of rosters, ballots and terms, which have the same limit.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::time::Duration;
 

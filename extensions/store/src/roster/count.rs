@@ -1,16 +1,10 @@
 //! [`Group`]: how many answers a consistency level needs, and from which replicas (PROTOCOL.md
 //! §6.3.8).
 //!
-//! - The *roster* is the numbered list of voters. A replica that it lists is *seated*, and *votes*
-//!   once it has finished *joining*. A *peer* is another live replica.
-//! - A quorum is a majority of all voters, live or not. Otherwise both sides of a partition could
-//!   have one. The *configured minimum* of replicas counts instead, if the roster is smaller.
-//! - A voter that is not live is *missing*. It has *left* if it stopped on purpose, and it is
-//!   *gone* if an operator has forgotten it, or its id runs with another storage.
-//! - A *site* is a data centre. It is *stranded* if it has lost its last voter, but was not given
-//!   up.
-//! - When two stores *merge*, the replicas of the losing one join the other. They are *merging*
-//!   until they vote, and may hold writes that no voter has.
+//! A quorum is a majority of all voters, live or not. Otherwise both sides of a partition could
+//! have one. The configured minimum of replicas counts instead, if the roster is smaller.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,16 +1,9 @@
 //! The rules for storages and peers of releases up to 0.1.4 (PROTOCOL.md §6.9).
 //!
-//! - An *old* replica runs 0.1.1 or 0.1.2. These have no *roster* of voters, and count by the
-//!   *ledger*, their record of the other replicas. Such a store is *upgraded* by its first roster.
-//! - An old replica *purges* tombstones without absent replicas, and notes an *absence* for each: a
-//!   *generation* that counts the missed purges. A replica is *cleansed* once it has dropped the
-//!   documents that these may have deleted. A *lost* replica is no longer waited for.
-//! - An *earlier* voter runs any release up to 0.1.4. These know no *keepers*, the replicas for
-//!   which purges wait. The *term* [`TERM_BEFORE`] stands for a storage's whole time under them.
-//! - A keeper's *admission* is the time at which it began to vote. It is *released* when purges
-//!   stop waiting for it, and *intact* if that has not happened since its admission.
-//! - A replica is *seated* if the roster lists it, and *joining* until it votes. When two stores
-//!   *merge*, the replicas of the losing one join the other with all their documents.
+//! An old replica purges tombstones without absent replicas, and notes an absence for each. The
+//! term [`TERM_BEFORE`] stands for a storage's whole time under releases that know no keepers.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::collections::BTreeMap;
 

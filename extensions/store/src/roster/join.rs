@@ -1,8 +1,9 @@
 //! [`JoinMark`]: whether a replica is joining, and how far it has copied (PROTOCOL.md §6.4.6).
 //!
-//! A *joining* replica does not vote yet. It first copies each keyspace from a voter, in key order.
-//! It saves the last copied key in a *mark*, a named record of the storage, so that the copy goes
-//! on from there after a restart.
+//! A joining replica first copies each keyspace from a voter, in key order. It saves the last
+//! copied key in a mark, so that the copy goes on from there after a restart.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::collections::BTreeMap;
 

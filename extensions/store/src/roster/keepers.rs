@@ -4,17 +4,9 @@
 //! reach a voter, and a leaver finishes its hand-over when it may no longer propose. Instead, every
 //! field of a record only rises, so replicas merge their lists in any order.
 //!
-//! - A *purge* of tombstones waits for every *keeper*. A keeper is *released* when that ends. Its
-//!   record is *open* until then.
-//! - A *term* is a numbered period in which a replica takes writes, usually one run. It is
-//!   *settled* once the replica has *handed over* its documents to the voters, or was released.
-//!   Until then, it and its writes are *unsettled*: they may exist only on this replica.
-//! - A keeper's *admission* is the time at which it began to vote. It is *intact* if it was not
-//!   released since, so that no purge has ignored it.
-//! - The *floor* is the stamp up to which tombstones may have been purged. A replica that purges
-//!   have ignored must drop its documents up to there, unless a voter has them or they are
-//!   unsettled.
-//! - The *digest* is a hash of the list, by which two replicas see whether their lists are equal.
+//! The *digest* is a hash of the list, by which two replicas see whether their lists are equal.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::BTreeMap;
 

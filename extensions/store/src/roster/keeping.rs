@@ -1,20 +1,9 @@
 //! [`Keeping`]: a replica's saved list of keepers, and the entries that the replica makes in it
 //! (PROTOCOL.md §6.10).
 //!
-//! - A *keeper* is a replica that may hold documents which no other has. A *purge* of tombstones
-//!   waits for every keeper, because an older document of one could otherwise revive a deleted key.
-//! - A *term* is a numbered period in which a replica takes writes, usually one run. A *new*
-//!   replica has begun none. A keeper's *record* has the numbers of its terms.
-//! - A term is *settled* once the replica has *handed over* its documents to the voters, or has
-//!   been *released*, so that purges no longer wait for it. Until then, it and its writes are
-//!   *unsettled*. A record is *open* while its latest term is not released.
-//! - A keeper's *admission* is the time at which it began to vote. It is *intact* if it was not
-//!   released since, so that no purge has ignored it.
-//! - The *floor* is the stamp up to which tombstones may have been purged. It applies neither to an
-//!   intact keeper's documents nor to unsettled writes.
-//! - A replica is *seated* if the roster of voters lists it. A *site* is a data centre.
-//! - A *badge* is the summary of a replica's state in its messages. It has a hash of the list of
-//!   keepers, which shows whether the sender *shares* the local list.
+//! The floor applies neither to an intact keeper's documents nor to unsettled writes.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp, View};

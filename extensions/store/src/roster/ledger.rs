@@ -4,16 +4,12 @@
 //! Releases 0.1.1 and 0.1.2 compute quorums from the ledger, so it keeps their layout and their
 //! records of missed purges (§6.9).
 //!
-//! - A *purge* removes tombstones, the records of deletes. The *floor* is the stamp up to which
-//!   tombstones may have been purged.
-//! - A node's *absence* sums up the purges that went on without it: a *generation* that counts
-//!   them, and their greatest stamp, the *horizon*. The node is *cleansed* of a generation once it
-//!   has dropped the documents that those purges may have deleted.
 //! - The ledger has an absence for each node that it lists, one for all other nodes (`rest`), and
-//!   one for the local replica (`own`). None of them is a length of time.
-//! - A node has *left* if it has stopped on purpose, and is *lost* if it is no longer waited for.
-//!   With both flags it is *removed*: taken out of the roster, or forgotten by an operator.
-//! - A *claim* is a ledger in a message, and a *statement* is such a claim after validation.
+//!   one for the local replica (`own`).
+//! - A node with both flags, left and lost, is *removed*: taken out of the roster, or forgotten by
+//!   an operator.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,14 +1,7 @@
-//! Decides which replicas are voters, whose answers count for a quorum (PROTOCOL.md §6.8).
-//! This layer has no clock and does no I/O. The overview in PROTOCOL.md defines its terms, such as
-//! *seated*, *keeper*, *intact*, *released* and *unsettled*.
+//! Decides which replicas are voters, whose answers count for a quorum (PROTOCOL.md §6.8). This
+//! layer has no clock and does no I/O.
 //!
-//! A roster *seats* a replica if it lists both its node id and its storage id. So a node that
-//! restarts with an empty storage is another replica. A *site* is a data centre. A *claim* is a
-//! value from a message or the storage that is not validated yet.
-//!
-//! A replica is *live* if the membership shows its node id running a store, on whichever storage. A
-//! *peer* is another live replica. A roster's *origin* names the chain of rosters that it belongs
-//! to. A *release* is a version of this software, and has nothing to do with a *released* keeper.
+//! The [glossary](crate::glossary) defines the terms.
 //!
 //! | type | job |
 //! |---|---|

@@ -1,12 +1,12 @@
 //! [`Receipts`]: the tombstones that each keeper is known to hold, and which may therefore be
 //! purged in its absence (PROTOCOL.md §6.5.8).
 //!
-//! A *tombstone* is the record of a delete, and a *purge* removes it. A *keeper* is a replica for
-//! which purges wait. Its *receipt* is its word that it durably holds a tombstone, and comes with
-//! its *turn*: the sequence number from which its messages reflect the delete.
+//! A receipt comes with the keeper's turn from which its messages reflect the delete.
 //!
 //! Each receipt names one tombstone. A stamp could not stand for all older ones, because a replica
 //! that returns can bring an old tombstone which the keeper has never seen.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,24 +1,10 @@
 //! Decides when a keeper stops holding back purges, and what depends on it until then (PROTOCOL.md
 //! §6.10).
 //!
-//! - A *keeper* is a replica that may hold documents which no other has. A *purge* of tombstones
-//!   waits for every keeper: a live voter *confirms* it, and any other needs to have given
-//!   *receipts*.
-//! - A keeper is *released* when purges stop waiting for it. Its *record* is *open* until then. A
-//!   departing replica first *hands over* its documents to the voters.
-//! - A *term* is a numbered period in which a replica takes writes. A *new* replica has begun none.
-//!   Its *admission* is the time at which it began to vote, with the site and origin of that time.
-//!   It is *intact* if it was not released since.
-//! - The *roster* is the numbered list of voters, and *seats* those that it lists. A *joining*
-//!   replica does not vote yet. A voter is *gone* if an operator has forgotten it, or its id runs
-//!   with another storage.
-//! - A *badge* is the summary of a replica's state in its messages. It has a hash of the list of
-//!   keepers, which shows whether the sender *shares* the local list. Releases up to 0.1.4 have no
-//!   list, and pass for sharing it. Their voters are the *earlier* voters.
-//! - A roster's *origin* names its chain of rosters. When two chains meet, the stores *merge*, and
-//!   the replicas of the losing one join the other.
-//! - A *site* is a data centre. It is *stranded* if it has no voter, but an intact keeper *stands
-//!   for* it. `EachQuorum` then fails, rather than going on without that data centre.
+//! - Releases up to 0.1.4 have no list of keepers, and pass for sharing the local one.
+//! - While a site is stranded, `EachQuorum` fails, rather than going on without that data centre.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::collections::BTreeSet;
 

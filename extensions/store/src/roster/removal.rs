@@ -1,17 +1,15 @@
 //! Decides which voters are removed from the roster, and which leavers it keeps (PROTOCOL.md
 //! §6.8.6).
 //!
-//! - The *roster* is the numbered list of voters. A replica that it lists is *seated*, and *votes*
-//!   once it has finished *joining*. An absent voter raises the quorum without helping to reach it.
+//! An absent voter raises the quorum without helping to reach it. But `EachQuorum` needs a majority
+//! of each site, so a site's last seat matters.
+//!
 //! - A replica *departs* in one of two ways, its *intent*. It *leaves* with its node, and may
-//!   restart soon. Or it *retires* for good. Either way it first *hands over* its documents to
-//!   other voters.
+//!   restart soon. Or it *retires* for good. Either way it first hands over its documents to other
+//!   voters.
 //! - A leaver is *kept* if it stays in the roster.
-//! - A voter is *gone* if it is forgotten by an operator, or runs with another storage. It is
-//!   *lost* if it has been replaced, or an old replica has stopped waiting for it. It is *new* if
-//!   it has begun no *term*, a period of taking writes. It has then neither written nor voted.
-//! - A *site* is a data centre. `EachQuorum` needs a majority of each, so its last seat matters.
-//! - An *old* replica runs release 0.1.1 or 0.1.2, which takes no part in the ballots on a change.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,19 +1,7 @@
 //! [`State`]: the cluster state that a replica saves besides its documents, and the rules for
 //! changing it (PROTOCOL.md §6.8.1, §6.8.3).
 //!
-//! - The *roster* is the numbered list of voters. It *seats* a replica if it lists both its node id
-//!   and its storage id. A seated replica *votes* once it has finished *joining*.
-//! - The voters agree on the next roster by Paxos, in numbered *ballots*. A roster's *origin* names
-//!   the chain of rosters that it belongs to. The replicas that begin a chain are its *founders*.
-//!   When two chains meet, the stores *merge*, and the lesser roster loses.
-//! - A *purge* removes tombstones, the records of deletes. The *janitor* is the voter that directs
-//!   it. The *floor* is the stamp up to which tombstones may have been purged.
-//! - A *keeper* is a replica for which purges wait. It is *intact* if no purge has ignored it since
-//!   it began to vote, which is its *admission*. A *new* replica has neither written nor voted.
-//! - The *ledger* records the other replicas. For releases 0.1.1 and 0.1.2, it also has the
-//!   *absence* of each: the purges that it has missed, counted by a *generation*.
-//! - A *badge* is the summary of a replica's state that its messages carry. A *mark* is a named
-//!   record of the storage.
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::collections::BTreeMap;
 

@@ -1,12 +1,14 @@
 //! The record that a joining replica had the `LocalQuorum` writes of its data centre when it asked
 //! for its seat (PROTOCOL.md §6.8.5).
 //!
-//! A *seat* is an entry in the roster of voters: a node id and a storage id. *Local* voters are
-//! those of the replica's data centre, and a `LocalQuorum` write is held by a majority of them.
+//! *Local* voters are those of the replica's data centre, and a `LocalQuorum` write is held by a
+//! majority of them.
 //!
 //! A seated replica normally compares itself with the local voters again before it votes. If it
-//! cannot, because they are sick, it may still vote if it is *vetted*: every local majority that
-//! includes it must have each such write all the same. The *mark*, a saved record, can prove that.
+//! cannot, because they are sick, it may still vote if it is vetted: every local majority that
+//! includes it must have each such write all the same. The saved mark can prove that.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use chinwag::Bytes;
 

@@ -1,5 +1,7 @@
 //! The protocols between replicas: serving requests, replicating writes, comparing contents,
 //! purging tombstones and agreeing on the roster.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 mod acceptor;
 pub(crate) mod collector;

@@ -1,15 +1,13 @@
 //! [`Disk`]: the replica's access to its storage, and the health of that storage.
 //!
-//! The *storage* is the user's implementation of [`Storage`](crate::Storage). It holds documents,
-//! and *marks*: small named records of the replica's state. A *probe* is a write that only tests
-//! the storage. The *condition* is the replica's entry in the readiness of its node.
+//! An *error* is the result of one call. Each error also puts the storage into failure, which is
+//! *reported* by failing the condition. The node is then not ready.
 //!
-//! An *error* is the result of one call. Each error also puts the storage into *failure*, a lasting
-//! state that is *reported* by failing the condition. The node is then not ready.
+//! The [glossary](crate::glossary) defines the other terms.
 //!
 //! # Invariants
 //!
-//! - The store is *closed* once [`Disk::release`] has run. New calls fail from then on, and the
+//! - The store is closed once [`Disk::release`] has run. New calls fail from then on, and the
 //!   storage is dropped when the last running call ends.
 //! - Once the storage has made a call wait, reads run in tasks of the node. Writes must do so too,
 //!   which is up to the caller. So no user's future keeps the storage open after the node's end.

@@ -1,12 +1,12 @@
 //! [`WriteQueue`]: the users' writes that wait for room at the storage (PROTOCOL.md §6.1.7). They
 //! have no version yet, so one whose caller gives up costs nothing.
 //!
-//! The *window* is the number of bytes that may be at the storage at once. A write's *permit* is
-//! its share of the window. Its *ticket* is its number in the order of arrival, and has nothing to
-//! do with the tickets of purges. *Background* batches are those of replication and exchanges: they
-//! do not wait here, but take their sizes from the window.
+//! A write's *ticket* is its number in the order of arrival, and has nothing to do with the tickets
+//! of purges. Background batches do not wait here, but take their sizes from the window.
 //!
 //! The [`Policy`] makes all decisions. This file gives it the time, and wakes the writes.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 mod costs;
 mod policy;

@@ -2,11 +2,13 @@
 //! §6.1.6).
 //!
 //! - A storage is *stuck* since the last time that a write completed, while other writes wait. It
-//!   is *stalled* once that has lasted too long. A long queue that moves is no stall.
+//!   counts as stalled once that has lasted too long. A long queue that moves is no stall.
 //! - A storage may complete several writes together. The time since the previous completion is
-//!   taken for their *transaction*.
-//! - A storage is *slow* if a write has taken `timeout`, and its transaction three quarters of
+//!   taken for their transaction.
+//! - A storage counts as slow if a write has taken `timeout`, and its transaction three quarters of
 //!   `timeout`.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;

@@ -1,15 +1,13 @@
 //! [`Gate`]: refuses messages that were composed before a purge, because they could revive deleted
 //! keys (PROTOCOL.md §6.5.2).
 //!
-//! - A *purge* removes tombstones, the records of deletes. It *names* each node that has confirmed
-//!   it or given receipts for it, with the turn from which that node's messages reflect the
-//!   deletes.
-//! - A *turn* is the sequence number that a sender takes before it reads a message's documents. It
-//!   begins with the sender's epoch, so turns keep rising across a restart (§6.5.7).
-//! - A *ticket* is the receiver's count of purges, which comes with a refusal. The sender reads the
-//!   documents again and shows the ticket, which proves that they are not older than those purges.
-//! - An *epoch* names one run of a node. A ticket is valid only in the run that has issued it.
-//! - A message's *freshness* has its turn, and its ticket if any. Either one can admit it.
+//! - A purge *names* each node that has confirmed it or given receipts for it, with the turn from
+//!   which that node's messages reflect the deletes.
+//! - A turn begins with the sender's epoch, so turns keep rising across a restart (§6.5.7).
+//! - A ticket is valid only in the run that has issued it.
+//! - Either its turn or its ticket can admit a message.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,11 @@
 //! [`Index`]: the keys and versions of one keyspace in memory, with a Merkle tree of hash sums for
 //! comparing replicas (PROTOCOL.md §6.4.1).
 //!
-//! An *entry* is a key with its version. It stands for a *document*, which has a value, or for a
-//! *tombstone*, the record of a delete. A *range* is an interval of key hashes, and splits into 16
-//! children. Its *sum* adds up the hashes of its entries. Two replicas with equal sums hold the
-//! same entries there, so they descend only into the ranges whose sums differ.
+//! An *entry* is a key with its version. It stands for a document or a tombstone. Two replicas with
+//! equal sums for a range hold the same entries there, so they descend only into the ranges whose
+//! sums differ.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 mod tree;
 

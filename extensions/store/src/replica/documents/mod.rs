@@ -1,13 +1,6 @@
 //! [`Documents`]: the replica's knowledge of the documents in its storage.
 //!
-//! - A *keyspace* is a named set of keys. Its *shelf* is its state in memory, above all its
-//!   *index*: the version of each key, and hash sums by which replicas compare themselves.
-//! - A *tombstone* is the record of a delete. *Purging* removes it.
-//! - An index is *doubtful* if a write has failed, and may have taken effect all the same.
-//! - A *watcher* is a user's subscription to the changes of the keys with some prefix.
-//! - The *gate* is the lock that orders writes against purges. A *ticket* is the local count of
-//!   purges, by which a peer proves that it has read its documents after them.
-//! - *Room* is a share of the memory for documents that wait for the storage.
+//! The [glossary](crate::glossary) defines the terms.
 //!
 //! # Invariants
 //!

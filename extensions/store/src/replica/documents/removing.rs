@@ -1,10 +1,6 @@
 //! [`Removing`]: the right to remove documents and tombstones, during which nothing is stored.
 //!
-//! - A *tombstone* is the record of a delete. *Purging* removes it.
-//! - The *gate* is the lock that orders writes against purges. It also has the lowest *turn*, or
-//!   sequence number, that each node's messages may have. A message with a lower one was read
-//!   before a purge, and could bring a deleted key back.
-//! - An index is *doubtful* if a write has failed, and may have taken effect all the same.
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::sync::atomic::Ordering;
 

@@ -1,11 +1,9 @@
 //! [`Shelf`]: the in-memory state of one keyspace.
 //!
-//! - The *index* has the version of each stored key. It is *doubtful* if a write has failed, and
-//!   may have taken effect all the same.
-//! - A local write enters the index only once it is stored. Until then its stamp is *reserved*, so
-//!   that the key's next write gets a later one.
-//! - The *floor* is the stamp up to which tombstones may have been purged. A new write is later, so
-//!   it wins over a tombstone that another replica still holds.
+//! A new write is later than the floor, so it wins over a tombstone that another replica still
+//! holds.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::collections::BTreeMap;
 

@@ -1,14 +1,6 @@
 //! [`Storing`]: the right to add documents to one keyspace, during which nothing is purged.
 //!
-//! - The *gate* is the lock that orders writes against purges. It also knows which messages are
-//!   *stale*: read by their sender before it agreed to a purge. Such a sender gets a *ticket*, with
-//!   which it sends the documents again. A message's *freshness* is its evidence of not being
-//!   stale.
-//! - A keyspace's *shelf* has its index. The index is *doubtful* if a write has failed, and may
-//!   have taken effect all the same.
-//! - A local write *reserves* its versions until it is stored, so that the key's next write gets a
-//!   greater one. The *floor* is the stamp up to which tombstones may have been purged.
-//! - *Room* is a share of the memory for documents that wait for the storage.
+//! The [glossary](crate::glossary) defines the terms.
 
 use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp};

@@ -1,13 +1,14 @@
 //! [`Watchers`]: tracks the changed keys that each watcher has yet to receive (PROTOCOL.md
 //! §6.3.11).
 //!
-//! - A *watcher* is a user's subscription to the keys of one keyspace that begin with a prefix. Its
-//!   [`Interest`] has its *pending* keys, but no values. A value is read from the storage at the
-//!   key's *delivery*, so several changes of one key are delivered as one.
-//! - A *document* here has a value. A key with a tombstone, the record of a delete, has none.
-//! - The *initial* keys are those that had a document when the watch began. They come first.
+//! - A watcher's [`Interest`] has its *pending* keys, but no values. A value is read from the
+//!   storage at the key's *delivery*, so several changes of one key are delivered as one.
+//! - The *initial* keys are those that had a document when the watch began, and not a tombstone.
+//!   They come first.
 //! - The storage changes before the index does. So a watcher can read a document that the index
 //!   does not have yet, and is then *ahead* for that key.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

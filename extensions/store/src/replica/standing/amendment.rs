@@ -1,12 +1,13 @@
 //! [`Amendment`]: one change of the saved state, from the first copy until other tasks see it.
 //!
-//! The state is stored in four *marks*, which are named records of the storage: the keepers, the
-//! ledger, the roster with its ballots, and the progress of joining. Each is saved on its own, so a
-//! crash can come between two of them. [`State`] explains why their order makes that safe.
+//! The state is stored in four marks: the keepers, the ledger, the roster with its ballots, and the
+//! progress of joining. Each is saved on its own, so a crash can come between two of them.
+//! [`State`] explains why their order makes that safe.
 //!
-//! The *floor* is the stamp up to which tombstones may have been purged. The ledger has it, and the
-//! keepers' mark has a copy, which releases up to 0.1.4 do not update. So a lower copy is a sign
-//! that one of them has purged since.
+//! The ledger has the floor, and the keepers' mark has a copy, which releases up to 0.1.4 do not
+//! update. So a lower copy is a sign that one of them has purged since.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::sync::Arc;
 

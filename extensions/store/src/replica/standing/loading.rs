@@ -1,12 +1,10 @@
 //! Loads a replica's [`State`] from its storage, which an earlier version of the software may have
 //! used last.
 //!
-//! - A *mark* is a named record of the storage. The *ledger* lists the other replicas, the
-//!   *agreement* has the roster of voters, and *keeping* lists the *keepers*: the replicas for
-//!   which purges wait. The join mark says whether the replica is *joining*, and so does not vote.
-//! - A keeper is *unseated* if the roster does not list it. It is *released* when purges stop
-//!   waiting for it. When it returns, it then drops the old documents that the voters lack.
-//! - The *floor* is the stamp up to which tombstones may have been purged.
+//! The state is in four marks: the ledger, the *agreement* with the roster, *keeping* with the list
+//! of keepers, and the join mark. A keeper is *unseated* if the roster does not list it.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use chinwag::{Bytes, Node, Timestamp};
 

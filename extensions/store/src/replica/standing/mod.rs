@@ -1,15 +1,8 @@
 //! [`Standing`]: the replica's place in the group, and its knowledge of the other replicas.
 //!
-//! - The [`State`] is all that the replica saves besides documents, in named records called
-//!   *marks*. It has the *roster* of voters, the *keepers* for which purges wait, and the *ledger*
-//!   of the other replicas and of past purges.
-//! - A replica is *joining* until it votes. It is *ready* once it has caught up since its start.
-//!   It is *new* until its first *term*, a numbered period in which it takes writes.
-//! - A *badge* is the summary of a replica's state that its messages carry. A *statement* is its
-//!   ledger as a peer has received it. The *census* is the state together with the live replicas.
-//! - A *turn* is the sequence number of a message with documents. It orders them against purges.
-//! - A replica is *advertised* by the entry `store` in its node's metadata.
-//! - To *stir* is to wake the tasks that wait for a change of the census.
+//! To *stir* is to wake the tasks that wait for a change of the census.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 //!
 //! # Invariants
 //!

@@ -1,10 +1,9 @@
 //! [`Transactions`]: separates the time of a storage's sync from the time of its keys.
 //!
-//! A *transaction* is a set of calls that the storage completes together. Its *sync* is the fixed
-//! time that it takes to become durable, however few keys it has.
-//!
 //! One transaction cannot tell: 400 ms for ten keys may be all sync, or 40 ms for each key. Two
 //! transactions of different sizes can.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::time::Duration;
 

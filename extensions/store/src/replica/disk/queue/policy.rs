@@ -6,10 +6,11 @@
 //! - A write *waits*, then *begins*, then gets its versions and reaches the storage, and *ends*.
 //! - A write's *ticket* has its size and its time of arrival. It has nothing to do with the tickets
 //!   of purges.
-//! - The *load* is the bytes of the writes that have begun. The *window* is its limit.
 //! - The *patience* is the time after which callers have recently given up.
-//! - A *background* batch is one for which no user waits. The storage is *busy* for a while after
-//!   a long call, and such batches are then kept small.
+//! - The storage is *busy* for a while after a long call, and background batches are then kept
+//!   small.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::time::Duration;
 

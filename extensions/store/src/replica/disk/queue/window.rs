@@ -5,12 +5,12 @@
 //! only what the storage saves in a short time. A fixed size cannot do that for every disk. Nor can
 //! a fixed time: if each sync is slow, fewer writes at once make none of them faster.
 //!
-//! - A *transaction* is a set of calls that the storage completes together. Its *sync* is the fixed
-//!   time that it takes to become durable.
 //! - The *latency* is the part of a write's time that a smaller window would not shorten.
-//! - A write's *load* is its bytes and those of the writes ahead of it.
+//! - The load of one write is its bytes and those of the writes ahead of it.
 //! - A write is *late* if it takes longer than the *target* plus a few latencies. The window then
 //!   shrinks. That is *futile* if the load was already as small as it can be.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::time::Duration;
 

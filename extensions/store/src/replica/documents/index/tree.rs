@@ -1,9 +1,11 @@
 //! [`Tree`]: a Merkle tree whose leaves hold the entries, so that one descent finds a key and all
 //! the sums that it is part of.
 //!
-//! Each node covers a *range* of key hashes. The root, at *depth* 0, covers all of them, and each
-//! further level uses the next four bits of the hash to choose among 16 children. A node's *sum*
-//! adds up the hashes of the keys and versions below it. A node is a *leaf* until it gets too full.
+//! Each node covers a range, and has its sum. The root, at *depth* 0, covers all key hashes, and
+//! each further level uses the next four bits of the hash to choose among 16 children. A node is a
+//! *leaf* until it gets too full.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use super::Sum;
 use crate::model::document::Entry;
