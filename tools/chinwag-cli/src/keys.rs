@@ -25,7 +25,7 @@ const GUESTS: &str = "running guests need the new secret from their operator";
 
 /// The members that use, accept and lack one key.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Standing {
+struct KeyAdoption {
     used_by: Vec<NodeId>,
     /// The members that accept the key, including those that use it.
     accepted_by: Vec<NodeId>,
@@ -44,10 +44,10 @@ pub(crate) fn generate(file: &Path, is_json: bool) -> Result<(), Failure> {
 
 pub(crate) async fn list(session: &Session) -> Result<(), Failure> {
     let answers = any_answered(session.ask_all(&ListKeys).await)?;
-    let standings = standings(&answers);
+    let adoptions = adoptions(&answers);
     let names = session.names();
     let mut table = Table::new(&["KEY", "USED BY", "ACCEPTED BY", "LACKED BY"]);
-    for (key, Standing { used_by, accepted_by, lacked_by }) in &standings {
+    for (key, KeyAdoption { used_by, accepted_by, lacked_by }) in &adoptions {
         if session.json {
             let [used_by, accepted_by, lacked_by] = [used_by, accepted_by, lacked_by]
                 .map(|ids| ids.iter().map(|id| id.get()).collect::<Vec<_>>());
@@ -74,27 +74,27 @@ pub(crate) async fn list(session: &Session) -> Result<(), Failure> {
     }
 }
 
-fn standings(answers: &[Answered<Keys>]) -> BTreeMap<KeyId, Standing> {
+fn adoptions(answers: &[Answered<Keys>]) -> BTreeMap<KeyId, KeyAdoption> {
     let describe = || {
         let answers = answers.iter();
         answers.filter_map(|answer| Some((answer.member.id, answer.result.as_ref().ok()?)))
     };
-    let mut standings: BTreeMap<KeyId, Standing> = BTreeMap::new();
+    let mut adoptions: BTreeMap<KeyId, KeyAdoption> = BTreeMap::new();
     for key in describe().flat_map(|(_, keys)| &keys.accepted) {
-        standings.entry(KeyId::new(*key)).or_default();
+        adoptions.entry(KeyId::new(*key)).or_default();
     }
-    for (key, standing) in &mut standings {
+    for (key, adoption) in &mut adoptions {
         for (id, keys) in describe() {
             if keys.in_use == key.get() {
-                standing.used_by.push(id);
+                adoption.used_by.push(id);
             }
             match keys.accepted.contains(&key.get()) {
-                true => standing.accepted_by.push(id),
-                false => standing.lacked_by.push(id),
+                true => adoption.accepted_by.push(id),
+                false => adoption.lacked_by.push(id),
             }
         }
     }
-    standings
+    adoptions
 }
 
 pub(crate) async fn install(session: &Session, file: &Path) -> Result<(), Failure> {
@@ -168,8 +168,8 @@ pub(crate) async fn remove(
         }
     }
     let listed = any_answered(session.ask_all(&ListKeys).await)?;
-    let Standing { mut used_by, accepted_by, .. } =
-        standings(&listed).remove(&key).unwrap_or_default();
+    let KeyAdoption { mut used_by, accepted_by, .. } =
+        adoptions(&listed).remove(&key).unwrap_or_default();
     let silent = listed
         .iter()
         .filter(|answered| answered.result.is_err() && announces(&answered.member, key));

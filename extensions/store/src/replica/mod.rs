@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`Disk`] | calls the storage, and notices when it fails, hangs or is slow |
 //! | [`Documents`] | keeps the indexes, the read cache and the watchers in step with the storage |
-//! | [`Standing`] | saves the replica's place in the group, and knows the other replicas |
+//! | [`GroupStanding`] | saves the replica's place in the group, and knows the other replicas |
 //!
 //! The documents and the standing both use the disk, and do not know each other.
 //! `Replica` has the operations that need several parts: [`writing`], [`purging`], [`reading`],
@@ -54,7 +54,7 @@ use crate::storage::any::AnyStorage;
 use disk::Disk;
 use documents::Documents;
 pub(crate) use error::{Failure, OpenError};
-use standing::Standing;
+use standing::GroupStanding;
 
 /// The local copy of the store. Tasks and handlers share it. It does not keep its node alive.
 pub(crate) struct Replica {
@@ -62,7 +62,7 @@ pub(crate) struct Replica {
     pub(crate) config: Config,
     pub(crate) disk: Arc<Disk>,
     pub(crate) documents: Documents,
-    pub(crate) standing: Standing,
+    pub(crate) standing: GroupStanding,
     /// The statistics. The disk shares them, to count the errors of the storage.
     counters: Arc<Mutex<Stats>>,
     /// The condition in the node's readiness, once the store is added.
@@ -86,7 +86,7 @@ impl Replica {
         let counters = Arc::<Mutex<Stats>>::default();
         let disk = Arc::new(Disk::new(node, storage, config.timeout, counters.clone()));
         let documents = Documents::new(node, disk.clone(), config.read_cache_len, first_count);
-        let standing = Standing::new(node, disk.clone(), config, state, first_count);
+        let standing = GroupStanding::new(node, disk.clone(), config, state, first_count);
 
         let latest_write = documents.load(keyspaces).await.map_err(OpenError::Storage)?;
         standing.begin_term(node, latest_write).await.map_err(OpenError::Storage)?;

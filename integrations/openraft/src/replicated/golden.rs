@@ -13,7 +13,7 @@ use super::history::Claim;
 use super::replica::{Replica, Shards};
 use super::state::shell::services::Named;
 use super::state::{Snapshots, Summary};
-use super::wire::{Ballot, Ids, OVERLOADED, Outcome, Position, Probe, Report, Standing};
+use super::wire::{Ballot, Ids, OVERLOADED, Outcome, Position, Probe, ProbeAnswer, Report};
 use crate::log::{Mark, encode};
 use crate::{RedbLog, Replicated, Settings, StateMachine, verbatim};
 
@@ -81,12 +81,12 @@ fn the_methods_do_not_change() -> Result<(), chinwag::error::LayoutsError> {
 
 #[test]
 fn the_answer_to_a_probe_is_read_whole() {
-    let standing: Standing = decoded("b9e977b3", "standing.cbor");
-    assert_eq!((standing.run, &standing.founded_with[..]), (7, &[7, 8][..]));
-    assert!(standing.may_found && standing.leads);
-    assert_eq!(standing.voters, [Ids::from([1, 2]), Ids::from([2, 3])]);
-    assert_eq!(standing.waits_for, "its log to be read");
-    let progress = standing.progress.expect("admitted");
+    let answer: ProbeAnswer = decoded("b9e977b3", "standing.cbor");
+    assert_eq!((answer.run, &answer.founded_with[..]), (7, &[7, 8][..]));
+    assert!(answer.may_found && answer.leads);
+    assert_eq!(answer.voters, [Ids::from([1, 2]), Ids::from([2, 3])]);
+    assert_eq!(answer.waits_for, "its log to be read");
+    let progress = answer.progress.expect("admitted");
     let leader = Ballot { term: 3, node: 1 };
     let at = |index| Some(Position { leader, index });
     assert_eq!((progress.vote, progress.last, progress.floor), (leader, at(9), at(5)));
@@ -111,12 +111,9 @@ fn an_overloaded_leader_answers_with_the_text_of_the_release() {
 
 #[test]
 fn group_ids_and_differing_replicas_are_read_from_answers() {
-    let standing: Standing = decoded("c5a69bc1", "standing.cbor");
-    assert_eq!((standing.group(), standing.differs), (Some(1 << 39), true));
-    assert_eq!(
-        (standing.committed().map(|it| it.index), standing.is_catching_up),
-        (Some(9), false)
-    );
+    let answer: ProbeAnswer = decoded("c5a69bc1", "standing.cbor");
+    assert_eq!((answer.group(), answer.differs), (Some(1 << 39), true));
+    assert_eq!((answer.committed().map(|it| it.index), answer.is_catching_up), (Some(9), false));
     let [Outcome::Done(report), ..]: [Outcome<Report>; 3] = decoded("c5a69bc1", "outcomes.cbor")
     else {
         panic!("an outcome is read as another");
@@ -126,9 +123,9 @@ fn group_ids_and_differing_replicas_are_read_from_answers() {
 
 #[test]
 fn learners_are_read_from_answers() {
-    let standing: Standing = decoded("cf7fada8", "standing.cbor");
-    assert!(standing.is_learner && !standing.leads);
-    assert_eq!(standing.voters, [Ids::from([1, 2, 3])]);
+    let answer: ProbeAnswer = decoded("cf7fada8", "standing.cbor");
+    assert!(answer.is_learner && !answer.leads);
+    assert_eq!(answer.voters, [Ids::from([1, 2, 3])]);
     let Outcome::<Report>::Done(report) = decoded("cf7fada8", "report.cbor") else {
         panic!("an outcome is read as another");
     };
@@ -138,8 +135,8 @@ fn learners_are_read_from_answers() {
 /// A leader compares these numbers between two answers, to tell a slow voter from a stalled one.
 #[test]
 fn the_activity_of_a_replica_is_read_from_its_answer() {
-    let standing: Standing = decoded("8102d770", "standing.cbor");
-    let activity = standing.activity.expect("the replica ran");
+    let answer: ProbeAnswer = decoded("8102d770", "standing.cbor");
+    let activity = answer.activity.expect("the replica ran");
     assert_eq!((activity.transactions, activity.received_len), (20, 8));
 }
 
@@ -227,7 +224,7 @@ async fn continue_on_the_files_of(release: &str, id: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_continues_on_the_files_of_each_release() {
-    let journalled: Standing = decoded("8102d770", "standing.cbor");
+    let journalled: ProbeAnswer = decoded("8102d770", "standing.cbor");
     tokio::join!(
         continue_on_the_files_of("b9e977b3", 0),
         continue_on_the_files_of("c5a69bc1", GROUP),
@@ -282,7 +279,7 @@ async fn a_shard_continues_on_its_files_and_answers_the_calls_of_the_release() {
         .__call_as::<Probe>(Named::<History, Shards>::NAME, &Cbor::new(()))
         .await
         .expect("answered");
-    let recorded: Standing = decoded("cf7fada8", "standing.cbor");
+    let recorded: ProbeAnswer = decoded("cf7fada8", "standing.cbor");
     assert_eq!(answer.group(), Some(recorded.group().expect("the id of the group")));
 }
 

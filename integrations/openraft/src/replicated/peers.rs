@@ -6,7 +6,7 @@ use chinwag::{Cbor, Code, Guest, Members, NodeRuntime, Status, WeakNode};
 
 use super::history::Claim;
 use super::replica::RaftMember;
-use super::wire::{Ids, Probe, Standing};
+use super::wire::{Ids, Probe, ProbeAnswer};
 use crate::service::owned;
 use crate::shards::{Callee, ServiceNames};
 
@@ -55,7 +55,7 @@ impl Peers {
         Ok(Callee::new(client, self.names, self.shard))
     }
 
-    pub(crate) async fn probe(&self, id: u64, timeout: Duration) -> Result<Standing, Status> {
+    pub(crate) async fn probe(&self, id: u64, timeout: Duration) -> Result<ProbeAnswer, Status> {
         let mut client = self.client(id)?.urgent().timeout(timeout);
         if let Some((key, value)) = self.group.map(|id| Claim::Saved(id).header()) {
             client = client.header(key, &value)?;
@@ -64,7 +64,11 @@ impl Peers {
     }
 
     /// Sends a probe that fills a packet.
-    pub(crate) async fn large_probe(&self, id: u64, timeout: Duration) -> Result<Standing, Status> {
+    pub(crate) async fn large_probe(
+        &self,
+        id: u64,
+        timeout: Duration,
+    ) -> Result<ProbeAnswer, Status> {
         let client = self.client(id)?.urgent().header("raft padding", PADDING)?;
         client.timeout(timeout).call_method::<Probe>(&Cbor::new(())).await.map(owned)
     }

@@ -60,7 +60,7 @@ methods! {
     SetVoters "set voters" if true: Ids => Outcome<()>;
     AddLearner "add learner" if true: () => Outcome<()>;
     Describe "report" if true: () => Outcome<Report>;
-    Probe "probe" if true: () => Standing;
+    Probe "probe" if true: () => ProbeAnswer;
 }
 
 /// The kinds of requests to a leader, which wait in different places.
@@ -116,13 +116,13 @@ pub struct Report {
     pub learners: BTreeSet<u64>,
 }
 
-/// The [`Standing::waits_for`] of a replica that may have a history, but cannot report it yet.
+/// The [`ProbeAnswer::waits_for`] of a replica that may have a history, but cannot report it yet.
 /// Release 0.1.3 sends the same text, so it must not change.
 pub(crate) const LOADING: &str = "its log to be read";
 
 /// A replica's answer to a probe: its admission, its role and the progress of its log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Standing {
+pub(crate) struct ProbeAnswer {
     /// A random number that identifies this run, which is one lifetime of the replica from start to
     /// end.
     pub(crate) run: u64,
@@ -167,7 +167,7 @@ pub(crate) struct Activity {
     pub(crate) received_len: u64,
 }
 
-impl Standing {
+impl ProbeAnswer {
     /// Returns the voters of all sets.
     pub(crate) fn all_voters(&self) -> Ids {
         self.voters.iter().flatten().copied().collect()

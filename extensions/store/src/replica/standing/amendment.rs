@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use tokio::sync::MutexGuard;
 
-use super::Standing;
+use super::GroupStanding;
 use crate::model::lock;
 use crate::roster::state::{self, State};
 use crate::roster::{join, keeping, ledger};
@@ -23,14 +23,14 @@ use crate::storage::any::StorageError;
 /// then calls [`Self::save`] and [`Self::publish`]. Dropping it leaves the state in memory as it
 /// is.
 pub(crate) struct Amendment<'a> {
-    standing: &'a Standing,
+    standing: &'a GroupStanding,
     pub(crate) before: Arc<State>,
     pub(crate) after: State,
     /// Whether the stored marks may differ from `before`, because a save has not finished.
     are_marks_unsure: MutexGuard<'a, bool>,
 }
 
-impl Standing {
+impl GroupStanding {
     /// Waits until no other task changes the state, and copies it.
     pub(crate) async fn begin_amendment(&self) -> Amendment<'_> {
         let are_marks_unsure = self.saving.lock().await;

@@ -1,4 +1,4 @@
-//! [`Standing`]: the replica's place in the group, and its knowledge of the other replicas.
+//! [`GroupStanding`]: the replica's place in the group, and its knowledge of the other replicas.
 //!
 //! To *stir* is to wake the tasks that wait for a change of the census.
 //!
@@ -51,7 +51,7 @@ use crate::storage::any::StorageError;
 pub(super) use loading::load;
 
 /// A replica's saved state, and the reports of the other replicas.
-pub(crate) struct Standing {
+pub(crate) struct GroupStanding {
     me: NodeId,
     node: WeakNode,
     config: Config,
@@ -79,7 +79,7 @@ pub(crate) struct Standing {
     stir: Notify,
 }
 
-impl Standing {
+impl GroupStanding {
     /// Creates the part from the `state` that [`load`] has returned. Turns start after `turns`.
     pub(super) fn new(
         node: &Node,

@@ -17,7 +17,7 @@ use crate::lock;
 use crate::replicated::history::Founders;
 use crate::replicated::peers::Peers;
 use crate::replicated::replica::Replica;
-use crate::replicated::wire::{Ids, Standing};
+use crate::replicated::wire::{Ids, ProbeAnswer};
 
 /// The time after its last answer for which a leader gets requests without being probed first. A
 /// write that is sent to a lost host has an unknown result, while a probe costs only a round trip.
@@ -260,24 +260,24 @@ impl Finder {
                 lock(&search.reasons).entry(id).or_insert_with(|| "it has not answered".into());
             }
             let reason = match self.peers.probe(id, ROUND_TIME).await {
-                Ok(standing) if self.is_of_rival(&standing) => "it is in another group".into(),
-                Ok(standing) => {
-                    let theirs = standing.all_voters();
-                    if standing.leads {
+                Ok(answer) if self.is_of_rival(&answer) => "it is in another group".into(),
+                Ok(answer) => {
+                    let theirs = answer.all_voters();
+                    if answer.leads {
                         let own = self.group.get().copied();
-                        self.founders.observe(&standing, own);
+                        self.founders.observe(&answer, own);
                         let is_foreign = self.founders.are_missing_from(&theirs)
                             && (self.founders.are_awaited()
-                                || standing.group().is_some_and(|id| Some(id) != own));
+                                || answer.group().is_some_and(|id| Some(id) != own));
                         let leader = (!is_foreign).then(|| (id, self.now()));
                         *lock(&self.known) = Known { leader, voters: theirs };
                         return Finding::Leader(Found { leader: id, is_foreign });
                     } else if !theirs.is_subset(voters) {
                         return Finding::Voters(theirs);
                     }
-                    match standing.progress {
+                    match answer.progress {
                         Some(_) => "it is no leader with a majority".into(),
-                        None => format!("it waits for {}", standing.waits_for),
+                        None => format!("it waits for {}", answer.waits_for),
                     }
                 }
                 Err(status) if status.code == Code::UnknownService => "it runs no replica".into(),
@@ -295,10 +295,10 @@ impl Finder {
         }
     }
 
-    /// Returns whether `standing` is of a group that other voters have founded beside this one.
-    fn is_of_rival(&self, standing: &Standing) -> bool {
-        standing.group().zip(self.group.get().copied()).is_some_and(|(theirs, own)| theirs != own)
-            && self.founders.are_missing_from(&standing.all_voters())
+    /// Returns whether `answer` is of a group that other voters have founded beside this one.
+    fn is_of_rival(&self, answer: &ProbeAnswer) -> bool {
+        answer.group().zip(self.group.get().copied()).is_some_and(|(theirs, own)| theirs != own)
+            && self.founders.are_missing_from(&answer.all_voters())
     }
 
     /// Returns the leader, if it has answered within [`TRUST_TIME`].

@@ -18,35 +18,35 @@ pub(crate) struct Operator(pub(crate) Arc<Router>);
 impl Part for Operator {
     fn status(&self) -> Option<PartStatus> {
         let replica = self.0.local()?;
-        let standing = replica.answer();
+        let answer = replica.answer();
         let shared = &replica.shared;
         let id = self.0.peers.runtime.id().get();
         let now = self.0.peers.runtime.now().mono;
         let mut status = PartStatus::default();
         status.needs_leader = true;
-        status.voters = standing.voters;
+        status.voters = answer.voters;
         // A replica that has lost its file is of no use until it has copied the log again.
-        let lacks_log = standing.progress.is_none_or(|progress| progress.last < progress.floor);
+        let lacks_log = answer.progress.is_none_or(|progress| progress.last < progress.floor);
         if lacks_log || shared.is_outside() || shared.is_disk_hung(now) {
             status.missing.insert(id);
         }
         let Some(member) = replica.member.get() else { return Some(status) };
         let metrics = member.raft.metrics().borrow_watched().clone();
         if let Some(voters_entry) = metrics.membership_config.log_id() {
-            let term = standing
+            let term = answer
                 .progress
                 .and_then(|progress| progress.last)
                 .map_or(0, |last| last.leader.term);
             status.version = (term, voters_entry.index + 1);
-            if !standing.leads && is_outgoing(id, &status.voters) {
+            if !answer.leads && is_outgoing(id, &status.voters) {
                 // The change has probably ended. If not, a remaining voter's report takes priority.
                 status.voters.remove(0);
                 status.version.1 -= 1;
             }
         } else {
-            status.voters = replica.standing(|answer| answer.voters.clone());
+            status.voters = replica.with_base_answer(|answer| answer.voters.clone());
         }
-        if standing.leads {
+        if answer.leads {
             status.leader = Some(id);
             let facts = observe(&replica, member);
             status.missing = shared.leadership().missing_voters(&facts);
@@ -54,7 +54,7 @@ impl Part for Operator {
         } else if !shared.is_outside() {
             let is_heard = shared.leadership().hears_leader(now);
             status.leader = metrics.current_leader.filter(|leader| is_heard && *leader != id);
-            if standing.differs {
+            if answer.differs {
                 status.warnings.push(("the state differs from the leader's on".into(), vec![id]));
             }
         }

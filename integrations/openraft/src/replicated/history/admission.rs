@@ -12,14 +12,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::replicated::wire::{Ballot, Ids, LOADING, Position, Standing};
+use crate::replicated::wire::{Ballot, Ids, LOADING, Position, ProbeAnswer};
 use crate::shards::preferred;
 
 /// How a replica enters its group.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
     /// The replica founds a new group by writing entry 0. `with` lists the runs (see
-    /// `Standing::run`) of all founders. If `is_first`, this replica starts the first
+    /// `ProbeAnswer::run`) of all founders. If `is_first`, this replica starts the first
     /// election.
     Found { with: Vec<u64>, is_first: bool },
     /// The replica joins a group that has a history, and adopts this vote, this floor and the
@@ -42,7 +42,7 @@ pub(crate) struct Applicant<'a> {
 impl Applicant<'_> {
     /// Decides from the probe answers of other nodes how this replica may enter the group. An error
     /// describes the missing condition, and completes the sentence "the replica waits for".
-    pub(crate) fn decide(&self, answers: &BTreeMap<u64, Standing>) -> Result<Admission, String> {
+    pub(crate) fn decide(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> Result<Admission, String> {
         // A founder saw this very run with an empty log, so this run has lost no promise.
         if let Some(founder) =
             answers.values().find(|answer| answer.founded_with.contains(&self.run))
@@ -57,7 +57,7 @@ impl Applicant<'_> {
             return self.found(answers);
         }
         // Answers of different groups never count together. One without an id counts for any.
-        let groups: BTreeSet<u64> = answers.values().filter_map(Standing::group).collect();
+        let groups: BTreeSet<u64> = answers.values().filter_map(ProbeAnswer::group).collect();
         let join_group = |group: Option<u64>| {
             let mut own = answers.clone();
             own.retain(|_, answer| answer.group().is_none_or(|id| Some(id) == group));
@@ -68,12 +68,12 @@ impl Applicant<'_> {
     }
 
     /// Returns whether this replica is the preferred leader among the voters that have answered.
-    fn is_first(&self, answers: &BTreeMap<u64, Standing>) -> bool {
+    fn is_first(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> bool {
         let voters = preferred(self.voters.iter().copied(), self.shard);
         !voters.iter().take_while(|&&id| id != self.id).any(|id| answers.contains_key(id))
     }
 
-    fn found(&self, answers: &BTreeMap<u64, Standing>) -> Result<Admission, String> {
+    fn found(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> Result<Admission, String> {
         let voters = self.voters;
         if !self.may_found {
             return Err(
@@ -108,7 +108,7 @@ impl Applicant<'_> {
 /// Decides whether the answers of one group suffice for the replica `own_id` to join it.
 fn join(
     own_id: u64,
-    answers: &BTreeMap<u64, Standing>,
+    answers: &BTreeMap<u64, ProbeAnswer>,
     group: Option<u64>,
 ) -> Result<Admission, String> {
     let floor = reach(answers.values());
@@ -137,7 +137,7 @@ fn join(
 
 /// Returns whether `id` is no voter in the most recent log among `answers`. Returns false if that
 /// log has only its first entry, or if a replica may have held a later entry than any holds now.
-pub(crate) fn is_left_out(id: u64, answers: &BTreeMap<u64, Standing>) -> bool {
+pub(crate) fn is_left_out(id: u64, answers: &BTreeMap<u64, ProbeAnswer>) -> bool {
     let Some(end) = reach(answers.values()).filter(|end| end.index > 0) else { return false };
     let newest = answers
         .values()
@@ -146,7 +146,7 @@ pub(crate) fn is_left_out(id: u64, answers: &BTreeMap<u64, Standing>) -> bool {
 }
 
 /// Returns the id of the last entry that any of these replicas holds, or may have held.
-fn reach<'a>(answers: impl Iterator<Item = &'a Standing>) -> Option<Position> {
+fn reach<'a>(answers: impl Iterator<Item = &'a ProbeAnswer>) -> Option<Position> {
     answers
         .filter_map(|answer| answer.progress)
         .filter_map(|progress| progress.last.max(progress.floor))

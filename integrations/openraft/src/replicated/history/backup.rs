@@ -23,7 +23,7 @@ use crate::replicated::handle::Router;
 use crate::replicated::leadership::applied;
 use crate::replicated::peers::Peers;
 use crate::replicated::replica::{RaftMember, Replica};
-use crate::replicated::wire::{Ids, Position, Standing};
+use crate::replicated::wire::{Ids, Position, ProbeAnswer};
 use crate::replicated::{Replicated, TARGET};
 use crate::{StateMachine, lock};
 
@@ -146,8 +146,8 @@ async fn write(
 
 /// The answers to one round of probes.
 struct Survey {
-    /// The standings of this replica and of others of its group, by their ids.
-    answers: BTreeMap<u64, Standing>,
+    /// The answers of this replica and of others of its group, by their ids.
+    answers: BTreeMap<u64, ProbeAnswer>,
     /// A node that leads another group of the same name.
     foreign_leader: Option<u64>,
 }
@@ -209,7 +209,7 @@ impl Survey {
 async fn check(
     replica: &Replica,
     member: &RaftMember,
-    answers: &BTreeMap<u64, Standing>,
+    answers: &BTreeMap<u64, ProbeAnswer>,
 ) -> Result<(), BackupError> {
     let runtime = member.node.runtime();
     let progress = member.raft.watch_apply_progress();
@@ -236,7 +236,7 @@ async fn check(
     }
     // A replica that has lost its file knows by its floor how long the log was, also when alone.
     let floor = member.floor.map(Position::from);
-    let committed = answers.values().chain([&longest]).filter_map(Standing::committed);
+    let committed = answers.values().chain([&longest]).filter_map(ProbeAnswer::committed);
     let Some(needed) = committed.chain(floor).max() else {
         return Ok(());
     };

@@ -19,7 +19,7 @@ use crate::RedbLog;
 use crate::log::Mark;
 use crate::replicated::name::GroupName;
 use crate::replicated::replica::RaftMember;
-use crate::replicated::wire::{Ids, Standing};
+use crate::replicated::wire::{Ids, ProbeAnswer};
 
 /// The voters with which a replica would found a group, and whether its group has had one of them.
 #[derive(Default)]
@@ -45,16 +45,16 @@ impl Founders {
     }
 
     /// Drops the answers of groups without a founder, if a group with one has answered too.
-    pub(crate) fn prefer_own_group(&self, answers: &mut BTreeMap<u64, Standing>) {
+    pub(crate) fn prefer_own_group(&self, answers: &mut BTreeMap<u64, ProbeAnswer>) {
         let own = answers.values().filter(|answer| !self.are_missing_from(&answer.all_voters()));
-        let own: BTreeSet<u64> = own.filter_map(Standing::group).collect();
+        let own: BTreeSet<u64> = own.filter_map(ProbeAnswer::group).collect();
         answers.retain(|_, answer| {
             own.is_empty() || answer.group().is_none_or(|id| own.contains(&id))
         });
     }
 
     /// Ends the wait if `answer` names a founder as a voter of `group`, which is this replica's.
-    pub(crate) fn observe(&self, answer: &Standing, group: Option<u64>) {
+    pub(crate) fn observe(&self, answer: &ProbeAnswer, group: Option<u64>) {
         let is_of_group = answer.progress.is_some() && answer.group() == group;
         if is_of_group && !self.are_missing_from(&answer.all_voters()) {
             let _may_be_set = self.was_voter.set(());

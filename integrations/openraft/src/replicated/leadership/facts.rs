@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 
-use crate::replicated::wire::{Ballot, Ids, Position, Standing};
+use crate::replicated::wire::{Ballot, Ids, Position, ProbeAnswer};
 
 /// The state of a replica at the time `now`.
 #[derive(Default)]
@@ -15,7 +15,7 @@ pub(crate) struct Facts {
     pub(super) id: u64,
     pub(super) shard: Option<u64>,
     /// The replica's own answer to a probe.
-    pub(super) own: Standing,
+    pub(super) own: ProbeAnswer,
     /// The elected leader. openraft keeps naming a dead one until another is elected.
     pub(super) leader: Option<Ballot>,
     /// The ballot with which this replica was elected, if it is the leader.

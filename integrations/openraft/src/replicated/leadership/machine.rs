@@ -23,7 +23,7 @@ use super::table::PeerTable;
 use super::timers::{self, Rule, Timers, Timing};
 use crate::handover::ASK_TIMEOUT;
 use crate::replicated::history::is_left_out;
-use crate::replicated::wire::{Ballot, Ids, Position, Standing, is_outgoing};
+use crate::replicated::wire::{Ballot, Ids, Position, ProbeAnswer, is_outgoing};
 
 /// The state machine of one replica. It has no clock, task or lock.
 ///
@@ -486,9 +486,13 @@ impl Leadership {
         None
     }
 
-    fn end_search_without_leader(&mut self, mut answers: BTreeMap<u64, Standing>, facts: &Facts) {
+    fn end_search_without_leader(
+        &mut self,
+        mut answers: BTreeMap<u64, ProbeAnswer>,
+        facts: &Facts,
+    ) {
         // The next search also asks the voters that the peers know.
-        self.contact.known.extend(answers.values().flat_map(Standing::all_voters));
+        self.contact.known.extend(answers.values().flat_map(ProbeAnswer::all_voters));
 
         // A shard without a leader goes by the voters in the most recent log, which may be its own.
         answers.insert(facts.id, facts.own.clone());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::replicated::history::complaint;
-use crate::replicated::wire::{Ids, Position, Progress, Standing};
+use crate::replicated::wire::{Ids, Position, ProbeAnswer, Progress};
 
 /// Work that a rule asks for. It replaces that rule's earlier action, and ends with one [`Event`].
 #[derive(Debug, PartialEq)]
@@ -35,7 +35,7 @@ pub(super) enum Round {
 
 impl Round {
     /// Returns whether `answer` makes the other answers of this round needless.
-    pub(super) fn ends_with(self, answer: &Standing) -> bool {
+    pub(super) fn ends_with(self, answer: &ProbeAnswer) -> bool {
         match self {
             Self::Search(own) => answer.leads_past(own),
             Self::Small | Self::Padded => false,

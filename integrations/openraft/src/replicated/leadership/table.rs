@@ -8,10 +8,10 @@ use chinwag::protocol::time::Instant;
 
 use super::facts::{Facts, Follower};
 use super::timers::Rule;
-use crate::replicated::wire::{Activity, Ids, Position, Standing};
+use crate::replicated::wire::{Activity, Ids, Position, ProbeAnswer};
 
 /// The result of one probe.
-pub(super) type Reply = Result<Standing, Code>;
+pub(super) type Reply = Result<ProbeAnswer, Code>;
 
 /// One replica's knowledge of its peers.
 #[derive(Default)]
@@ -30,7 +30,7 @@ impl PeerTable {
 
     /// Records the reply of `id` to a probe of `rule`. The probe of any rule can show progress.
     pub(super) fn handle_reply(&mut self, now: Instant, rule: Rule, id: u64, reply: Reply) {
-        if let Ok(Standing { run, activity: Some(activity), .. }) = reply
+        if let Ok(ProbeAnswer { run, activity: Some(activity), .. }) = reply
             && let Some(laggard) = self.laggards.get_mut(&id)
         {
             laggard.handle_activity(now, run, activity);
@@ -58,7 +58,7 @@ impl PeerTable {
     }
 
     /// Returns the answers of the replicas that may belong to `group`.
-    pub(super) fn answers(&self, rule: Rule, group: Option<u64>) -> BTreeMap<u64, Standing> {
+    pub(super) fn answers(&self, rule: Rule, group: Option<u64>) -> BTreeMap<u64, ProbeAnswer> {
         let answers = self.replies(rule).filter_map(|(id, reply)| Some((id, reply.clone().ok()?)));
         answers.filter(|(_, answer)| answer.is_in(group)).collect()
     }

@@ -30,7 +30,7 @@ use crate::replicated::leadership::{GroupMetrics, Monitor, drive};
 use crate::replicated::name::GroupName;
 use crate::replicated::peers::{Origin, Peers};
 use crate::replicated::state::{AnyMachine, AnyTypes};
-use crate::replicated::wire::{Ids, LOADING, Position, Standing};
+use crate::replicated::wire::{Ids, LOADING, Position, ProbeAnswer};
 use crate::{RedbLog, ReplicaError, handover};
 
 /// The time that founders wait for missing voters and for silent members.
@@ -158,14 +158,15 @@ impl Life {
         let saved_floor = self.log.mark::<Option<Position>>(Mark::Floor)?;
         let reach = last.map(Position::from).max(saved_floor.flatten());
         let has_history = reach.is_some_and(|reach| reach.index > 0);
-        self.replica.standing(|answer| answer.may_found = self.may_found && !has_history);
+        self.replica.with_base_answer(|answer| answer.may_found = self.may_found && !has_history);
         let (floor, first_term) = match saved_floor {
             Some(floor) => (floor, None),
             // The log was written under `crate::start`, which has no admission and saves no floor.
             None if has_history => (None, None),
             None => {
-                self.replica
-                    .standing(|answer| answer.waits_for = "the other replicas to answer".into());
+                self.replica.with_base_answer(|answer| {
+                    answer.waits_for = "the other replicas to answer".into()
+                });
                 let _is_the_first = self.signals.started.set(());
                 self.enter(self.apply_for_admission(&mut known).await).await?
             }
@@ -272,7 +273,7 @@ impl Life {
         let GroupName { machine: group, shard } = shared.name;
         let peers = Peers::new(Origin::Node(self.node.clone()), shared.shell.names, shard);
         let runtime = &peers.runtime;
-        let run = self.replica.standing(|answer| answer.run);
+        let run = self.replica.with_base_answer(|answer| answer.run);
         let id = runtime.id().get();
         let began = runtime.now().mono;
         let founders = &shared.founders;
@@ -331,7 +332,7 @@ impl Life {
             } else {
                 self.condition.set_waiting(format!("the replica waits for {missing}"));
             }
-            self.replica.standing(|answer| answer.waits_for = missing);
+            self.replica.with_base_answer(|answer| answer.waits_for = missing);
             known.extend(answers.into_values().flat_map(|answer| answer.voters).flatten());
             runtime.sleep((waited / 8).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
@@ -342,7 +343,7 @@ impl Life {
     async fn enter(&self, admission: Admission) -> io::Result<(Option<Position>, Option<u64>)> {
         if let Admission::Join { .. } = admission {
             // This replica knows of a history now, but cannot report it until openraft runs.
-            self.replica.standing(|answer| {
+            self.replica.with_base_answer(|answer| {
                 answer.may_found = false;
                 answer.waits_for = LOADING.into();
             });
@@ -357,7 +358,7 @@ impl Life {
                 let first = EntryOf::<AnyTypes>::new_membership(Position::default().into(), voters);
                 log.blocking_append([first]).await.map_err(io::Error::other)?;
                 let term = first_term(with.iter().copied().max().unwrap_or_default());
-                self.replica.standing(|answer| answer.founded_with = with);
+                self.replica.with_base_answer(|answer| answer.founded_with = with);
                 (Vote::new(term, 0), None, None, is_first.then_some(term))
             }
             Admission::Join { vote, floor, group } => {
@@ -390,13 +391,13 @@ impl Life {
 
 /// Probes the nodes `ids` at once. Returns the answers, and the nodes that have neither answered
 /// nor said that they run no replica.
-async fn probe_all(peers: &Peers, ids: &Ids) -> (BTreeMap<u64, Standing>, Ids) {
+async fn probe_all(peers: &Peers, ids: &Ids) -> (BTreeMap<u64, ProbeAnswer>, Ids) {
     let results = join_all(ids.iter().map(|&id| peers.probe(id, PROBE_TIMEOUT))).await;
     let mut answers = BTreeMap::new();
     let mut silent = Ids::new();
     for (&id, result) in ids.iter().zip(results) {
         match result {
-            Ok(standing) => _ = answers.insert(id, standing),
+            Ok(answer) => _ = answers.insert(id, answer),
             Err(status) if status.code == Code::UnknownService => {}
             Err(_) => _ = silent.insert(id),
         }

@@ -23,8 +23,8 @@ use crate::replicated::bridge::Machine;
 use crate::replicated::history::Claim;
 use crate::replicated::state::{AnyMachine, AnyTypes, AnyValue};
 use crate::replicated::wire::{
-    Activity, AddLearner, Describe, Ids, LOADING, Outcome, Probe, Progress, Report, SetVoters,
-    Standing,
+    Activity, AddLearner, Describe, Ids, LOADING, Outcome, Probe, ProbeAnswer, Progress, Report,
+    SetVoters,
 };
 use crate::service::{admit, owned};
 
@@ -39,9 +39,9 @@ pub(crate) struct Replica {
     pub(crate) foreign_leader: SetOnce<u64>,
     /// The answer with the longest log that a backup has seen. It still counts when its replica is
     /// down.
-    pub(crate) longest_seen: Mutex<Standing>,
+    pub(crate) longest_seen: Mutex<ProbeAnswer>,
     /// This replica's answer to a probe, without the fields that come from openraft.
-    standing: Mutex<Standing>,
+    base_answer: Mutex<ProbeAnswer>,
     /// The lock that the leader holds during a change of the voters or the learners.
     pub(crate) change: Arc<tokio::sync::Mutex<()>>,
     /// See [`Activity::received_len`].
@@ -51,28 +51,29 @@ pub(crate) struct Replica {
 impl Replica {
     pub(crate) fn new(run: u64, voters: Ids, shared: Shared) -> Self {
         let waits_for = LOADING.into();
-        let standing = Standing { run, voters: vec![voters], waits_for, ..Standing::default() };
+        let answer = ProbeAnswer { run, voters: vec![voters], waits_for, ..ProbeAnswer::default() };
         Self {
             member: OnceLock::new(),
             shared: Arc::new(shared),
             foreign_leader: SetOnce::new(),
-            standing: Mutex::new(standing),
+            base_answer: Mutex::new(answer),
             longest_seen: Mutex::default(),
             change: Arc::default(),
             received_len: AtomicU64::new(0),
         }
     }
 
-    pub(crate) fn standing<T>(&self, access: impl FnOnce(&mut Standing) -> T) -> T {
-        access(&mut lock(&self.standing))
+    /// Calls `access` with the locked `base_answer`.
+    pub(crate) fn with_base_answer<T>(&self, access: impl FnOnce(&mut ProbeAnswer) -> T) -> T {
+        access(&mut lock(&self.base_answer))
     }
 
     /// Returns this replica's answer to a probe.
-    pub(crate) fn answer(&self) -> Standing {
+    pub(crate) fn answer(&self) -> ProbeAnswer {
         let shared = &self.shared;
-        let standing = self.standing(|answer| answer.clone());
-        let standing = Standing { is_learner: shared.is_learner, ..standing };
-        let Some(member) = self.member.get() else { return standing };
+        let answer = self.with_base_answer(|answer| answer.clone());
+        let answer = ProbeAnswer { is_learner: shared.is_learner, ..answer };
+        let Some(member) = self.member.get() else { return answer };
         let leads = self.leader().is_some();
         let now = member.node.runtime().now().mono;
         let is_catching_up = !leads && !shared.leadership().is_caught_up(now);
@@ -81,7 +82,7 @@ impl Replica {
         let voters = member.raft.server_metrics().borrow_watched().membership_config.clone();
         let floor = member.floor.map(Into::into);
         let group = shared.identity.saved();
-        Standing {
+        ProbeAnswer {
             leads,
             voters: voters.get_joint_config().clone(),
             progress: Some(Progress { vote, last, floor, group, committed: shared.committed() }),
@@ -93,7 +94,7 @@ impl Replica {
                 transactions: shared.log.transactions(),
                 received_len: self.received_len.load(Ordering::Relaxed),
             }),
-            ..standing
+            ..answer
         }
     }
 
@@ -108,8 +109,8 @@ impl Replica {
     /// Returns the running member, or an error that says why the replica has none yet.
     pub(crate) fn member(&self) -> Result<&Arc<RaftMember>, Status> {
         self.member.get().ok_or_else(|| {
-            let why =
-                self.standing(|answer| format!("this replica waits for {}", answer.waits_for));
+            let why = self
+                .with_base_answer(|answer| format!("this replica waits for {}", answer.waits_for));
             Status::new(Code::Unavailable, why)
         })
     }
@@ -173,7 +174,7 @@ macro_rules! services {
 services!(Replica, Shards);
 
 impl Handler<Probe> for Replica {
-    async fn handle(&self, cx: &Context, _: Cbor<()>) -> Result<Cbor<Standing>, Status> {
+    async fn handle(&self, cx: &Context, _: Cbor<()>) -> Result<Cbor<ProbeAnswer>, Status> {
         if !self.shared.identity.accepts(Claim::of(cx)) {
             self.shared.rivals.probed_by(cx.caller().id.get());
         }

@@ -15,7 +15,7 @@ use super::super::table::Reply;
 use super::super::timers::Rule;
 use super::super::{Leadership, Pause, Timing};
 use super::{millis, secs};
-use crate::replicated::wire::{Activity, Ballot, Ids, Position, Progress, Standing};
+use crate::replicated::wire::{Activity, Ballot, Ids, Position, ProbeAnswer, Progress};
 
 const TICK: Duration = millis(50);
 /// The sync time of a disk that hangs.
@@ -258,15 +258,15 @@ impl Group {
             Link::SmallPacketsOnly => round == Round::Padded,
             Link::Cut | Link::Dead => true,
         });
-        if is_lost { Err(Code::DeadlineExceeded) } else { Ok(self.standing(to)) }
+        if is_lost { Err(Code::DeadlineExceeded) } else { Ok(self.answer(to)) }
     }
 
-    fn standing(&self, id: u64) -> Standing {
+    fn answer(&self, id: u64) -> ProbeAnswer {
         let node = &self.nodes[&id];
         let leads = id == self.leader.node && node.machine.pause().is_none();
         let last = entry(if leads { self.last } else { node.saved });
         let received_len = if node.link == Link::Transferring { self.now.as_nanos() } else { 0 };
-        Standing {
+        ProbeAnswer {
             run: node.run,
             leads,
             voters: vec![self.voters.clone()],
@@ -275,7 +275,7 @@ impl Group {
             is_learner: node.is_learner,
             activity: Some(Activity { transactions: node.transactions, received_len }),
             lag: self.of_majority(|node| node.sync_time).checked_mul(2).unwrap_or_default(),
-            ..Standing::default()
+            ..ProbeAnswer::default()
         }
     }
 
@@ -300,7 +300,7 @@ impl Group {
             now: self.now,
             id,
             shard: self.shard,
-            own: self.standing(id),
+            own: self.answer(id),
             leader: Some(self.leader),
             tenure: is_elected.then_some(self.leader),
             can_serve: is_elected && self.voters.contains(&id) && unheard_for < secs(2),
