@@ -113,7 +113,7 @@ impl<S: Service> SlotClient<S> {
                 };
                 match status.app_error::<NotHolder>() {
                     Some(not_holder) => {
-                        hint = if hinted.is_none() { not_holder.hint } else { None }
+                        hint = if hinted.is_none() { not_holder.hint } else { None };
                     }
                     None if is_repeated::<M>(&status) => has_run |= status.may_have_run(),
                     None => break status,

@@ -86,7 +86,7 @@ impl Store {
     fn check_voter(&self, dropped: u64) -> Result<(), ExportError> {
         let replica = &self.shared.replica;
         let votes = |census: &Census<'_>| {
-            census.is_alone() || census.state.is_voting() && census.merging().is_empty()
+            census.is_alone() || (census.state.is_voting() && census.merging().is_empty())
         };
         let votes = replica.standing.census(votes).map_err(ReadError::from)? && self.is_ready();
         (votes && replica.counters().dropped == dropped).then_some(()).ok_or(ExportError::NotReady)

@@ -134,9 +134,8 @@ async fn hand_over_finally(shared: &Shared, asked: Tick) -> Result<bool, Failure
     let replica = &shared.replica;
     loop {
         let before = replica.standing.state();
-        let has_sent =
-            hand_over(shared, asked, replica.standing.census(|census| census.recipients_min())?)
-                .await?;
+        let recipients_min = replica.standing.census(|census| census.recipients_min())?;
+        let has_sent = hand_over(shared, asked, recipients_min).await?;
         if replica.standing.state().roster().id() != before.roster().id() {
             continue;
         }

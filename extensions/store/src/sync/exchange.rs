@@ -434,7 +434,7 @@ impl<'a> Exchange<'a> {
             Surplus::Kept => {}
             Surplus::Sent(floor) => {
                 surplus.retain(|entry| {
-                    entry.version.stamp > floor || is_upgraded && is_unsettled(entry)
+                    entry.version.stamp > floor || (is_upgraded && is_unsettled(entry))
                 });
                 for entries in surplus.chunks(BATCH_MAX) {
                     self.transfer

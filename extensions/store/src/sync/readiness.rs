@@ -66,7 +66,7 @@ impl Readiness {
             }
             let lacks = !state.is_voting()
                 || !self.replica.standing.is_ready()
-                || asked.is_some() && !census.may_accept(&compared, &BTreeSet::new());
+                || (asked.is_some() && !census.may_accept(&compared, &BTreeSet::new()));
             let ids = census.voting_peers().map(|peer| peer.id);
             ids.filter(|id| lacks && !compared.contains(id)).collect()
         });
@@ -100,7 +100,7 @@ impl Readiness {
         }
         let is_settled = self.survey.is_settled().unwrap_or_default();
         let is_ready = |census: &Census<'_>| {
-            census.has_caught_up(&self.compared(census.state)) || is_settled && census.is_alone()
+            census.has_caught_up(&self.compared(census.state)) || (is_settled && census.is_alone())
         };
         if self.replica.standing.census(is_ready).unwrap_or_default() {
             self.replica.set_ready();

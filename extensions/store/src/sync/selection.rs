@@ -106,7 +106,7 @@ impl Plan {
             let now = replica.standing.state();
             now.roster().id() != then.roster().id()
                 || now.is_voting() != then.is_voting()
-                || !self.merging.is_empty() && now.keepers() != then.keepers()
+                || (!self.merging.is_empty() && now.keepers() != then.keepers())
         }
     }
 

@@ -161,7 +161,7 @@ impl Shared {
                     let wall = node.now().wall;
                     let may_improve =
                         |census: &Census<'_>| census.is_in_flux() || census.expects_voters(wall);
-                    is_starting || counts && replica.standing.census(may_improve).unwrap_or(false)
+                    is_starting || (counts && replica.standing.census(may_improve).unwrap_or(false))
                 }
             };
             if !waits || now >= until || replica.node().is_err() {

@@ -76,7 +76,8 @@ impl Survey {
     pub(crate) fn is_settled(&self) -> Result<bool, Failure> {
         let node = self.replica.node()?;
         let has_asked = self.has_asked.load(Ordering::Acquire) || node.members().live() == 1;
-        Ok(node.now().mono >= self.until || has_asked && self.replica.standing.has_heard_all(&node))
+        let is_overdue = node.now().mono >= self.until;
+        Ok(is_overdue || (has_asked && self.replica.standing.has_heard_all(&node)))
     }
 
     /// Queries all members that have not reported as replicas, concurrently. Does nothing if

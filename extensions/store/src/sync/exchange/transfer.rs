@@ -167,7 +167,8 @@ impl<'a> Transfer<'a> {
         let then = self.badge;
         let now = self.replica.checked(Badge::of(&reply.headers))?;
         let storage = |badge: Badge| badge.holder.map(|holder| holder.storage);
-        if storage(now) != storage(then) || now.is_joining() && !then.is_joining() {
+        let has_begun_joining = now.is_joining() && !then.is_joining();
+        if storage(now) != storage(then) || has_begun_joining {
             return Err(Status::new(Code::AppError, EMPTIED));
         }
         Ok(reply.body)

@@ -165,7 +165,7 @@ impl Life {
             None if has_history => (None, None),
             None => {
                 self.replica.with_base_answer(|answer| {
-                    answer.waits_for = "the other replicas to answer".into()
+                    answer.waits_for = "the other replicas to answer".into();
                 });
                 let _is_the_first = self.signals.started.set(());
                 self.enter(self.apply_for_admission(&mut known).await).await?
