@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use proc_macro2::{Span, TokenTree};
+use proc_macro2::{Span, TokenStream, TokenTree};
 use syn::parse::discouraged::Speculative;
 use syn::parse::{ParseStream, Parser};
 use syn::visit::{self, Visit};
@@ -41,17 +41,22 @@ impl Findings {
 
     /// Visits the expressions among a macro's arguments. Each macro has its own grammar, so this
     /// skips every token at which no expression begins.
-    fn visit_arguments(&mut self, input: ParseStream<'_>) -> syn::Result<()> {
-        while !input.is_empty() {
-            let attempt = input.fork();
-            if let Ok(expression) = attempt.parse::<Expr>() {
-                self.visit_expr(&expression);
-                input.advance_to(&attempt);
-            } else if let TokenTree::Group(group) = input.parse()? {
-                (|inner: ParseStream<'_>| self.visit_arguments(inner)).parse2(group.stream())?;
+    fn visit_arguments(&mut self, arguments: TokenStream) {
+        let visit_each = |input: ParseStream<'_>| {
+            while !input.is_empty() {
+                let attempt = input.fork();
+                if let Ok(expression) = attempt.parse::<Expr>() {
+                    self.visit_expr(&expression);
+                    input.advance_to(&attempt);
+                } else if let TokenTree::Group(group) = input.parse::<TokenTree>()? {
+                    self.visit_arguments(group.stream());
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        };
+
+        // syn reports left-over tokens, such as the `b` of `x[a b]`, only after the whole visit.
+        _ = visit_each.parse2(arguments);
     }
 }
 
@@ -80,7 +85,7 @@ impl Visit<'_> for Findings {
 
     fn visit_expr_binary(&mut self, binary: &syn::ExprBinary) {
         // Brackets are a node of their own, so a direct operand has none.
-        if let BinOp::Or(operator) = binary.op
+        if let BinOp::Or(operator) = &binary.op
             && (is_conjunction(&binary.left) || is_conjunction(&binary.right))
         {
             self.refuse(operator.spans[0], ADD_BRACKETS);
@@ -89,8 +94,7 @@ impl Visit<'_> for Findings {
     }
 
     fn visit_macro(&mut self, call: &syn::Macro) {
-        let visited = call.parse_body_with(|input: ParseStream<'_>| self.visit_arguments(input));
-        visited.expect("every token is either parsed or skipped");
+        self.visit_arguments(call.tokens.clone());
     }
 
     fn visit_item_mod(&mut self, module: &syn::ItemMod) {
@@ -216,6 +220,7 @@ fn a_refused_expression_is_found_in_every_form() {
         ("vec![x.map(|it| it.id); 3]", NAME_THE_ARGUMENT),
         ("debug!(target: LOG, id = %x.map(|it| it.id), \"text\");", NAME_THE_ARGUMENT),
         ("macro_rules! m { ($x:expr) => { $x.map(|it| it.id) }; }", NAME_THE_ARGUMENT),
+        ("m!(x[a b], y.map(|it| it.id))", NAME_THE_ARGUMENT),
         ("x.filter(|_| is_open)", WRITE_AN_IF),
         ("x.filter(move |&_| is_open).map(f)", WRITE_AN_IF),
         ("x.filter(|_: &Peer| is_open)", WRITE_AN_IF),

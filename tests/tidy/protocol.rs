@@ -64,7 +64,9 @@ fn every_cited_rule_exists() {
     let mut complaints = Vec::new();
     for (protocol, folders) in PROTOCOLS {
         let (rules, mut files, mut count) = (rules(&read(&root().join(protocol))), Vec::new(), 0);
-        folders.iter().for_each(|folder| walk(&root().join(folder), &mut files, &[".rs", "glossary.md"]));
+        folders
+            .iter()
+            .for_each(|folder| walk(&root().join(folder), &mut files, &[".rs", "glossary.md"]));
         files.sort();
         for file in &files {
             let (text, file) = (read(file), file.display());
