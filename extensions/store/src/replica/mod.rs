@@ -4,19 +4,16 @@
 //! |---|---|
 //! | [`Disk`] | calls the storage, and notices when it fails, hangs or is slow |
 //! | [`Documents`] | keeps the indexes, the read cache and the watchers in step with the storage |
-//! | [`Standing`] | saves the replica's place in the group, and knows the other replicas |
+//! | [`GroupStanding`] | saves the replica's place in the group, and knows the other replicas |
 //!
 //! The documents and the standing both use the disk, and do not know each other.
 //! `Replica` has the operations that need several parts: [`writing`], [`purging`], [`reading`],
 //! [`amending`] the saved state, and reporting the replica's [`condition`].
 //!
-//! The store is *closed* once the disk has dropped its handle to the storage. The node may go on,
-//! but the replica then treats it as ended. The *counters* are the numbers that users read as
-//! [`Stats`].
+//! Once the store is closed, the node may go on, but the replica treats it as ended. The *counters*
+//! are the numbers that users read as [`Stats`].
 //!
-//! A *document* is the result of a write: a *version*, which is a stamp and the writer's id, and a
-//! value. A *tombstone*, the record of a delete, is a document without a value. But the index, the
-//! watchers and the counts for users mean by "document" only one with a value.
+//! The [glossary](crate::glossary) defines the other terms.
 //!
 //! # Order of locks
 //!
@@ -57,7 +54,7 @@ use crate::storage::any::AnyStorage;
 use disk::Disk;
 use documents::Documents;
 pub(crate) use error::{Failure, OpenError};
-use standing::Standing;
+use standing::GroupStanding;
 
 /// The local copy of the store. Tasks and handlers share it. It does not keep its node alive.
 pub(crate) struct Replica {
@@ -65,7 +62,7 @@ pub(crate) struct Replica {
     pub(crate) config: Config,
     pub(crate) disk: Arc<Disk>,
     pub(crate) documents: Documents,
-    pub(crate) standing: Standing,
+    pub(crate) standing: GroupStanding,
     /// The statistics. The disk shares them, to count the errors of the storage.
     counters: Arc<Mutex<Stats>>,
     /// The condition in the node's readiness, once the store is added.
@@ -89,7 +86,7 @@ impl Replica {
         let counters = Arc::<Mutex<Stats>>::default();
         let disk = Arc::new(Disk::new(node, storage, config.timeout, counters.clone()));
         let documents = Documents::new(node, disk.clone(), config.read_cache_len, first_count);
-        let standing = Standing::new(node, disk.clone(), config, state, first_count);
+        let standing = GroupStanding::new(node, disk.clone(), config, state, first_count);
 
         let latest_write = documents.load(keyspaces).await.map_err(OpenError::Storage)?;
         standing.begin_term(node, latest_write).await.map_err(OpenError::Storage)?;

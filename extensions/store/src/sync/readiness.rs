@@ -58,14 +58,15 @@ impl Readiness {
         let wanted = self.replica.standing.census(|census| {
             let state = census.state;
             let roster = census.roster().id();
-            let asked = self.evidence().latest_request(roster).filter(|_| state.is_voting());
+            let asked =
+                if state.is_voting() { self.evidence().latest_request(roster) } else { None };
             let mut compared = self.evidence().compared(roster, asked.unwrap_or_default());
             if self.must_cleanse(state) {
                 compared.clear();
             }
             let lacks = !state.is_voting()
                 || !self.replica.standing.is_ready()
-                || asked.is_some() && !census.may_accept(&compared, &BTreeSet::new());
+                || (asked.is_some() && !census.may_accept(&compared, &BTreeSet::new()));
             let ids = census.voting_peers().map(|peer| peer.id);
             ids.filter(|id| lacks && !compared.contains(id)).collect()
         });
@@ -99,7 +100,7 @@ impl Readiness {
         }
         let is_settled = self.survey.is_settled().unwrap_or_default();
         let is_ready = |census: &Census<'_>| {
-            census.has_caught_up(&self.compared(census.state)) || is_settled && census.is_alone()
+            census.has_caught_up(&self.compared(census.state)) || (is_settled && census.is_alone())
         };
         if self.replica.standing.census(is_ready).unwrap_or_default() {
             self.replica.set_ready();
@@ -128,14 +129,16 @@ impl Readiness {
                 && self
                     .replica
                     .node()
-                    .is_ok_and(|it| self.replica.standing.census_of(&it, state, has_compared))
+                    .is_ok_and(|node| self.replica.standing.census_of(&node, state, has_compared))
         };
         if may_vote(&self.replica.standing.state()) {
             // The first term begins last, so that a replica which dies earlier holds back no purge.
             self.replica.become_keeper().await?;
             let finished = self.replica.amend(|state| {
                 let is_known = |node| {
-                    self.replica.standing.census_of(&node, state, |it| it.is_known_as_keeper())
+                    self.replica
+                        .standing
+                        .census_of(&node, state, |census| census.is_known_as_keeper())
                 };
                 if may_vote(state) && self.replica.node().is_ok_and(is_known) {
                     state.finish_joining();

@@ -1,18 +1,19 @@
 //! [`Amendment`]: one change of the saved state, from the first copy until other tasks see it.
 //!
-//! The state is stored in four *marks*, which are named records of the storage: the keepers, the
-//! ledger, the roster with its ballots, and the progress of joining. Each is saved on its own, so a
-//! crash can come between two of them. [`State`] explains why their order makes that safe.
+//! The state is stored in four marks: the keepers, the ledger, the roster with its ballots, and the
+//! progress of joining. Each is saved on its own, so a crash can come between two of them.
+//! [`State`] explains why their order makes that safe.
 //!
-//! The *floor* is the stamp up to which tombstones may have been purged. The ledger has it, and the
-//! keepers' mark has a copy, which releases up to 0.1.4 do not update. So a lower copy is a sign
-//! that one of them has purged since.
+//! The ledger has the floor, and the keepers' mark has a copy, which releases up to 0.1.4 do not
+//! update. So a lower copy is a sign that one of them has purged since.
+//!
+//! The [glossary](crate::glossary) defines the terms.
 
 use std::sync::Arc;
 
 use tokio::sync::MutexGuard;
 
-use super::Standing;
+use super::GroupStanding;
 use crate::model::lock;
 use crate::roster::state::{self, State};
 use crate::roster::{join, keeping, ledger};
@@ -22,14 +23,14 @@ use crate::storage::any::StorageError;
 /// then calls [`Self::save`] and [`Self::publish`]. Dropping it leaves the state in memory as it
 /// is.
 pub(crate) struct Amendment<'a> {
-    standing: &'a Standing,
+    standing: &'a GroupStanding,
     pub(crate) before: Arc<State>,
     pub(crate) after: State,
     /// Whether the stored marks may differ from `before`, because a save has not finished.
     are_marks_unsure: MutexGuard<'a, bool>,
 }
 
-impl Standing {
+impl GroupStanding {
     /// Waits until no other task changes the state, and copies it.
     pub(crate) async fn begin_amendment(&self) -> Amendment<'_> {
         let are_marks_unsure = self.saving.lock().await;

@@ -12,14 +12,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::replicated::wire::{Ballot, Ids, LOADING, Position, Standing};
+use crate::replicated::wire::{Ballot, Ids, LOADING, Position, ProbeAnswer};
 use crate::shards::preferred;
 
 /// How a replica enters its group.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
     /// The replica founds a new group by writing entry 0. `with` lists the runs (see
-    /// `Standing::run`) of all founders. If `is_first`, this replica starts the first
+    /// `ProbeAnswer::run`) of all founders. If `is_first`, this replica starts the first
     /// election.
     Found { with: Vec<u64>, is_first: bool },
     /// The replica joins a group that has a history, and adopts this vote, this floor and the
@@ -42,9 +42,10 @@ pub(crate) struct Applicant<'a> {
 impl Applicant<'_> {
     /// Decides from the probe answers of other nodes how this replica may enter the group. An error
     /// describes the missing condition, and completes the sentence "the replica waits for".
-    pub(crate) fn decide(&self, answers: &BTreeMap<u64, Standing>) -> Result<Admission, String> {
+    pub(crate) fn decide(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> Result<Admission, String> {
         // A founder saw this very run with an empty log, so this run has lost no promise.
-        if let Some(founder) = answers.values().find(|it| it.founded_with.contains(&self.run))
+        if let Some(founder) =
+            answers.values().find(|answer| answer.founded_with.contains(&self.run))
             && self.may_found
         {
             return Ok(Admission::Found {
@@ -56,10 +57,10 @@ impl Applicant<'_> {
             return self.found(answers);
         }
         // Answers of different groups never count together. One without an id counts for any.
-        let groups: BTreeSet<u64> = answers.values().filter_map(Standing::group).collect();
+        let groups: BTreeSet<u64> = answers.values().filter_map(ProbeAnswer::group).collect();
         let join_group = |group: Option<u64>| {
             let mut own = answers.clone();
-            own.retain(|_, it| it.group().is_none_or(|id| Some(id) == group));
+            own.retain(|_, answer| answer.group().is_none_or(|id| Some(id) == group));
             join(self.id, &own, group)
         };
         let attempts = groups.into_iter().map(|id| join_group(Some(id)));
@@ -67,12 +68,12 @@ impl Applicant<'_> {
     }
 
     /// Returns whether this replica is the preferred leader among the voters that have answered.
-    fn is_first(&self, answers: &BTreeMap<u64, Standing>) -> bool {
+    fn is_first(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> bool {
         let voters = preferred(self.voters.iter().copied(), self.shard);
         !voters.iter().take_while(|&&id| id != self.id).any(|id| answers.contains_key(id))
     }
 
-    fn found(&self, answers: &BTreeMap<u64, Standing>) -> Result<Admission, String> {
+    fn found(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> Result<Admission, String> {
         let voters = self.voters;
         if !self.may_found {
             return Err(
@@ -81,17 +82,17 @@ impl Applicant<'_> {
         } else if !voters.contains(&self.id) {
             return Err(format!("the voters {voters:?} to form the group"));
         }
-        if let Some((id, _)) = answers.iter().find(|(_, it)| it.waits_for == LOADING) {
+        if let Some((id, _)) = answers.iter().find(|(_, answer)| answer.waits_for == LOADING) {
             return Err(format!("node {id} to read its log, which may hold an existing group"));
         }
         let (agreeing, others): (Vec<_>, Vec<_>) = answers
             .iter()
             .filter(|(id, _)| voters.contains(id))
-            .filter(|(_, it)| it.may_found)
-            .partition(|(_, it)| it.voters == std::slice::from_ref(voters));
+            .filter(|(_, answer)| answer.may_found)
+            .partition(|(_, answer)| answer.voters == std::slice::from_ref(voters));
         let count = agreeing.len() + 1;
         if count == voters.len() || (count > voters.len() / 2 && self.has_waited) {
-            let with = agreeing.iter().map(|(_, it)| it.run).chain([self.run]).collect();
+            let with = agreeing.iter().map(|(_, answer)| answer.run).chain([self.run]).collect();
             return Ok(Admission::Found { with, is_first: self.is_first(answers) });
         }
         Err(match others.first() {
@@ -107,14 +108,17 @@ impl Applicant<'_> {
 /// Decides whether the answers of one group suffice for the replica `own_id` to join it.
 fn join(
     own_id: u64,
-    answers: &BTreeMap<u64, Standing>,
+    answers: &BTreeMap<u64, ProbeAnswer>,
     group: Option<u64>,
 ) -> Result<Admission, String> {
     let floor = reach(answers.values());
     // A replica that is still catching up may know only earlier voters.
-    let newest = answers.values().find(|it| it.progress.is_some_and(|it| it.last == floor));
+    let newest = answers
+        .values()
+        .find(|answer| answer.progress.is_some_and(|progress| progress.last == floor));
     for voters in &newest.ok_or("an answer from a voter that has caught up")?.voters {
-        let is_admitted = |id: &&u64| answers.get(id).is_some_and(|it| it.progress.is_some());
+        let is_admitted =
+            |id: &&u64| answers.get(id).is_some_and(|answer| answer.progress.is_some());
         let heard = voters.iter().filter(is_admitted).count();
         let needed = voters.len().div_ceil(2);
         if heard < needed {
@@ -126,19 +130,25 @@ fn join(
             ));
         }
     }
-    let vote = answers.values().filter_map(|it| it.progress).map(|it| it.vote).max();
+    let vote =
+        answers.values().filter_map(|answer| answer.progress).map(|progress| progress.vote).max();
     Ok(Admission::Join { vote: vote.unwrap_or_default(), floor, group })
 }
 
 /// Returns whether `id` is no voter in the most recent log among `answers`. Returns false if that
 /// log has only its first entry, or if a replica may have held a later entry than any holds now.
-pub(crate) fn is_left_out(id: u64, answers: &BTreeMap<u64, Standing>) -> bool {
+pub(crate) fn is_left_out(id: u64, answers: &BTreeMap<u64, ProbeAnswer>) -> bool {
     let Some(end) = reach(answers.values()).filter(|end| end.index > 0) else { return false };
-    let newest = answers.values().find(|it| it.progress.is_some_and(|it| it.last == Some(end)));
-    newest.is_some_and(|it| !it.all_voters().contains(&id))
+    let newest = answers
+        .values()
+        .find(|answer| answer.progress.is_some_and(|progress| progress.last == Some(end)));
+    newest.is_some_and(|answer| !answer.all_voters().contains(&id))
 }
 
 /// Returns the id of the last entry that any of these replicas holds, or may have held.
-fn reach<'a>(answers: impl Iterator<Item = &'a Standing>) -> Option<Position> {
-    answers.filter_map(|it| it.progress).filter_map(|it| it.last.max(it.floor)).max()
+fn reach<'a>(answers: impl Iterator<Item = &'a ProbeAnswer>) -> Option<Position> {
+    answers
+        .filter_map(|answer| answer.progress)
+        .filter_map(|progress| progress.last.max(progress.floor))
+        .max()
 }

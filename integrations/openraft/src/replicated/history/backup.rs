@@ -23,7 +23,7 @@ use crate::replicated::handle::Router;
 use crate::replicated::leadership::applied;
 use crate::replicated::peers::Peers;
 use crate::replicated::replica::{RaftMember, Replica};
-use crate::replicated::wire::{Ids, Position, Standing};
+use crate::replicated::wire::{Ids, Position, ProbeAnswer};
 use crate::replicated::{Replicated, TARGET};
 use crate::{StateMachine, lock};
 
@@ -120,7 +120,8 @@ async fn write(
 ) -> Result<Backup, BackupError> {
     let member = replica.member.get().ok_or(BackupError::NoReplica)?;
     let log = &replica.shared.log;
-    let copy = member.raft.with_state_machine(|it| Box::pin(std::future::ready(it.copy())));
+    let copy =
+        member.raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.copy())));
     let mut copy = copy.await.map_err(|_| BackupError::NoReplica)?;
     let last = last_of(&copy.meta)?;
     let data = copy.encode().await?;
@@ -145,8 +146,8 @@ async fn write(
 
 /// The answers to one round of probes.
 struct Survey {
-    /// The standings of this replica and of others of its group, by their ids.
-    answers: BTreeMap<u64, Standing>,
+    /// The answers of this replica and of others of its group, by their ids.
+    answers: BTreeMap<u64, ProbeAnswer>,
     /// A node that leads another group of the same name.
     foreign_leader: Option<u64>,
 }
@@ -198,9 +199,9 @@ impl Survey {
     /// enough, because it may have been replaced while it was paused or cut off.
     fn has_leader(&self) -> bool {
         let vote = |id: &u64| Some(self.answers.get(id)?.progress?.vote);
-        self.answers
-            .iter()
-            .any(|(leader, it)| it.leads && it.is_majority(|id| vote(id) == vote(leader)))
+        self.answers.iter().any(|(leader, answer)| {
+            answer.leads && answer.is_majority(|id| vote(id) == vote(leader))
+        })
     }
 }
 
@@ -208,7 +209,7 @@ impl Survey {
 async fn check(
     replica: &Replica,
     member: &RaftMember,
-    answers: &BTreeMap<u64, Standing>,
+    answers: &BTreeMap<u64, ProbeAnswer>,
 ) -> Result<(), BackupError> {
     let runtime = member.node.runtime();
     let progress = member.raft.watch_apply_progress();
@@ -221,7 +222,7 @@ async fn check(
         let longest = [&*seen]
             .into_iter()
             .chain(answers.values())
-            .max_by_key(|it| it.progress.map(|it| it.last));
+            .max_by_key(|answer| answer.progress.map(|progress| progress.last));
         *seen = longest.cloned().unwrap_or_default();
         seen.clone()
     };
@@ -235,7 +236,7 @@ async fn check(
     }
     // A replica that has lost its file knows by its floor how long the log was, also when alone.
     let floor = member.floor.map(Position::from);
-    let committed = answers.values().chain([&longest]).filter_map(Standing::committed);
+    let committed = answers.values().chain([&longest]).filter_map(ProbeAnswer::committed);
     let Some(needed) = committed.chain(floor).max() else {
         return Ok(());
     };
