@@ -129,8 +129,10 @@ impl PendingCalls {
 
     /// Returns whether any call may be waiting in the queue for `class`. New calls of that class
     /// must not overtake it.
+    #[inline]
     pub(crate) fn has_calls_of(&self, class: Class) -> bool {
-        self.queues.get(self.index_of(class)).is_some_and(|queue| !queue.waiters.is_empty())
+        self.has_calls()
+            && self.queues.get(self.index_of(class)).is_some_and(|queue| !queue.waiters.is_empty())
     }
 
     /// Returns the number of depths that currently have queues of waiting calls.

@@ -50,8 +50,8 @@ impl Capacity<'_> {
 
     #[inline(always)]
     fn holds_large(self, priority: Priority) -> bool {
-        self.scheduler.is_socket_behind(priority, self.frame_buffer)
-            && self.scheduler.are_lanes_wanted(priority)
+        self.scheduler.are_lanes_wanted(priority)
+            && self.scheduler.is_socket_behind(priority, self.frame_buffer)
     }
 
     /// Returns whether both the socket and [the peer](Self::fits_peer) have the capacity `need` for
