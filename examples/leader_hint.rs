@@ -1,6 +1,6 @@
 //! A small extension, and three nodes that run it: `cargo run --example leader_hint`.
 //!
-//! `docs/extensions.md` shows a shorter variant. The extension gives a hint and holds no election:
+//! `docs/extensions.md` explains its lifecycle. The extension gives a hint and holds no election:
 //! views can differ briefly, and during a partition each side has a leader of its own. Use it for
 //! work that should not be done twice. Do not use it for work that must not be done twice.
 

@@ -45,7 +45,7 @@ struct Examples;
 #[doc = include_str!("../../../docs/security.md")]
 struct SecurityGuide;
 
-/// The example of the guide to extensions, compiled.
+/// The example of the guide to extensions, compiled and run.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/extensions.md")]
 struct ExtensionsGuide;
