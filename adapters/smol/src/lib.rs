@@ -9,7 +9,7 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-/// The program of the guide to runtimes, compiled and run.
+/// The programs of the guide to runtimes, compiled and run.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/runtimes.md")]
 struct RuntimesGuide;

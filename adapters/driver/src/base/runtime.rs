@@ -84,16 +84,9 @@ pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 ///
 /// # Writing an adapter
 ///
-/// 1. Implement this trait. `adapters/tokio/src/adapter.rs` in the repository is a complete
-///    example. The crate `chinwag-async-io` has sockets and timers for any executor that can use
-///    async-io.
-/// 2. Make every method work on any thread. A thread-local runtime needs a queue to its own thread
-///    for that, as in `adapters/compio/src/home.rs`.
-/// 3. Implement [`Ambient`], and export `type Node = chinwag::on::Node<YourRuntime>`, so that
-///    `Node::builder(..).start()` works.
-/// 4. Add `chinwag-conformance` as a dev-dependency, implement its trait `Host`, and write
-///    `chinwag_conformance::suite!(YourHost);`. That gives one test for each part of the contract,
-///    and tests of nodes on your runtime. `adapters/smol/tests/suite` is an example.
+/// [The guide] says which adapter to copy, and how to test yours with `chinwag-conformance`.
+///
+/// [The guide]: https://github.com/chinwag-rs/chinwag/blob/main/docs/runtimes.md#writing-an-adapter
 pub trait Runtime: Send + Sync + 'static {
     /// Returns the current time. `mono` never decreases, is the clock of [`Runtime::timer`], and
     /// may have any origin. `wall` may step in either direction.
