@@ -79,8 +79,8 @@ fn advance(shared: &Shared, goal: Phase) -> Option<Instant> {
         let now = node.runtime.now();
         let mut work = open_work(shared);
 
-        // Once only subscriptions are open, the node goes away on all connections, and cancels the
-        // subscriptions that are idle (§5.9.5). Both can change the open work.
+        // When a closing node has no open calls other than subscriptions, it sends `GoAway` on all
+        // connections and cancels the idle subscriptions (§5.9.5). Both can change the open work.
         let mut idle_at = None;
         if node.life.leave.has_reached(Phase::Closing) && !work.has_calls {
             links.drain(now);

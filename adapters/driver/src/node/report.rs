@@ -12,7 +12,6 @@ pub(super) fn report(local: NodeId, cluster: &str, event: &Event) {
         return report_member(local, event, member);
     }
 
-    // The other events concern this node itself, or a peer that has no new record.
     match event {
         Event::Forgotten(id) => {
             tracing::debug!(target: "chinwag::node", %local, %id, "forgotten");

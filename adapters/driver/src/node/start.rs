@@ -203,7 +203,7 @@ pub(super) async fn bind(
             Err(error) => error,
         };
 
-        // Another port will do only if the user has not asked for a certain one.
+        // Another port will do only if the user has not asked for a specific one.
         let may_retry = listen.port() == 0 && attempts < BIND_ATTEMPTS_MAX;
         match error.kind() {
             // The system's choice is taken for UDP, so let it choose again.

@@ -50,7 +50,7 @@ impl Target {
         mailbox: MailboxId,
         mut request: OutboundRequest,
     ) -> Result<(), Status> {
-        // A node that is near the end of its leave begins no further messages (§5.9.5).
+        // Late in a leave only handlers may send, so that the leave can end (§5.9.5).
         if self.holds_back_messages() {
             self.await_admission(Self::holds_back_messages).await?;
         }
@@ -198,7 +198,7 @@ impl Target {
                     return Err(self.unfit(unaccepted.into_message(), error));
                 }
                 Some(Offer::Full) => return Err(self.queue_full(true)),
-                // Only a call can make this sender wait for such a peer (§5.6.8).
+                // The peer has no flow control for messages, so a call does the waiting (§5.6.8).
                 Some(Offer::NoMailbox) => {
                     return self.send_as_call(began, unaccepted.into_message()).await;
                 }

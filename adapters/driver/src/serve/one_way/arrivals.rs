@@ -3,7 +3,7 @@
 //!
 //! A message's *label* has its mailbox and its number. An older peer sends none (§5.6.8). Only the
 //! holder of a mailbox's *claim* may start its messages, which keeps them in order. A *visit* is a
-//! run of messages of one batch to the same mailbox.
+//! series of consecutive messages of one batch to the same mailbox.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -125,7 +125,7 @@ impl Mailboxes {
         }
 
         // The first message also pays for the mailbox's task, and for what remains of its link if
-        // that closes.
+        // that closes. So does an unnumbered message whose link is not that of the one before it.
         let is_overhead_paid =
             queue.entries.back().is_some_and(|last| last.confirm.covers(&confirm));
         if !is_overhead_paid {

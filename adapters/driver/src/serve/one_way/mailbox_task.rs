@@ -78,7 +78,7 @@ impl MailboxTask {
             }
         }
 
-        // The last `pop` has released the claim, so this task must not touch the queue again.
+        // The last `pop` has released the claim, so `drop` must not discard later messages.
         self.has_emptied = true;
         self.report(Pause::Begins);
     }

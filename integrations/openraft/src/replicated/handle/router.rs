@@ -204,7 +204,6 @@ impl Router {
             }
 
             // A replaced leader may never answer, so the call also ends when another node leads.
-            // The arms that neither return nor break give the reason for trying again.
             let call = self.attempt(&request, leader, deadline);
             let reason = match or(call, self.replaced(leader, request.kind)).await {
                 Ok(Outcome::Done(value)) => {
