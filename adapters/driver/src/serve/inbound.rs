@@ -317,7 +317,7 @@ impl InboundCalls {
             });
         }
 
-        // The waker is that of an idle task, which takes the handler over if it is pending.
+        // Poll with the waker of the idle task, if any, that would take over a pending handler.
         let polled = Pin::new(&mut future).poll(&mut Context::from_waker(self.tasks.waker()));
         let in_place = self.note_in_place(method_id);
         let Poll::Ready(answer) = &polled else {

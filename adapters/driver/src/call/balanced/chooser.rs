@@ -53,7 +53,7 @@ pub(super) struct Chooser<'a> {
     /// refusal uses none of its attempts, and it sends no chunks, which would be lost.
     may_ask_again: bool,
     /// Whether the call began shortly after the last call of its service. It is only set if some
-    /// member is on record as lacking the method.
+    /// member is on record as lacking the service or any of its methods.
     is_in_burst: bool,
     lacking: &'a Lacking,
     service: &'static str,

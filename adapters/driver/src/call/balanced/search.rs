@@ -2,7 +2,8 @@
 //!
 //! A *pick* is a member that the selector proposes. A call *avoids* a pick that is ejected as sick,
 //! has lacked the method, has a silent connection, or is this node during its leave. It goes to
-//! such a member only as a last resort. The *substitutes* are the members that calls do not avoid.
+//! such a member only as a last resort. The *substitutes* are the members that are not ejected,
+//! silent or unreachable, and have not lacked the method.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 

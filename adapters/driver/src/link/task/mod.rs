@@ -315,7 +315,7 @@ impl LinkTask {
         let has_channel_news = state.poll_channel_news(now, self.link.is_usable());
         drop(state);
 
-        // The remaining steps can run user code, such as wakers and handlers.
+        // The remaining steps need the lock released, because they run wakers and handlers.
         self.link.gates.admit(&self.link.task_waker);
         self.wake_group();
         let mut events = take(&mut self.events);
@@ -536,7 +536,8 @@ impl LinkTask {
         if is_lifeline {
             return false;
         }
-        // Calls of the peer may cross the close, and get no time limit (docs/protocol.md §5.9.3).
+        // A call of the peer may be on its way here. Unlike `go_away`, `give_way` sets it no time
+        // limit (docs/protocol.md §5.9.3).
         self.link.stop_calls();
         state.machine.give_way(now);
         true
