@@ -33,7 +33,7 @@ fn a_hand_over_gets_the_eight_seconds_that_it_needs() {
     });
 }
 
-/// The program has no guard. With seed 1 it never gives up its lease.
+/// The program has no guard.
 #[test]
 #[ignore = "slow"]
 fn the_last_work_under_a_lease_still_publishes_and_writes() {

@@ -16,7 +16,7 @@ async fn refusal(group: &Group, host: u32) -> String {
     group.on(host).backup("data/backup").await.expect_err("it lacks writes").to_string()
 }
 
-/// With seed 1, both other replicas are killed, so none can report that the replica is behind.
+/// If both other replicas die, none can report that the replica is behind.
 #[test]
 #[ignore = "slow"]
 fn a_replica_that_refills_after_a_lost_file_gives_no_backup() {
@@ -54,7 +54,7 @@ fn a_follower_gives_a_backup_only_with_the_latest_write() {
     });
 }
 
-/// The seeds remove the leader, a follower, and a follower that is down and so never learns of it.
+/// A dead follower never learns of its removal.
 #[test]
 #[ignore = "slow"]
 fn a_removed_voter_gives_no_backup() {
@@ -88,10 +88,9 @@ fn a_removed_voter_gives_no_backup() {
     });
 }
 
-/// With the second seed, the replica was removed while it was down.
 #[test]
 fn a_backup_right_after_a_start_waits_for_the_other_replicas() {
-    let cases = [case("it still votes", [0], false), case("it was removed", [1], true)];
+    let cases = [case("it still votes", [0], false), case("it was removed while down", [1], true)];
     check_cases(0..2, &cases, |world, is_removed| async move {
         let (group, [leader, away, other]) = Group::formed(&world).await;
         world.now_goes_wrong().kill(away);

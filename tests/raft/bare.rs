@@ -108,8 +108,7 @@ fn a_leader_that_leaves_reads_by_its_lease_no_more() {
     });
 }
 
-/// The entries come from a leader that is then replaced. The seeds differ in whether a commit index
-/// is saved, and whether the voters change.
+/// The entries come from a leader that is then replaced.
 #[test]
 fn a_snapshot_installs_over_conflicting_entries_after_a_restart() {
     #[derive(Clone, Copy)]

@@ -99,9 +99,8 @@ fn an_old_vote_with_the_commit_of_a_later_term_is_refused() {
     });
 }
 
-/// While the follower still syncs an entry, the leader sends a snapshot that ends at that entry
-/// (seed 0) or a heartbeat (seed 1). A reply to either confirms the entry, so it must wait for the
-/// sync.
+/// While the follower still syncs an entry, the leader sends a snapshot that ends at that entry,
+/// or a heartbeat. A reply to either confirms the entry, so it must wait for the sync.
 #[test]
 fn an_entry_is_confirmed_only_when_it_is_synced() {
     let cases = [case("by a snapshot", [0], true), case("by a heartbeat", [1], false)];

@@ -152,7 +152,7 @@ fn a_leader_that_reaches_only_one_follower_is_replaced() {
     });
 }
 
-/// The last seed sets `election_timeout`. A failover then takes three to four times that value.
+/// If `election_timeout` is set, a failover takes three to four times that value.
 #[test]
 #[ignore = "slow"]
 fn a_silent_leader_is_replaced_within_two_seconds() {

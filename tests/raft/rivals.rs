@@ -31,7 +31,6 @@ async fn recover(world: &World, host: u32, backup: &[u8]) {
     world.start(host).await;
 }
 
-/// In the second seed, the hosts start far apart in time.
 #[test]
 #[ignore = "slow"]
 fn groups_from_one_backup_fail_their_readiness_until_one_is_left() {
@@ -61,7 +60,7 @@ fn groups_from_one_backup_fail_their_readiness_until_one_is_left() {
     });
 }
 
-/// With seed 1, the old leader's lease is so long that it is still valid after the recovery.
+/// With the long timeout, the old leader's lease is still valid after the recovery.
 #[test]
 #[ignore = "slow"]
 fn an_old_leader_without_a_majority_is_refused_after_a_recovery() {

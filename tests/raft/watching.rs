@@ -178,7 +178,7 @@ fn a_node_is_ready_when_its_replica_has_a_leader_and_the_log() {
 }
 
 /// The leader's first call to the restarted replica was built before the burst of writes, so it is
-/// out of date. With seed 0, the replica is partitioned instead of killed.
+/// out of date. In one case, the replica is partitioned instead of killed.
 #[test]
 #[ignore = "slow"]
 fn a_replica_that_returns_right_after_a_burst_is_ready_only_with_all_of_it() {

@@ -170,12 +170,11 @@ struct Roster {
     floor: u64,
 }
 
-/// The test saves a roster with two leaves, as a release without removals writes it. Seed 0 models
-/// the first upgrade, and seed 1 an upgrade after a rollback.
+/// The test saves a roster with two leaves, as a release without removals writes it.
 #[test]
 fn the_leavers_of_an_upgraded_roster_are_removed() {
     let cases =
-        [case("an unused disk", [0], false), case("this release has run before", [1], true)];
+        [case("the first upgrade", [0], false), case("an upgrade after a rollback", [1], true)];
     check_cases(0..2, &cases, |world, has_run| async move {
         let deployment = Deployment::with_idle(&world, 1, 0, |it| it).await;
         if has_run {

@@ -13,8 +13,8 @@
 //! | none | each seed, with the case that lists it |
 //! | `SIM_SEEDS` | every case, with all those seeds |
 //! | `SIM_REPLAY` | the case that lists the seed, and then the others, until one fails |
-//! | also `TEST_CASE=NAME` | only that case |
-//! | also `TEST_CASE=by-seed` | each seed, with the case that lists it |
+//! | any of these, with `TEST_CASE=NAME` | only that case, with all the seeds |
+//! | any of these, with `TEST_CASE=by-seed` | each seed, with the case that lists it |
 
 use std::fmt::Debug;
 use std::ops::Range;
@@ -50,7 +50,10 @@ pub fn in_turn<T: Debug>(label: &str, values: impl IntoIterator<Item = T>) -> Ve
     cases
 }
 
-/// Returns a table in which each seed has its cases of both tables, which `join` makes into one.
+/// Returns a table that gives each seed its value in `first` and in `second`, merged by `join`.
+///
+/// It has only the pairs that share a seed. So two tables with the seeds 0 and 1 make two cases.
+/// For all four, give the cases of one table the seeds `[0, 1]` and `[2, 3]`.
 pub fn combine<A: Clone, B: Clone, T>(
     first: &[Case<A>],
     second: &[Case<B>],

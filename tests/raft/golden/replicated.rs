@@ -48,7 +48,7 @@ fn writes_of_the_release_are_repeated_with_their_saved_outputs() {
 
 /// Returns the cases of whether the new voter has the verbatim methods.
 fn new_voters() -> [Case<bool>; 2] {
-    [case("with the verbatim methods", [0], true), case("without them", [1], false)]
+    [case("with the verbatim methods", [0], true), case("without the verbatim methods", [1], false)]
 }
 
 async fn add_a_voter_and_write<S: Kind>(world: World, has_verbatim: bool) {

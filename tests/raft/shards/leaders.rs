@@ -202,14 +202,14 @@ fn writes_go_on_when_the_target_of_a_transfer_is_killed() {
     });
 }
 
-/// With seed 0, the target begins to leave before the leadership transfer reaches it. With seed 1,
-/// it begins during the election that the transfer causes.
+/// The target begins to leave before the leadership transfer reaches it, or during the election
+/// that the transfer causes.
 #[test]
 #[ignore = "slow"]
 fn no_write_fails_when_the_target_of_a_transfer_leaves() {
     let cases = [
         case("before it hears of the transfer", [0], millis(3)),
-        case("after it has heard", [1], millis(7)),
+        case("during the election", [1], millis(7)),
     ];
     check_cases(0..2, &cases, |world, leave_after| async move {
         cluster(&world, 1).await;

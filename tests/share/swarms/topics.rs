@@ -267,17 +267,17 @@ fn the_topics_keep_their_promises_under_chaos() {
     #[derive(Clone, Copy)]
     struct Setup {
         time: Duration,
-        has_begun: bool,
+        has_quiet: bool,
     }
 
     let publishers = [case("all processes publish", [0], false), case("some are quiet", [1], true)];
-    let cases = combine(&chaos::times(), &publishers, |time, has_begun| Setup { time, has_begun });
+    let cases = combine(&chaos::times(), &publishers, |time, has_quiet| Setup { time, has_quiet });
 
     let seeds = seeds!(quick: 3, whole: 30);
-    check_cases(seeds, &cases, |world, Setup { time, has_begun }| async move {
+    check_cases(seeds, &cases, |world, Setup { time, has_quiet }| async move {
         let oracle = Shared::default();
         let shared = oracle.clone();
-        lock(&oracle).has_begun = has_begun;
+        lock(&oracle).has_begun = has_quiet;
         run_under_chaos(&world, time, move |it| program(&shared, it, Trouble::Swarm)).await;
         lock(&oracle).is_over = true;
         world.run_for(secs(SETTLES_WITHIN)).await;

@@ -19,7 +19,7 @@ pub(super) struct Setup {
 
 /// Returns the cases of one kind of run.
 pub(super) fn setups(size: Size) -> Vec<Case<Setup>> {
-    let limits = [case("a quorum needs two", [0, 1], 2), case("one may be a quorum", [2], 1)];
+    let limits = [case("a minimum if the size allows", [0, 1], 2), case("no minimum", [2], 1)];
     let stores = combine(&replicas(size), &sites(size), |replicas, site| (replicas, site));
 
     combine(&stores, &limits, |(replicas, site), fewest| {

@@ -334,7 +334,7 @@ fn a_fault_that_cannot_happen_gets_a_warning() {
             },
         ),
         case(
-            "no probability",
+            "a loss above 1",
             [3],
             Setup { warning: "`loss 5` at", schedule: |world| world.now_goes_wrong().loss(5.0) },
         ),

@@ -28,7 +28,6 @@ async fn assert_none_missing(cluster: &Cluster, time: Duration, excused: Option<
     }
 }
 
-/// The disk is the leader's in the first seed, and a follower's in the second.
 #[test]
 #[ignore = "slow"]
 fn a_voter_whose_disk_hangs_is_missing_until_the_disk_returns() {
@@ -64,8 +63,8 @@ fn a_voter_whose_disk_hangs_is_missing_until_the_disk_returns() {
 }
 
 /// The alert `ChinwagMajorityLost` uses the highest count of answering voters that a leader or a
-/// ready node reports. With the second seed the leader's disk keeps working, so the alert also
-/// depends on the leader's count of the store's voters.
+/// ready node reports. If the leader's disk keeps working, the alert also depends on the
+/// leader's count of the store's voters.
 #[test]
 #[ignore = "slow"]
 fn status_fails_and_the_gauges_show_no_majority_while_most_disks_hang() {
