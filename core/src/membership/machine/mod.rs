@@ -163,7 +163,7 @@ impl Membership {
     }
 
     /// Creates the RPC state machine and receiver for a new stream, with this node's hello and
-    /// clock. Call it only once the stream is open, because the node's epoch can change until then.
+    /// clock. The hello has the node's present epoch, so do not create them ahead of a dial.
     pub fn connection(
         &self,
         side: Side,

@@ -305,7 +305,7 @@ impl Sink<Messages> for Subscribers {
 /// Checks that messages of the lengths `lens`, with alignment padding, fill exactly `len` bytes.
 fn check_lens(lens: &[u32], len: usize) -> Result<(), Refusal> {
     let end =
-        lens.iter().fold(0, |end: u64, &len| end.next_multiple_of(ALIGN as u64) + u64::from(len));
+        lens.iter().fold(0, |end: u64, &part| end.next_multiple_of(ALIGN as u64) + u64::from(part));
     if end == len as u64 {
         return Ok(());
     }

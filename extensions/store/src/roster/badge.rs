@@ -1,7 +1,7 @@
 //! [`Badge`]: the sender's phase, storage id and roster id, sent in a message header
 //! (PROTOCOL.md §6.8.2).
 //!
-//! The [glossary](crate::glossary) defines the other terms.
+//! The [glossary](crate::glossary) defines the terms.
 //!
 //! Releases 0.1.1 and 0.1.2 send no badge, so their *holder* is unknown. Releases up to 0.1.4 know
 //! no keepers, so their badge has no *suffix*.

@@ -1,7 +1,8 @@
 //! [`Receipts`]: the tombstones that each keeper is known to hold, and which may therefore be
 //! purged in its absence (PROTOCOL.md §6.5.8).
 //!
-//! A receipt comes with the keeper's turn from which its messages reflect the delete.
+//! A receipt also names a *turn*, the sequence number of the keeper's messages. From that turn on,
+//! they hold no document that the tombstone deletes.
 //!
 //! Each receipt names one tombstone. A stamp could not stand for all older ones, because a replica
 //! that returns can bring an old tombstone which the keeper has never seen.
