@@ -371,8 +371,8 @@ impl Connection {
         let Frame { header, extension, body, .. } = frame;
         self.stamps.observe(now, extension.stamp);
 
-        // The stream of a fragmented chunk was looked up at its first frame. Either way, the call
-        // may have ended meanwhile.
+        // The stream of a fragmented chunk was looked up at its first frame. There is no stream if
+        // the call has ended.
         let stream = if header.is_fragmented() {
             let stream = self.streams.end_chunk(header.lane());
             self.stats.late_chunks += u64::from(stream.is_none());

@@ -105,7 +105,7 @@ impl Connection {
             // Such a peer keeps to the quota of each nesting depth itself (§5.12.3).
             self.budgets.trust_quotas(&self.config);
         } else {
-            // This peer acknowledges no one-way message, so no sender can wait for that (§5.6.8).
+            // This peer confirms no one-way message, so a sender that waits makes a call (§5.6.8).
             self.unnumbered.withdraw_awaited(&mut self.frame_buffer.trash);
         }
 
@@ -192,10 +192,10 @@ impl Connection {
                 self.on_cancel(now, header.call);
             }
             Kind::Ping | Kind::Pong => self.on_keepalive(now, header)?,
-            // This side answers with its own `GoAway` (§5.9.1).
             Kind::GoAway => {
                 self.reports.has_peer_gone = true;
                 self.away.hear(now.mono, header, &mut self.events);
+                // This side answers with its own `GoAway` (§5.9.1).
                 self.give_way(now);
             }
         }
@@ -278,7 +278,7 @@ impl Connection {
             // All other checks have passed. A large message must also fit its budget whole
             // (§5.12.3).
             _ if !is_large || self.budgets.try_reserve(header) => return Ok(Verdict::Take),
-            // The budget is full. The message is refused, because the reader never waits.
+            // The budget is full. This side never stops reading, so it refuses the message.
             Kind::Response => {
                 self.stats.answers_dropped += 1;
                 self.reject(now, header, Code::Overloaded, UNTAKEN)?;

@@ -144,7 +144,7 @@ impl GoAway {
         }
         let lost_at = lost_at.unwrap_or(Instant::FAR_FUTURE);
 
-        // The first call counts as movement, so that the time without movement starts with it.
+        // The time without movement starts at the first poll, and again whenever bytes move.
         let last_moved_at = match *moved_at {
             Some(before) if !has_moved => before,
             _ => now,

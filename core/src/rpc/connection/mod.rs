@@ -349,7 +349,7 @@ impl Connection {
         if self.is_closed() {
             receiver.close();
         } else if self.pings.is_resting {
-            // The connection is idle, so the receiver frees its buffers.
+            // An idle connection frees its buffers.
             receiver.rest();
         } else if self.owes_heartbeat(now) {
             self.frame_buffer.plain(FrameHeader::new(Kind::Pong, 0), &[]);

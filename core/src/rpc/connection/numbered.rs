@@ -148,8 +148,8 @@ impl Connection {
         request: Request<'_>,
         is_promised: bool,
     ) -> Result<(), RequestError> {
-        // Every message uses part of its channel's window. A large one also needs the peer's
-        // request budget (§5.6.1).
+        // A large message needs the peer's request budget (§5.6.1). `window` counts only for a peer
+        // without channels, with which the whole connection has one window (§5.6.8).
         let len = content_len(request.body.len(), request.attachments);
         let large = if len > COPY_LEN_MAX { len } else { 0 };
         let need = Need { large, window: part_of_window(len, &request.headers) };

@@ -146,8 +146,8 @@ impl Connection {
             chunk_len_max: if shape_flags == 0 { 0 } else { request.chunk_len_max },
         };
 
-        // The request has a position only if it has gone straight into the frame buffer. That
-        // position later shows whether it was sent (§5.5.3).
+        // A request's position in the outgoing bytes later shows whether it was sent (§5.5.3). One
+        // that is queued in the scheduler gets its position at its first turn.
         let position = self.scheduler.send(now.mono, &mut self.frame_buffer, message, is_next);
         if let Some(position) = position {
             if let Some((call, _)) = call {

@@ -121,7 +121,6 @@ impl Connection {
             && !self.unnumbered.has_waiting()
             && self.has_room_for_one_way(len, part)
         {
-            // The message overtakes no queued one, so it can be sent at once.
             self.unnumbered.begin(number, part, self.has_reports());
             self.send_request(now, None, Priority::Normal, method, request);
         } else {

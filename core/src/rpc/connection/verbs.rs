@@ -49,7 +49,6 @@ impl Connection {
             chunk_len_max, depth, caller,
         } = request;
 
-        // A small unary call without headers or attachments tries the fast path first.
         let name = MethodName { service, method, fingerprint };
         if let Some(body) = body.plain(&headers, attachments)
             && !shape.is_streaming()
@@ -268,7 +267,7 @@ impl Connection {
             }
         };
 
-        // An error is sent without attachments, and its text is cut to a fixed length (§5.5.2).
+        // An error is sent without attachments, and its text is cut if it is too long (§5.5.2).
         let (len, sent_attachments) = match &result {
             Ok(body) => (content_len(body.len(), attachments), attachments),
             Err(_) => (0, &[][..]),

@@ -369,8 +369,8 @@ impl Tally {
         let charge = u64::from(class.charge);
         let share = share_of_budget(budget as usize, class.depth) as u64;
         match limits.reported {
-            // The first request may exceed the budget by one largest message for each level, so
-            // that it fits beside all shallower ones.
+            // The first request may exceed the budget by one largest message for each shallower
+            // level, so that it fits beside the requests of those levels.
             Some(Reported { held, charge_max, .. }) if is_first => {
                 held + charge <= u64::from(budget) + class.level() as u64 * u64::from(charge_max)
             }

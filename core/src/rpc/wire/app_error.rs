@@ -111,7 +111,7 @@ impl<E: AppError> From<E> for Status {
         };
 
         // The archive follows a hash of its size, alignment and format. Another header has the hash
-        // of its fields and variants, if known. The caller reads it only if they match.
+        // of its fields and variants, if known. The caller ignores the error if a hash differs.
         let mut value = layout::<E>().to_le_bytes().to_vec();
         value.extend_from_slice(&bytes);
         let headers = Headers::new().with(&key::<E>(), &value);

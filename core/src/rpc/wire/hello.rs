@@ -182,7 +182,7 @@ impl Hello {
         config: &Config,
         bytes: &[u8],
     ) -> Result<Option<Accepted>, CloseReason> {
-        // The first wrong byte is enough. A peer with another protocol may never send eight.
+        // One wrong byte is enough, because a peer with another protocol may send no more.
         let seen = bytes.len().min(MAGIC.len());
         if bytes[..seen] != MAGIC[..seen] {
             return Err(CloseReason::NotChinwag);
@@ -205,7 +205,7 @@ impl Hello {
         let theirs = Payload::decode(&padded_payload[..payload_len])
             .ok_or(CloseReason::Protocol("a hello holds its fixed part"))?;
 
-        // Another cluster is the first reason to refuse a hello (§5.1.4).
+        // A foreign cluster is reported before any other mismatch (§5.1.4).
         if theirs.fence != Fence::of(&self.cluster) {
             return Err(CloseReason::ForeignCluster {
                 ours: self.cluster.clone(),
