@@ -195,7 +195,9 @@ impl TcpStream {
     /// # Errors
     /// `WouldBlock` if no bytes have arrived, and otherwise as a read.
     pub fn try_read(&self, buf: &mut [u8]) -> io::Result<usize> {
-        or_would_block(self.socket.get()?.read(None, buf).map(|it| self.report_reset_once(it)))
+        or_would_block(
+            self.socket.get()?.read(None, buf).map(|result| self.report_reset_once(result)),
+        )
     }
 
     /// Waits until [`try_write`](Self::try_write) would not block.
@@ -213,7 +215,7 @@ impl TcpStream {
     /// `WouldBlock` if the buffers are full, and otherwise as a write.
     pub fn try_write(&self, buf: &[u8]) -> io::Result<usize> {
         let written = self.socket.get()?.write(None, &[IoSlice::new(buf)]);
-        or_would_block(written.map(|it| self.report_reset_once(it)))
+        or_would_block(written.map(|result| self.report_reset_once(result)))
     }
 
     /// Returns the address of this end.

@@ -59,8 +59,12 @@ impl Progress {
 
 #[cfg(feature = "cli")]
 fn bar(seeds: u64) -> Option<ProgressBar> {
+    if !std::io::stderr().is_terminal() {
+        return None;
+    }
+
     let style = ProgressStyle::with_template("{bar:40} {pos}/{len} seeds, {per_sec}, {eta} left");
-    let style = style.ok().filter(|_| std::io::stderr().is_terminal())?;
+    let style = style.ok()?;
     Some(ProgressBar::new(seeds).with_style(style))
 }
 

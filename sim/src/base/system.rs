@@ -93,7 +93,9 @@ impl System {
         }
         // Switch the simulation off meanwhile: the lock and the allocator may call libc, which
         // would enter this function again.
-        unsimulated(|| SYSTEM.try_with(|it| Some(act(&mut lock(it.borrow().as_ref()?)))).ok()?)
+        unsimulated(|| {
+            SYSTEM.try_with(|system| Some(act(&mut lock(system.borrow().as_ref()?)))).ok()?
+        })
     }
 
     /// Counts a reading of a clock, so that a loop that waits for the clock ends.

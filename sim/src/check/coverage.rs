@@ -65,10 +65,11 @@ impl Coverage {
     /// Describes a host whose shutdown has never worked, if there is one. A single run cannot show
     /// that, because its faults may be the cause.
     pub(super) fn describe_broken_shutdown(&self) -> Option<String> {
-        let is_broken =
-            |it: &Terminations| it.clean == 0 && it.failed + it.killed >= TERMINATIONS_TO_WARN;
-        let (host, it) = self.terminations.iter().find(|(_, it)| is_broken(it))?;
-        Some(format!("the program on host {host} never terminates cleanly: {}", describe(it)))
+        let is_broken = |counts: &Terminations| {
+            counts.clean == 0 && counts.failed + counts.killed >= TERMINATIONS_TO_WARN
+        };
+        let (host, counts) = self.terminations.iter().find(|(_, counts)| is_broken(counts))?;
+        Some(format!("the program on host {host} never terminates cleanly: {}", describe(counts)))
     }
 
     fn write_faults(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -76,7 +76,8 @@ impl World {
     /// once the world has its hosts.
     #[track_caller]
     pub fn name(&self, name: &str, hosts: impl IntoIterator<Item = u32>) {
-        let is_allowed = |it: char| it.is_ascii_alphanumeric() || matches!(it, '-' | '.' | '_');
+        let is_allowed =
+            |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '.' | '_');
         assert!(
             name.chars().all(is_allowed) && name.contains(char::is_alphabetic),
             "`World::name` takes a host name without a port, such as \"db\", and not {name:?}"

@@ -79,7 +79,12 @@ impl Test {
     /// Prints the warnings of a run, each kind once for all seeds. It bypasses the harness's output
     /// capture, which would hide them if the test passes.
     pub(super) fn warn(&self, seed: u64, outcome: &StoryOutcome) {
-        for (_, warning) in outcome.warnings.iter().filter(|it| lock(&self.warned).insert(it.0)) {
+        for (concern, warning) in &outcome.warnings {
+            let is_new = lock(&self.warned).insert(*concern);
+            if !is_new {
+                continue;
+            }
+
             let line = format!("chinwag-sim: warning: {}, seed {seed}: {warning}\n", self.name);
             _ = std::io::stderr().write_all(line.as_bytes());
         }
@@ -150,7 +155,7 @@ impl Test {
     ) {
         let mut text = format!("seed {} fails: {failed}\n", input.token.seed);
         lines_of(&mut text, outcome);
-        causes_of(&mut text, &input.token, outcome, shrunk.map(|it| &it.needed));
+        causes_of(&mut text, &input.token, outcome, shrunk.map(|shrunk| &shrunk.needed));
         let token = outcome.with_lowest_version(&input.token);
         // `--nocapture` shows the message of a replay that passes, which the harness would hide.
         let replay = self.command(&format!("SIM_REPLAY={}", token.text()), "--nocapture");
@@ -264,8 +269,8 @@ impl Test {
         let name =
             if self.name == "story" { String::new() } else { format!(" --exact {}", self.name) };
         // Without this flag, the command would skip a test that has `#[ignore]`.
-        let runs_ignored =
-            std::env::args_os().any(|it| it == "--ignored" || it == "--include-ignored");
+        let runs_ignored = std::env::args_os()
+            .any(|argument| argument == "--ignored" || argument == "--include-ignored");
         let ignored = if runs_ignored { " --include-ignored" } else { "" };
         let harness = format!("{ignored}{name} {option}");
         let dashes = if harness.trim().is_empty() { "" } else { " --" };
@@ -284,23 +289,24 @@ fn lines_of(text: &mut String, outcome: &StoryOutcome) {
 fn causes_of(text: &mut String, token: &Token, outcome: &StoryOutcome, needed: Option<&Needed>) {
     let verb = |is_needed| if is_needed { "needs" } else { "has" };
     let mut faults = Vec::from_iter(&outcome.faults);
-    faults.retain(|(number, it)| it.trigger().is_none() || !outcome.unused.contains(number));
+    faults.retain(|(number, fault)| fault.trigger().is_none() || !outcome.unused.contains(number));
     faults.sort_by_key(|(_, fault)| fault.timed.at);
     let mut is_minimal = true;
     for (number, fault) in faults {
-        let is_needed = needed.is_some_and(|it| it.faults.contains(number));
+        let is_needed = needed.is_some_and(|needed| needed.faults.contains(number));
         is_minimal &= is_needed;
         let at = Duration::from_nanos(fault.timed.at);
         let time = match fault.timed.until {
             u64::MAX => format!("{at:?} to the calm"),
             until => format!("{at:?} to {:?}", Duration::from_nanos(until)),
         };
-        let kind = fault.of_chaos.map(|it| format!(" ({:?})", it.kind)).unwrap_or_default();
+        let kind = fault.of_chaos.map(|mark| format!(" ({:?})", mark.kind)).unwrap_or_default();
         writeln!(text, "  it {}: {time}: {fault}{kind}", verb(is_needed)).expect(TAKES_ALL);
     }
-    let chance = Vec::from_iter(Chance::ALL.into_iter().filter(|it| !token.calm.contains(it)));
+    let chance = Vec::from_iter(Chance::ALL.into_iter().filter(|kind| !token.calm.contains(kind)));
     if !chance.is_empty() {
-        let is_needed = needed.is_some_and(|it| chance.iter().all(|kind| it.chance.contains(kind)));
+        let is_needed =
+            needed.is_some_and(|needed| chance.iter().all(|kind| needed.chance.contains(kind)));
         is_minimal &= is_needed;
         let names = Vec::from_iter(chance.into_iter().map(Chance::name)).join(", ");
         writeln!(text, "  by chance it {}: {names}", verb(is_needed)).expect(TAKES_ALL);

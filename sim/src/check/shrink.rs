@@ -44,7 +44,7 @@ impl Needed {
     /// Records that the run `failing` has the failure, and the smaller run `passing` does not.
     fn learn(&mut self, failing: &Token, passing: &Token) {
         let numbers =
-            |of: &Token| BTreeSet::from_iter(of.kept.iter().flatten().map(|it| it.number));
+            |of: &Token| BTreeSet::from_iter(of.kept.iter().flatten().map(|kept| kept.number));
         let dropped = &numbers(failing) - &numbers(passing);
         if dropped.len() == 1 {
             self.faults.extend(dropped);
@@ -82,7 +82,7 @@ pub(super) fn shrink(input: &RunInput, story: &BoxedStory<'_>) -> Shrunk {
     };
     // One run can drop all faults that have not begun.
     let mut used = all.clone();
-    used.token.kept.get_or_insert_default().retain(|it| !outcome.unused.contains(&it.number));
+    used.token.kept.get_or_insert_default().retain(|kept| !outcome.unused.contains(&kept.number));
     let of_used = if outcome.unused.is_empty() { None } else { fails(&used) };
     let (first, faults) = of_used.map_or((all.clone(), outcome.faults), |faults| (used, faults));
     let may_run = |best: &Minimised<RunInput, _>| best.runs < RUNS_MAX && limit.allows(best);

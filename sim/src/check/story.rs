@@ -439,7 +439,8 @@ impl<'a> StoryRun<'a> {
         if is_calm && self.chaos_calls > earlier_calls {
             let warning = "a chaos never begins, because `calm` ends it first: await \
                            `World::run_for` between them";
-            self.world.orders(|it| it.warnings.push((Concern::CalmedChaos, warning.into())));
+            self.world
+                .orders(|orders| orders.warnings.push((Concern::CalmedChaos, warning.into())));
         }
         if is_calm {
             self.held_faults.clear();
@@ -473,7 +474,7 @@ impl<'a> StoryRun<'a> {
     /// Warns of the test's own faults that have not begun.
     fn warn_of_future_faults(&self, mistake: Mistake) {
         let now = self.cluster.engine.now();
-        let unscheduled = self.world.orders(|it| it.faults.clone());
+        let unscheduled = self.world.orders(|orders| orders.faults.clone());
         let own = self.faults.range(..SWARM_FIRST).map(|(_, fault)| fault);
         if let Some(fault) = own.filter(|fault| fault.timed.at > now).chain(&unscheduled).next() {
             self.world.warn(mistake, fault, fault.timed.at);

@@ -316,7 +316,7 @@ impl Deaths {
         let is_gone = !matches!(truth, Truth::Up | Truth::Left)
             || self.epochs[subject as usize] != epoch
             || self.has_lost_address[subject as usize]
-            || truth == Truth::Left && may_miss_leave;
+            || (truth == Truth::Left && may_miss_leave);
         let up = self.truth.iter().filter(|&&truth| truth == Truth::Up).count();
         let looks_gone = self.rejected[subject as usize].iter().any(|rejected| {
             let ends = [subject, observer].map(|node| &self.silenced[node as usize]);

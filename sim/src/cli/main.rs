@@ -262,7 +262,8 @@ fn run_command(args: &RunArgs) -> Result<bool, String> {
 
 fn warn_of_plan(scenario: &Scenario) {
     if let Faults::These(plan) = &scenario.faults {
-        plan.warnings(scenario.nodes, scenario.span).for_each(|it| eprintln!("warning: {it}"));
+        plan.warnings(scenario.nodes, scenario.span)
+            .for_each(|warning| eprintln!("warning: {warning}"));
     }
 }
 

@@ -39,8 +39,8 @@ pub(super) fn command(args: &SplitArgs) -> Result<bool, String> {
         let time = times.and_then(|times| times.into_iter().max());
         let time = time.map_or("never".into(), |time| format!("{:.1} s", time.as_secs_f64()));
         let most = |of: fn(&Split) -> u64| splits.iter().map(of).max().unwrap_or(0);
-        let sent = most(|it| it.datagrams_max);
-        let rate = most(|it| it.rate_max);
+        let sent = most(|split| split.datagrams_max);
+        let rate = most(|split| split.rate_max);
         println!("| {few} of {} | {time} | {sent} | {rate} |", args.members);
     }
     Ok(true)

@@ -93,7 +93,7 @@ impl Scheduled {
     }
 
     pub(crate) fn action(&self) -> Action {
-        self.of_chaos.map_or(Action::Plain, |it| it.action)
+        self.of_chaos.map_or(Action::Plain, |mark| mark.action)
     }
 
     pub(crate) fn trigger(&self) -> Option<Trigger> {

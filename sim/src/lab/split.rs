@@ -44,7 +44,7 @@ pub fn measure(config: &Config, members: usize, few: usize, seed: u64) -> Split 
     let mut sent: Vec<Vec<u64>> = Vec::new();
     while split.right_after.is_none() && passed <= config.pause_forgiven * 10 {
         world.run_until(nanos(at + passed)).expect("nothing is checked");
-        let now: Vec<u64> = world.machines().map(|it| it.stats().datagrams_out).collect();
+        let now: Vec<u64> = world.machines().map(|machine| machine.stats().datagrams_out).collect();
         let most_since = |then: Option<&Vec<u64>>| {
             now.iter().zip(then.unwrap_or(&now)).map(|(now, then)| now - then).max().unwrap_or(0)
         };

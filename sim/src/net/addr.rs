@@ -32,7 +32,9 @@ macro_rules! forms {
 }
 
 forms!(str, String, SocketAddr, SocketAddrV4, SocketAddrV6 => |addr| addr.to_string());
-forms!((IpAddr, u16), (Ipv4Addr, u16), (Ipv6Addr, u16) => |it| SocketAddr::from(*it).to_string());
+forms!((IpAddr, u16), (Ipv4Addr, u16), (Ipv6Addr, u16) => |addr| {
+    SocketAddr::from(*addr).to_string()
+});
 forms!((&str, u16), (String, u16) => |addr| match addr.0.parse() {
     Ok(ip) => SocketAddr::new(ip, addr.1).to_string(),
     Err(_) => format!("{}:{}", addr.0, addr.1),

@@ -54,7 +54,7 @@ macro_rules! impl_read {
             ) -> Poll<io::Result<()>> {
                 let unfilled = buf.initialize_unfilled();
                 let read = self.socket.poll(cx, |stream, waker| stream.read(Some(waker), unfilled));
-                read.map(|it| self.report_reset_once(it)).map_ok(|len| buf.advance(len))
+                read.map(|result| self.report_reset_once(result)).map_ok(|len| buf.advance(len))
             }
         }
     )*};
@@ -77,7 +77,7 @@ macro_rules! impl_write {
                 bufs: &[IoSlice<'_>],
             ) -> Poll<io::Result<usize>> {
                 let written = self.socket.poll(cx, |stream, waker| stream.write(Some(waker), bufs));
-                written.map(|it| self.report_reset_once(it))
+                written.map(|result| self.report_reset_once(result))
             }
 
             fn is_write_vectored(&self) -> bool {

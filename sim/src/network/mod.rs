@@ -363,7 +363,8 @@ impl Network {
             return [None; 2];
         }
         let bottleneck = self.bottleneck(now, (from, to), quality.bandwidth);
-        let Some(waits) = bottleneck.map_or(Some(0), |it| it.queue(now, len)) else {
+        let Some(waits) = bottleneck.map_or(Some(0), |bottleneck| bottleneck.queue(now, len))
+        else {
             return [None; 2];
         };
         if self.is_lost(&quality, from, to, &mut ask) {
@@ -547,7 +548,8 @@ impl Network {
         len: usize,
         bandwidth: Option<u32>,
     ) -> u64 {
-        self.bottleneck(now, way, bandwidth).map_or(0, |it| it.queue_stream(now, len))
+        self.bottleneck(now, way, bandwidth)
+            .map_or(0, |bottleneck| bottleneck.queue_stream(now, len))
     }
 
     /// Returns the queue for a payload on a link of limited `bandwidth`, and counts the fault if

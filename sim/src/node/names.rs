@@ -31,7 +31,8 @@ impl State {
     pub(crate) fn describe_unknown_names(&self) -> Option<String> {
         let exists = |name: &str| self.aliases.contains_key(name) || self.names.contains_key(name);
         let looked_up = self.host_states.iter().flat_map(|host| &host.looked_up);
-        let unknown = looked_up.filter(|it| !it.rsplit_once(':').is_some_and(|it| exists(it.0)));
+        let is_known = |addr: &str| addr.rsplit_once(':').is_some_and(|(name, _)| exists(name));
+        let unknown = looked_up.filter(|addr| !is_known(addr));
         let unknown = Vec::from_iter(BTreeSet::from_iter(unknown));
         if unknown.is_empty() {
             return None;

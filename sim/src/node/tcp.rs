@@ -134,7 +134,10 @@ impl Pipe {
                 Packet::End => 0,
                 _ => return true,
             };
-            room = room.filter(|_| has_left(sent)).and_then(|room| room.checked_sub(len));
+            room = match room {
+                Some(room) if has_left(sent) => room.checked_sub(len),
+                _ => None,
+            };
             room.is_some()
         });
     }
@@ -455,7 +458,7 @@ impl State {
         let has_unread = !conn.pipes[1 - end].unread.is_empty();
         let has_ended = std::mem::replace(&mut conn.pipes[end].has_ended, true);
         let is_over = conn.ends[end].error.is_some();
-        if conn.ends[1 - end].phase == Phase::Gone || end == 0 && conn.is_dial_under_way() {
+        if conn.ends[1 - end].phase == Phase::Gone || (end == 0 && conn.is_dial_under_way()) {
             self.conns.remove(&id);
         } else if (has_unread || phase == Phase::Opening) && !is_over {
             self.reset_from(id, end);

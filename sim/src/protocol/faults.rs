@@ -180,8 +180,11 @@ impl World {
         let Some(node) = fault.node() else { return Ok(()) };
         let host = &mut self.hosts[node as usize];
         let now = host.now(self.now);
-        let own = host.machine.as_mut().filter(|_| host.impostor.is_none());
-        let Some(machine) = own else { return Ok(()) };
+        if host.impostor.is_some() {
+            return Ok(());
+        }
+        let Some(machine) = host.machine.as_mut() else { return Ok(()) };
+
         let family = fault.family();
         match fault {
             Fault::Leave(_) => machine.leave(now),
@@ -267,11 +270,11 @@ impl World {
     /// Schedules the next read of the slow reader `node`, if a payload waits and none is scheduled.
     fn read_later(&mut self, node: u32) {
         let host = &mut self.hosts[node as usize];
-        let Some(every) =
-            host.conditions.read_interval().filter(|_| host.has_waiting() && !host.is_reading)
-        else {
+        let Some(every) = host.conditions.read_interval() else { return };
+        if !host.has_waiting() || host.is_reading {
             return;
-        };
+        }
+
         host.is_reading = true;
         self.queue.push(self.now + every, WorldEvent::Read(node));
     }

@@ -370,9 +370,11 @@ impl World {
 
     fn arm(&mut self, node: u32, due: Option<Instant>) {
         let host = &mut self.hosts[node as usize];
-        let Some(due) = due.filter(|_| !host.conditions.is_paused()) else {
+        let Some(due) = due else { return self.timers.clear(node) };
+        if host.conditions.is_paused() {
             return self.timers.clear(node);
-        };
+        }
+
         let mut at = host.clock.true_time(due).max(self.now);
         if host.conditions.has_early_timers() {
             host.wakes += 1;

@@ -43,7 +43,8 @@ impl StoryRun<'_> {
         chaos.kinds.retain(|kind| !kind.needs_strict());
         if chaos.kinds.is_empty() {
             let warning = "a chaos draws no fault, because all its kinds need `World::strict`";
-            self.world.orders(|it| it.warnings.push((Concern::NeedsStrict, warning.into())));
+            self.world
+                .orders(|orders| orders.warnings.push((Concern::NeedsStrict, warning.into())));
         }
     }
 
@@ -82,7 +83,7 @@ impl StoryRun<'_> {
         Ok(self
             .cluster
             .engine
-            .with(|it| swarm::chaos::plan(&mut *it.choices, chaos, &hosts, call, rules)))
+            .with(|state| swarm::chaos::plan(&mut *state.choices, chaos, &hosts, call, rules)))
     }
 
     /// Schedules the drawn faults from now on, unless the story waits for a cluster to form.

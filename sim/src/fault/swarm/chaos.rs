@@ -156,7 +156,8 @@ impl Planner<'_> {
     /// Returns the beginnings and ends of the faults of single hosts so far.
     fn edges(&self) -> Vec<Spot> {
         let mut edges = Vec::new();
-        for Scheduled { timed, .. } in self.faults.iter().filter(|it| it.trigger().is_none()) {
+        for Scheduled { timed, .. } in self.faults.iter().filter(|fault| fault.trigger().is_none())
+        {
             if let Some(host) = timed.fault.node() {
                 edges.extend([timed.at, timed.until].map(|at| Spot { at, host }));
             }
@@ -218,7 +219,7 @@ impl Planner<'_> {
     /// Returns the hosts that may get a fault at the time `at`.
     fn targets(&self, at: u64) -> Nodes {
         let mut targets = self.hosts.targets.clone();
-        for replacement in self.replacements.iter().take_while(|it| it.at <= at) {
+        for replacement in self.replacements.iter().take_while(|replacement| replacement.at <= at) {
             targets.retain(|host| *host != replacement.lost);
             targets.push(replacement.spare);
         }

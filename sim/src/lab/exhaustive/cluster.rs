@@ -259,11 +259,10 @@ impl Cluster {
     fn fail(&mut self, payload: &Payload) -> Check {
         let process = &mut self.processes[payload.from as usize];
         let now = process.now();
-        let Some(machine) =
-            process.machine.as_mut().filter(|_| process.starts == payload.generation)
-        else {
+        if process.starts != payload.generation {
             return Ok(());
-        };
+        }
+        let Some(machine) = process.machine.as_mut() else { return Ok(()) };
         machine.handle_stream_failed(now, payload.transmit.to);
         self.settle(payload.from)
     }

@@ -46,7 +46,9 @@ impl Cluster {
             });
             if self.is_in_service(host) || is_reserved {
                 hosts.targets.push(host);
-            } else if !self.is_lost(host) && !self.engine.with(|it| it.host_state(host).is_shared) {
+            } else if !self.is_lost(host)
+                && !self.engine.with(|state| state.host_state(host).is_shared)
+            {
                 hosts.spares.push(host);
             }
         }
@@ -186,7 +188,9 @@ impl Cluster {
     /// the world builds cannot crash in its start, so its cuts are disarmed until it runs.
     pub(super) fn arm_power_cut(&self, host: u32) {
         let can_crash = self.runs_programs() || self.has_process(host);
-        for &number in self.crashes_due.iter().filter(|it| self.chaos.faults.contains_key(it)) {
+        for &number in
+            self.crashes_due.iter().filter(|number| self.chaos.faults.contains_key(number))
+        {
             let timed = &self.plan.faults[number];
             if !can_crash {
                 self.engine.with(|state| state.disarm_power_cut(host, number));
@@ -214,7 +218,7 @@ impl Cluster {
         if self.chaos.damaged_host.is_some_and(|damaged| damaged != host) {
             return false;
         }
-        let damage = self.engine.with(|it| it.host_state(host).disk.files.damage_byte(place));
+        let damage = self.engine.with(|state| state.host_state(host).disk.files.damage_byte(place));
         let Some(damage) = damage else { return false };
         self.chaos.damaged_host = Some(host);
         self.record(|| format!("host {host}: {damage}"));

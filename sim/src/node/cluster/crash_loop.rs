@@ -21,16 +21,18 @@ pub(super) struct Failure {
 impl Failures {
     /// Returns whether the host has failed, and its next process has not yet had twice as long.
     pub(super) fn may_recur(&self, now: u64) -> bool {
-        self.0.last().is_some_and(|it| (now - it.exited_at) / 2 < it.restart_at - it.started_at)
+        self.0.last().is_some_and(|failure| {
+            (now - failure.exited_at) / 2 < failure.restart_at - failure.started_at
+        })
     }
 
     /// Returns the last error if the host is in a crash loop. A process from before `calm_at` does
     /// not count, because it may notice a fault at any later time.
     pub(super) fn find_loop(&self, calm_at: u64, now: u64) -> Option<&str> {
-        let since_calm = &self.0[self.0.partition_point(|it| it.started_at < calm_at)..];
+        let since_calm = &self.0[self.0.partition_point(|failure| failure.started_at < calm_at)..];
         let [.., _, last] = since_calm else { return None };
         let continues = last.exited_at >= calm_at + EXCUSED_FOR && self.may_recur(now);
-        let late = since_calm.iter().filter(|it| it.exited_at >= calm_at + LATE_AFTER);
+        let late = since_calm.iter().filter(|failure| failure.exited_at >= calm_at + LATE_AFTER);
         (continues || late.count() >= LATE_COUNT_MIN).then_some(&last.error)
     }
 }

@@ -77,7 +77,8 @@ impl Cluster {
     /// Gives the nodes on spare hosts the running nodes as seeds, if none of the usual seeds runs.
     pub(super) fn seed_spare_hosts(&self) {
         let staying = |host| self.node(host).filter(|node| !node.is_leaving());
-        if self.runs_programs() || (0..self.hosts().min(SEEDS)).any(|it| staying(it).is_some()) {
+        if self.runs_programs() || (0..self.hosts().min(SEEDS)).any(|seed| staying(seed).is_some())
+        {
             return;
         }
         for node in (0..self.hosts()).rev().take(self.spare_hosts).filter_map(staying) {

@@ -52,7 +52,8 @@ impl Cluster {
     /// Records the end of the node on `host` if it has left by itself. Returns whether it has.
     pub(super) fn stop_if_left(&mut self, host: u32) -> bool {
         let process = self.sites[host as usize].process.as_ref();
-        let has_left = process.is_some_and(|it| !it.is_ending && simulated::has_left(&it.node));
+        let has_left =
+            process.is_some_and(|process| !process.is_ending && simulated::has_left(&process.node));
         if has_left {
             self.sites[host as usize].left_node = self.node(host).cloned();
             self.stopped(host, Truth::Left, "left");

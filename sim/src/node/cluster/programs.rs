@@ -73,7 +73,7 @@ impl Cluster {
     /// Fails with the error of a program, unless the test has ended its node during the start.
     pub(super) fn take_start_result(&self, host: u32, result: Result<(), String>) -> Check {
         let site = &self.sites[host as usize];
-        if site.exits || site.process.as_ref().is_some_and(|it| it.is_ending) {
+        if site.exits || site.process.as_ref().is_some_and(|process| process.is_ending) {
             return Ok(());
         }
         result.map_err(|error| self.program_failure(host, &error))
@@ -154,9 +154,11 @@ impl Cluster {
         if !self.runs_programs() {
             return None;
         }
-        let (host, node) = self.well_views().into_iter().find(|it| it.1.members().live() == 1)?;
+        let (host, node) =
+            self.well_views().into_iter().find(|(_, node)| node.members().live() == 1)?;
         let port = node.local_addr().port();
-        let names = self.engine.with(|it| Vec::from_iter(it.host_state(host).looked_up.clone()));
+        let names =
+            self.engine.with(|state| Vec::from_iter(state.host_state(host).looked_up.clone()));
         Some(format!("; host {host} listens on port {port}, and has looked up {names:?}"))
     }
 

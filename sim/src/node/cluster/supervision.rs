@@ -143,7 +143,8 @@ impl Cluster {
         let was_ready = self.last_ready_process(host) == Some(process);
         let site = &self.sites[host as usize];
         let termination = site.supervised.termination;
-        let is_shut_down = site.exits || site.process.as_ref().is_some_and(|it| it.is_ending);
+        let is_shut_down =
+            site.exits || site.process.as_ref().is_some_and(|process| process.is_ending);
         let text = match result {
             Ok(()) => "exits".to_owned(),
             Err(error) => format!("exits with the error: {error}"),
@@ -171,7 +172,7 @@ impl Cluster {
             self.restart_after(host, fault);
             return Ok(());
         }
-        let Some(delay) = self.supervisor().and_then(|it| it.restart_delay) else {
+        let Some(delay) = self.supervisor().and_then(|supervisor| supervisor.restart_delay) else {
             return result.as_ref().copied().map_err(|error| self.program_failure(host, error));
         };
         let at = self.engine.now();

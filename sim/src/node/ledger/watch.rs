@@ -75,7 +75,7 @@ impl Watched {
         let own = self.own.get(&to);
         // A process that raises its epoch past another run of its id is still the same process.
         let is_own = |epoch| own.is_some_and(|own| own.contains(&epoch));
-        let is_same = |of| of == epoch || is_own(of) && is_own(epoch);
+        let is_same = |of| of == epoch || (is_own(of) && is_own(epoch));
         before.is_none() || since.any(|&(_, of)| of.is_none_or(is_same))
     }
 }

@@ -171,7 +171,7 @@ impl State {
         let is_cut = from != to
             && (self.network.is_stream_cut(from, to, is_open)
                 || self.network.is_too_long(from, to, len)
-                || is_open && self.network.is_stream_cut(to, from, false));
+                || (is_open && self.network.is_stream_cut(to, from, false)));
         is_cut || is_silent || conn.is_forgotten || (there.is_off && !conn.is_proxied)
     }
 

@@ -103,7 +103,7 @@ impl Planner<'_> {
             }
         }
         if !enabled.iter().copied().any(recurs) {
-            let allowed = Vec::from_iter(self.allowed.iter().copied().filter(|it| recurs(*it)));
+            let allowed = Vec::from_iter(self.allowed.iter().copied().filter(|kind| recurs(*kind)));
             let most = u32::try_from(allowed.len()).unwrap_or(0);
             // Only a fuzzer's input can answer 0 here, which must mean no fault.
             let answer = self.choose(FAMILY_FIRST, Odds { per_million: 1_000_000, most });

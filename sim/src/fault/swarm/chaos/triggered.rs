@@ -12,7 +12,9 @@ impl Planner<'_> {
             let trigger = self.send_trigger(host);
             let lasts = self.draw.scale(MILLI / 2, 8 * SECOND);
             let spot = Spot { host, ..spot };
-            self.add_with(trigger, |it| it.add_action(spot, lasts, Action::CutConnection));
+            self.add_with(trigger, |planner| {
+                planner.add_action(spot, lasts, Action::CutConnection);
+            });
         }
     }
 
@@ -20,7 +22,7 @@ impl Planner<'_> {
         let how = self.way_of_crash();
         for host in self.one_or_all(spot) {
             let trigger = self.send_trigger(host);
-            self.add_with(trigger, |it| it.crash(Spot { host, ..spot }, how));
+            self.add_with(trigger, |planner| planner.crash(Spot { host, ..spot }, how));
         }
     }
 
@@ -44,11 +46,11 @@ impl Planner<'_> {
             let host = if hits_any { self.pick(&self.targets(spot.at)) } else { watched };
             let spot = Spot { host, ..spot };
             let delay = self.draw.scale(MILLI, 3 * SECOND);
-            self.add_with(Trigger { delay, ..self.trigger(watched, cue) }, |it| match kind {
-                Kill => it.crash(spot, HostFault::Kill),
-                PowerOff => it.crash(spot, HostFault::PowerOff),
-                Pause => it.pause(spot),
-                _ => it.partition(spot),
+            self.add_with(Trigger { delay, ..self.trigger(watched, cue) }, |planner| match kind {
+                Kill => planner.crash(spot, HostFault::Kill),
+                PowerOff => planner.crash(spot, HostFault::PowerOff),
+                Pause => planner.pause(spot),
+                _ => planner.partition(spot),
             });
         }
     }
@@ -128,7 +130,7 @@ impl Planner<'_> {
         let delay = self.draw.scale(MILLI, SECOND);
         let trigger = Trigger { delay, ..self.trigger(spot.host, Cue::Start) };
         self.crash(spot, first);
-        self.add_with(trigger, |it| it.crash(spot, second));
+        self.add_with(trigger, |planner| planner.crash(spot, second));
     }
 
     fn way_of_crash(&mut self) -> HostFault {
@@ -166,7 +168,7 @@ impl Planner<'_> {
 
     fn fail_operation(&mut self, at: u64, trigger: Trigger) {
         let spot = Spot { at, host: trigger.host };
-        self.add_with(trigger, |it| it.add_action(spot, 0, Action::FailOperation));
+        self.add_with(trigger, |planner| planner.add_action(spot, 0, Action::FailOperation));
     }
 
     fn send_trigger(&mut self, host: u32) -> Trigger {
@@ -192,7 +194,7 @@ impl Planner<'_> {
     fn add_with(&mut self, trigger: Trigger, add: impl FnOnce(&mut Self)) {
         let first = self.faults.len();
         add(self);
-        for mark in self.faults[first..].iter_mut().filter_map(|it| it.of_chaos.as_mut()) {
+        for mark in self.faults[first..].iter_mut().filter_map(|fault| fault.of_chaos.as_mut()) {
             mark.trigger = Some(trigger);
         }
     }

@@ -313,7 +313,9 @@ impl End {
 
     /// Does what the connection's task does after each step, unless that task is asleep.
     fn finish_step(&mut self, now: Now) {
-        if let Some(sender) = self.app.sender.as_mut().filter(|_| !self.app.is_asleep) {
+        if !self.app.is_asleep
+            && let Some(sender) = &mut self.app.sender
+        {
             sender.poll_connection(now, &mut self.machine);
         }
         drop(self.machine.take_trash());

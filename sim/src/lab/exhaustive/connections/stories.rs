@@ -71,7 +71,7 @@ pub(super) enum Ends {
 
 impl Ends {
     pub(super) fn contains(self, side: Side) -> bool {
-        self == Self::Both || self == Self::Dialer && side == Side::Dialer
+        self == Self::Both || (self == Self::Dialer && side == Side::Dialer)
     }
 }
 
