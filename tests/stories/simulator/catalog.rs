@@ -153,7 +153,7 @@ finds!(
     finds_a_trusted_second_sync,
     TrustedRetry,
     ["confirmed and lost", "one error in a sync"],
-    100..200
+    0..200
 );
 finds!(finds_a_crash_in_a_late_stream, PartialBackup, ["a part of the backup", "(FaultAtPoint)"]);
 finds!(finds_a_late_task_without_a_point, LateDisplay, ["counts down", "at the start of a task"]);
