@@ -123,6 +123,8 @@ pub(crate) struct DepthQuotas {
     /// The slots and bytes used by background calls. They are included in the same entry of
     /// `levels`.
     background: [Tally; LEVELS],
+    /// The part of `background` that is also part of `endless`.
+    endless_background: [Tally; LEVELS],
     /// The slots and bytes that each group uses at each level, if it uses any.
     groups: BTreeMap<(Group, usize), Tally>,
 }
@@ -165,6 +167,9 @@ impl DepthQuotas {
         let one = Tally::of(class);
         if class.priority == Priority::Background {
             self.background[level] = change(self.background[level], one);
+            if class.is_endless {
+                self.endless_background[level] = change(self.endless_background[level], one);
+            }
         }
 
         let before = self.groups.remove(&(group, level)).unwrap_or_default();
@@ -222,9 +227,7 @@ impl DepthQuotas {
         class: Class,
     ) -> Option<BlockedBy> {
         let used = *self.groups.get(&(group, class.level()))?;
-        let count_twice =
-            |reported: Reported| Reported { held: reported.held + used.charged, ..reported };
-        let limits = CallLimits { reported: limits.reported.map(count_twice), ..limits };
+        let limits = limits.with_more_held(used.charged);
         self.all.plus(used).blocked_by(self.level_of(class), limits, class)?;
 
         match group.priority {
@@ -269,7 +272,14 @@ impl DepthQuotas {
             Reported { held: held_afterwards.max(held_min), ..reported }
         });
         let limits = CallLimits { reported, ..limits };
-        remaining.blocked_by(self.endless[level], limits, class).is_some()
+
+        // For the share of background calls, those that remain count twice.
+        let doubled = match blocked_by {
+            BlockedBy::BackgroundShare => self.endless_background[level],
+            _ => Tally::default(),
+        };
+        let limits = limits.with_more_held(doubled.charged);
+        remaining.plus(doubled).blocked_by(self.endless[level], limits, class).is_some()
     }
 
     /// Returns the open calls that are sure to end while a call at `level` waits: those that are at
@@ -396,6 +406,12 @@ impl Tally {
 }
 
 impl CallLimits {
+    /// Returns the limits as if the peer held `charged` more bytes of requests.
+    fn with_more_held(self, charged: u64) -> Self {
+        let add = |reported: Reported| Reported { held: reported.held + charged, ..reported };
+        Self { reported: self.reported.map(add), ..self }
+    }
+
     /// Returns whether the slots form two pools: one for calls with a short timeout, and one for
     /// calls with a long timeout or none.
     #[inline(always)]

@@ -55,12 +55,8 @@ impl WindowSizes {
     /// Grows the window of a stream that has half of it outstanding.
     #[inline]
     pub(super) fn grow_half_full(&self, reader: &mut Reader, priority: Priority) {
-        if self.is_beside_background(priority) {
-            // Background streams may have taken the half of the pool that `widen_to` uses.
-            reader.speed_up_to(self.first_loaded_size());
-        } else {
-            reader.widen_to(self.busy);
-        }
+        let is_loaded = self.is_beside_background(priority);
+        reader.widen_to(if is_loaded { self.first_loaded_size() } else { self.busy });
     }
 
     /// Grows the window if the `delays` of a grant show that it limits its stream. `round_trip` is

@@ -149,6 +149,29 @@ fn s5_16_4_background_calls_leave_slots_and_budget_free() {
 }
 
 #[test]
+fn s5_16_4_a_stream_that_waits_only_for_endless_background_streams_is_refused() {
+    let few_slots = Config { in_flight_max: 16, ..Config::default() };
+    let wait_max = few_slots.room_wait_max;
+
+    for (deadline, refused_count) in [(None, 2), (Some(60_000 * MS), 0)] {
+        let mut pair = Pair::connected_with(Config::default(), few_slots.clone());
+        for _ in 0..8 {
+            let upload = Request { shape: Shape::CLIENT_STREAMING, deadline, ..request(b"") };
+            pair.a.request_as(pair.now, upload, BACKGROUND).expect("taken");
+        }
+        assert_eq!(arrived(&mut pair).len(), 6, "half of the slots for streams");
+
+        pair.pass(wait_max);
+        let ended = responses(events(&mut pair.a));
+        assert_eq!(ended.len(), refused_count, "{deadline:?}");
+        for (_, result) in ended {
+            let status = result.expect_err("it is refused");
+            assert!(status.never_sent() && status.message.contains("background"), "{status}");
+        }
+    }
+}
+
+#[test]
 fn s5_16_4_answers_are_behind_for_each_priority_alone() {
     let config = Config { answers_out_max: 100_000, ..Config::default() };
     let mut pair = Pair::with(Config::default(), config);
