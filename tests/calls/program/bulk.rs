@@ -52,8 +52,14 @@ impl Bulk {
         let count = dice.among(0..count_max).min(fitting).max(1);
         let concurrency = if kind.is_call() { dice.pick(&[8, count, count]) } else { 1 };
         let pause = millis(dice.pick(&[0, 5, 2_500]));
-        let priority = dice.pick(&[Priority::Normal, Priority::Normal, Priority::Background]);
+        let priority = Priority::Normal;
         Self { from: dice.below(NODES), order, count, concurrency, pause, priority }
+    }
+
+    /// Returns the same operations, which are background calls in a third of the draws.
+    pub(super) fn with_drawn_priority(self, dice: &mut Dice) -> Self {
+        let priority = dice.pick(&[Priority::Normal, Priority::Normal, Priority::Background]);
+        Self { priority, ..self }
     }
 
     pub(super) async fn run(self, load: Load) {

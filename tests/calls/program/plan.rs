@@ -201,7 +201,9 @@ impl Plan {
             Limits::Small => (shrunk(dice), 300, body::LEN_MAX),
             Limits::Default => (rpc::Config::default(), 3_000, body::BULK_LEN_MAX),
         };
-        let bulks = (0..dice.among(3..9)).map(|_| Bulk::draw(dice, count_max, len_max));
+        let bulks: Vec<_> =
+            (0..dice.among(3..9)).map(|_| Bulk::draw(dice, count_max, len_max)).collect();
+        let bulks = bulks.into_iter().map(|bulk| bulk.with_drawn_priority(dice));
         let incidents = bulks.map(|bulk| (Duration::ZERO, Incident::Bulk(bulk))).collect();
         let rest = Rest::For(Duration::ZERO);
         let bursts = vec![Burst { seed, span: millis(5), large: 1, incidents, rest }];
