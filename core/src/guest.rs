@@ -273,8 +273,10 @@ impl View {
         self.fold(now, changed)
     }
 
-    /// Applies the `changed` records to the member list, and returns the resulting events. If the
-    /// current time `now` is given, also remembers the members that died or left.
+    /// Applies the `changed` records to the member list, and returns the resulting events. A
+    /// record's `age` is the seconds since its member died or left. Such members are remembered
+    /// only if the current time `now` is given, which `handle_chunk_at` does and `handle_chunk`
+    /// does not.
     fn fold(&mut self, now: Option<Now>, changed: Vec<Record<Member>>) -> Vec<Event> {
         let mut events = Vec::new();
         for (member, age) in changed {

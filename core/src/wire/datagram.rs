@@ -118,21 +118,38 @@ impl From<Run> for Mark {
 /// A decoded membership message. Its byte slices borrow from the datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Message<'a> {
+    /// A request that `target` answer with an `Ack`.
     Ping { seq: u32, target: Mark },
+    /// A request to ping `target` on behalf of the sender (§4.3).
     PingReq { seq: u32, target: Run, budget_ms: u32 },
+    /// The answer to a ping, with the sender's own incarnation.
     Ack { seq: u32, incarnation: Incarnation },
+    /// A relayed ack of `subject` (§4.3), or the ack of a `Leave` (§4.11). It has no incarnation.
     AckFor { seq: u32, subject: Run },
+    /// A report that `subject` has not answered the ping that a `PingReq` asked for.
     Nack { seq: u32, subject: Run },
+    /// A claim about the state of one member.
     Update(Update<'a>),
+    /// A user's message to all members.
     Broadcast { origin: Run, seq: u32, stamp: Timestamp, payload: &'a [u8] },
+    /// A user's message to one member.
     Payload { target: Run, payload: &'a [u8] },
+    /// A request for the member records that differ from `digest` (§4.7).
     SyncRequest { exchange: u32, is_joining: bool, digest: Digest<'a>, own: Update<'a> },
+    /// The start of one chunk of a table transfer. The records follow as updates.
     SyncChunk { exchange: u32, is_reply: bool, is_last: bool, mask: u64 },
+    /// A refusal of a `SyncRequest`. The updates that follow name other members to ask.
     SyncBusy { exchange: u32 },
+    /// A request to acknowledge that the sender leaves (§4.11).
     Leave { seq: u32 },
+    /// A report that `rival`, at `addr`, has the receiver's id (§4.9.2). `is_awaited` means that
+    /// the rival is silent, and the receiver should wait until it is declared dead.
     Conflict { rival: Run, addr: SocketAddr, is_awaited: bool },
+    /// A report to a joiner that its advertised address `addr` does not answer (§4.8.5).
     Unreached { addr: SocketAddr },
+    /// The sender's vote on whether `subject` has crashed (§4.15.3).
     Vote { subject: Run, vote: Vote },
+    /// A more detailed digest or mask for the next `SyncRequest` or `SyncChunk` (§4.7.1).
     Finer(&'a [u8]),
 }
 

@@ -39,7 +39,9 @@ pub(crate) struct LocalCall {
 
 #[derive(Default)]
 struct Ending {
+    /// The time and the response with which the call ended, until the caller takes them.
     ended: Option<Ended>,
+    /// Whether the call has ended. It stays `true` after the caller has taken `ended`.
     is_over: bool,
     waker: Option<Waker>,
 }
@@ -130,6 +132,8 @@ impl LocalCall {
             wakers.extend(ending.waker.take());
         }
 
+        // Even a success cuts an unfinished upload short. `end_upload` records that, so the reader
+        // does not mistake it for the end of the caller's chunks.
         self.to_callee.end_upload(status.as_ref(), &mut wakers);
         self.to_caller.end(status.as_ref(), &mut wakers);
         wakers.into_iter().for_each(Waker::wake);

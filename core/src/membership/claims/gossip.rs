@@ -1,5 +1,8 @@
 //! Outgoing gossip: encodes records as claims, and manages the rumour queues (`docs/protocol.md`
 //! §4.6).
+//!
+//! A *claim* is a statement about one member's state. A *rumour* is a claim or a user's broadcast
+//! that is queued for gossip. A *plane* is a transport: datagrams or streams.
 
 use alloc::vec::Vec;
 
@@ -172,6 +175,7 @@ impl Claims {
             } else if let Some(Broadcast { origin, seq, stamp, payload }) = queue.broadcast(entry) {
                 encode::broadcast(buf, *origin, *seq, *stamp, payload);
             } else {
+                // The queue lists only occupied entries, and each holds a member or a broadcast.
                 debug_assert!(false, "entries in the lists are taken");
             }
 

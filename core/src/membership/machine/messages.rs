@@ -1,5 +1,8 @@
 //! Incoming payloads: identifies the sender, checks what it may send, and routes each message to
 //! its part of the machine (`docs/protocol.md` §2.3).
+//!
+//! The *speaker* is the sender of the payload. A *run* is one process lifetime of a node. A *slot*
+//! is a node's place in the member table. A *plane* is a transport: datagrams or streams.
 
 use core::mem::replace;
 
@@ -331,6 +334,7 @@ impl Membership {
             Message::Conflict { rival, addr, is_awaited } => {
                 self.checks.reports.hear_conflict(&mut cx, rival, addr, is_awaited);
             }
+            // §4.8.5: a member sends this report over the joiner's connection.
             Message::Unreached { addr } => {
                 if speaker.plane == Plane::Stream {
                     self.checks.reports.hear_unreached(&mut cx, addr);
@@ -341,6 +345,7 @@ impl Membership {
             | Message::SyncRequest { .. }
             | Message::SyncChunk { .. }
             | Message::SyncBusy { .. } => {
+                // `read_messages` handles these kinds itself, and does not pass them on.
                 unreachable!("read_messages takes these itself, and updates before them")
             }
         }

@@ -303,6 +303,7 @@ impl Config {
             tombstone_lifetime: Duration::from_secs(24 * 3600),
             tombstones_max: 4_096,
             leave_acks: 3,
+            // The last two fields are deprecated. These values leave their replacements in effect.
             leave_timeout: Duration::from_secs(5),
             suspicion_mult: SUSPICION_MULT_DEFAULT,
             told_deaths_doubted: true,

@@ -1,5 +1,8 @@
 //! How calls and connections end: deadlines, timers, the close (`docs/protocol.md` §5.4, §5.8,
 //! §5.9).
+//!
+//! The *trash* holds user buffers that are no longer needed. Dropping them can run user code, so
+//! the driver drops them later, when it holds no lock.
 
 use alloc::format;
 use core::time::Duration;

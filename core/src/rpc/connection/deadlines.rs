@@ -21,6 +21,7 @@ pub(crate) struct Deadlines {
     /// The deadlines that were inserted in ascending order. The others are in `heap`.
     queue: VecDeque<(Instant, StreamRef)>,
     heap: BinaryHeap<Reverse<(Instant, StreamRef)>>,
+    /// The number of entries whose call is still open.
     live: usize,
 }
 

@@ -434,7 +434,8 @@ impl Connection {
     /// need to report a mismatch. Bytes returned earlier must still be written: see
     /// [`poll_closing`](Self::poll_closing).
     pub fn poll_transmit(&mut self, now: Now, out: &mut Transmit) -> usize {
-        // Capacity that a cancel or a release has freed is given out only now (§5.12.2).
+        // Capacity that a cancel or a release has freed is given out only now, because the user
+        // might have been about to cancel the waiting calls too (§5.12.2).
         if self.pending.is_freed {
             self.pending.is_freed = false;
             self.begin_waiting(now);
@@ -442,7 +443,8 @@ impl Connection {
 
         // Control frames go ahead of the chunks and large bodies of this write (§5.10.5).
         if self.is_grant_due() {
-            // Each write carries at most one grant per window (§5.12.8, §5.12.11).
+            // A grant is a frame that lets the peer send more. Each write carries at most one each
+            // for requests, for responses (`answers`) and per stream (§5.12.8, §5.12.11).
             self.reports.send(&self.budgets.requests, &mut self.frame_buffer);
             self.answers.send_grant(&mut self.frame_buffer);
             // The size of a stream's window depends on the round trip, so a ping measures that
@@ -459,9 +461,11 @@ impl Connection {
 
         let moved = self.frame_buffer.transmit(out, self.config.transmit_len_max);
         if moved > 0 {
+            // A heartbeat is due only after more bytes arrive while this side is silent (§5.8.1).
             self.heartbeat = Heartbeat::after_sending(now.mono, self.stats.bytes_in);
 
-            // The queues are shorter now, which may unblock calls and streams.
+            // The queues are shorter now. That frees memory reserved for queued responses, and may
+            // unblock calls and streams.
             self.answers.shrink(self.scheduler.answers_len());
             self.begin_waiting(now);
             self.streams.notify_all(&self.scheduler, &self.frame_buffer, &mut self.events);

@@ -1,5 +1,11 @@
 //! How a connection carries the messages of [channels](crate::rpc::channel), and their receipts
 //! (`docs/protocol.md` §5.6).
+//!
+//! The receiver keeps a *record* of the message numbers that it has seen, to detect duplicates. A
+//! *token* identifies that record. A *receipt* acknowledges the messages of one channel.
+//!
+//! The *trash* holds user buffers that are no longer needed. Dropping them can run user code, so
+//! the driver drops them later, when it holds no lock.
 
 use alloc::collections::VecDeque;
 
@@ -167,6 +173,7 @@ impl Connection {
             // The peer keeps no record of numbers, and acknowledges only by count (§5.6.8).
             self.send_counted(now, label, method, request, need.window);
         } else {
+            // The charge is 0 for a small message.
             self.reports.sent += u64::from(charge_of_request(len));
             self.encode_numbered(now, label, method, request, len);
         }

@@ -2,6 +2,10 @@
 //! stalled ones (`docs/protocol.md` §5.12.2). It also holds gossip until the peer's hello (§5.1.1).
 //!
 //! A call's *depth* is the number of handlers that it is nested in.
+//!
+//! A call's *class* is the set of properties that decide which capacity it needs. A *group* is the
+//! calls of one isolated service (§5.12.13), or the background calls (§5.16.4), or the calls that
+//! are both. Each group has its own set of queues, with `QUEUES_OF_LEVEL` queues for each depth.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};

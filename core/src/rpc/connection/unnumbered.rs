@@ -4,6 +4,9 @@
 //! - Messages given to [`Connection::one_way`] belong to no channel, and wait in the connection's
 //!   own queue while the peer has no capacity. The driver does not use that queue.
 //! - A channel's messages to an older peer, which acknowledges only by count.
+//!
+//! The *trash* holds user buffers that are no longer needed. Dropping them can run user code, so
+//! the driver drops them later, when it holds no lock.
 
 use super::Connection;
 use super::outbound::is_expired;

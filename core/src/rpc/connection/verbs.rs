@@ -1,5 +1,8 @@
 //! The user's commands to a connection: request, respond, cancel, send and others
 //! (`docs/protocol.md` §5.4, §5.6, §5.9, §5.11).
+//!
+//! The *trash* holds user buffers that are no longer needed. Dropping them can run user code, so
+//! the driver drops them later, when it holds no lock.
 
 use alloc::sync::Arc;
 

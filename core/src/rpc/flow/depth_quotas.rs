@@ -6,6 +6,10 @@
 //! deeper calls. Each depth therefore leaves capacity for the deeper ones, and the first call of a
 //! depth may exceed its quota. A call that waits only for calls at least as deep as itself cannot
 //! deadlock.
+//!
+//! A *level* is a depth, except that the last level also holds all greater depths. An *endless*
+//! stream has no deadline. A *reserve* is memory that a receiver sets aside for the chunks of a
+//! stream.
 
 use alloc::collections::BTreeMap;
 use core::num::NonZeroU32;
@@ -279,6 +283,8 @@ impl DepthQuotas {
             _ => Tally::default(),
         };
         let limits = limits.with_more_held(doubled.charged);
+        // Of the calls at this level only the endless streams would remain, so they decide whether
+        // the call is the first of its depth.
         remaining.plus(doubled).blocked_by(self.endless[level], limits, class).is_some()
     }
 

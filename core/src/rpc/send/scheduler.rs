@@ -13,6 +13,9 @@
 //! peer reads less often.
 //!
 //! A *lane* is one of a few numbered slots for messages that are sent in fragments.
+//!
+//! The *trash* holds user buffers that are no longer needed. Dropping them can run user code, so
+//! the driver drops them later, when it holds no lock.
 
 mod background_share;
 mod flow;

@@ -8,6 +8,9 @@
 //! The driver does not queue messages here: it uses [channels](crate::rpc::channel). The queue
 //! serves programs that call `Connection::one_way` themselves. Channels use only its window and its
 //! count of sent messages, and only for a peer that does not support numbered messages.
+//!
+//! The *trash* holds user buffers that are no longer needed. Dropping them can run user code, so
+//! the driver drops them later, when it holds no lock.
 
 use alloc::collections::VecDeque;
 

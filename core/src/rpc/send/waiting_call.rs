@@ -1,5 +1,8 @@
 //! [`WaitingCall`]: an owned copy of a request or one-way message that waits for capacity
 //! (`docs/protocol.md` §5.12.1).
+//!
+//! The *trash* holds user buffers that are no longer needed. Dropping them can run user code, so
+//! the driver drops them later, when it holds no lock.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -2,6 +2,9 @@
 //! (`docs/protocol.md` §5.11, §5.12). Unary calls have no entry here.
 //!
 //! A *lane* is a slot in which one fragmented message is reassembled.
+//!
+//! The *trash* holds user buffers that are no longer needed. Dropping them can run user code, so
+//! the driver drops them later, when it holds no lock.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;

@@ -1,4 +1,7 @@
 //! [`Content`]: the body and the attachments of an outgoing message (`docs/protocol.md` §5.3.5).
+//!
+//! The *trash* holds user buffers that are no longer needed. Dropping them can run user code, so
+//! the driver drops them later, when it holds no lock.
 
 use bytes::Bytes;
 use smallvec::SmallVec;

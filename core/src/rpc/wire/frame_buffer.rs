@@ -4,6 +4,9 @@
 //! Small frames are encoded back to back into one buffer, so that one write sends many. A body
 //! above [`COPY_LEN_MAX`](crate::rpc::config::COPY_LEN_MAX) is written from its own buffer, without
 //! a copy.
+//!
+//! The *trash* holds user buffers that are no longer needed. Dropping them can run user code, so
+//! the driver drops them later, when it holds no lock.
 
 use super::content::{Content, TABLE_LEN_MAX};
 use super::frame::{

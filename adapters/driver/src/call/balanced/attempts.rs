@@ -2,6 +2,10 @@
 //!
 //! A member does not *offer* a method if it lacks the method, or is still setting it up
 //! (`docs/protocol.md` §5.5.6 and §5.5.8).
+//!
+//! An *attempt* is one try on one member, and the client limits their number. A call *skips* a
+//! member that is leaving or does not offer the method. A skip is *free* if it does not count
+//! against that limit.
 
 use std::time::Duration;
 
@@ -34,6 +38,7 @@ pub(super) struct Attempts {
     pub(super) tried: Picks,
     /// The selector's pick for the first attempt, if that could not begin at once.
     picked: Option<NodeId>,
+    /// The number of attempts begun, including the free ones.
     count: u32,
     /// Whether the call keeps its attempt when a member refuses it because that member is leaving
     /// or does not offer the method.
@@ -64,6 +69,7 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
+    /// Returns the retry state for a new call, and adds the call's share to the retry budget.
     pub(super) fn begin<S>(client: &Balanced<S>, now: Now) -> Self {
         // Each call earns a fraction of a retry, which bounds the extra load when all calls fail.
         client.budget.deposit();
@@ -81,6 +87,7 @@ impl Attempts {
             lacking_left: Vec::new(),
             was_connected: false,
             overloaded: 0,
+            // This is only a placeholder. If no member is tried, `give_up` builds its own error.
             last: Status::unsent(Code::Unavailable, String::new()),
             earlier: None,
             is_final: false,

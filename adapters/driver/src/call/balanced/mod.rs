@@ -315,15 +315,19 @@ impl<S: Service> Balanced<S> {
         self.call_body::<M>(RequestBody::Value(request)).await
     }
 
+    /// Sends `request` to one member after another, and returns the first reply. Fails when
+    /// `Attempts` allows no further retry.
     pub(super) async fn call_body<M: Method>(
         &self,
         request: RequestBody<'_, M>,
     ) -> Result<Received<M::Reply>, Status> {
         let mut outbound = request.packed::<S>(self.target.options.headers.clone())?;
+        // A retry encodes the request again.
         let request = request.encoder();
 
         let mut chooser = Chooser::new(self, &outbound);
         let now = chooser.now();
+        // Members that have lacked the method are chosen last, so update that list first.
         chooser.review_lacking(&self.target.shared, now);
 
         let mut attempts = Attempts::begin(self, now);

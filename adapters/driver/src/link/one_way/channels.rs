@@ -1,5 +1,9 @@
 //! [`SharedChannels`]: a node's send queues for one-way messages, and the methods of [`Link`] for
 //! such messages (`docs/protocol.md` §5.6).
+//!
+//! All senders of a node *share* one channel per *address*: one mailbox (receive queue) of one
+//! process of a peer. The *floor* is the first message number for a new channel. It is above all
+//! numbers that removed channels have used.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;

@@ -4,6 +4,10 @@
 //! A message's *label* has its mailbox and its number. An older peer sends none (§5.6.8). Only the
 //! holder of a mailbox's *claim* may start its messages, which keeps them in order. A *visit* is a
 //! series of consecutive messages of one batch to the same mailbox.
+//!
+//! A *receipt* acknowledges all messages of a mailbox up to a number, and has a flag that asks the
+//! peer to send dropped ones again. Messages without a label are acknowledged by two *counts*:
+//! started and dropped. The peer does not learn why such a message was dropped.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -122,7 +126,7 @@ impl Arrivals {
         };
 
         // Take only the next number. The receipt answers a duplicate, and reports a message that
-        // has skipped a number as dropped.
+        // has skipped a number as dropped. Locking also records the previous message's result.
         let mut queue = visit.mailbox.lock(visit.last.take());
         let arrival = label.map_or(Arrival::Next, |label| queue.intake.judge(label));
         if arrival != Arrival::Next {
@@ -146,6 +150,7 @@ impl Arrivals {
             }
             // The handler is user code, so it runs with the mailbox unlocked.
             drop(queue);
+            // A handler that starts inline holds no serial permit and no place in `handlers_max`.
             let refusal = start(&self.shared, handlers, endpoint, received, None, None);
             match label {
                 Some(label) => visit.last = Some((label.number, refusal)),

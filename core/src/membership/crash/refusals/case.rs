@@ -1,4 +1,8 @@
 //! [`CrashCheck`]: the evidence about one member whose process may have ended.
+//!
+//! A *refusal* is a dial that the member's host rejects. The *observers*, or watchers, are the
+//! nodes that watch the member for a crash. An observer *accuses* the member by sending the vote
+//! `Dead` to the other observers (`docs/protocol.md` §4.15.3).
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -51,6 +55,7 @@ pub(super) struct CrashCheck {
     /// Whether the local node lost its own connection to the member. Only then may it accuse the
     /// member. A dial that fails without a refusal resets this.
     has_lost: bool,
+    /// Whether no other member can vote on the crash.
     is_alone: bool,
     /// The other nodes that watch the member for a crash, each with its vote if it has voted.
     votes: SmallVec<[(Observer, Option<Vote>); 8]>,
@@ -286,7 +291,8 @@ impl CrashCheck {
             return false;
         }
 
-        // A check that confirms a suspicion needs no votes (§4.15.5, §4.15.10).
+        // The member is already a suspect, after a reported crash (§4.15.5) or during a roll call
+        // (§4.15.10). The local evidence then confirms the death without votes.
         if let Some(death) = &self.reported {
             out.push(Effect::DeclareDead(self.subject, death.clone()));
             return true;
