@@ -1,4 +1,5 @@
-//! Decodes arbitrary bytes as a payload and encodes them again, so that `fuzz/` can check the codec
+//! Decodes arbitrary bytes as a membership payload (a header and its messages) and encodes them
+//! again. `fuzz/` compares the result with that of an independent implementation of the codec
 //! (`docs/protocol.md` §2.1, §2.3).
 
 use alloc::vec::Vec;
@@ -40,6 +41,7 @@ pub fn reread(payload: &[u8]) -> Option<Reread> {
     }
 }
 
+/// Appends the encoding of `message` to `out`. [`Message`] describes each kind.
 fn write(out: &mut Vec<u8>, message: &Message<'_>) {
     match *message {
         Message::Ping { seq, target } => encode::ping(out, seq, target),

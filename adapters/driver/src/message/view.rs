@@ -1,4 +1,7 @@
-//! [`View`]: an encoded message, read in place.
+//! [`View`]: a message encoded with rkyv, which is validated once and then read in place.
+//!
+//! Validation also fails if a value is misaligned. So bytes that fail at `ALIGN` (16) are tried
+//! again in a page-aligned allocation (`WIDE_ALIGN`).
 #![allow(unsafe_code)] // See `Deref` and `Stop`.
 
 use std::cmp::Ordering;
@@ -156,11 +159,11 @@ type Validate = fn(&[u8], NonZeroUsize) -> Result<(), Stop>;
 
 /// The bytes that [`checked_copy`] copies.
 enum Original<'a> {
-    /// Bytes aligned to `ALIGN` whose validation has failed with `stop`. The copy holds them, so
-    /// that a request stays charged (see [`Copied`]).
+    /// Bytes aligned to `ALIGN` whose validation has failed with `stop`. The copy keeps them alive,
+    /// so that a request stays charged (see [`Copied`]).
     Refused { bytes: &'a Bytes, stop: Stop },
-    /// Bytes that the copy must not hold. If they need more than `ALIGN`, the copy begins
-    /// `page_offset` bytes into a page.
+    /// Bytes that the copy must not keep alive, such as a receive buffer. If they need more than
+    /// `ALIGN`, the copy begins `page_offset` bytes into a page.
     Borrowed { bytes: &'a [u8], page_offset: usize },
 }
 
@@ -176,12 +179,14 @@ fn checked_copy(
         Original::Refused { bytes, stop } if is_at(bytes, WIDE_ALIGN) => {
             return Err(explain(bytes, stop, check, len_min));
         }
+        // This copy keeps `bytes` alive, so that a request stays charged to its budget.
         Original::Refused { bytes, .. } => aligned_copy::<WIDE_ALIGN>(bytes),
         Original::Borrowed { bytes, page_offset } => {
             let narrow_copy = copy_at::<ALIGN>(0, bytes);
             if check(&narrow_copy, DEPTH_MAX).is_ok() {
                 return Ok(narrow_copy);
             }
+            // The same offset within a page gives each value the alignment that it had before.
             copy_at::<WIDE_ALIGN>(page_offset, bytes)
         }
     };

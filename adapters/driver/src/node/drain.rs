@@ -1,5 +1,8 @@
 //! Drives a node's [`Drain`]: reports the open work to it, and acts on its phases
 //! (`docs/protocol.md` §4.11.5, §5.9.5).
+//!
+//! A *guard* is a value that a task holds to delay the leave. Its [`GuardKind`] says which phase it
+//! delays.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -127,7 +130,8 @@ fn enter(shared: &Shared, now: Now, phase: Phase) {
             warn_of_guards(shared, &[GuardKind::Leave], warning);
         }
         Phase::WorkEnded => {
-            // The leave waits for no guard from now on, so any that remains has run out of time.
+            // The leave waits for no guard from now on. If one remains, `drain_timeout` has passed
+            // or the node was evicted. An eviction causes no warning and no error.
             let kinds = [
                 GuardKind::Work,
                 GuardKind::OfHandler,
@@ -137,6 +141,7 @@ fn enter(shared: &Shared, now: Now, phase: Phase) {
             ];
             let warning = "`drain_timeout` has passed, and work guards are still held";
             warn_of_guards(shared, &kinds, warning);
+            // If a critical task is still running, `Node::run` returns an error that names it.
             fail_cut_off_tasks(shared, now);
         }
         // The other phases need no action here. Calls, guards and the listener read the phase

@@ -45,8 +45,10 @@ impl Facade {
         }
     }
 
-    /// Exports all metrics of `stats`: first the added ones, then the built-in ones.
+    /// Exports all metrics of `stats`: the built-in ones, and those that the program has added with
+    /// `Node::counter`, `Node::gauge` or their labelled forms. The two sets never share a name.
     pub(crate) fn record(&mut self, stats: &Stats) {
+        // `set` refills `self.gauges` with the gauges of this export.
         let earlier_gauges = std::mem::take(&mut self.gauges);
 
         for LabelledMetric { metric, labels } in &stats.labelled {

@@ -1,5 +1,9 @@
 //! The local node's own record: its changes, and the reaction to other nodes' claims about it
 //! (`docs/protocol.md` §4.2, §4.9.3).
+//!
+//! Claims are *ranked* by epoch (the start time of a run), then incarnation, then state. A *rival*
+//! is another process with this node's id. In *quarantine*, a node with a bad link has marked its
+//! own record as dead (§4.16).
 
 use alloc::sync::Arc;
 use core::net::SocketAddr;
@@ -45,7 +49,8 @@ impl Claims {
 
         if self.is_at_other_address(update, own.epoch) {
             // §4.9.3: the claim puts this id at another address. With the same or a later epoch,
-            // check whether a rival lives there. An earlier epoch is this node's own past.
+            // `Ask` pings that address to find a rival. An earlier epoch is a past run of this
+            // node.
             if claim.epoch >= own.epoch {
                 changed.effects.push(Effect::Ask(via));
             }
@@ -55,7 +60,8 @@ impl Claims {
         if claim <= own {
             // Answer an outdated accusation with the current record, or the accuser would never
             // learn of the refutation. In quarantine (§4.16), also answer a claim that the node is
-            // alive.
+            // alive. A `rumor` other than `NOWHERE` means that the record is already being
+            // gossiped.
             changed.outcome = ClaimOutcome::Stale;
             let is_wrong = claim.state != State::Alive || own.state == State::Dead;
             if is_wrong && claim != own && self.table.local().rumor == NOWHERE {
@@ -64,7 +70,7 @@ impl Claims {
             return;
         }
 
-        // §4.9.8: an eviction of this run is not refuted.
+        // §4.9.8: an eviction of this run is deliberate, so the node does not refute it.
         if claim.is_eviction() && claim.epoch == own.epoch {
             self.depart(inputs);
             changed.effects.push(Effect::Evicted);

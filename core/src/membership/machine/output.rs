@@ -49,6 +49,7 @@ impl Membership {
         self.next_timeout().map(|(_, reason)| reason)
     }
 
+    /// Returns the earliest deadline and its reason. [`TimeoutReason`] describes each timer.
     // Inlining lets `poll_timeout` skip tracking the reason.
     #[inline(always)]
     pub(super) fn next_timeout(&self) -> Option<(Instant, TimeoutReason)> {
@@ -59,14 +60,16 @@ impl Membership {
             return None;
         }
 
-        // The order matters: of equal deadlines, the one offered first is handled first.
+        // Of equal deadlines, the one offered first is handled first. The initial value means that
+        // there is no deadline, and its reason is never returned.
         let mut first =
             First { at: Instant::from_nanos(u64::MAX), reason: TimeoutReason::Tombstone };
         if self.is_joined() && !has_left {
             first.offer(Some(self.prober.probe.due()), TimeoutReason::Probe);
             first.offer(Some(self.silence.due()), TimeoutReason::Silence);
         }
-        // A node that wakes from a pause has its probe to end.
+        // After a pause, `handle_timeout` is due at once, even if the node has not joined. It ends
+        // the interrupted probes and link tests without a verdict (§4.4.1).
         first.offer(self.woke_at, TimeoutReason::Probe);
 
         first.offer(self.claims.suspicions().next_deadline(), TimeoutReason::Suspicion);
@@ -235,7 +238,8 @@ impl Encoder<'_> {
         if intent.has_own_claim {
             write_fitting(LOCAL, true);
         }
-        // §4.11.6: a departure must outlive the members that acknowledged it.
+        // §4.11.6: attach recent departures, because the members that acknowledged them may be
+        // leaving too.
         if matches!(intent.body, Body::Leave { .. } | Body::LeaveAck { .. }) {
             let table = self.claims.table();
             let departed = leave::departures(table, self.now.mono, self.config);

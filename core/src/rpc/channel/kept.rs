@@ -1,4 +1,8 @@
-//! [`Kept`]: the send buffer of a channel, which stores each message until it is settled or lost.
+//! [`Kept`]: the send buffer of a channel, which stores each message until it is acknowledged or
+//! lost.
+//!
+//! A message is *awaited* if its sender checked or waited for capacity, and *queued* if it was
+//! accepted regardless of capacity. Its *load* is its size for flow control.
 //!
 //! ```text
 //!   first          cursor            sent
@@ -154,15 +158,17 @@ impl Kept {
             let load = item.load;
             match item.entry {
                 Entry::Awaited => self.awaited -= load,
+                // Queued load is counted as two rising totals, in and out, for `load_before`.
                 Entry::Queued => self.queued_out += load,
             }
 
-            // An item that was waiting to be repeated counts in neither total.
+            // An item that waits to be repeated is in neither `in_flight` nor `unsent_len`.
             if at < self.cursor {
                 self.in_flight -= load;
             } else if at >= self.sent {
                 self.unsent_len -= load.held_len();
             }
+            // The message is absent if a receiver on this node has taken it.
             if let Some(message) = item.message.take() {
                 self.finished.push(message);
             }

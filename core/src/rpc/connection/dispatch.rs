@@ -1,5 +1,9 @@
 //! The read loop, which decides from each frame's header whether to read, skip or reject the frame
 //! (`docs/protocol.md` §5.2.2 to §5.7, §5.10, §5.11).
+//!
+//! A *stamp* is a timestamp of the sender's hybrid logical clock. A *report* is a `Room` frame,
+//! which says how much request budget its sender has released, and confirms one-way messages.
+//! Reports are used only if both hellos offer them (§5.12.11).
 
 use super::{Connection, Phase};
 use crate::clock::Timestamp;
@@ -43,13 +47,14 @@ impl Connection {
             };
 
             receiver.skip(len);
+            // The read buffer may grow now that the peer is accepted.
             receiver.open();
             self.stamps.are_on_streams = reads_stream_stamps;
             self.connected(now, peer, offer);
         }
 
         loop {
-            // The fast path takes as many frames as it can, and leaves the next one to this loop.
+            // The fast path takes small requests and responses, and leaves any other frame here.
             self.read_plain(now, receiver);
 
             let frame = match receiver.header() {
@@ -67,16 +72,19 @@ impl Connection {
                         None => None,
                     },
                     Verdict::Abort => {
+                        // The peer has abandoned a message of which it has sent some fragments.
                         self.on_abort(receiver.abort(header)?)?;
                         continue;
                     }
+                    // The metadata after the header is incomplete. The next call judges it again.
                     Verdict::Wait => return Ok(()),
                     Verdict::Skip => {
                         receiver.pass_over(header);
                         continue;
                     }
                 },
-                // No header is at hand, but the read may have completed a long body.
+                // No header is buffered, but the last socket read may have completed a large or
+                // fragmented body, which has a buffer of its own.
                 None => receiver.finished(),
             };
 
@@ -93,6 +101,7 @@ impl Connection {
     /// calls, messages and gossip that waited for the hello (§5.1.1).
     fn connected(&mut self, now: Now, peer: PeerHello, offer: Option<Offer>) {
         self.events.push_back(Event::Connected(peer.clone()));
+        // Only large responses need credit from this window (§5.12.7).
         self.scheduler.open_answers(peer.response_window);
         if let Phase::Greeting { hello, .. } = &self.phase {
             self.reports.agree(hello.epoch, &peer, offer);
@@ -102,14 +111,17 @@ impl Connection {
         self.unsent.was_established = true;
 
         if self.has_reports() {
-            // Such a peer keeps to the quota of each nesting depth itself (§5.12.3).
+            // A peer that gets reports enforces the quota of each nesting depth itself. Its
+            // requests overtake each other, so this side checks only their total (§5.12.3).
             self.budgets.trust_quotas(&self.config);
         } else {
-            // This peer confirms no one-way message, so a sender that waits makes a call (§5.6.8).
+            // Without reports, no one-way message is confirmed. Withdraw those whose senders wait
+            // for a confirmation. Each such sender makes a call instead (§5.6.8).
             self.unnumbered.withdraw_awaited(&mut self.frame_buffer.trash);
         }
 
-        // Nothing but the hello could be sent until now.
+        // Send everything that waited for the hello. `GoAway` is last, because no request or
+        // one-way message may follow it (§5.9.1).
         for payload in &self.pending.take_gossip() {
             self.frame_buffer.gossip(payload);
         }

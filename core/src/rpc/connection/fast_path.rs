@@ -3,6 +3,9 @@
 //!
 //! Everything else takes the general path in `dispatch` and `verbs`, which gives the same result in
 //! more steps. That includes a frame that could be refused, and a call that may have to wait.
+//!
+//! A *stamp* is a timestamp of the sender's hybrid logical clock. A request's `timeout` is its
+//! remaining time in microseconds, so 0 means that it has expired.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -59,6 +62,7 @@ impl Connection {
                 _ => {
                     let body = receiver.take_plain(plain, &mut run);
                     self.stamps.observe(now, stamp);
+                    // Only large responses are charged to a memory budget (§5.12.7).
                     let held = Held::NOTHING;
                     let headers = Headers::new();
                     self.on_response(now, header.call, held, headers, Vec::new(), Ok(body));

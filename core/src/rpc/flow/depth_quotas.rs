@@ -3,9 +3,9 @@
 //! §5.12.3).
 //!
 //! A call's depth is the number of handlers that it is nested in, so a handler waits only for
-//! deeper calls. Each depth therefore leaves capacity for the deeper ones, and the first call of a
-//! depth may exceed its quota. A call that waits only for calls at least as deep as itself cannot
-//! deadlock.
+//! deeper calls. Each depth therefore leaves capacity for the deeper ones. The first call of a
+//! depth may exceed its quota, so that each depth can make progress. A call that waits only for
+//! calls at least as deep as itself cannot deadlock.
 //!
 //! A *level* is a depth, except that the last level also holds all greater depths. An *endless*
 //! stream has no deadline. A *reserve* is memory that a receiver sets aside for the chunks of a
@@ -96,7 +96,8 @@ pub(crate) enum BlockedBy {
     /// Memory on this node for the chunks that the call will receive.
     OwnReserve,
     Socket,
-    /// The part of the peer's capacity that one isolated service may use.
+    /// The part of the peer's capacity that one isolated service may use. A service is isolated if
+    /// it limits its running handlers.
     ServiceShare,
     /// The part of the peer's capacity that background calls may use.
     BackgroundShare,
@@ -484,6 +485,8 @@ impl BlockedBy {
             Self::OwnReserve => {
                 "this node has promised streams as much as it may (`stream_reserve_max`, `held_max`)"
             }
+            // The service limits its running handlers, and the open calls to it have used their
+            // share of the peer's capacity (§5.12.13).
             Self::ServiceShare => "as many calls wait at the service as may (`handlers_max`)",
             Self::BackgroundShare => {
                 "background calls use their half of `in_flight_max`, `request_budget` or \

@@ -4,6 +4,9 @@
 //! If calls arrive faster than the peer answers, the queue grows until every call begins too late.
 //! Leaving out those calls keeps the peer busy with calls that can still succeed. A long wait alone
 //! is no reason to leave a call out: a batch keeps its queue long for as long as it runs.
+//!
+//! An *outer timeout* is one that the caller's code puts around a call, and that the request does
+//! not state. It is estimated from the age at which a method's calls are cancelled.
 
 use alloc::collections::{BTreeMap, BinaryHeap};
 use core::cmp::Reverse;
@@ -152,6 +155,7 @@ impl Overload {
         // Keep the measurements until this call is expected to have ended, and a little longer.
         let ends_at = now + method.needs.unwrap_or(waited);
         self.remembered_until = self.remembered_until.max(ends_at + REMEMBERED_FOR);
+        // Discard the estimated outer timeout if this call has clearly outlived it.
         method.handle_age(waited);
 
         if waiting.timeout.is_some_and(|timeout| waiting.is_too_late(method, waited, timeout)) {
@@ -159,8 +163,9 @@ impl Overload {
         }
 
         // An outer timeout is only an estimate, so a call that would miss it is deferred and not
-        // refused. Never defer a stream. It has already reserved memory for its receive window, and
-        // would keep that memory from the streams behind it.
+        // refused. The call returns to its queue if it outlives the estimate. Never defer a stream.
+        // It has already reserved memory for its receive window, and would keep that memory from
+        // the streams behind it.
         if !waiting.is_streaming
             && let Some(timeout) = method.outer_timeout
             && waiting.is_too_late(method, waited, timeout)

@@ -1,7 +1,8 @@
 //! [`Streams`]: the open streaming calls, and the memory budgets for their windows
 //! (`docs/protocol.md` §5.11, §5.12). Unary calls have no entry here.
 //!
-//! A *lane* is a slot in which one fragmented message is reassembled.
+//! A *lane* is a slot in which one fragmented message is reassembled. A *grant* is a `Credit`
+//! frame, which lets the peer send more bytes on a stream.
 //!
 //! The *trash* holds user buffers that are no longer needed. Dropping them can run user code, so
 //! the driver drops them later, when it holds no lock.
@@ -292,9 +293,9 @@ impl Streams {
 
     // ---- chunks that come in ----
 
-    /// Counts a chunk that begins to arrive against the stream's credit. Grows the window, if there
-    /// is memory, once half of the window is in use (§5.12.6). The error names the violated
-    /// protocol rule.
+    /// Counts a chunk that begins to arrive against the stream's credit, which must cover all of
+    /// it. Grows the window, if there is memory, once half of the window is in use (§5.12.6). The
+    /// error text states the rule that the peer has broken, not what the peer did.
     pub(crate) fn begin_chunk(
         &mut self,
         now: Instant,
@@ -319,7 +320,8 @@ impl Streams {
             self.arriving[header.lane()] = Some(of);
         }
 
-        // The stream is busy. A larger window may allow a grant before any chunk is taken.
+        // Grow a window that is half full. The added space may make a grant due before the
+        // application has taken any chunk.
         if 2 * reader.inflow.held() >= reader.inflow.window() {
             self.sizes.grow_half_full(reader, priority);
             if reader.owes_grant(now) {

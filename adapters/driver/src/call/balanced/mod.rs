@@ -464,7 +464,8 @@ impl<S: Service> Balanced<S> {
     }
 
     /// Sends one attempt of a unary call, and returns the result. Each time the call has waited
-    /// unsent for a while, `attempt` moves to a member for which no call is waiting, if any.
+    /// unsent for `room_wait_max` or half of its remaining time, `attempt` moves to a healthy,
+    /// untried member for which no call is waiting, if any.
     async fn send<'a>(
         &self,
         attempt: &mut Attempt<'a>,
@@ -485,8 +486,11 @@ impl<S: Service> Balanced<S> {
 
             let member = attempt.member;
             let mut target = self.target.at(member);
+            // All attempts share one deadline, so a move or a retry does not restart the timeout.
             target.end_all_at(deadline);
 
+            // `waiting` creates the timer when it first runs. It sets `next` if it withdraws the
+            // call in order to move it.
             let mut timer = None;
             let mut next = None;
             let mut waiting = |call: &Call, cx: &mut Context<'_>| {

@@ -3,7 +3,10 @@
 //! Plain CBOR is the output of cbor4ii. It has the same bytes for `()` and an empty list, and for
 //! `None` and `Some(None)`. It also asks types for their compact form, but serde expects the
 //! readable one inside tagged enums and flattened structs. A value that plain CBOR would change is
-//! sent in the [exact] form instead.
+//! sent in the [exact] form instead, which is CBOR with tags that keep such values distinct.
+//!
+//! A *survey* counts and hashes the parts of a value that a format may change. Comparing two
+//! surveys detects a change without `PartialEq`.
 
 mod exact;
 mod read;
@@ -96,7 +99,8 @@ fn choose_form(
         let location = sent.bytes.location();
         Err(format!("the byte string{location} would arrive as another value").into())
     } else if plain_arrival == Some(copy) {
-        // The type changes the value in every form, for example by skipping a field.
+        // The plain and the readable copy agree, so the type itself makes the change, for example
+        // by skipping a field when it decodes. The exact form would not help.
         Ok(plain)
     } else {
         Err("it would arrive as another value; check the type's untagged variants".into())
