@@ -135,13 +135,10 @@ fn the_correct_service_passes() {
 /// Defines a test that the story finds a bug, with a report that has the given texts.
 macro_rules! finds {
     ($name:ident, $bug:ident, $texts:expr) => {
-        finds!($name, $bug, $texts, 0..100);
-    };
-    ($name:ident, $bug:ident, $texts:expr, $seeds:expr) => {
         #[test]
         #[ignore = "slow"]
         fn $name() {
-            assert_found_and_replayed($seeds, &$texts, |world| story(world, Some(Bug::$bug)));
+            assert_found_and_replayed(0..100, &$texts, |world| story(world, Some(Bug::$bug)));
         }
     };
 }
@@ -149,12 +146,7 @@ macro_rules! finds {
 finds!(finds_a_task_that_starts_late, LateSave, ["(StalledTask)"]);
 finds!(finds_an_overtaken_answer, OvertakenAnswer, ["a stale price", "(StalledTask)"]);
 finds!(finds_a_crash_in_a_rare_stream, PartialManual, ["a part of the manual"]);
-finds!(
-    finds_a_trusted_second_sync,
-    TrustedRetry,
-    ["confirmed and lost", "one error in a sync"],
-    0..200
-);
+finds!(finds_a_trusted_second_sync, TrustedRetry, ["confirmed and lost", "one error in a sync"]);
 finds!(finds_a_crash_in_a_late_stream, PartialBackup, ["a part of the backup", "(FaultAtPoint)"]);
 finds!(finds_a_late_task_without_a_point, LateDisplay, ["counts down", "at the start of a task"]);
 finds!(finds_an_early_hand_over, EarlyHandOver, ["not handed over", "(StalledTask)"]);

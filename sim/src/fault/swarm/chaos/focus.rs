@@ -2,12 +2,12 @@
 //!
 //! The points of a program share the faults that wait for one, and a crash at one point can keep
 //! the program from ever reaching another. Likewise, a change of a view often repairs the damage of
-//! a broken connection.
+//! a broken connection, and a later write that of a failed one.
 
 use super::Planner;
 use crate::base::choices::Odds;
 use crate::fault::FaultKind::{
-    self, BadConnections, CutInSend, FaultAtPoint, Kill, PowerOff, StartOrder,
+    self, BadConnections, CrashAfterError, CutInSend, FaultAtPoint, Kill, PowerOff, StartOrder,
 };
 use crate::fault::Rules;
 
@@ -23,6 +23,8 @@ pub(super) enum Focus {
     None,
     /// Only mild kinds come.
     MildKinds,
+    /// Operations of the disks keep failing, and a crash follows each failure.
+    DiskErrors,
     /// Only a few points are cues: at most `count` of those that are first reached after `from`.
     Points {
         count: usize,
@@ -38,6 +40,7 @@ impl Focus {
         match self {
             Self::None => false,
             Self::MildKinds => matches!(kind, CutInSend),
+            Self::DiskErrors => matches!(kind, CrashAfterError),
             Self::Points { .. } => matches!(kind, FaultAtPoint),
         }
     }
@@ -53,6 +56,13 @@ impl Planner<'_> {
 
         self.allowed.retain(|kind| MILD.contains(kind) || *kind == StartOrder);
         self.focus = Focus::MildKinds;
+    }
+
+    /// Makes crashes after errors of a disk frequent. The other kinds are drawn as usual.
+    pub(super) fn focus_on_disk_errors(&mut self) {
+        if self.rules >= Rules::StrictV4 {
+            self.focus = Focus::DiskErrors;
+        }
     }
 
     /// Aims crashes at a few points, if the story allows that. They come even if this draw goes on

@@ -55,6 +55,7 @@ impl Planner<'_> {
             return Vec::new();
         }
         match self.index(10) {
+            5 => self.focus_on_disk_errors(),
             // A restart repairs damaged state before a story can notice it.
             6 => {
                 self.focus_on_points();

@@ -94,7 +94,8 @@ impl Planner<'_> {
             self.add_with(trigger, |planner| planner.crash_or_cut_off(Spot { at, host }, kind));
 
             // Other kinds seldom fail a write of the very host that is watched.
-            if self.allowed.contains(&DiskError) && self.draw.one_in(3) {
+            let is_in_focus = matches!(self.focus, Focus::DiskErrors);
+            if self.allowed.contains(&DiskError) && (self.draw.one_in(3) || is_in_focus) {
                 let cue = self.pick(&[Cue::Write, Cue::Sync]);
                 let trigger = Trigger { skips: self.skips(), ..self.trigger(host, cue) };
                 self.fail_operation(at, trigger);
