@@ -122,8 +122,10 @@ impl CallOptions {
     ///
     /// While chunks or large messages of other calls wait, all background calls together get about
     /// an eighth of the link. Otherwise they get all of it. That holds in both directions. They
-    /// also leave half of the peer's capacity free, and no other call queues behind them.
+    /// also leave half of the peer's capacity free, and no other call waits behind them to begin.
     ///
+    /// - Requests and replies of up to 8 KiB do not yield once they are sent, unlike small chunks.
+    /// - A running handler keeps its place under its service's `handlers_max`.
     /// - The class acts within one connection, and not on a link that several peers share.
     /// - It extends neither a deadline nor a leave. Choose a [`timeout`](Self::timeout) that allows
     ///   for an eighth of the link.
@@ -176,8 +178,9 @@ fn earliest(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
 macro_rules! call_options {
     ($client:ident) => {
         impl<S> $client<S> {
-            /// Replaces the timeout, the headers and the class with those of `options`. Keeps the
-            /// earlier of the two deadlines, and keeps the parent span unless `options` has one.
+            /// Replaces the timeout, the headers, `urgent` and `background` with those of
+            /// `options`. Keeps the earlier of the two deadlines, and keeps the parent span unless
+            /// `options` has one.
             #[must_use]
             pub fn with_options(mut self, options: crate::call::options::CallOptions) -> Self {
                 self.target.options = self.target.options.replaced_by(options);

@@ -91,6 +91,8 @@ impl WorkGuard {
     /// on, that task no longer counts as work, and keeps this guard's turn until it ends. A
     /// critical task that lets another task await this, and joins that task, waits for itself.
     ///
+    /// The node's calls to itself are not waited for, and can still begin afterwards.
+    ///
     /// From the first poll on, this guard no longer delays the announcement of the leave. Work that
     /// is stuck is not waited for in the last 2 s of `drain_timeout`, or in its last quarter if
     /// that is shorter. The wait also ends with an eviction, and with the node.
