@@ -255,18 +255,23 @@ impl Connection {
         }
     }
 
+    /// Queues the frame that ends this side's half of the stream `of`.
+    pub(super) fn send_end(&mut self, now: Now, of: StreamRef, end: FrameHeader) {
+        self.send_chunk(now, of, self.priority_of(of), end, Body::EMPTY, &[]);
+    }
+
     /// Queues a `Data` frame of the stream `of`: a chunk, or the end frame.
     pub(crate) fn send_chunk(
         &mut self,
         now: Now,
         of: StreamRef,
+        priority: Priority,
         header: FrameHeader,
         body: Body<'_>,
         attachments: &[Bytes],
     ) {
         self.stats.chunks_out += 1;
         let owner = of.into();
-        let priority = self.priority_of(of);
 
         // A chunk goes straight into the frame buffer only while that buffer is short. Otherwise it
         // waits in its call's send queue. A background chunk always waits, because the frame buffer
@@ -310,7 +315,7 @@ impl Connection {
         }
         let Some(stream) = self.streams.get(of) else { return };
         if let Some(end) = stream.open_sending() {
-            self.send_chunk(now, of, end, Body::EMPTY, &[]);
+            self.send_end(now, of, end);
         }
         self.streams.notify(of, &self.scheduler, &self.frame_buffer, &mut self.events);
     }

@@ -354,7 +354,7 @@ impl Connection {
             Ok(header) => {
                 // A call cannot be retried once a chunk has passed (§5.9.8).
                 self.streams.discard_repeat(stream, &mut self.frame_buffer.trash);
-                self.send_chunk(now, stream, header, body, attachments);
+                self.send_chunk(now, stream, priority, header, body, attachments);
                 Ok(())
             }
             Err(error) => {
@@ -379,7 +379,7 @@ impl Connection {
             return Err(StreamError::Ended);
         }
         if let Some(end) = self.streams.get(stream).ok_or(StreamError::Finished)?.finish()? {
-            self.send_chunk(now, stream, end, Body::EMPTY, &[]);
+            self.send_end(now, stream, end);
             self.streams.notify(stream, &self.scheduler, &self.frame_buffer, &mut self.events);
         }
         Ok(())
