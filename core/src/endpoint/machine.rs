@@ -172,7 +172,7 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         let payload = opened.payload(datagram);
 
         // A datagram that may be a replay is read only if it answers a ping that this node has
-        // just sent, which proves that it is fresh (docs/protocol.md §2.9.4).
+        // just sent, which proves that it is fresh (docs/protocol.md §2.9).
         if !opened.is_proven() {
             let is_fresh = self.membership.handle_unproven(from, payload);
             if !is_fresh {

@@ -241,7 +241,7 @@ impl<C: Cryptography> Seal<C> {
         let entry = self.keyring.get(key_id).ok_or(Refusal::UnknownKey(key_id))?;
 
         // Refuse a repeated counter before decrypting. The session must not change yet, because the
-        // datagram may be forged (§2.9.2).
+        // datagram may be forged (§2.9).
         let known = self.sessions.find(&salt);
         if let Some(session) = &known {
             if session.key_id != key_id {
@@ -275,7 +275,7 @@ impl<C: Cryptography> Seal<C> {
 
         // A datagram is proven if it cannot be a replay.
         let is_proven = if let Some(session) = known {
-            // A session has one sender (§2.9.5).
+            // A session has one sender (§2.9).
             if session.sender != sender {
                 return Err(Refusal::Malformed);
             }
@@ -299,7 +299,7 @@ impl<C: Cryptography> Seal<C> {
     }
 
     /// Begins the session of an authentic datagram with an unknown salt, if its stamp shows that it
-    /// is no replay (docs/protocol.md §2.9.3). Returns `false` if it may be one.
+    /// is no replay (docs/protocol.md §2.9). Returns `false` if it may be one.
     fn begin_if_fresh(&mut self, now: Now, by: &SealedBy) -> bool {
         let newest = self.runs.newest(by.sender, by.epoch);
         let Some(floor) = self.sessions.floor(by, newest, now.wall) else { return false };

@@ -123,7 +123,7 @@ impl<C: Cryptography> Sessions<C> {
         let by_clock = is_recent.then_some(self.started);
 
         // Either threshold is enough, so the lower one counts. Neither may be before the latest
-        // stamp of a discarded session (docs/protocol.md §2.9.3).
+        // stamp of a discarded session (docs/protocol.md §2.9).
         let floors = [by_clock, newest].into_iter().flatten().map(|floor| floor.max(forgotten));
         floors.min().filter(|floor| by.stamp > *floor)
     }
