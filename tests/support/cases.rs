@@ -74,7 +74,7 @@ pub fn combine<A: Clone, B: Clone, T>(
     cases
 }
 
-/// Runs like [`check`], and gives `story` the value of a case. A failure names its case.
+/// Runs like [`check()`], and gives `story` the value of a case. A failure names its case.
 pub fn check_cases<T: Clone + Sync, S: Future<Output = ()>>(
     seeds: Range<u64>,
     cases: &[Case<T>],

@@ -116,7 +116,7 @@ finds!(finds_a_timer_on_the_wall_clock, WallClockTimer, "(ClockJump)");
 finds!(finds_a_back_off_that_overflows, BackOffOverflow, "with overflow");
 finds!(finds_a_lock_that_a_reset_leaks, LockKept, "(CutInSend)");
 finds!(finds_a_trusted_count, TrustedCount, "(CrashInSend)");
-finds!(finds_a_recovery_that_cannot_resume, InterruptedRecovery, "(SecondFault)");
+finds!(finds_a_recovery_that_cannot_resume, InterruptedRecovery, "a recovery is under way");
 finds!(finds_an_unreadable_log_taken_for_empty, UnreadableAsEmpty, "(DiskError)");
 finds!(finds_an_accept_loop_that_ends, AcceptLoopEnds, "(AcceptError)");
 finds!(finds_an_unused_second_copy, OneCopy, "(DamagedByte)");
