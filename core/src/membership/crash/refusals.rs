@@ -210,7 +210,7 @@ impl Refusals {
 
     /// Records that a payload from `run` has arrived. That ends its crash check as alive, unless
     /// the payload may have been sent before the crash.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn heard(
         &mut self,
         now: Instant,

@@ -328,7 +328,7 @@ impl Fitness {
 
     /// Records a payload from `speaker` as a sign that the link works, if it is a known member at a
     /// verified address.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn hear_of_member(&mut self, cx: &Context<'_>, speaker: &Speaker) {
         // Look the slot up again: the payload may have removed the sender's record.
         if speaker.is_proven

@@ -25,6 +25,7 @@ pub(crate) struct Speaker {
 impl Speaker {
     /// Returns the route of claims attached to this sender's messages: `Link` if they came over a
     /// live member's connection, and otherwise `Gossip`.
+    #[inline]
     pub(crate) fn via(&self, table: &Table) -> Via {
         let is_link = self.plane == Plane::Stream && table.find_live(self.run).is_some();
         if is_link { Via::Link } else { Via::Gossip }

@@ -333,7 +333,7 @@ impl AntiEntropy {
     /// If the table changed during the exchange, the interval drops to its minimum. Otherwise it
     /// doubles, up to `interval_max`: the tables are equal, or differ in a way that no exchange
     /// settles, such as a rival or a member that only one side reaches.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn end(&mut self, cx: &mut Context<'_>) {
         let Some(Ending { updates_at_start, peer, is_whole }) = self.ending.take() else { return };
         self.tombstones.handle_answer(cx.table, peer, is_whole);

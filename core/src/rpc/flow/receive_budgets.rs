@@ -115,6 +115,7 @@ pub(crate) fn is_large(header: FrameHeader) -> bool {
     header.body_len as usize > COPY_LEN_MAX
 }
 
+#[inline]
 pub(crate) fn charge_of_message(header: FrameHeader) -> u32 {
     charge_of(header.body_len as usize)
 }

@@ -60,6 +60,7 @@ impl Arena {
     }
 
     /// Returns a 16-byte aligned copy of `bytes` in an allocation of its own.
+    #[inline]
     pub(crate) fn copy_alone(bytes: &[u8]) -> Bytes {
         let mut alone = Self {
             chunk: BytesMut::with_capacity(padded(bytes.len()) + ALIGN),

@@ -493,6 +493,7 @@ impl Receiver {
     }
 
     /// Takes the large frame or fragmented message that was arriving, if it is now complete.
+    #[inline]
     pub(crate) fn finished(&mut self) -> Option<Frame> {
         let large = self.large.take_if(|large| large.filled >= large.target);
         if let Some(Large { buffer, filled, target, .. }) = &large

@@ -269,6 +269,7 @@ impl Extension {
     /// Decodes the metadata between a frame's header and body. Returns `None` if its header block
     /// or attachment table is malformed. Missing fields get their defaults, and trailing bytes are
     /// ignored.
+    #[inline]
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut rest = Reader::new(bytes);
         let stamp = Timestamp::from_raw(rest.u64().unwrap_or(0));
