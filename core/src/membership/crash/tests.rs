@@ -170,6 +170,44 @@ fn s4_15_2_lost_connections_alone_are_nothing() {
     assert_eq!((net.count_emitted("suspected"), unreachable_count(&net)), (0, 0));
 }
 
+/// An overloaded host delays all acks, and the smoothed round trip stays long for a while after it.
+#[test]
+fn s4_15_2_a_kill_soon_after_an_overload_is_known_within_a_second() {
+    for (seed, count) in [(1, 2), (2, 3), (3, 8), (4, 20)] {
+        for delay in [100, 300, 450] {
+            let mut net = settled(seed, Config::lan(), count);
+            net.delay = millis(delay);
+            net.run_for(secs(20));
+            net.delay = millis(0);
+            net.run_for(secs(3));
+
+            net.kill(count - 1);
+            net.run_until(secs(1), |net| is_known_dead(net, count - 1));
+
+            let expected = vec![(count - 1, Cause::Refused); count - 1];
+            assert_eq!(deaths(&net), expected, "{count} nodes, {delay} ms");
+        }
+    }
+}
+
+/// A firewall rejects the member, and its acks take longer than the longest refusal wait. The votes
+/// are as slow, so an ack still arrives before a verdict.
+#[test]
+fn s4_15_2_a_rejected_member_lives_while_all_acks_are_slow() {
+    for (seed, count) in [(1, 3), (2, 5), (3, 8)] {
+        let mut net = settled(seed, Config::lan(), count);
+        net.delay = millis(450);
+        net.run_for(secs(20));
+
+        net.rejected = (1..count).map(|from| (from, 0)).collect();
+        net.break_connections(0, false);
+        net.run_for(secs(5));
+
+        nobody_died(&net);
+        assert_ne!(unreachable_count(&net), 0, "{count} nodes");
+    }
+}
+
 /// §4.15.8: the member answers pings, but its listener has closed or firewalls reject connections
 /// to it.
 #[test]

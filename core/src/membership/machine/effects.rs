@@ -173,7 +173,7 @@ impl Membership {
             }
             Effect::PassOn(id) => self.crashes.pass_on(&mut cx, id, false),
             Effect::LookInto(slot) => {
-                let ping_wait = self.prober.round_trip.refusal_wait();
+                let ping_wait = self.prober.round_trip.refusal_wait(&self.config);
                 self.crashes.look_into(&cx, ping_wait, slot);
                 self.carry_out_refusals(now);
             }

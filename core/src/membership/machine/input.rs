@@ -101,7 +101,7 @@ impl Membership {
         self.notice_pause(now);
         let addr = SocketAddr::from(addr.into());
         self.contact.refused(self.claims.table(), addr);
-        self.checks.refused(addr, now.mono + self.prober.round_trip.refusal_wait());
+        self.checks.refused(addr, now.mono + self.prober.round_trip.refusal_wait(&self.config));
         self.leave.refused(&mut context!(self, now), addr);
     }
 
@@ -111,7 +111,7 @@ impl Membership {
     pub fn handle_lost(&mut self, now: Now, peer: StreamPeer) {
         self.notice_pause(now);
         let run = Run { id: peer.id, epoch: peer.epoch };
-        let ping_wait = self.prober.round_trip.refusal_wait();
+        let ping_wait = self.prober.round_trip.refusal_wait(&self.config);
         let cx = context!(self, now);
         self.crashes.lost(&cx, ping_wait, run);
         self.carry_out_refusals(now);
@@ -140,7 +140,7 @@ impl Membership {
         if dialed == Dialed::Refused {
             self.handle_refused(now, addr);
         }
-        let ping_wait = self.prober.round_trip.refusal_wait();
+        let ping_wait = self.prober.round_trip.refusal_wait(&self.config);
         let cx = context!(self, now);
         self.crashes.dialed(&cx, ping_wait, addr, dialed);
         self.carry_out_refusals(now);
@@ -202,7 +202,7 @@ impl Membership {
                 TimeoutReason::Relay => relay::pass(&mut cx),
                 TimeoutReason::Check => self.on_checks_due(now),
                 TimeoutReason::Refusal => {
-                    self.crashes.pass(&cx, self.prober.round_trip.refusal_wait());
+                    self.crashes.pass(&cx, self.prober.round_trip.refusal_wait(&self.config));
                     self.carry_out_refusals(now);
                 }
                 TimeoutReason::Quarantine => self.on_quarantine_due(now),

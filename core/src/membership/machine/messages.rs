@@ -327,7 +327,7 @@ impl Membership {
                 leave::acknowledge(&mut cx, &mut self.addresses, speaker, seq);
             }
             Message::Vote { subject, vote } => {
-                let ping_wait = self.prober.round_trip.refusal_wait();
+                let ping_wait = self.prober.round_trip.refusal_wait(&self.config);
                 self.crashes.voted(&mut cx, ping_wait, speaker, subject, vote);
                 self.carry_out_refusals(now);
             }
@@ -452,7 +452,7 @@ impl Membership {
     ) {
         // §4.9.1: another node may answer at a checked address, which shows that the checked run is
         // not there.
-        let until = now.mono + self.prober.round_trip.refusal_wait();
+        let until = now.mono + self.prober.round_trip.refusal_wait(&self.config);
         let is_direct = speaker.run == subject;
         let is_occupant = is_direct && self.checks.occupied(seq, speaker, until);
 

@@ -73,7 +73,7 @@ impl Membership {
             self.prober.probe.abandon(now.mono + self.config.probe_timeout_min);
         }
 
-        let ping_wait = self.prober.round_trip.refusal_wait();
+        let ping_wait = self.prober.round_trip.refusal_wait(&self.config);
         self.crashes.handle_pause(&context!(self, now), ping_wait);
         self.carry_out_refusals(now);
     }

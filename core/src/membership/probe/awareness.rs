@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use crate::membership::REFUSAL_WAIT_MIN;
+use crate::membership::{Config, REFUSAL_WAIT_MIN};
 use crate::time::nanos;
 
 /// The local node's health score, saturating in `0..=max`; 0 is healthy. The probe interval and
@@ -63,9 +63,13 @@ impl RoundTrip {
     }
 
     /// Returns how long to wait for an ack after a refused connection, before concluding that the
-    /// process is gone: four round trips, and at least `REFUSAL_WAIT_MIN`.
-    pub(crate) fn refusal_wait(&self) -> Duration {
-        self.smoothed().saturating_mul(4).max(REFUSAL_WAIT_MIN)
+    /// process is gone: four round trips, from `REFUSAL_WAIT_MIN` to `probe_timeout_max`.
+    ///
+    /// After an overload, the smoothed round trip can stay at seconds for long, because a node with
+    /// a bad health score probes rarely. Without the upper limit, its crash checks would expire
+    /// before their last ping.
+    pub(crate) fn refusal_wait(&self, config: &Config) -> Duration {
+        self.smoothed().saturating_mul(4).min(config.probe_timeout_max).max(REFUSAL_WAIT_MIN)
     }
 
     /// Returns the timeout for an ack: the round-trip time plus four deviations, clamped to

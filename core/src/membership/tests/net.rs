@@ -70,6 +70,8 @@ pub(crate) struct Net {
     sent_count: u64,
     rng: Rng,
     pub(crate) loss_percent: u32,
+    /// The time that is added to each payload's usual 0.5 to 2 ms.
+    pub(crate) delay: Duration,
     /// Pairs (from, to) that no datagram and no stream crosses.
     pub(crate) cut: BTreeSet<(usize, usize)>,
     pub(crate) no_datagrams: bool,
@@ -141,6 +143,7 @@ impl Net {
             sent_count: 0,
             rng: Rng::new(seed),
             loss_percent: 0,
+            delay: Duration::ZERO,
             cut: BTreeSet::new(),
             no_datagrams: false,
             without_streams: BTreeSet::new(),
@@ -537,7 +540,7 @@ impl Net {
         };
         self.sent_count += 1;
         let payload = Payload { from, to: to.addr, to_id: to.id, plane, bytes: bytes.to_vec() };
-        self.queue.insert((self.now + latency, self.sent_count), payload);
+        self.queue.insert((self.now + latency + self.delay, self.sent_count), payload);
     }
 
     fn rearm(&mut self, host: usize) {
