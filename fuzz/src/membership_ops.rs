@@ -467,7 +467,7 @@ impl Story {
         {
             // A late machine handles its overdue deadlines in their order.
             if is_awake {
-                self.decide_late(&sent, ends.as_nanos().into());
+                self.decide_before(&sent, ends);
             }
             self.model.declare_due_dead(self.nanos(), ends.min(self.mono).as_nanos().into());
             let life = (id.get(), epoch.get(), incarnation.get());

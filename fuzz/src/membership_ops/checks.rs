@@ -271,6 +271,12 @@ impl Story {
         let _ = self.decide_due(sent, first.min(until).min(self.nanos()));
     }
 
+    /// Decides the checks that precede a probe's end or a step of silence that was `due`. At an
+    /// equal deadline, the machine handles those two first.
+    pub(super) fn decide_before(&mut self, sent: &[Ping], due: Instant) {
+        self.decide_late(sent, Nanos::from(due.as_nanos()) - 1);
+    }
+
     /// Schedules the next pings of each check whose pings the machine has just repeated.
     pub(super) fn asked_again(&mut self) {
         let next_at = self.mono + self.check_span() / CHECK_TRIES;

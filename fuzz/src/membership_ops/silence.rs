@@ -15,7 +15,7 @@ impl Story {
         if due > self.mono || step == SilenceStep::CallRoll || self.machine.has_left() {
             return;
         }
-        self.decide_late(sent, due.as_nanos().into());
+        self.decide_before(sent, due);
         self.model.declare_due_dead(self.nanos(), due.as_nanos().into());
         // The model counts the node itself.
         if !(1..=MEMBERS_MAX).contains(&(self.model.live() - 1)) {
