@@ -17,8 +17,8 @@ use crate::layout::LayoutHash;
 use crate::rpc::channel::{Carrier, Channel, Intake, Label, Lost, MailboxId, Message, Token};
 use crate::rpc::{
     Body, CallPart, CloseReason, Code, Config, Connection, Event, Fingerprint, Headers, Hello,
-    InboundId, LayoutHashes, Loss, MAGIC, MethodName, Receiver, Request, Shape, Side, Status,
-    StreamRef, Transmit,
+    InboundId, LayoutHashes, Loss, MAGIC, MethodName, Priority, Receiver, Request, Shape, Sharing,
+    Side, Status, StreamRef, Transmit,
 };
 use crate::time::Now;
 
@@ -390,6 +390,33 @@ fn numbered_messages_and_their_receipts() {
     let refused = Lost { code: Some(Code::SchemaMismatch), ..Lost::new(1, Loss::Dropped) };
     assert_eq!((channel.settled(), channel.poll_loss()), (502, Some(refused)));
     assert!(talk.kinds.contains(&ROOM));
+}
+
+/// Each end stamps its chunks only if the other's recorded hello has flag 8.
+#[test]
+fn stamps_of_streams_and_background_calls() {
+    const READS_STREAM_STAMPS: u8 = 8;
+    const FLAGS_AT: usize = 16 + 68;
+
+    let hello = End::new(Side::Dialer, 1).write(START);
+    assert_ne!(hello[FLAGS_AT] & READS_STREAM_STAMPS, 0);
+
+    let mut talk = Conversation::new("89a30c8b/frames.txt");
+    talk.step("hello");
+    a_stream(&mut talk);
+
+    let background = Sharing { priority: Priority::Background, is_isolated: false };
+    let large = request(&[b'a'; 40_000]);
+    talk.caller.machine.request_as(START, large, background).expect("taken");
+    talk.step("background call");
+    assert_eq!(talk.callee.inbound.map(InboundId::priority), Some(Priority::Background));
+    talk.answer(Ok(Body::Borrowed(&[b'b'; 40_000])));
+    talk.step("background answer");
+
+    let call = talk.caller.machine.request(START, request(b"no book")).expect("taken");
+    talk.step("cancelled call");
+    assert!(talk.caller.machine.cancel(START, call));
+    talk.step("cancel");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{Golden, START};
-use crate::clock::Timestamp;
+use crate::clock::{Stamp, Timestamp};
 use crate::id::{Fence, NodeId};
 use crate::rpc::Code;
 use crate::select::{Picks, Rendezvous, Topology};
@@ -35,6 +35,18 @@ fn timestamps_and_their_text() {
     golden.assert("timestamp", raw);
     golden.assert("timestamp as text", Timestamp::from_raw(raw));
     assert_eq!(golden.value("timestamp as text").parse(), Ok(Timestamp::from_raw(raw)));
+}
+
+#[test]
+fn stamps_as_bytes_and_as_text() {
+    let golden = Golden::open("89a30c8b/values.txt");
+    let time = Timestamp::at(START.wall + Duration::from_micros(123_456));
+    let stamp = Stamp { time, node: NodeId::new(0x0102_0304_0506_0708) };
+
+    golden.assert_bytes("stamp", &stamp.to_bytes());
+    golden.assert("stamp as text", stamp);
+    assert_eq!(golden.value("stamp as text").parse(), Ok(stamp));
+    assert_eq!(Stamp::from_bytes(stamp.to_bytes()), stamp);
 }
 
 #[test]

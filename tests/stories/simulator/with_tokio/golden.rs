@@ -250,3 +250,15 @@ fn tokens_that_end_in_v3_give_the_same_faults() {
     let recorded = include_str!("../../../golden/999ba6f9/tokens.txt");
     assert_replays(recorded, " it has: ", story_with_points);
 }
+
+#[test]
+fn tokens_that_end_in_v4_give_the_same_faults() {
+    let recorded = include_str!("../../../golden/89a30c8b/tokens.txt");
+    assert_replays(recorded, " it has: ", story_with_points);
+}
+
+#[test]
+fn tokens_that_end_in_v4_give_the_same_faults_to_processes_that_send() {
+    let recorded = include_str!("../../../golden/89a30c8b/tokens-with-sends.txt");
+    assert_replays(recorded, " it has: ", strict_story);
+}
