@@ -1,0 +1,59 @@
+# shellcheck shell=bash
+# The *sides* of `.ci/compat` and `.ci/beside`: one workspace for the tree and one for each release,
+# which share a target folder. Source this file in the root of the repository.
+
+export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
+export CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_DEV_CODEGEN_UNITS=16
+work=$CARGO_TARGET_DIR/compat
+built=$CARGO_TARGET_DIR/debug
+
+fail() {
+    echo "${0##*/}: $*" >&2
+    exit 1
+}
+
+# extract RELEASE FOLDER: the files of a release, with the tree's versions of all dependencies.
+extract() {
+    local lock
+    git cat-file -e "$1^{commit}" 2>/dev/null ||
+        fail "the history lacks the release $1: run \`git fetch --unshallow\`, or check out with" \
+            "\`fetch-depth: 0\`"
+    rm -rf "$2" && mkdir -p "$2"
+    git archive "$1" | tar -x -C "$2"
+    for lock in {.,integrations,adapters/compio}/Cargo.lock; do
+        [ ! -f "$2/$lock" ] || cp "${lock#integrations/}" "$2/$lock"
+    done
+    # With a version of their own, cargo never takes the release's packages for the tree's.
+    find "$2" -name Cargo.toml -exec sed -i "s/^version = \"0\.1\.0\"/version = \"0.1.0+$1\"/" {} +
+    sed -i 's/opt-level = 2$/opt-level = 0/' "$2/Cargo.toml"
+}
+
+# Adds the package in tests/upgrade to the workspace in a folder.
+add_programs() {
+    cp -rp tests/upgrade "$1/"
+    sed -i 's|^members = \[|&"upgrade", |' "$1/Cargo.toml"
+    [ -d "$1/extensions/leases" ] || sed -i -E '/^chinwag-(leases|openraft|share)/d' "$1/upgrade/Cargo.toml"
+}
+
+# lay_out RELEASE...: makes the sides. The tree's is a workspace of links, in which cargo reuses what
+# the tests have compiled.
+lay_out() {
+    local entry release
+    rm -rf "$work/tree" && mkdir -p "$work/tree"
+    for entry in *; do
+        case $entry in
+        Cargo.toml | Cargo.lock) cp "$entry" "$work/tree/" ;;
+        target) ;;
+        *) ln -s "$PWD/$entry" "$work/tree/" ;;
+        esac
+    done
+    add_programs "$work/tree"
+    for release; do
+        extract "$release" "$work/$release"
+        add_programs "$work/$release"
+    done
+}
+
+# build SIDE ARGUMENT...: `--workspace` and an example give every crate the features that it has in
+# the tests. So all builds of a side share their libraries, and both sides share other crates.
+build() { cargo build --workspace --manifest-path "$work/$1/Cargo.toml" "${@:2}"; }
