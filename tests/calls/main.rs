@@ -28,6 +28,7 @@ mod send_all;
 mod sick_members;
 mod traces;
 mod views;
+mod windows;
 mod worker;
 mod zeros;
 

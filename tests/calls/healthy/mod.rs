@@ -17,7 +17,6 @@ use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{MemoryStorage, StoreExtension};
 use chinwag_tests::seeds;
 use futures_util::future::try_join_all;
-use futures_util::{Stream, StreamExt};
 
 use self::plan::{Handling, MBIT, Plan, Work};
 use self::sink::{Sink, SinkClient};
@@ -139,10 +138,15 @@ impl Run {
     async fn downloads(&self) {
         let caller = |sink: Sink| {
             let client = self.client();
+            let runtime = self.nodes[0].runtime();
             async move {
+                let take = |chunk| {
+                    sink.take(chunk);
+                    Ok(())
+                };
                 match sink.has_large_chunks() {
-                    true => read_all(&sink, client.download_large().await?).await,
-                    false => read_all(&sink, client.download().await?).await,
+                    true => sink.read_all(&runtime, client.download_large().await?, take).await,
+                    false => sink.read_all(&runtime, client.download().await?, take).await,
                 }
             }
         };
@@ -203,16 +207,6 @@ impl Run {
         };
         self.bursts(&self.nodes[0], caller).await;
     }
-}
-
-async fn read_all(
-    sink: &Sink,
-    mut chunks: impl Stream<Item = Result<chinwag::Bytes, Status>> + Unpin,
-) -> Result<(), Status> {
-    while let Some(chunk) = chunks.next().await {
-        sink.take(chunk?);
-    }
-    Ok(())
 }
 
 fn check_drawn(work: Work) {

@@ -47,6 +47,8 @@ pub(super) enum Work {
 pub(super) enum Handling {
     Read,
     Keep,
+    /// The reader of a stream takes all chunks that have arrived, and then syncs its disk.
+    Batch,
     /// The handler sends the body on to node 3, and that node keeps it.
     Forward,
     /// The handler passes the body to a task that outlives it.
@@ -84,11 +86,12 @@ impl Work {
     }
 
     fn handlings(self) -> &'static [Handling] {
-        use Handling::{Forward, Keep, Read, Spawn, SpawnStream};
+        use Handling::{Batch, Forward, Keep, Read, Spawn, SpawnStream};
         match self {
             Self::Calls | Self::Messages => &[Read, Keep, Forward, Spawn],
-            Self::Upload => &[Read, Keep, Forward, Spawn, SpawnStream],
-            Self::Download | Self::Topic => &[Read, Keep],
+            Self::Upload => &[Read, Keep, Forward, Spawn, SpawnStream, Batch],
+            Self::Download => &[Read, Keep, Batch],
+            Self::Topic => &[Read, Keep],
             Self::Puts | Self::Writes | Self::Snapshot => &[Keep],
         }
     }
@@ -138,9 +141,19 @@ impl Plan {
         self.rounds() * self.callers
     }
 
+    /// Returns the time of a sync for [`Handling::Batch`].
+    pub(super) fn sync_time(&self) -> Duration {
+        self.round_trip * 3 / 2
+    }
+
     /// Returns the time of a burst if only the links and the callers' own waits limit it.
     pub(super) fn ideal(&self) -> Duration {
-        self.time_on_the_link().max(self.time_of_waits()) + RAMP_ROUND_TRIPS * self.round_trip
+        self.time_on_the_link().max(self.time_of_waits()) + RAMP_ROUND_TRIPS * self.window_time()
+    }
+
+    /// Returns the shortest time in which the receiver can get a whole window.
+    fn window_time(&self) -> Duration {
+        if self.handling == Handling::Batch { self.sync_time() } else { self.round_trip }
     }
 
     fn time_on_the_link(&self) -> Duration {
@@ -172,10 +185,10 @@ impl Plan {
         if self.handling == Handling::Forward { 2 } else { 1 }
     }
 
-    /// Returns the time of `len` bytes at the link's rate, or at one window a round trip.
+    /// Returns the time of `len` bytes at the link's rate, or at the rate that the window allows.
     fn transfer(&self, len: usize) -> Duration {
         let by_rate = Duration::from_secs_f64(len as f64 / self.rate as f64);
-        let by_window = self.round_trip.mul_f64(len as f64 / WINDOW_MAX as f64);
+        let by_window = self.window_time().mul_f64(len as f64 / WINDOW_MAX as f64);
         by_rate.max(by_window)
     }
 }

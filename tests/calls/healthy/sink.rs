@@ -2,8 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use chinwag::{Bytes, Client, Context, Incoming, Outgoing, Raw, Status, service};
+use chinwag::{Bytes, Client, Context, Incoming, NodeRuntime, Outgoing, Raw, Status, service};
 use chinwag_sim::secs;
+use futures_lite::future::{or, yield_now};
+use futures_util::{Stream, StreamExt};
 use tokio::sync::Semaphore;
 
 use super::plan::{Handling, Plan};
@@ -85,6 +87,27 @@ impl Sink {
         self.arrived.add_permits(1);
     }
 
+    /// Reads a stream to its end, and passes each chunk to `take`.
+    pub(super) async fn read_all(
+        &self,
+        runtime: &NodeRuntime,
+        mut chunks: impl Stream<Item = Result<Bytes, Status>> + Unpin,
+        take: impl Fn(Bytes) -> Result<(), Status>,
+    ) -> Result<(), Status> {
+        while let Some(chunk) = chunks.next().await {
+            take(chunk?)?;
+            if self.plan.handling != Handling::Batch {
+                continue;
+            }
+
+            while let Some(chunk) = next_arrived(&mut chunks).await {
+                take(chunk?)?;
+            }
+            runtime.sleep(self.plan.sync_time()).await;
+        }
+        Ok(())
+    }
+
     /// Sends one caller's chunks of a burst.
     pub(super) async fn send_chunks(&self, chunks: &mut Outgoing<Raw>) -> Result<(), Status> {
         for _ in 0..self.plan.rounds() {
@@ -154,10 +177,7 @@ impl Sink {
             return self.upload_with(&next, forward).await;
         }
 
-        while let Some(chunk) = chunks.next().await {
-            self.take_in_handler(cx, chunk?)?;
-        }
-        Ok(())
+        self.read_all(&cx.runtime(), chunks, |chunk| self.take_in_handler(cx, chunk)).await
     }
 
     /// Reads a stream whose handler has returned. It must be whole, or end with an error.
@@ -175,4 +195,14 @@ impl Sink {
         assert!(!is_whole || count == rounds, "{count} of {rounds} chunks seem to be all");
         self.arrived.add_permits(rounds);
     }
+}
+
+/// Returns the next chunk if it has arrived. A stream also yields now and then although it has
+/// one, so this polls twice.
+async fn next_arrived<S: Stream + Unpin>(chunks: &mut S) -> Option<S::Item> {
+    let after_a_yield = async {
+        yield_now().await;
+        None
+    };
+    or(chunks.next(), after_a_yield).await
 }

@@ -13,7 +13,6 @@ use crate::rpc::recv::receive::{Frame, Receiver};
 use crate::rpc::stream::event::Event;
 use crate::rpc::types::config::{COPY_LEN_MAX, GOSSIP_LEN_MAX, SKIP_LEN_MAX};
 use crate::rpc::types::errors::CloseReason;
-use crate::rpc::types::priority::Priority;
 use crate::rpc::types::status::{Code, UNTAKEN};
 use crate::rpc::wire::frame::{
     Extension, FLAG_ABORT, FLAG_END, FLAG_ESSENTIAL, FrameHeader, Kind, NO_STAMP, headers_len,
@@ -65,7 +64,7 @@ impl Connection {
                         continue;
                     }
                     Verdict::Take => receiver.take(header, now.mono)?,
-                    Verdict::Piece => match receiver.piece(header)? {
+                    Verdict::Piece => match self.read_fragment(now, receiver, header)? {
                         Some(frame) => Some(frame),
                         // The message is incomplete, but other frames may follow its fragment.
                         None if receiver.has_more() => continue,
@@ -93,8 +92,24 @@ impl Connection {
                 return Ok(());
             };
             self.stats.frames_in += 1;
+            if !frame.header.is_fragmented() {
+                self.count_received(now, frame.header, frame.header.body_len);
+            }
             self.dispatch(now, frame)?;
         }
+    }
+
+    /// Begins to read the `Fragment` with this `header`. Returns its message if that is complete.
+    fn read_fragment(
+        &mut self,
+        now: Now,
+        receiver: &mut Receiver,
+        header: FrameHeader,
+    ) -> Result<Option<Frame>, CloseReason> {
+        if let Some(message) = receiver.message_of(header) {
+            self.count_received(now, message, header.body_len);
+        }
+        receiver.piece(header)
     }
 
     /// Opens the connection after the peer's hello is accepted. Emits `Connected`, and sends the
@@ -252,9 +267,6 @@ impl Connection {
 
         // This bookkeeping also covers messages that are refused below. The peer has counted a
         // large request as sent, and expects a report of its bytes either way (§5.12.11).
-        if header.kind == Kind::Request {
-            self.streams.handle_call(Priority::of(header.flags));
-        }
         let is_large = is_large(header);
         match header.kind {
             Kind::Response if is_large => self.answers.begin(),

@@ -62,6 +62,7 @@ impl Connection {
                 _ => {
                     let body = receiver.take_plain(plain, &mut run);
                     self.stamps.observe(now, stamp);
+                    self.count_received(now, header, header.body_len);
                     // Only large responses are charged to a memory budget (§5.12.7).
                     let held = Held::NOTHING;
                     let headers = Headers::new();
@@ -131,7 +132,9 @@ impl Connection {
         }
 
         let header = FrameHeader::new(Kind::Response, id.call);
+        let position = self.frame_buffer.position();
         self.frame_buffer.bare_message(header, self.stamps.next(now), NO_TIMEOUT, body);
+        self.count_sent(now, id.priority(), position);
         self.share(now);
         self.close_if_drained();
         true

@@ -16,6 +16,7 @@ macro_rules! capacity {
 }
 
 mod arrivals;
+mod background;
 mod close;
 mod deadlines;
 mod dispatch;

@@ -191,7 +191,6 @@ impl Connection {
         let WaitingCall { shape, chunk_len_max, deadline, .. } = *request;
         let call = self.pending.open(class, request, &mut self.calls);
         self.stats.calls_out += 1;
-        self.streams.handle_call(class.priority);
         if class.is_streaming {
             self.streams.make(call, shape, chunk_len_max, class.priority);
         }

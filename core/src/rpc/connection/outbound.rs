@@ -153,6 +153,7 @@ impl Connection {
             if let Some((call, _)) = call {
                 self.calls.set_position(call, position);
             }
+            self.count_sent(now, priority, position);
             self.share(now);
         }
     }
@@ -250,7 +251,8 @@ impl Connection {
 
         // A response that went straight into the frame buffer has overtaken the large messages of
         // other calls, which may be due now (§5.10.6).
-        if position.is_some() {
+        if let Some(position) = position {
+            self.count_sent(now, id.priority(), position);
             self.share(now);
         }
     }
@@ -334,9 +336,12 @@ impl Connection {
     /// Moves up to `len_max` bytes of queued chunks or large bodies to the frame buffer, from the
     /// call or mailbox that is next in rotation. Returns whether any could send.
     pub(crate) fn turn(&mut self, now: Now, len_max: usize) -> bool {
+        let start = self.frame_buffer.position();
         let Some(turn) = self.scheduler.turn(now.mono, &mut self.frame_buffer, len_max) else {
             return false;
         };
+
+        self.count_sent(now, turn.priority, start);
         if let Some((call, position)) = turn.began {
             self.calls.set_position(call, position);
             self.open_sender(now, call);

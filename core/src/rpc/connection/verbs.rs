@@ -138,7 +138,6 @@ impl Connection {
         };
 
         self.stats.calls_out += 1;
-        self.streams.handle_call(class.priority);
         if class.is_streaming {
             self.streams.make(call, shape, declared, class.priority);
         }

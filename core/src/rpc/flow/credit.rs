@@ -81,13 +81,21 @@ impl Inflow {
     /// be granted, or the last grant may be too small for its next chunk (§5.12.8).
     pub(crate) fn is_grant_due(&self) -> bool {
         let may_wait = self.granted < self.released + self.largest;
-        let step = (self.window / 2).clamp(1, UNGRANTED_MAX);
-        may_wait || self.released + self.window >= self.granted + step
+        may_wait || self.released + self.window >= self.granted + self.step()
+    }
+
+    /// Returns the bytes by which the grants of a steady stream rise.
+    fn step(&self) -> u64 {
+        (self.window / 2).clamp(1, UNGRANTED_MAX)
     }
 
     /// Records that a grant is due `now`, although it may be written later.
     pub(crate) fn handle_grant_due(&mut self, now: Instant) {
-        self.probe.handle_grant(now, self.granted);
+        // After a growth, a grant rises by more than a step. Its first chunk would show only that
+        // the previous window was too small, so follow its last step. That must hold a whole chunk.
+        let last_step = self.step().max(self.largest);
+        let last_step_start = (self.released + self.window).saturating_sub(last_step);
+        self.probe.handle_grant(now, self.granted.max(last_step_start));
     }
 
     /// Raises the sender's cumulative credit to the consumed bytes plus the window, and returns it.

@@ -1,13 +1,13 @@
 //! [`WindowProbe`]: finds out whether a stream's window limits its speed (`docs/protocol.md`
 //! §5.12.6).
 //!
-//! The probe follows one grant at a time, to the first chunk that could not have been sent without
-//! it. The window is the limit if both ends have waited for that grant:
+//! The probe follows one grant at a time, to the first chunk near the end of the window that could
+//! not have been sent without it. The window is the limit if both ends have waited for that grant:
 //!
 //! - The sender has, if the chunk begins to arrive about one round trip after the grant was due. A
 //!   full link, a slow sender, or a reader that blocks the connection's thread brings it later.
-//! - The reader has, if it takes the chunk as soon as that is complete. A slow reader is still busy
-//!   with earlier chunks.
+//! - The reader has, if it takes the chunk within a round trip after that is complete. A slow
+//!   reader is still busy with earlier chunks.
 //!
 //! Neither time depends on how many chunks fit into the window, nor on how long one takes to
 //! arrive. A measured rate would: three chunks of 64 KiB fill a window of 256 KiB.
@@ -22,8 +22,8 @@ use crate::time::Instant;
 pub(super) enum WindowProbe {
     #[default]
     Idle,
-    /// The grant became due. A chunk needs it if it ends beyond `previous_total`.
-    Granted { at: Instant, previous_total: u64 },
+    /// The grant became due. The first chunk that ends beyond `after_total` is followed.
+    Granted { at: Instant, after_total: u64 },
     /// The first such chunk began to arrive `sender_delay` after the grant. It ends at `end`.
     Arriving { sender_delay: Duration, end: u64 },
     /// That chunk has been complete since `at`.
@@ -40,17 +40,18 @@ pub(crate) struct Delays {
 }
 
 impl WindowProbe {
-    /// Follows a grant that raises the credit from `previous_total`, unless one is being followed.
-    pub(super) fn handle_grant(&mut self, now: Instant, previous_total: u64) {
+    /// Follows a grant to the first chunk beyond `after_total`, unless one is being followed. That
+    /// chunk must need the grant, and no later one.
+    pub(super) fn handle_grant(&mut self, now: Instant, after_total: u64) {
         if matches!(self, Self::Idle) {
-            *self = Self::Granted { at: now, previous_total };
+            *self = Self::Granted { at: now, after_total };
         }
     }
 
     /// Records that a chunk begins to arrive, whose credit ends at the total `end`.
     pub(super) fn handle_chunk_begun(&mut self, now: Instant, end: u64) {
-        if let Self::Granted { at, previous_total } = *self
-            && end > previous_total
+        if let Self::Granted { at, after_total } = *self
+            && end > after_total
         {
             *self = Self::Arriving { sender_delay: now.since(at), end };
         }
@@ -78,10 +79,11 @@ impl WindowProbe {
 
 impl Delays {
     /// Returns whether both ends have waited for the grant. The sender cannot respond in less than
-    /// `round_trip`, and gets as much again for queues on the way.
+    /// `round_trip`, and gets as much again for queues on the way. The reader gets as much too, to
+    /// save the previous chunks in one batch.
     pub(crate) fn show_limit(self, round_trip: Duration) -> bool {
         let has_sender_waited = self.sender <= 2 * round_trip;
-        let has_reader_waited = self.reader <= round_trip / 4;
+        let has_reader_waited = self.reader <= round_trip;
         has_sender_waited && has_reader_waited
     }
 }

@@ -40,6 +40,14 @@ impl Reassembly {
         !matches!(self.lanes[header.lane()], Lane::Idle)
     }
 
+    /// Returns the header of the message that is being received on the lane of `fragment`.
+    pub(crate) fn message_of(&self, fragment: FrameHeader) -> Option<FrameHeader> {
+        match &self.lanes[fragment.lane()] {
+            Lane::Taking(large) => Some(large.header),
+            Lane::Idle | Lane::Skipping { .. } => None,
+        }
+    }
+
     pub(crate) fn begin(&mut self, large: Large) {
         let lane = large.header.lane();
         self.lanes[lane] = Lane::Taking(large);

@@ -385,6 +385,11 @@ impl Receiver {
         }
     }
 
+    /// Returns the header of the message that `fragment` continues, unless that is discarded.
+    pub(crate) fn message_of(&self, fragment: FrameHeader) -> Option<FrameHeader> {
+        self.reassembly.message_of(fragment)
+    }
+
     /// Consumes the `Fragment` frame at the front, as far as it has arrived. Returns the
     /// reassembled message if this completes it.
     pub(crate) fn piece(&mut self, header: FrameHeader) -> Result<Option<Frame>, CloseReason> {

@@ -107,10 +107,9 @@ impl Streams {
         }
     }
 
-    /// Records that either side makes a call of this `priority`, with or without chunks.
-    #[inline]
-    pub(crate) fn handle_call(&mut self, priority: Priority) {
-        self.sizes.handle_call(priority);
+    /// Counts `len` bytes that a background call has sent or received, with or without chunks.
+    pub(crate) fn handle_background_bytes(&mut self, now: Instant, len: u64) {
+        self.sizes.background.handle_bytes(now, len);
     }
 
     /// Adds the stream of a new outbound call, whose chunks have at most `declared` bytes. Its
@@ -323,7 +322,7 @@ impl Streams {
         // Grow a window that is half full. The added space may make a grant due before the
         // application has taken any chunk.
         if 2 * reader.inflow.held() >= reader.inflow.window() {
-            self.sizes.grow_half_full(reader, priority);
+            self.sizes.grow_half_full(now, reader, priority);
             if reader.owes_grant(now) {
                 self.due.push(of);
             }
@@ -377,7 +376,7 @@ impl Streams {
         let Some(reader) = &mut stream.reader else { return };
 
         if let Some(delays) = reader.inflow.release(now, charge) {
-            self.sizes.grow_if_limiting(reader, stream.priority, delays, round_trip);
+            self.sizes.grow_if_limiting(now, reader, stream.priority, delays, round_trip);
         }
         if reader.owes_grant(now) {
             self.due.push(of);

@@ -7,10 +7,12 @@
 
 use core::time::Duration;
 
+use super::background_traffic::BackgroundTraffic;
 use super::halves::Reader;
 use crate::rpc::flow::window_probe::Delays;
 use crate::rpc::types::config::Config;
 use crate::rpc::types::priority::Priority;
+use crate::time::Instant;
 
 /// The minimum round-trip time assumed when deciding whether to grow a window that is below
 /// `stream_window`. On a fast network the reader, not the network, is the bottleneck.
@@ -31,9 +33,7 @@ pub(super) struct WindowSizes {
     pub(super) busy: u64,
     /// The largest window of a stream that is read fast.
     max: u64,
-    /// Whether the connection has carried a background call. It is never cleared, because a
-    /// background message can fill the buffers before its call is open, and after it has ended.
-    has_background: bool,
+    pub(super) background: BackgroundTraffic,
 }
 
 impl WindowSizes {
@@ -42,20 +42,14 @@ impl WindowSizes {
         Self {
             busy: config.stream_window.min(ceiling).into(),
             max: config.stream_window_max.min(ceiling).into(),
-            has_background: false,
+            background: BackgroundTraffic::default(),
         }
-    }
-
-    /// Records that either side makes a call of this `priority`.
-    #[inline]
-    pub(super) fn handle_call(&mut self, priority: Priority) {
-        self.has_background |= priority == Priority::Background;
     }
 
     /// Grows the window of a stream that has half of it outstanding.
     #[inline]
-    pub(super) fn grow_half_full(&self, reader: &mut Reader, priority: Priority) {
-        let is_loaded = self.is_beside_background(priority);
+    pub(super) fn grow_half_full(&self, now: Instant, reader: &mut Reader, priority: Priority) {
+        let is_loaded = self.is_beside_background(now, priority);
         reader.widen_to(if is_loaded { self.first_loaded_size() } else { self.busy });
     }
 
@@ -63,6 +57,7 @@ impl WindowSizes {
     /// `None` until it has been measured.
     pub(super) fn grow_if_limiting(
         &self,
+        now: Instant,
         reader: &mut Reader,
         priority: Priority,
         delays: Delays,
@@ -72,7 +67,7 @@ impl WindowSizes {
         let doubled = self.max.min(2 * window);
         let at_least = |floor| round_trip.unwrap_or_default().max(floor);
 
-        let (assumed_trip, next_size) = if self.is_beside_background(priority) {
+        let (assumed_trip, next_size) = if self.is_beside_background(now, priority) {
             (at_least(LOADED_TRIP_MIN), doubled.max(self.first_loaded_size()))
         } else if window < self.busy {
             (at_least(FIRST_TRIP_MIN), self.busy)
@@ -88,8 +83,8 @@ impl WindowSizes {
     }
 
     #[inline]
-    fn is_beside_background(&self, priority: Priority) -> bool {
-        self.has_background && priority == Priority::Normal
+    fn is_beside_background(&self, now: Instant, priority: Priority) -> bool {
+        self.background.is_heavy(now) && priority == Priority::Normal
     }
 
     fn first_loaded_size(&self) -> u64 {

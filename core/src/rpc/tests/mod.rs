@@ -5,6 +5,7 @@ mod background;
 mod calls;
 mod close;
 mod credit;
+mod deep_buffers;
 mod fairness;
 mod fast_path;
 mod fragments;

@@ -5,35 +5,53 @@ use alloc::collections::VecDeque;
 use super::*;
 
 /// Two connections, and a link between them that carries so many bytes a second each way.
-struct Path {
-    pair: Pair,
+pub(super) struct Path {
+    pub(super) pair: Pair,
     rate: u32,
     round_trip: Duration,
+    /// The time in which the link sends the bytes that it can buffer.
+    buffered: Duration,
+    /// The most bytes of a write that arrive together.
+    segment_len: usize,
     wires: [Wire; 2],
 }
 
-/// What one end has written, with the time of its arrival, and when it may write again.
+/// What one end has written, with the time of its arrival, and when the link has sent all of it.
 type Wire = (VecDeque<(Instant, Vec<u8>)>, Instant);
 
 impl Path {
-    fn new(rate: u32, round_trip: Duration) -> Self {
+    pub(super) fn new(rate: u32, round_trip: Duration) -> Self {
         let mut pair = Pair::new();
         for end in [&mut pair.a, &mut pair.b] {
             end.draw_on(&Budget::new(1 << 30));
             end.report_room();
         }
-        Self { pair, rate, round_trip, wires: Default::default() }
+        Self {
+            pair,
+            rate,
+            round_trip,
+            buffered: Duration::ZERO,
+            segment_len: usize::MAX,
+            wires: Default::default(),
+        }
+    }
+
+    /// Lets the link take `len` bytes ahead of those that it sends, as a proxy does.
+    pub(super) fn buffering(self, len: u32) -> Self {
+        Self { buffered: Duration::from_secs(1) * len / self.rate, segment_len: 8 * 1024, ..self }
     }
 
     /// Lets both ends write, and advances to the next event. Returns `false` if there is none.
-    fn step(&mut self) -> bool {
+    pub(super) fn step(&mut self) -> bool {
         let Self { pair: Pair { a, b, now, .. }, wires, .. } = self;
         for (end, (wire, free_at)) in [&mut *a, &mut *b].into_iter().zip(&mut *wires) {
             let mut out = Transmit::new();
-            if *free_at <= now.mono && end.poll_transmit(*now, &mut out) > 0 {
-                let len = u32::try_from(out.len()).expect("small");
-                *free_at = now.mono + Duration::from_secs(1) * len / self.rate;
-                wire.push_back((*free_at + self.round_trip / 2, write(&mut out)));
+            while *free_at <= now.mono + self.buffered && end.poll_transmit(*now, &mut out) > 0 {
+                for segment in write(&mut out).chunks(self.segment_len) {
+                    let len = u32::try_from(segment.len()).expect("small");
+                    *free_at = now.mono.max(*free_at) + Duration::from_secs(1) * len / self.rate;
+                    wire.push_back((*free_at + self.round_trip / 2, segment.to_vec()));
+                }
             }
         }
         let times =

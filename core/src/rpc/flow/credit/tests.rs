@@ -105,8 +105,9 @@ fn s5_12_6_a_window_is_the_limit_if_both_ends_wait_for_its_grant() {
         ("both wait", [20, 20, 20], true),
         ("the chunk takes long to arrive", [20, 900, 900], true),
         ("both are a little late", [40, 41, 46], true),
+        ("the reader saves a batch meanwhile", [20, 21, 41], true),
         ("the link is full, or the sender slow", [41, 41, 41], false),
-        ("the reader is busy", [20, 21, 27], false),
+        ("the reader is busy", [20, 21, 42], false),
     ] {
         assert_eq!(is_limit(times), expected, "{case}");
     }

@@ -21,6 +21,7 @@ pub(crate) struct FlowStep {
     /// The call whose request started in this turn, and the request's offset in the outgoing byte
     /// stream.
     pub(crate) began: Option<(CallId, u64)>,
+    pub(crate) priority: Priority,
 }
 
 impl SendScheduler {
@@ -140,7 +141,7 @@ impl SendScheduler {
     ) -> Option<FlowStep> {
         let whole_len_max = self.whole_len_max();
         let mut len_left = len_max;
-        let mut step = FlowStep { began: None };
+        let mut step = FlowStep { began: None, priority };
         let mut has_sent = false;
 
         loop {
