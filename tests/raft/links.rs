@@ -6,6 +6,7 @@ mod full;
 #[cfg(target_os = "linux")]
 mod on_hosts;
 mod rates;
+mod slowed;
 mod watch;
 
 use std::time::Duration;

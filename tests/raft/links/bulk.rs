@@ -52,18 +52,23 @@ impl StreamHandler<Upload> for Sink {
 /// Streams from `node` to the [`Sink`] of the node `to` as fast as it can, while `is_on`.
 pub(crate) fn flood(node: &Node, to: u64, is_on: &Arc<AtomicBool>) {
     for _ in 0..STREAMS {
-        let client = node.client(to).without_timeout();
-        let runtime = node.runtime();
-        let is_on = is_on.clone();
-        node.spawn(async move {
-            loop {
-                if is_on.load(SeqCst) {
-                    let _the_peer_may_be_down = upload(&client, &is_on).await;
-                }
-                runtime.sleep(millis(500)).await;
-            }
-        });
+        pour(node, to, is_on);
     }
+}
+
+/// Does the same as [`flood`], with one stream.
+pub(super) fn pour(node: &Node, to: u64, is_on: &Arc<AtomicBool>) {
+    let client = node.client(to).without_timeout();
+    let runtime = node.runtime();
+    let is_on = is_on.clone();
+    node.spawn(async move {
+        loop {
+            if is_on.load(SeqCst) {
+                let _the_peer_may_be_down = upload(&client, &is_on).await;
+            }
+            runtime.sleep(millis(500)).await;
+        }
+    });
 }
 
 async fn upload(client: &Client<Sink>, is_on: &AtomicBool) -> Result<(), Status> {

@@ -15,12 +15,12 @@ use super::{MBIT, Sink, flood, set_links};
 use crate::group::{Group, VOTERS, id};
 use crate::machine::{Command, Map, put};
 
-fn large_put() -> Command {
+pub(super) fn large_put() -> Command {
     put("large", &"x".repeat(100_000))
 }
 
 /// Starts four streams for each pair of hosts in `flows`.
-fn fill(world: &World, flows: &[(u32, u32)]) {
+pub(super) fn fill(world: &World, flows: &[(u32, u32)]) {
     for host in 0..3 {
         world.node(host).expect("it runs").add_service(Sink).expect("added");
     }
@@ -30,7 +30,7 @@ fn fill(world: &World, flows: &[(u32, u32)]) {
 }
 
 /// Writes `command` after each `pause` for `time`. Returns the longest time that a write took.
-async fn keep_writing(
+pub(super) async fn keep_writing(
     world: &World,
     handle: &Replicated<Map>,
     command: Command,
@@ -49,7 +49,7 @@ async fn keep_writing(
 }
 
 #[track_caller]
-fn assert_healthy(seen: &Seen) {
+pub(super) fn assert_healthy(seen: &Seen) {
     assert!(seen.unready.is_zero() && seen.failed_reads == 0, "{seen:?}");
 }
 

@@ -139,11 +139,12 @@ fn a_burst_after_an_idle_second_takes_one_round_trip() {
     });
 }
 
-/// The bounds are 1.1 times those of release 0.1.9, which has no window. There too, three of the
-/// five bursts wait for a third sync.
+/// The follower saves the burst in three rounds: its first part, the two more that fit into the
+/// window, and the last. The simulator's journal is short, so a round of such parts takes two
+/// syncs, and one of them may take three. The bounds have a margin of a tenth.
 #[test]
 #[ignore = "slow"]
-fn a_burst_after_an_idle_second_takes_two_or_three_syncs() {
+fn a_burst_after_an_idle_second_takes_three_rounds_of_syncs() {
     check(0..1, |world| async move {
         let (group, hosts) = Group::formed(&world).await;
         for host in hosts {
@@ -151,6 +152,6 @@ fn a_burst_after_an_idle_second_takes_two_or_three_syncs() {
         }
 
         let times = burst_times(&world, &group, hosts[0]).await;
-        assert!(times[1] <= millis(116) && times[4] <= millis(172), "{times:?}");
+        assert!(times[1] <= millis(330) && times[4] <= millis(385), "{times:?}");
     });
 }

@@ -4,7 +4,7 @@
 //! request when it is asked for one, from all entries up to then. So the time of asking decides the
 //! size of the batches.
 //!
-//! While the follower's measured rate is low or unknown, a request is sent in parts, and openraft
+//! Unless the follower's latest answers show a high rate, a request is sent in parts, and openraft
 //! gets an answer for each. openraft accepts such partial answers but does not document it, so run
 //! `tests/raft/links` after each upgrade.
 
@@ -160,7 +160,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
     fn send(&mut self, mut batch: Batch<C>) {
         let peer = self.peer;
         let now = peer.runtime.now().mono;
-        self.rest = batch.split_off(self.part_len_max());
+        self.rest = batch.split_off(self.part_len_max(now));
         self.has_sent = true;
 
         let prev = batch.request.prev_log_id.clone();
@@ -176,7 +176,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
 
     /// Returns the bytes that the follower can confirm within an election timeout. Only confirmed
     /// entries commit, so longer parts would stop a group on a thin link for seconds.
-    fn part_len_max(&self) -> usize {
+    fn part_len_max(&self, now: Instant) -> usize {
         // The first request may be a new leader's search for the end of the follower's log. There
         // openraft takes only one answer, and would send all later parts again.
         if !self.has_sent {
@@ -184,7 +184,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         }
 
         let election_timeout = self.sender.silence_max() / 2;
-        self.window.len_within(election_timeout)
+        self.window.len_within(election_timeout, now)
     }
 
     /// Gives up all requests.

@@ -24,7 +24,8 @@ const SURPLUS_MAX: Duration = Duration::from_millis(150);
 const SURPLUS_LATENCIES: u32 = 3;
 /// The fewest bytes in flight that measure a rate. The time of fewer is mostly the latency.
 const MEASURED_LEN_MIN: usize = OWN_LEN / 2;
-/// The time for which only a higher rate can replace a measured one.
+/// The time for which only a higher rate can replace a measured one, and for which a checked rate
+/// may lengthen the parts of a request.
 const RATE_LIFETIME: Duration = Duration::from_secs(1);
 
 /// For each peer, the bytes that all shards have in flight beyond their own windows.
@@ -60,6 +61,8 @@ pub(super) struct Window {
     /// times, so that a burst of writes need not find it again.
     rate: f64,
     measured_at: Instant,
+    /// The time of the latest answer that has renewed that rate, or agreed with it.
+    checked_at: Instant,
 }
 
 /// A batch in flight.
@@ -80,6 +83,7 @@ impl Window {
             latency: Duration::ZERO,
             rate: 0.0,
             measured_at: Instant::ZERO,
+            checked_at: Instant::ZERO,
         }
     }
 
@@ -93,9 +97,13 @@ impl Window {
     }
 
     /// Returns the bytes that the follower confirms in `time`, or the shard's own window if that is
-    /// more.
+    /// more, or if no answer has checked the rate lately.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "an estimate")]
-    pub(super) fn len_within(&self, time: Duration) -> usize {
+    pub(super) fn len_within(&self, time: Duration, now: Instant) -> usize {
+        // The link may have become thin since.
+        if now.since(self.checked_at) >= RATE_LIFETIME {
+            return OWN_LEN;
+        }
         OWN_LEN.max((self.rate * time.as_secs_f64()) as usize)
     }
 
@@ -126,6 +134,7 @@ impl Window {
         if len < MEASURED_LEN_MIN {
             return;
         }
+        self.checked_at = now;
 
         // A lower rate with a timely answer shows only that there was little to send.
         let rate = len as f64 / took.as_secs_f64();

@@ -55,3 +55,27 @@ fn all_shards_together_borrow_no_more_than_one() {
         assert_eq!(peak_len(shards, 100_000_000, 150), shards * OWN_LEN + BORROWED_LEN_MAX);
     }
 }
+
+#[test]
+fn a_rate_lengthens_parts_only_for_a_second_after_an_answer_has_checked_it() {
+    const SECOND: Duration = Duration::from_secs(1);
+    let at = |ms| Instant::ZERO + Duration::from_millis(ms);
+    let mut window = Window::new(Arc::default(), 2);
+    let confirm = |window: &mut Window, len, sent_ms, answered_ms| {
+        let flight = window.handle_send(len, at(sent_ms));
+        window.handle_success(flight, at(answered_ms));
+    };
+
+    confirm(&mut window, 250_000, 5_000, 5_125);
+    assert_eq!(window.len_within(SECOND, at(6_124)), 2_000_000);
+    assert_eq!(window.len_within(SECOND, at(6_125)), OWN_LEN);
+
+    confirm(&mut window, 100, 7_000, 7_001);
+    assert_eq!(window.len_within(SECOND, at(7_001)), OWN_LEN, "a small write shows no rate");
+
+    confirm(&mut window, 200_000, 8_000, 8_125);
+    assert_eq!(window.len_within(SECOND, at(8_125)), 2_000_000, "a timely answer agrees");
+
+    confirm(&mut window, 200_000, 20_000, 20_800);
+    assert_eq!(window.len_within(SECOND, at(20_800)), OWN_LEN, "the link has become thin");
+}
