@@ -1,7 +1,7 @@
-//! [`RequestBuffers`]: the memory of a node's large received requests
-//! (`docs/protocol.md` §5.12.4).
+//! [`RequestBuffers`]: the memory of a node's large received requests, and of its large received
+//! replies and chunks that have attachments (`docs/protocol.md` §5.12.4).
 //!
-//! A request's body and attachments are slices of one buffer, and any slice keeps all of that
+//! A message's body and attachments are slices of one buffer, and any slice keeps all of that
 //! buffer alive. This has two consequences:
 //!
 //! - A handler may keep a slice for as long as it likes. So the request's charge ends with its
@@ -23,14 +23,14 @@ use crate::base::sync::lock;
 #[derive(Clone, Default)]
 pub(crate) struct RequestBuffers(Arc<Mutex<BTreeMap<usize, usize>>>);
 
-/// The state that all slices of one request share.
+/// The state that all slices of one message share.
 struct Buffer {
     list: RequestBuffers,
     address: usize,
     charge: Mutex<Option<RequestCharge>>,
 }
 
-/// The owner of a request's body, or of one of its attachments.
+/// The owner of a message's body, or of one of its attachments.
 struct Part {
     // Declared first, so that the buffer leaves the list before its address can be used again.
     _buffer: Arc<Buffer>,
@@ -49,21 +49,47 @@ impl RequestBuffers {
         body: &mut Bytes,
         attachments: &mut [Bytes],
     ) -> HandlerCharge {
+        let buffer = self.list(Some(charge), body, attachments);
+        HandlerCharge(Arc::downgrade(&buffer))
+    }
+
+    /// Lists the buffer of a received reply or chunk, if its `body` may be a small part of it.
+    #[inline]
+    pub(crate) fn list_if_attached(&self, body: &mut Bytes, attachments: &mut [Bytes]) {
+        if attachments.is_empty() {
+            return;
+        }
+
+        // A queue copies each part of a shorter message anyway.
+        let len = body.len() + attachments.iter().map(Bytes::len).sum::<usize>();
+        if len > COPY_LEN_MAX {
+            self.list(None, body, attachments);
+        }
+    }
+
+    /// Lists the buffer of a message until the last slice of its `body` and `attachments` is
+    /// dropped.
+    fn list(
+        &self,
+        charge: Option<RequestCharge>,
+        body: &mut Bytes,
+        attachments: &mut [Bytes],
+    ) -> Arc<Buffer> {
         let parts = once(&*body).chain(&*attachments);
         // An empty part need not have an address in the buffer.
         let mut ranges = parts.filter(|part| !part.is_empty()).map(|part| part.as_ptr_range());
-        let first = ranges.next().expect("a charged request has over 8 KiB");
+        let first = ranges.next().expect("a listed message has over 8 KiB");
         let address = first.start.addr();
         let end = ranges.next_back().unwrap_or(first).end.addr();
         lock(&self.0).insert(address, end - address);
 
-        let charge = Mutex::new(Some(charge));
+        let charge = Mutex::new(charge);
         let buffer = Arc::new(Buffer { list: self.clone(), address, charge });
         for part in once(body).chain(attachments) {
             let bytes = std::mem::take(part);
             *part = Bytes::from_owner(Part { _buffer: buffer.clone(), bytes });
         }
-        HandlerCharge(Arc::downgrade(&buffer))
+        buffer
     }
 
     /// Returns a copy of `part` for a queue, if `part` may keep more than twice its length alive.

@@ -94,7 +94,7 @@ impl Link {
             peer: OnceLock::new(),
             is_usable: AtomicBool::new(true),
             is_silent: AtomicBool::new(false),
-            state: Guarded::new(State::new(machine, target, now)),
+            state: Guarded::new(State::new(machine, target, node.request_buffers.clone(), now)),
             gates: Gates::default(),
             channel_tasks: WaitList::default(),
             listeners: WaitList::default(),

@@ -93,7 +93,7 @@ impl Packed {
         }
     }
 
-    /// Copies a long message if it is a small part of a received request.
+    /// Copies a long message if it is a small part of a received message.
     #[inline]
     pub(crate) fn prepare_for_queue(&mut self, buffers: &RequestBuffers) {
         if self.len() > COPY_LEN_MAX

@@ -1,14 +1,28 @@
 //! A queued message does not keep a large buffer alive, such as the request that it came from.
 
+use std::sync::Arc;
+
 use chinwag_conformance::probe::sees;
-use chinwag_tokio::{Bytes, Context, Raw, Status, service};
+use chinwag_conformance::tools::Tally;
+use chinwag_tokio::chinwag::Node;
+use chinwag_tokio::{Bytes, Context, Incoming, Outgoing, Raw, Status, service};
 
 use crate::common::{ALLOCATED, KIB, MIB, alone, start};
 
-/// The number of requests, each with 1 MiB.
-const COUNT: usize = 100;
+/// The number of received messages, each with 1 MiB.
+const COUNT: usize = 40;
 
-/// The part of a request that the relay forwards.
+/// The message in which the relay, node 2, gets its bytes from node 1.
+#[derive(Clone, Copy, Debug)]
+enum Source {
+    Request,
+    OneWay,
+    Reply,
+    UploadedChunk,
+    DownloadedChunk,
+}
+
+/// The part of that message that the relay forwards.
 #[derive(Clone, Copy, Debug)]
 enum Part {
     /// The body with this length, which is sent beside an attachment of 1 MiB.
@@ -26,31 +40,41 @@ enum Way {
     LaterMessage,
 }
 
+/// Clones share their count.
+#[derive(Clone)]
 struct Relay {
     part: Part,
     way: Way,
+    large: Bytes,
+    forwarded: Arc<Tally>,
 }
 
 #[service(name = "relay")]
 impl Relay {
     #[method(name = "forward")]
-    async fn forward(&self, cx: &Context, body: Bytes) -> Result<(), Status> {
-        let (Part::Body(len) | Part::Slice(len)) = self.part;
-        let part = Raw(body.slice(..len));
-        let stuck = cx.node().expect("running").client::<Self>(3);
+    async fn forward(&self, cx: &Context, body: Bytes) {
+        self.queue(&cx.node().expect("running"), &body);
+    }
 
-        match self.way {
-            Way::Message => stuck.request::<RelayStall>(&part).send_one_way(),
-            Way::Attachment => {
-                stuck.request::<RelayStall>(&Raw::default()).attach(part.0).send_one_way()
-            }
-            Way::LaterMessage => {
-                tokio::spawn(async move {
-                    stuck.request::<RelayStall>(&part).send_one_way().expect("accepted");
-                });
-                Ok(())
-            }
+    #[method(name = "upload", chunk_len_max = 2 << 20)]
+    async fn upload(&self, cx: &Context, mut chunks: Incoming<Raw>) -> Result<(), Status> {
+        while let Some(chunk) = chunks.next().await {
+            self.queue(&cx.node().expect("running"), &chunk?);
         }
+        Ok(())
+    }
+
+    #[method(name = "get")]
+    async fn get(&self, cx: &Context) -> Raw {
+        let (body, attachment) = self.message();
+        cx.attach(attachment);
+        body
+    }
+
+    #[method(name = "download", chunk_len_max = 2 << 20)]
+    async fn download(&self, mut chunks: Outgoing<Raw>) -> Result<(), Status> {
+        let (body, attachment) = self.message();
+        chunks.send_with(&body, &[attachment]).await
     }
 
     /// Never ends, so that the later messages stay in their sender's queue.
@@ -63,30 +87,84 @@ impl Relay {
     async fn note(&self, _: Vec<u8>) {}
 }
 
+impl Relay {
+    fn new(part: Part, way: Way) -> Self {
+        Self { part, way, large: vec![7; MIB].into(), forwarded: Arc::default() }
+    }
+
+    /// Returns the body and the attachment that the relay gets.
+    fn message(&self) -> (Raw, Bytes) {
+        match self.part {
+            Part::Body(len) => (Raw(self.large.slice(..len)), self.large.clone()),
+            Part::Slice(_) => (Raw(self.large.clone()), Bytes::new()),
+        }
+    }
+
+    /// Brings one message from `origin` to `relay`, which forwards its part.
+    async fn pass(&self, source: Source, origin: &Node, relay: &Node) -> Result<(), Status> {
+        let to_relay = RelayClient(origin.client(2));
+        let to_origin = RelayClient(relay.client(1));
+        let (body, attachment) = self.message();
+        let request = to_relay.0.request::<RelayForward>(&body).attach(attachment.clone());
+
+        match source {
+            Source::Request => _ = request.send().await?,
+            Source::OneWay => request.send_one_way()?,
+            Source::Reply => self.queue(relay, &to_origin.get().await?),
+            Source::UploadedChunk => {
+                let mut call = to_relay.upload().await?;
+                call.send_with(&body, &[attachment]).await?;
+                call.reply().await?;
+            }
+            Source::DownloadedChunk => {
+                let mut call = to_origin.download().await?;
+                self.queue(relay, &call.next().await.expect("a chunk")?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Queues the part of a received `body` for node 3.
+    fn queue(&self, node: &Node, body: &Bytes) {
+        let (Part::Body(len) | Part::Slice(len)) = self.part;
+        let part = Raw(body.slice(..len));
+        let stuck = node.client::<Self>(3);
+        let Self { way, forwarded, .. } = self.clone();
+
+        let send = move || {
+            let empty = Raw::default();
+            let request = match way {
+                Way::Message | Way::LaterMessage => stuck.request::<RelayStall>(&part),
+                Way::Attachment => stuck.request::<RelayStall>(&empty).attach(part.0),
+            };
+            request.send_one_way().expect("accepted");
+            forwarded.add();
+        };
+        match way {
+            Way::Message | Way::Attachment => send(),
+            Way::LaterMessage => node.spawn(async move { send() }),
+        }
+    }
+}
+
 /// Returns the bytes that stay allocated after the relay has forwarded `COUNT` parts.
-async fn growth(part: Part, way: Way) -> usize {
-    let (caller, _) = start(1, &[]).await;
-    let (relay, _) = start(2, &[&caller]).await;
-    let (stuck, _) = start(3, &[&caller]).await;
-    for node in [&caller, &relay, &stuck] {
-        node.add_service(Relay { part, way }).expect("added");
+async fn growth(source: Source, service: Relay) -> usize {
+    let (origin, _) = start(1, &[]).await;
+    let (relay, _) = start(2, &[&origin]).await;
+    let (stuck, _) = start(3, &[&origin]).await;
+    for node in [&origin, &relay, &stuck] {
+        node.add_service(service.clone()).expect("added");
         sees(node, 2).await;
     }
 
-    let client = caller.client::<Relay>(2);
-    let large = Bytes::from(vec![7; MIB]);
     let before = ALLOCATED.current_usage();
-    for _ in 0..COUNT {
-        let (body, attachment) = match part {
-            Part::Body(len) => (large.slice(..len), large.clone()),
-            Part::Slice(_) => (large.clone(), Bytes::new()),
-        };
-        let body = Raw(body);
-        client.request::<RelayForward>(&body).attach(attachment).send().await.expect("forwarded");
+    for count in 1..=COUNT {
+        service.pass(source, &origin, &relay).await.expect("passed");
+        service.forwarded.reaches(count).await;
     }
     let grown = ALLOCATED.current_usage().saturating_sub(before);
 
-    for node in [caller, relay, stuck] {
+    for node in [origin, relay, stuck] {
         node.shutdown().await;
     }
     grown
@@ -94,11 +172,15 @@ async fn growth(part: Part, way: Way) -> usize {
 
 #[test]
 fn s5_12_4_a_queue_for_a_stuck_member_holds_no_more_than_the_parts_in_it() {
+    use Source::{DownloadedChunk, OneWay, Reply, Request, UploadedChunk};
+
     alone(async {
-        for part in [Part::Body(100), Part::Body(20 * KIB), Part::Slice(20 * KIB)] {
-            for way in [Way::Message, Way::Attachment, Way::LaterMessage] {
-                let grown = growth(part, way).await;
-                assert!(grown < 20 * MIB, "{grown} bytes for {part:?} as {way:?}");
+        for source in [Request, OneWay, Reply, UploadedChunk, DownloadedChunk] {
+            for part in [Part::Body(100), Part::Body(10_000), Part::Slice(20 * KIB)] {
+                for way in [Way::Message, Way::Attachment, Way::LaterMessage] {
+                    let grown = growth(source, Relay::new(part, way)).await;
+                    assert!(grown < 10 * MIB, "{grown} bytes for {source:?}, {part:?} as {way:?}");
+                }
             }
         }
     });
@@ -111,7 +193,7 @@ fn small_messages_for_a_stuck_member_hold_nothing_of_those_encoded_between_them(
         let (healthy, _) = start(2, &[&sender]).await;
         let (stuck, _) = start(3, &[&sender]).await;
         for node in [&sender, &healthy, &stuck] {
-            node.add_service(Relay { part: Part::Body(0), way: Way::Message }).expect("added");
+            node.add_service(Relay::new(Part::Body(0), Way::Message)).expect("added");
             sees(node, 2).await;
         }
         let healthy = RelayClient(sender.client(2));

@@ -27,6 +27,7 @@ use self::calls::Calls;
 use self::one_way::NotifiedStatus;
 use self::ports::Ports;
 use crate::base::pipe::Arrival;
+use crate::base::request_buffers::RequestBuffers;
 use crate::message::answer::{Answer, Response};
 use crate::message::archive::Packed;
 
@@ -42,6 +43,7 @@ pub(super) struct State {
     pub(super) trouble: Option<String>,
     pub(super) calls: Calls,
     pub(super) ports: Ports,
+    buffers: RequestBuffers,
     /// The last time that the link carried a call or gossip in either direction. The idle timeout
     /// counts from here.
     pub(super) used_at: Instant,
@@ -74,13 +76,19 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn new(machine: Connection, target: Option<Destination>, now: Now) -> Self {
+    pub(super) fn new(
+        machine: Connection,
+        target: Option<Destination>,
+        buffers: RequestBuffers,
+        now: Now,
+    ) -> Self {
         Self {
             machine,
             target,
             trouble: None,
             calls: Calls::default(),
             ports: Ports::default(),
+            buffers,
             used_at: now.mono,
             silence: Silence::default(),
             is_answered: false,
@@ -140,6 +148,7 @@ impl State {
                     self.answered(now, *call, response, replace(held, Held::NOTHING), wakers);
                 }
                 Event::Chunk { stream, body, attachments, held } => {
+                    self.buffers.list_if_attached(body, attachments);
                     let body = take(body);
                     let attachments = take(attachments);
                     let arrival = Arrival { body, attachments, held: replace(held, Held::NOTHING) };
@@ -206,11 +215,14 @@ impl State {
         &mut self,
         now: Now,
         call: CallId,
-        response: Response,
+        mut response: Response,
         held: Held,
         wakers: &mut Vec<Waker>,
     ) {
-        self.is_answered |= response.result.is_ok();
+        if let Ok(body) = &mut response.result {
+            self.is_answered = true;
+            self.buffers.list_if_attached(body, &mut response.attachments);
+        }
         if !self.ports.is_empty() {
             self.end_port(now, StreamRef::Call(call), response.failure().as_ref(), wakers);
         }
