@@ -114,7 +114,9 @@ impl<S: Service> Client<S> {
     where
         S: Handler<M>,
     {
-        let arrived = self.target.send(Source::Kept(&self.outbound::<M>(&body.into())?)).await?;
+        // Raw bytes are shared, not encoded, so the request holds no scratch buffer.
+        let request = self.packed::<M>(&body.into())?;
+        let arrived = self.target.send(Source::Kept(&request)).await?;
         receive::<M>(arrived.body)
     }
 

@@ -6,7 +6,7 @@ use chinwag_conformance::probe::{PATIENCE, sees};
 use chinwag_conformance::tools::eventually;
 use chinwag_tokio::Raw;
 
-use crate::common::{ALLOCATED, Drain, Flow, MIB, Ponder, alone, runtime, start};
+use crate::common::{ALLOCATED, Discard, Drain, Flow, MIB, Ponder, alone, runtime, start};
 
 /// The memory limit for sender and receiver together, in bytes.
 const MEMORY_MAX: usize = 64 * MIB;
@@ -53,5 +53,41 @@ fn a_call_that_waits_for_its_answer_holds_no_copy_of_its_request() {
         }
         let held = ALLOCATED.current_usage().saturating_sub(before);
         assert!(held < 16 * MIB, "{} MiB for 24 requests of 1 MiB", held / MIB);
+    });
+}
+
+/// Returns the bytes that each of many open calls of `call_raw` to the node `to` holds. They all
+/// share one body of `len` bytes.
+async fn held_by_a_raw_call(to: u64, len: usize) -> usize {
+    const COUNT: usize = 500;
+
+    let (one, own_flow) = start(1, &[]).await;
+    let (two, other_flow) = start(2, &[&one]).await;
+    sees(&one, 1).await;
+    let flow = if to == 1 { own_flow } else { other_flow };
+    let body = Raw::from(vec![7; len]);
+
+    let before = ALLOCATED.current_usage();
+    for count in 1..=COUNT {
+        let client = one.client::<Flow>(to).without_timeout();
+        let body = body.clone();
+        tokio::spawn(async move { client.call_raw::<Discard>(body).await.map(drop) });
+        flow.held.reaches(count).await;
+    }
+    let held = ALLOCATED.current_usage().saturating_sub(before);
+
+    one.shutdown().await;
+    two.shutdown().await;
+    held / COUNT
+}
+
+#[test]
+fn a_raw_call_holds_no_copy_of_a_small_body() {
+    alone(async {
+        for to in [1, 2] {
+            let with_body = held_by_a_raw_call(to, 8_000).await;
+            let without = held_by_a_raw_call(to, 1).await;
+            assert!(with_body < without + 4_000, "to node {to}: {with_body} and {without} bytes");
+        }
     });
 }

@@ -80,6 +80,14 @@ impl Flow {
         std::future::pending().await
     }
 
+    /// Drops its request, and never answers.
+    #[method(name = "discard", marker = Discard)]
+    pub(crate) async fn discard(&self, request: Bytes) {
+        drop(request);
+        self.held.add();
+        std::future::pending::<()>().await;
+    }
+
     async fn ponder(&self, request: View<Ponder>) {
         drop(request);
         self.held.add();
