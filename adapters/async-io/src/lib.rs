@@ -35,7 +35,7 @@ use async_io::Async;
 use chinwag::protocol::time::{Instant, Now, WallTime};
 use chinwag::runtime::{
     Listener, Stream, Timer, UdpSocket, WallClock, bind_std_listener, bind_std_udp,
-    lift_tcp_unsent_limit, limit_tcp_backoff,
+    lift_tcp_unsent_limit, limit_tcp_backoff, raise_tcp_receive_buffer,
 };
 
 use gate::Gate;
@@ -263,6 +263,10 @@ impl Stream for TcpStream {
 
     fn lift_unsent_limit(&self) {
         lift_tcp_unsent_limit(self.0.io.get_ref());
+    }
+
+    fn raise_receive_buffer(&self) -> io::Result<()> {
+        raise_tcp_receive_buffer(self.0.io.get_ref())
     }
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {

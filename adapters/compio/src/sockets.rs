@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use chinwag::runtime::{
     Listener, Stream, Timer as _, UdpSocket, bind_std_listener, bind_std_udp,
-    lift_tcp_unsent_limit, limit_tcp_backoff,
+    lift_tcp_unsent_limit, limit_tcp_backoff, raise_tcp_receive_buffer,
 };
 use compio::driver::AsFd;
 use compio::runtime::fd::PollFd;
@@ -226,6 +226,10 @@ impl Stream for Socket<net::TcpStream> {
 
     fn lift_unsent_limit(&self) {
         lift_tcp_unsent_limit(&*self.io);
+    }
+
+    fn raise_receive_buffer(&self) -> io::Result<()> {
+        raise_tcp_receive_buffer(&*self.io)
     }
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {

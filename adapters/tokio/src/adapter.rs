@@ -14,7 +14,7 @@ use std::time::Duration;
 use chinwag::protocol::time::{Instant, Now, WallTime};
 use chinwag::runtime::{
     Ambient, BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket, WallClock,
-    lift_tcp_unsent_limit, limit_tcp_backoff,
+    lift_tcp_unsent_limit, limit_tcp_backoff, raise_tcp_receive_buffer,
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::Handle;
@@ -308,6 +308,10 @@ impl Stream for TcpStream {
 
     fn lift_unsent_limit(&self) {
         lift_tcp_unsent_limit(&self.stream);
+    }
+
+    fn raise_receive_buffer(&self) -> io::Result<()> {
+        raise_tcp_receive_buffer(&self.stream)
     }
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {

@@ -70,7 +70,7 @@ use chinwag_core::time::{Instant, Now, WallTime};
 
 pub use bind::{bind_std_listener, bind_std_udp};
 
-pub use crate::tcp::{lift_tcp_unsent_limit, limit_tcp_backoff};
+pub use crate::tcp::{lift_tcp_unsent_limit, limit_tcp_backoff, raise_tcp_receive_buffer};
 
 /// A future that owns what it needs and can be moved to another thread.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
@@ -292,6 +292,15 @@ pub trait Stream: Send {
     /// this if [`limit_unsent_bytes`](crate::Builder::limit_unsent_bytes) is off. The default does
     /// nothing.
     fn lift_unsent_limit(&self) {}
+
+    /// Raises the kernel's receive buffer, with [`raise_tcp_receive_buffer`]. A node calls this
+    /// once, when the stream has brought 256 KiB. The default does nothing.
+    ///
+    /// # Errors
+    /// If the stream can no longer be used. The node then closes it.
+    fn raise_receive_buffer(&self) -> io::Result<()> {
+        Ok(())
+    }
 
     /// Returns whether bytes have arrived that cannot be read yet, such as the start of an
     /// encrypted record. The default is `false`.

@@ -95,6 +95,10 @@ impl Stream for TlsStream {
         self.inner.lift_unsent_limit();
     }
 
+    fn raise_receive_buffer(&self) -> io::Result<()> {
+        self.inner.raise_receive_buffer()
+    }
+
     fn has_partial_record(&self) -> bool {
         self.session.has_partial_record
     }

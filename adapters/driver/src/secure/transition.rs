@@ -166,6 +166,10 @@ impl Stream for Opening {
         }
     }
 
+    fn raise_receive_buffer(&self) -> io::Result<()> {
+        self.current().map_or(Ok(()), Stream::raise_receive_buffer)
+    }
+
     fn has_partial_record(&self) -> bool {
         self.current().is_some_and(Stream::has_partial_record)
     }
@@ -224,6 +228,10 @@ impl Stream for Again {
 
     fn forget_readiness(&mut self) {
         self.inner.forget_readiness();
+    }
+
+    fn raise_receive_buffer(&self) -> io::Result<()> {
+        self.inner.raise_receive_buffer()
     }
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {

@@ -1,130 +1,19 @@
 //! Nodes with a secret on real sockets: the bytes sent, the peers accepted, and key rotation.
 
-use std::io::{self, IoSlice};
-use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
+use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag_conformance::probe::{Echo, PATIENCE, Probe, patient, sees};
 use chinwag_conformance::tools::Tally;
 use chinwag_tests::authority::Authority;
 use chinwag_tests::keys::secret;
-use chinwag_tokio::chinwag::runtime::{BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket};
 use chinwag_tokio::protocol::rpc;
-use chinwag_tokio::protocol::time::Now;
 use chinwag_tokio::{Event, KeyError, NodeId, RemoveKeyError, Secret, Tokio, chinwag};
 
+use crate::recording::{Record, Recording};
+
 type Node = chinwag::Node;
-
-/// Everything that leaves a node, over whichever socket.
-type Record = Arc<Mutex<Vec<u8>>>;
-
-/// The tokio runtime, with sockets that record all bytes sent.
-struct Recording(Tokio, Record);
-
-impl Runtime for Recording {
-    fn now(&self) -> Now {
-        self.0.now()
-    }
-
-    fn seed(&self) -> u64 {
-        self.0.seed()
-    }
-
-    fn spawn(&self, task: BoxFuture<()>) {
-        self.0.spawn(task);
-    }
-
-    fn timer(&self) -> Box<dyn Timer> {
-        self.0.timer()
-    }
-
-    fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn UdpSocket>>> {
-        let (bound, record) = (self.0.bind_udp(addr), self.1.clone());
-        Box::pin(async move { Ok(Box::new(Tapped(bound.await?, record)) as _) })
-    }
-
-    fn listen(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn Listener>>> {
-        let (bound, record) = (self.0.listen(addr), self.1.clone());
-        Box::pin(async move { Ok(Box::new(Tapped(bound.await?, record)) as _) })
-    }
-
-    fn connect(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn Stream>>> {
-        let (connected, record) = (self.0.connect(addr), self.1.clone());
-        Box::pin(async move { Ok(Box::new(Tapped(connected.await?, record)) as _) })
-    }
-
-    fn lookup(&self, name: &str) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
-        self.0.lookup(name)
-    }
-}
-
-struct Tapped<T: ?Sized>(Box<T>, Record);
-
-impl<T: ?Sized> Tapped<T> {
-    fn keep(&self, bytes: &[u8]) {
-        self.1.lock().expect("not poisoned").extend_from_slice(bytes);
-    }
-}
-
-impl UdpSocket for Tapped<dyn UdpSocket> {
-    fn poll_recv_from(
-        &mut self,
-        cx: &mut Context<'_>,
-        buf: &mut [u8],
-    ) -> Poll<io::Result<(usize, SocketAddr)>> {
-        self.0.poll_recv_from(cx, buf)
-    }
-
-    fn poll_send_to(
-        &mut self,
-        cx: &mut Context<'_>,
-        datagram: &[u8],
-        to: SocketAddr,
-    ) -> Poll<io::Result<()>> {
-        self.keep(datagram);
-        self.0.poll_send_to(cx, datagram, to)
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.0.local_addr()
-    }
-}
-
-impl Listener for Tapped<dyn Listener> {
-    fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>> {
-        let accepted = self.0.poll_accept(cx);
-        accepted.map_ok(|stream| Box::new(Tapped(stream, self.1.clone())) as _)
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.0.local_addr()
-    }
-}
-
-impl Stream for Tapped<dyn Stream> {
-    fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
-        self.0.poll_read(cx, buf)
-    }
-
-    fn poll_write_vectored(
-        &mut self,
-        cx: &mut Context<'_>,
-        bufs: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        bufs.iter().for_each(|buf| self.keep(buf));
-        self.0.poll_write_vectored(cx, bufs)
-    }
-
-    fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.poll_close(cx)
-    }
-
-    fn peer_addr(&self) -> io::Result<SocketAddr> {
-        self.0.peer_addr()
-    }
-}
 
 /// A node of the cluster `whispers`, with or without a secret.
 async fn start(id: u64, secret: Option<Secret>, seeds: &[&Node], record: &Record) -> Node {
@@ -154,7 +43,7 @@ async fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
 }
 
 fn contains(record: &Record, wanted: &[u8]) -> bool {
-    record.lock().expect("not poisoned").windows(wanted.len()).any(|it| it == wanted)
+    record.sent().windows(wanted.len()).any(|it| it == wanted)
 }
 
 /// Returns the traffic of two nodes that exchange names, metadata, a broadcast, a message and a
@@ -282,7 +171,7 @@ async fn a_datagram_in_clear_is_not_heard() {
     sees(&helper, 1).await;
     let one = start(3, Some(secret(1)), &[], &record).await;
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket");
-    let recorded = clear.lock().expect("not poisoned").clone();
+    let recorded = clear.sent();
     for datagram in recorded.chunks(200).take(50) {
         socket.send_to(datagram, one.local_addr()).expect("sent");
     }

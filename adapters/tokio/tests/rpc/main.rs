@@ -12,6 +12,8 @@ mod macros;
 mod member_file;
 mod pace;
 mod proxy;
+mod receive_buffer;
+mod recording;
 mod reentrant;
 mod services;
 mod shop;

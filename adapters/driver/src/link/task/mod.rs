@@ -7,6 +7,7 @@
 
 mod closing;
 mod log;
+mod receive_buffer;
 mod silence;
 mod trust;
 mod writing;
@@ -28,6 +29,7 @@ use chinwag_core::rpc::{CloseReason, Event, PeerHello, Receiver, Transmit};
 use chinwag_core::time::{Instant, Now};
 
 use self::log::log_end;
+use self::receive_buffer::ReceiveBuffer;
 use self::trust::TrustCheck;
 
 use super::handle::Link;
@@ -54,6 +56,7 @@ pub(crate) struct LinkTask {
     node: Arc<NodeState>,
     links: Arc<Links>,
     receiver: Receiver,
+    receive_buffer: ReceiveBuffer,
     trust: Option<TrustCheck>,
     /// The output taken from the state machine and not yet written to the socket.
     out: Transmit,
@@ -164,6 +167,7 @@ impl LinkTask {
             node: node.clone(),
             links: links.clone(),
             receiver,
+            receive_buffer: ReceiveBuffer::default(),
             out: Transmit::new(),
             turn: FlushTurn::Idle,
             send_half: SendHalf::Flushed,
@@ -267,7 +271,15 @@ impl LinkTask {
 
         match stream.poll_read(cx, self.receiver.buffer()) {
             Poll::Pending => 0,
-            Poll::Ready(Ok(len)) if len > 0 => len,
+            Poll::Ready(Ok(len)) if len > 0 => {
+                match self.receive_buffer.handle_read(&**stream, len) {
+                    Ok(()) => len,
+                    Err(error) => {
+                        self.fail(now, &error);
+                        0
+                    }
+                }
+            }
             Poll::Ready(Ok(_)) => {
                 self.end_stream(now, &"the peer closed it");
                 0
