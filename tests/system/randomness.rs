@@ -44,6 +44,25 @@ fn a_fuzzer_input_has_the_same_keys_each_time() {
     assert_eq!(hashes.len(), 1);
 }
 
+#[test]
+fn the_first_bytes_of_an_input_choose_its_keys() {
+    let mut hashes = BTreeSet::new();
+    for byte in 0..100 {
+        check_bytes_isolated(&[byte; 20], async |_| _ = hashes.insert(hash()));
+    }
+    assert_eq!(hashes.len(), 100);
+
+    check_bytes_isolated(&[], async |world| assert_eq!(world.seed(), 0));
+}
+
+#[test]
+fn the_bytes_that_give_the_seed_are_still_the_first_choices() {
+    check_bytes_isolated(&[3, 1, 4], async |world| {
+        world.cluster(0, nothing).await;
+        assert_eq!([(); 4].map(|()| world.choose(10)), [3, 1, 4, 0]);
+    });
+}
+
 /// Shrinking removes the fault and all random choices, but must keep the hash order.
 #[test]
 fn a_bug_that_depends_on_hash_order_is_found_shrunk_and_replayed() {

@@ -1,8 +1,9 @@
 //! std's clocks and randomness beside those of tokio.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
-use chinwag_sim::{secs, step};
+use chinwag_sim::{check_bytes_isolated, secs, step};
 use chinwag_tests::reports::{assert_found_and_replayed, nothing};
 use chinwag_tests::twice::twice_with_tokio;
 use tokio::task::spawn_blocking;
@@ -51,4 +52,20 @@ fn a_blocking_job_can_sleep_for_longer_than_the_engine_waits() {
         job.await.expect("it ends");
         assert_eq!(start.elapsed().as_secs(), 600);
     });
+}
+
+#[test]
+fn the_order_of_select_varies_between_inputs() {
+    let mut orders = BTreeSet::new();
+    for byte in 0..20 {
+        check_bytes_isolated(&[byte], async |world| {
+            world.use_tokio().await;
+            let nodes = world.cluster(1, nothing).await;
+            let race = async {
+                tokio::select! { () = async {} => 1, () = async {} => 2 }
+            };
+            orders.insert(nodes[0].runtime().spawn(race).await.expect("it runs"));
+        });
+    }
+    assert_eq!(orders.len(), 2);
 }

@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use chinwag_core::rng::mix;
 use tracing::subscriber::{NoSubscriber, with_default};
 
 use super::coverage::Coverage;
@@ -164,6 +165,9 @@ fn examine(test: &Test, token: &Token, first: &Failed, story: &BoxedStory<'_>) {
 /// as the body of a fuzz target for your services (`docs/fuzzing.md`): a coverage-guided fuzzer
 /// finds schedules that seeds reach only by luck.
 ///
+/// The first eight bytes also give [`World::seed`], which decides `rand`, the order of hash maps and
+/// that of `select!`. An empty input has the seed 0.
+///
 /// It runs on the calling thread. If the story uses `HashMap` or `rand`, use
 /// [`check_bytes_isolated`].
 ///
@@ -194,7 +198,7 @@ where
 }
 
 fn check_input<S: Future<Output = ()>>(test: &Test, bytes: &[u8], story: impl FnOnce(World) -> S) {
-    let input = RunInput { traces: true, ..RunInput::of(0) };
+    let input = RunInput { traces: true, ..RunInput::of(seed_of(bytes)) };
     // A fuzzer aborts at the first panic that it sees, so hide panics until the timeline is
     // written.
     take_hidden();
@@ -212,6 +216,12 @@ fn check_input<S: Future<Output = ()>>(test: &Test, bytes: &[u8], story: impl Fn
         }
         (None, _) => {}
     }
+}
+
+/// Returns the seed of a fuzzer's input. It has 32 bits, so that a story can add to it.
+fn seed_of(bytes: &[u8]) -> u64 {
+    let first = bytes.iter().take(8).rev().fold(0, |word, byte| word << 8 | u64::from(*byte));
+    mix(first) >> 32
 }
 
 /// Runs `seeds` on `jobs` threads until one fails. Returns what they have tested, or the token and
