@@ -10,6 +10,7 @@ pub mod hooked;
 pub mod keys;
 pub mod life;
 pub mod log;
+pub mod output;
 pub mod reports;
 pub mod timed_disk;
 pub mod twice;

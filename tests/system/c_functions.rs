@@ -1,4 +1,4 @@
-//! The clocks and randomness that C libraries use, and std does not.
+//! The functions that C libraries use, and std does not.
 
 #![expect(unsafe_code, reason = "they are C functions")]
 
@@ -8,6 +8,7 @@ use std::sync::Mutex;
 use std::time::{Duration, UNIX_EPOCH};
 
 use chinwag_sim::{check, millis, secs, step};
+use chinwag_tests::output::assert_warns;
 use chinwag_tests::reports::nothing;
 
 use super::clocks::on;
@@ -57,4 +58,23 @@ fn entropy_follows_the_seed() {
         });
     }
     assert_eq!(drawn.into_inner().unwrap().len(), 3);
+}
+
+#[test]
+fn a_forked_child_of_a_run_can_exit() {
+    let test = || {
+        check(0..1, async |_| {
+            let mut status = -1;
+            // SAFETY: The child only exits, and `status` is valid for writes.
+            unsafe {
+                match libc::fork() {
+                    0 => libc::exit(0),
+                    child => assert_eq!(libc::waitpid(child, &raw mut status, 0), child),
+                }
+            }
+            assert_eq!(status, 0);
+        });
+    };
+    // It runs alone, so that no other test holds a lock at the fork.
+    assert_warns("a fork", &[], test);
 }

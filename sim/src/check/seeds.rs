@@ -51,6 +51,8 @@ const REPEATS_MAX: usize = 6;
 /// If a seed fails: an invariant is violated, or the story panics, waits for ever, or depends on
 /// something other than its seed. Also if no seed reaches a point of [`World::must_reach`], if
 /// `seeds` is empty, or if an environment variable is invalid.
+///
+/// On Unix, a call of `std::process::exit` in the story or on a host aborts the test binary.
 pub fn check<F, S>(seeds: Range<u64>, story: F)
 where
     F: Fn(World) -> S + Sync,

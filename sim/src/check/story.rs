@@ -19,6 +19,7 @@ use super::token::{Token, Version, Without};
 use super::world::{ClusterOrder, Look, World};
 use crate::base::choices::{Choices, Seeded};
 use crate::base::clock::nanos;
+use crate::base::exits::NoExit;
 use crate::base::panics::{Panic, caught, inherit_quietness, take_last, take_tokio_misuse};
 use crate::base::pool::isolated;
 use crate::base::system::{self, overrides};
@@ -102,10 +103,12 @@ fn run_in<F: Future<Output = ()>>(
     choices: Box<dyn Choices>,
     story: impl FnOnce(World) -> F,
 ) -> StoryOutcome {
+    let mut _no_exit = None;
     let mut _ended_runtime = None;
     let mut tokio = None;
     let begun = caught(|| {
         let mut story: Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(story(world.clone()));
+        _no_exit = Some(NoExit::begin(input.token.seed));
         let mut poll = || story.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         let mut polled = poll();
         if polled.is_pending() && world.orders(|orders| orders.wants_tokio) {

@@ -9,6 +9,7 @@ use chinwag::__private::simulated::{Observer, Stall, install_observer};
 
 use super::engine::Inner;
 use super::stalls::{Place, stall};
+use crate::base::exits;
 
 thread_local! {
     static CURRENT: RefCell<Option<Scope>> = const { RefCell::new(None) };
@@ -34,6 +35,7 @@ impl Scope {
 
     /// Makes `scope` that of this thread, and returns the previous one.
     pub(super) fn replace(scope: Option<Self>) -> Option<Self> {
+        exits::attribute_to(scope.as_ref().and_then(|scope| scope.host));
         CURRENT.replace(scope)
     }
 

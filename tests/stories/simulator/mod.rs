@@ -1,5 +1,6 @@
 //! The simulator itself: its reports, faults, searches and oracles.
 
+mod accidents;
 #[cfg(tokio_unstable)]
 mod catalog;
 mod chaos;

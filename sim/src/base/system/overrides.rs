@@ -1,5 +1,5 @@
 //! The replacements of libc's functions. On a thread of a run they answer from its [`System`], and
-//! elsewhere they call libc's own. This is the simulator's only unsafe code.
+//! elsewhere they call libc's own.
 //!
 //! The macro exports them under libc's names. It is no Cargo feature, because Cargo could unify a
 //! feature into a real program.

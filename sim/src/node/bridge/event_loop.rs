@@ -15,7 +15,7 @@ use tokio::task::{Id, coop};
 
 use crate::base::panics::{self, Panic};
 use crate::base::pool::{isolated, lock};
-use crate::base::system;
+use crate::base::{exits, system};
 use crate::node::observer::Scope;
 use crate::node::spin::Polls;
 use crate::node::waiting::WaitingTask;
@@ -47,6 +47,7 @@ impl EventLoop {
         let first_panic = panic.clone();
         let set_quietness = panics::inherit_quietness();
         let set_system = system::inherit();
+        let forbid_exits = exits::inherit();
         let yields_at = Arc::new(AtomicU32::new(0));
         let task_yields_at = yields_at.clone();
         let activity = Arc::new(Mutex::new(Activity::default()));
@@ -62,6 +63,7 @@ impl EventLoop {
             .on_thread_start(move || {
                 set_quietness();
                 set_system();
+                forbid_exits();
             })
             .on_before_task_poll(move |task| {
                 lock(&activity_at_poll).record_poll(task);

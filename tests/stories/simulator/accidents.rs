@@ -1,0 +1,5 @@
+//! Tests that could pass without testing anything. Each must fail or warn, and the correct tests
+//! that resemble it must not. `tests/system` has those that need `simulate_system!`.
+
+#[cfg(unix)]
+mod exits;
