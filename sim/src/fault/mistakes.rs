@@ -17,6 +17,8 @@ pub(crate) enum Concern {
     CalmedChaos,
     /// A process was killed after its grace period, although no fault hindered it.
     GracePeriod,
+    /// A program has exited with an error before any fault.
+    UnexplainedExit,
     /// A chaos has only kinds that need a strict world.
     NeedsStrict,
     /// The oracle with this name would fail the seed in a strict world.

@@ -26,6 +26,8 @@ impl Default for Supervisor {
 impl Supervisor {
     /// Returns a supervisor that restarts a program `delay` after it has ended, with or without an
     /// error. A delay below 100 ms counts as 100 ms. A panic still fails the test.
+    ///
+    /// An error before any fault causes a warning, if all hosts were ready.
     pub fn restarting_after(delay: Duration) -> Self {
         Self { restart_delay: Some(delay.max(RESTART_DELAY_MIN)), ..Self::default() }
     }

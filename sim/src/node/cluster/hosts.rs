@@ -56,6 +56,9 @@ impl Cluster {
     /// Starts a process on `host` unless one runs there, and ends the fault that kept it down. If
     /// `restarts` is set, a running process is killed first.
     pub(crate) fn start_now(&mut self, host: u32, restarts: bool) {
+        if !self.is_in_service(host) {
+            self.excuse_earlier_exits();
+        }
         if let Some(termination) = self.sites[host as usize].supervised.termination {
             self.end(termination.fault);
         }

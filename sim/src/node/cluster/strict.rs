@@ -46,9 +46,14 @@ impl Cluster {
         self.sites.iter().any(|site| site.supervised.failures.may_recur(now))
     }
 
-    /// Checks at the end of a story that no program keeps failing after `calm`.
+    /// Checks at the end of a story that no program keeps failing after `calm`. A story that has
+    /// never disturbed its hosts needs no `calm`.
     pub(crate) fn check_crash_loops(&self) -> Check {
-        let Some(calm_at) = self.calm_at else { return Ok(()) };
+        let (calm_at, when) = match (self.calm_at, self.undisturbed_since) {
+            (Some(at), _) => (at, "after `calm`"),
+            (None, Some(since)) => (since, "without any fault"),
+            (None, None) => return Ok(()),
+        };
         let lacks_host = self.hosts_in_service().any(|host| self.is_down_for_good(host));
         if lacks_host || !self.is_faultless_since(calm_at) {
             return Ok(());
@@ -56,7 +61,7 @@ impl Cluster {
         for (host, site) in self.sites.iter().enumerate() {
             if let Some(error) = site.supervised.failures.find_loop(calm_at, self.engine.now()) {
                 let detail = format!(
-                    "the program on host {host} keeps exiting after `calm`, with the error: {error}"
+                    "the program on host {host} keeps exiting {when}, with the error: {error}"
                 );
                 return self.fail_if_strict("crash_loop", detail);
             }
@@ -96,7 +101,7 @@ impl Cluster {
         self.fail_if_strict("shutdown", detail)
     }
 
-    fn hosts_in_service(&self) -> impl Iterator<Item = u32> {
+    pub(super) fn hosts_in_service(&self) -> impl Iterator<Item = u32> {
         (0..self.hosts()).filter(|host| self.is_in_service(*host))
     }
 }

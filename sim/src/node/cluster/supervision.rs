@@ -175,6 +175,9 @@ impl Cluster {
         let Some(delay) = self.supervisor().and_then(|supervisor| supervisor.restart_delay) else {
             return result.as_ref().copied().map_err(|error| self.program_failure(host, error));
         };
+        if was_ready && result.is_err() {
+            self.note_unexplained_exit(host, &text);
+        }
         let at = self.engine.now();
         let restart_at = at.saturating_add(nanos(delay));
         let supervised = &mut self.sites[host as usize].supervised;
@@ -187,6 +190,29 @@ impl Cluster {
         }
         self.engine.with(|state| state.schedule(restart_at, Step::Supervise(host)));
         Ok(())
+    }
+
+    /// Prepares a warning that the ready program of `host` has failed, unless a fault or a peer
+    /// that is not ready may be the cause. Its restart would otherwise hide the error.
+    fn note_unexplained_exit(&mut self, host: u32, how: &str) {
+        if self.undisturbed_since.is_none() || self.unexplained_exit.is_some() {
+            return;
+        }
+
+        let is_ready = |peer| self.last_ready_process(peer) == Some(self.process_number(peer));
+        if self.hosts_in_service().filter(|peer| *peer != host).all(is_ready) {
+            let warning = format!("before any fault, the program on host {host} {how}");
+            self.unexplained_exit = Some(warning);
+        }
+    }
+
+    /// Excuses the errors of programs so far. Call it when the story adds a host, which they may
+    /// have needed.
+    pub(super) fn excuse_earlier_exits(&mut self) {
+        self.unexplained_exit = None;
+        if let Some(since) = &mut self.undisturbed_since {
+            *since = self.engine.now();
+        }
     }
 
     /// Ends the process of `host` with its node, and logs the phrase `how`.
