@@ -58,6 +58,7 @@ use std::sync::Arc;
 
 use chinwag::runtime::Timer as _;
 
+use crate::base::system;
 use crate::node::files::{FileId, Files};
 use crate::node::{Access, Inner, VirtualTimer};
 
@@ -164,7 +165,7 @@ impl Disk {
         self.world.state().host_state(self.host).disk.unblocked += 1;
         let done = {
             let _unblocked = Unblocked(self);
-            work()
+            system::as_blocking_job(work)
         };
         let mut timer = VirtualTimer::new(&self.world, None);
         let end = self.world.state().end_of_job(self.host, timer.id());

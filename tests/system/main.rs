@@ -16,6 +16,7 @@ mod supported {
     mod c_functions;
     mod clocks;
     mod randomness;
+    mod sleeps;
     #[cfg(tokio_unstable)]
     mod with_tokio;
 }

@@ -20,6 +20,7 @@ pub mod overrides;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::thread::LocalKey;
 use std::time::Duration;
 
 use chinwag_core::rng::mix;
@@ -43,6 +44,8 @@ use super::pool::lock;
 /// - Time stands still while a task runs. So that no code hangs, `thread::sleep`, an expired wait
 ///   on a `Condvar` and a busy loop move the host's system clocks ahead. Those then stand still
 ///   until virtual time has caught up. The wait on a `Condvar` also takes its real time.
+///   A host that sleeps outside of `spawn_blocking` and `Disk::unblock` gets a warning, because
+///   that holds up none of its tasks.
 /// - Keys that are generated in a run are predictable.
 /// - A replay runs the story twice, because the first run of a process fills lazy statics.
 /// - [`check_bytes`](crate::check_bytes) runs on the caller's thread, where `HashMap` and `rand`
@@ -63,6 +66,8 @@ thread_local! {
     /// Whether libc's functions answer from `SYSTEM`. It has no destructor, so it can be read while
     /// the thread ends.
     static IS_SIMULATED: Cell<bool> = const { Cell::new(false) };
+    /// Whether the thread runs a blocking job, in which a sleep is no mistake.
+    static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
     static SYSTEM: RefCell<Option<Arc<Mutex<System>>>> = const { RefCell::new(None) };
 }
 
@@ -76,6 +81,14 @@ pub struct System {
     /// The number of clock readings since the last call of `enter`.
     readings: u32,
     hosts: BTreeMap<Option<u32>, Host>,
+    longest_sleep: Option<Sleep>,
+}
+
+/// A sleep or an expired wait of a host's thread, outside of a blocking job.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sleep {
+    pub(crate) host: u32,
+    pub(crate) time: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -102,7 +115,7 @@ impl System {
     pub fn count_reading(&mut self) {
         self.readings = self.readings.saturating_add(1);
         if self.readings > FREE_READINGS {
-            self.sleep(Duration::from_micros(1));
+            self.advance(Duration::from_micros(1));
         }
     }
 
@@ -113,11 +126,17 @@ impl System {
         (mono.since(Instant::ZERO) + ahead, Duration::from_nanos(wall.as_nanos()) + ahead)
     }
 
-    /// Moves the current host's clocks ahead.
+    /// Moves the current host's clocks ahead, because its thread has blocked for `time`.
     pub fn sleep(&mut self, time: Duration) {
-        let now = self.now.mono;
-        let host = self.host();
-        host.floor = host.floor.max(now) + time;
+        self.advance(time);
+
+        let longest = self.longest_sleep.map_or(Duration::ZERO, |sleep| sleep.time);
+        if let Some(host) = self.current
+            && time > longest
+            && !MAY_BLOCK.get()
+        {
+            self.longest_sleep = Some(Sleep { host, time });
+        }
     }
 
     /// Fills `bytes` from the current host's stream. They are no choices of the run, which
@@ -133,7 +152,14 @@ impl System {
 
     fn new(seed: u64) -> Self {
         let now = HostClock::right().read(0);
-        Self { seed, current: None, now, readings: 0, hosts: [(None, Host::default())].into() }
+        let hosts = [(None, Host::default())].into();
+        Self { seed, current: None, now, readings: 0, hosts, longest_sleep: None }
+    }
+
+    fn advance(&mut self, time: Duration) {
+        let now = self.now.mono;
+        let host = self.host();
+        host.floor = host.floor.max(now) + time;
     }
 
     fn host(&mut self) -> &mut Host {
@@ -145,24 +171,34 @@ impl System {
 /// `simulate_system!`, `work` gets the real ones.
 pub(crate) fn simulated<T>(seed: u64, work: impl FnOnce() -> T) -> T {
     SYSTEM.set(Some(Arc::new(Mutex::new(System::new(seed)))));
-    with_flag(overrides::are_linked(), work)
+    with_flag(&IS_SIMULATED, overrides::are_linked(), work)
 }
 
 /// Runs `work` with the real clocks and randomness.
 pub(crate) fn unsimulated<T>(work: impl FnOnce() -> T) -> T {
-    with_flag(false, work)
+    with_flag(&IS_SIMULATED, false, work)
 }
 
-fn with_flag<T>(is_simulated: bool, work: impl FnOnce() -> T) -> T {
-    struct Restore(bool);
+/// Runs `work` as a blocking job, which may sleep.
+pub(crate) fn as_blocking_job<T>(work: impl FnOnce() -> T) -> T {
+    with_flag(&MAY_BLOCK, true, work)
+}
+
+/// Returns the longest sleep of this thread's run so far.
+pub(crate) fn longest_sleep() -> Option<Sleep> {
+    System::with(|system| system.longest_sleep)?
+}
+
+fn with_flag<T>(flag: &'static LocalKey<Cell<bool>>, value: bool, work: impl FnOnce() -> T) -> T {
+    struct Restore(&'static LocalKey<Cell<bool>>, bool);
 
     impl Drop for Restore {
         fn drop(&mut self) {
-            IS_SIMULATED.set(self.0);
+            self.0.set(self.1);
         }
     }
 
-    let _restore = Restore(IS_SIMULATED.replace(is_simulated));
+    let _restore = Restore(flag, flag.replace(value));
     work()
 }
 
@@ -189,7 +225,7 @@ pub(crate) fn at_zero<T>(work: impl FnOnce() -> T) -> T {
     done
 }
 
-/// Returns a function that makes another thread share this thread's simulated `System`.
+/// Returns a function that makes a thread for blocking jobs share this thread's `System`.
 #[cfg(runs_tokio)]
 pub(crate) fn inherit() -> impl Fn() {
     let system = SYSTEM.with_borrow(Clone::clone);
@@ -197,5 +233,6 @@ pub(crate) fn inherit() -> impl Fn() {
     move || {
         SYSTEM.set(system.clone());
         IS_SIMULATED.set(is_simulated);
+        MAY_BLOCK.set(true);
     }
 }

@@ -1,6 +1,7 @@
 //! Runs one story (a user's async test function) under one seed.
 
 mod chaos;
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -550,11 +551,7 @@ impl<'a> StoryRun<'a> {
             }
         }
         let trace = self.cluster.engine.with(|state| std::mem::take(&mut state.trace));
-        let mut warnings = self.world.orders(|orders| std::mem::take(&mut orders.warnings));
-        warnings.extend(self.cluster.engine.with(|state| std::mem::take(&mut state.warnings)));
-        if let Some(warning) = self.cluster.unexplained_exit.take() {
-            warnings.push((Concern::UnexplainedExit, warning));
-        }
+        let warnings = self.take_warnings();
         let drawn = self.numbers_in_cluster.range(SWARM_FIRST..);
         let unused = drawn.filter(|(_, in_cluster)| !self.cluster.has_begun(**in_cluster));
         StoryOutcome {

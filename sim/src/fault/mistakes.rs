@@ -19,6 +19,8 @@ pub(crate) enum Concern {
     GracePeriod,
     /// A program has exited with an error before any fault.
     UnexplainedExit,
+    /// A host has blocked its thread, which takes no simulated time.
+    Sleep,
     /// A chaos has only kinds that need a strict world.
     NeedsStrict,
     /// The oracle with this name would fail the seed in a strict world.
