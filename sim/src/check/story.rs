@@ -17,7 +17,7 @@ use super::outcome::{Failed, SWARM_FIRST, StoryOutcome};
 use super::slow_seed;
 use super::starts::STARTS_WITHIN;
 use super::token::{Token, Version, Without};
-use super::world::{ClusterOrder, Look, World};
+use super::world::{ClusterOrder, Look, WAIT_MAX, World};
 use crate::base::choices::{Choices, Seeded};
 use crate::base::clock::nanos;
 use crate::base::exits::NoExit;
@@ -30,9 +30,6 @@ use crate::fault::{Concern, Fault, Mistake, Plan, Rules, Scheduled};
 use crate::node::bridge::{BLOCKS_MAX, EventLoop, TokioFailure, enter_ended_runtime};
 use crate::node::{Cluster, Setup, Unended, owner};
 
-/// The virtual time after which a test that nothing has woken fails as stuck: one hour, in
-/// nanoseconds.
-const WAIT_MAX: u64 = 3_600_000_000_000;
 /// The interval between the starts of two nodes, in nanoseconds.
 const START_EVERY: u64 = 10_000_000;
 /// The number of polls at one instant at which a test with tokio is warned of a busy loop.
@@ -200,6 +197,10 @@ struct StoryRun<'a> {
     numbers_in_cluster: BTreeMap<usize, usize>,
     /// The file, line and column of the panic that ended the run, if any.
     place: Option<String>,
+    /// The true time, in nanoseconds, after which the test is stuck unless something wakes it.
+    stuck_at: u64,
+    /// Whether a long sleep has postponed `stuck_at` since the test was last woken.
+    is_stuck_postponed: bool,
 }
 
 impl<'a> StoryRun<'a> {
@@ -241,6 +242,8 @@ impl<'a> StoryRun<'a> {
             held_faults: Vec::new(),
             numbers_in_cluster: BTreeMap::new(),
             place: None,
+            stuck_at: nanos(WAIT_MAX),
+            is_stuck_postponed: false,
         }
     }
 
@@ -266,7 +269,6 @@ impl<'a> StoryRun<'a> {
         mut story: Pin<&mut (dyn Future<Output = ()> + '_)>,
     ) -> Result<(), Violation> {
         self.cluster.engine.begin_story();
-        let mut until = WAIT_MAX;
         let mut may_warn = self.cluster.engine.uses_tokio();
         loop {
             if may_warn && self.cluster.engine.inner().state().polls_at_once > POLLS_TO_WARN {
@@ -274,11 +276,12 @@ impl<'a> StoryRun<'a> {
                 self.warn_of_busy_loop();
             }
             if self.cluster.engine.is_story_woken() {
-                until = self.cluster.engine.now() + WAIT_MAX;
+                self.stuck_at = self.cluster.engine.now() + nanos(WAIT_MAX);
+                self.is_stuck_postponed = false;
             }
             // User code can panic in the test function, in a node's `boot`, and when a node is
             // dropped.
-            let turned = caught(|| self.turn(story.as_mut(), until));
+            let turned = caught(|| self.turn(story.as_mut()));
             self.check_tokio(matches!(turned, Ok(Ok(_))))?;
             self.check_caught_panic()?;
             match turned {
@@ -349,11 +352,7 @@ impl<'a> StoryRun<'a> {
 
     /// Polls the test if it was woken, carries out its requests, and runs one step of the
     /// simulation. Returns whether the test has finished.
-    fn turn(
-        &mut self,
-        story: Pin<&mut (dyn Future<Output = ()> + '_)>,
-        until: u64,
-    ) -> Result<bool, Violation> {
+    fn turn(&mut self, story: Pin<&mut (dyn Future<Output = ()> + '_)>) -> Result<bool, Violation> {
         if self.cluster.engine.poll_story(story).is_some() {
             self.cluster.check_starts()?;
             self.cluster.check_crash_loops()?;
@@ -362,14 +361,28 @@ impl<'a> StoryRun<'a> {
         self.cluster.check_spinning()?;
         self.cluster.take_steps()?;
         self.obey()?;
-        if !self.cluster.step(until)? && !self.cluster.engine.is_anybody_woken() {
+        let is_idle = !self.cluster.step(self.stuck_at)? && !self.cluster.engine.is_anybody_woken();
+        if is_idle && !self.wait_for_long_sleeps() {
             return Err(self.stuck(
-                "the test waits for something that does not happen within a virtual hour (split a \
-                 longer sleep into steps)",
+                "the test waits for something that does not happen within a virtual hour (for a \
+                 longer sleep, use `run_for`)",
             ));
         }
         self.show_nodes();
         Ok(false)
+    }
+
+    /// Postpones `stuck_at` beyond the test's long sleeps, and returns whether it has any. It does
+    /// so only once until the test is woken, because a task of the test may sleep again and again.
+    fn wait_for_long_sleeps(&mut self) -> bool {
+        if std::mem::replace(&mut self.is_stuck_postponed, true) {
+            return false;
+        }
+
+        let end = self.cluster.engine.inner().state().end_of_long_sleeps();
+        let Some(end) = end else { return false };
+        self.stuck_at = end + nanos(WAIT_MAX);
+        true
     }
 
     /// Returns the violation for a test that has waited too long. The waiting tasks are listed

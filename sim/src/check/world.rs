@@ -19,10 +19,12 @@ use crate::base::panics::raise;
 use crate::base::pool::lock;
 use crate::fault::{Chaos, Concern, Mistake, Scheduled};
 use crate::network::Regions;
-use crate::node::{Boot, Configure, Hook, Inner, Obstacle, Startup, Virtual, VirtualTimer};
+use crate::node::{Boot, Configure, Hook, Inner, Moment, Obstacle, Startup, Virtual, VirtualTimer};
 
 /// The interval at which a waiting test checks whether the cluster has started or converged.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The virtual time after which a test that nothing has woken fails as stuck.
+pub(super) const WAIT_MAX: Duration = secs(3_600);
 /// The longest time that a node may take to shut down, whatever it was doing.
 const ENDS_WITHIN: Duration = secs(2);
 /// The longest time for which a strict world waits to see whether a program fails again.
@@ -443,6 +445,11 @@ impl World {
         let mut timer = VirtualTimer::new(self.engine(), None);
         let until = Instant::ZERO + self.now() + time;
         timer.reset(until);
+
+        let is_in_story = Moment::current().is_some_and(|moment| moment.host.is_none());
+        if is_in_story && time >= WAIT_MAX {
+            timer.mark_as_long_sleep();
+        }
         timer.await;
     }
 

@@ -242,6 +242,13 @@ impl VirtualTimer {
     pub(crate) const fn id(&self) -> u64 {
         self.id
     }
+
+    /// Makes this timer count for [`State::end_of_long_sleeps`].
+    pub(crate) fn mark_as_long_sleep(&self) {
+        if let Some(timing) = self.world.state().timers.get_mut(&self.id) {
+            timing.is_long_sleep = true;
+        }
+    }
 }
 
 impl Timer for VirtualTimer {

@@ -156,6 +156,8 @@ pub(crate) struct Timing {
     /// The true time of this timer's valid entry in the event queue, or `u64::MAX` if it has none.
     /// Entries for other times are stale.
     queued_at: u64,
+    /// Whether the story sleeps on this timer for so long that it could seem stuck.
+    pub(super) is_long_sleep: bool,
     pub(crate) waker: Option<Waker>,
 }
 
@@ -424,8 +426,13 @@ impl State {
 
     pub(crate) fn new_timer(&mut self, host: Option<u32>) -> u64 {
         let id = self.next_id();
-        let timing =
-            Timing { host, deadline: Instant::FAR_FUTURE, queued_at: u64::MAX, waker: None };
+        let timing = Timing {
+            host,
+            deadline: Instant::FAR_FUTURE,
+            queued_at: u64::MAX,
+            is_long_sleep: false,
+            waker: None,
+        };
         self.timers.insert(id, timing);
         id
     }
@@ -436,6 +443,12 @@ impl State {
             timing.waker = None;
             self.queue_timer(id);
         }
+    }
+
+    /// Returns the true time at which the last of the story's long sleeps ends, if one will.
+    pub(crate) fn end_of_long_sleeps(&self) -> Option<u64> {
+        let sleeps = self.timers.values().filter(|timing| timing.is_long_sleep);
+        sleeps.map(|timing| timing.queued_at).filter(|at| *at < NEVER).max()
     }
 
     /// Makes the timer `id` expire now, and wakes its task.

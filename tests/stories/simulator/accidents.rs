@@ -4,3 +4,4 @@
 mod crashes;
 #[cfg(unix)]
 mod exits;
+mod waits;
