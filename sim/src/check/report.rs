@@ -81,20 +81,33 @@ impl Test {
     pub(super) fn warn(&self, seed: u64, outcome: &StoryOutcome) {
         for (concern, warning) in &outcome.warnings {
             let is_new = lock(&self.warned).insert(*concern);
-            if !is_new {
-                continue;
+            if is_new {
+                show(&format!("warning: {}, seed {seed}: {warning}", self.name));
             }
-
-            let line = format!("chinwag-sim: warning: {}, seed {seed}: {warning}\n", self.name);
-            _ = std::io::stderr().write_all(line.as_bytes());
         }
     }
 
-    pub(super) fn warn_of_broken_shutdown(&self, coverage: &Coverage) {
-        if let Some(warning) = coverage.describe_broken_shutdown() {
-            let line = format!("chinwag-sim: warning: {}: {warning}\n", self.name);
-            _ = std::io::stderr().write_all(line.as_bytes());
+    /// Prints the warnings of a fuzzer's input, each kind once for all inputs of this test.
+    pub(super) fn warn_of_input(&self, outcome: &StoryOutcome) {
+        // Each input has a `Test` of its own.
+        static WARNED: Mutex<BTreeSet<(String, Concern)>> = Mutex::new(BTreeSet::new());
+
+        for (concern, warning) in &outcome.warnings {
+            let is_new = lock(&WARNED).insert((self.name.clone(), *concern));
+            if is_new {
+                self.warn_of_all_runs(warning);
+            }
         }
+    }
+
+    /// Prints a warning that names no seed.
+    pub(super) fn warn_of_all_runs(&self, warning: &str) {
+        show(&format!("warning: {}: {warning}", self.name));
+    }
+
+    /// Prints a line that is no warning, but that the user must see even if the test passes.
+    pub(super) fn notify(&self, notice: &str) {
+        show(&format!("test `{}`: {notice}", self.name));
     }
 
     /// Prints the faults under which `seeds` have passed, and the points that they have reached.
@@ -107,16 +120,9 @@ impl Test {
         }
     }
 
-    /// Reports that none of `seeds` has reached a demanded point, and panics.
-    pub(super) fn report_missed_points(&self, seeds: &Range<u64>, coverage: &Coverage) {
-        let missed = coverage.missed_points();
-        let names = Vec::from_iter(missed.iter().map(|name| format!("{name:?}"))).join(", ");
-        fail(format!(
-            "{}: none of the seeds {seeds:?} reaches {names}, which `World::must_reach` demands\n  \
-             Check the name. Then let the story do what leads there, or run more seeds.\n  \
-             The seeds have tested this{coverage}\n",
-            self.name
-        ));
+    /// Reports a failure of all seeds together, although each has passed, and panics.
+    pub(super) fn report_all_runs(&self, failure: &str) {
+        fail(format!("{}: {failure}\n", self.name));
     }
 
     /// Prints that the run of `token` has failed, before the reruns and the shrinking, which may
@@ -203,12 +209,14 @@ impl Test {
             writeln!(text, "  Two runs of the seed parted:").expect(TAKES_ALL);
             parted.lines().for_each(|line| writeln!(text, "    {line}").expect(TAKES_ALL));
         }
-        let last = again.iter().rfind(|outcome| fails_alike(outcome)).or(again.last());
+        let last = again.iter().rposition(fails_alike).or(of.checked_sub(1));
         let seeds = format!("SIM_SEEDS={seed}..{} SIM_TWICE=all", seed + 1);
         let replay = self.command(&seeds, "");
         writeln!(text, "  run the seed again with: {replay}").expect(TAKES_ALL);
         match last {
-            Some(outcome) => {
+            Some(index) => {
+                let outcome = &again[index];
+                writeln!(text, "  The events of rerun {}:", index + 1).expect(TAKES_ALL);
                 lines_of(&mut text, outcome);
                 self.leave_and_fail(text, outcome, first, (replay, ""), seed);
             }
@@ -322,6 +330,12 @@ pub(super) fn say(text: &str) {
     {
         eprintln!("chinwag-sim: {text}");
     }
+}
+
+/// Prints like [`say`], but bypasses the harness's output capture.
+fn show(text: &str) {
+    // A single write keeps the lines of concurrent tests apart.
+    _ = std::io::stderr().write_all(format!("chinwag-sim: {text}\n").as_bytes());
 }
 
 fn fail(text: String) {

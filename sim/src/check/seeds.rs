@@ -28,6 +28,8 @@ use crate::base::system::overrides;
 const REPEATS: usize = 2;
 /// The most reruns of a nondeterministic seed in the search for two runs that differ.
 const REPEATS_MAX: usize = 6;
+/// The line that parts the output of the reported run from that of the search and of shrinking.
+const REPORTED_RUN_BEGINS: &str = "the reported run begins here";
 
 /// Runs the test function `story` once per seed, each time in a new simulated world. Panics if a
 /// seed fails, with the failure and a command that repeats it. Of several failing seeds the lowest
@@ -67,13 +69,18 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
         let token = Token::parse(&token).unwrap_or_else(|| {
             panic!("SIM_REPLAY={token} is no token: 17, 17.v4, 17.0-3 or 17.0h2-3.calm-tasks")
         });
+        test.notify(&format!("SIM_REPLAY replaces the seeds {seeds:?} with one run"));
         return replay(&test, &RunInput { token, traces: true }, story);
     }
-    let named_count = count(&seeds);
+    let named = seeds.clone();
     let seeds = variable("SIM_SEEDS").map_or(seeds, |text| {
         parse_seeds(&text).unwrap_or_else(|| panic!("SIM_SEEDS={text} are no seeds: 0..100"))
     });
     assert!(!seeds.is_empty(), "`check` was given no seeds: {seeds:?}");
+    let are_fewer = count(&seeds) < count(&named);
+    if are_fewer {
+        test.notify(&format!("SIM_SEEDS replaces the seeds {named:?} with only {seeds:?}"));
+    }
     let available = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let jobs = variable("SIM_JOBS").map_or_else(available, |text| {
         text.parse().unwrap_or_else(|_| panic!("SIM_JOBS={text} is no number of threads"))
@@ -83,19 +90,37 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
         _ => panic!("SIM_TWICE={text} is not known: all"),
     });
     match run_seeds(&test, &seeds, jobs, twice, story) {
-        Ok(coverage) => {
-            test.warn_of_broken_shutdown(&coverage);
-            if coverage.missed_points().is_empty() || count(&seeds) < named_count {
-                test.report_coverage(&seeds, &coverage);
-            } else {
-                test.report_missed_points(&seeds, &coverage);
-            }
-        }
+        Ok(coverage) => check_coverage(&test, &seeds, &coverage, are_fewer),
         Err((token, first)) => {
             test.announce(&token, &first);
             examine(&test, &token, &first, story);
         }
     }
+}
+
+/// Judges what the passing `seeds` have tested together. If they `are_fewer` than the test names,
+/// they may miss a rare event.
+fn check_coverage(test: &Test, seeds: &Range<u64>, coverage: &Coverage, are_fewer: bool) {
+    if let Some(warning) = coverage.describe_broken_shutdown() {
+        test.warn_of_all_runs(&warning);
+    }
+
+    let missed = coverage.missed_points();
+    if !missed.is_empty() {
+        let names = Vec::from_iter(missed.iter().map(|name| format!("{name:?}"))).join(", ");
+        let finding = format!(
+            "none of the seeds {seeds:?} reaches {names}, which `World::must_reach` demands"
+        );
+        if !are_fewer {
+            return test.report_all_runs(&format!(
+                "{finding}\n  Check the name. Then let the story do what leads there, or run more \
+                 seeds.\n  The seeds have tested this{coverage}"
+            ));
+        }
+        test.notify(&finding);
+    }
+
+    test.report_coverage(seeds, coverage);
 }
 
 const fn count(seeds: &Range<u64>) -> u64 {
@@ -108,6 +133,7 @@ fn replay(test: &Test, input: &RunInput, story: &BoxedStory<'_>) {
     // (see `run_seeds`). The token came from a later run, so do a silent run first.
     let silent = || with_default(NoSubscriber::new(), || quietly(|| run_story_here(input, story)));
     let first = overrides::are_linked().then(|| isolated(silent));
+    say(REPORTED_RUN_BEGINS);
     let outcome = isolated(|| run_story(input, story));
     test.warn(input.token.seed, &outcome);
     let lacks_faults = outcome.is_strict && input.token.version < Version::V4;
@@ -117,9 +143,9 @@ fn replay(test: &Test, input: &RunInput, story: &BoxedStory<'_>) {
         }
     }
     if lacks_faults {
-        say("only a token that ends in `.v4` draws all faults of a strict world");
+        test.notify("only a token that ends in `.v4` draws all faults of a strict world");
     }
-    say(&format!(
+    test.notify(&format!(
         "{} did not fail. If the code is unchanged, look for state that differs between processes, \
          such as the order of a map with foldhash (hashbrown's default) or ahash.",
         input.token.text()
@@ -140,22 +166,29 @@ fn examine(test: &Test, token: &Token, first: &Failed, story: &BoxedStory<'_>) {
     let what = first.clone().what();
     let fails_alike =
         |outcome: &StoryOutcome| outcome.failed.clone().map(Failed::what).as_ref() == Some(&what);
-    let mut again: Vec<StoryOutcome> = (0..REPEATS).map(|_| traced(&RunInput::of(seed))).collect();
+    let rerun = |number: usize| {
+        say(&format!("rerun {number} of seed {seed} begins here"));
+        traced(&RunInput::of(seed))
+    };
+    let mut again: Vec<StoryOutcome> = (1..=REPEATS).map(rerun).collect();
     let has_parted =
         |again: &[StoryOutcome]| again.iter().any(|outcome| outcome.hash != again[0].hash);
     if has_parted(&again) || !again.iter().all(fails_alike) {
         while !has_parted(&again) && again.len() < REPEATS_MAX {
-            again.push(traced(&RunInput::of(seed)));
+            again.push(rerun(again.len() + 1));
         }
         return test.report_once(seed, first, &again, fails_alike);
     }
+    say("shrinking begins here");
     let small = isolated(|| quietly(|| shrink(&RunInput::of(seed), story)));
+    say(REPORTED_RUN_BEGINS);
     let outcome = traced(&small.input);
     match &outcome.failed {
         Some(failed) if fails_alike(&outcome) => {
             test.report(&small.input, &outcome, failed, Some(&small));
         }
         _ => {
+            say("that run has not repeated the failure, so a rerun is reported instead");
             again.push(outcome);
             test.report_once(seed, first, &again, fails_alike);
         }
@@ -205,6 +238,7 @@ fn check_input<S: Future<Output = ()>>(test: &Test, bytes: &[u8], story: impl Fn
     // written.
     take_hidden();
     let outcome = quietly(|| run_story_with(&input, Box::new(Bytes::new(bytes)), story));
+    test.warn_of_input(&outcome);
     let fail = |what: &str, text: &dyn std::fmt::Display| {
         let left = test.leave_input(bytes, &outcome, what);
         panic!("{text}\n    {}\n  {left}", outcome.lines.join("\n    "));

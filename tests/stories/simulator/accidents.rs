@@ -4,4 +4,5 @@
 mod crashes;
 #[cfg(unix)]
 mod exits;
+mod output;
 mod waits;
