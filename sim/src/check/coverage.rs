@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::outcome::StoryOutcome;
+use super::outcome::{Partitions, StoryOutcome};
 use crate::fault::FaultKind;
 use crate::node::Terminations;
 
@@ -20,7 +20,9 @@ pub(super) struct Coverage {
     /// The count of each point that some seed has reached.
     points: BTreeMap<&'static str, Count>,
     demanded_points: BTreeSet<String>,
-    is_strict: bool,
+    pub(super) is_strict: bool,
+    pub(super) has_spawned: bool,
+    pub(super) partitions: Partitions,
 }
 
 #[derive(Default)]
@@ -40,6 +42,8 @@ impl Count {
 impl Coverage {
     pub(super) fn add(&mut self, outcome: &StoryOutcome) {
         self.is_strict |= outcome.is_strict;
+        self.has_spawned |= outcome.has_spawned;
+        self.partitions.merge(outcome.partitions);
         for (&kind, &faults) in &outcome.begun {
             self.kinds.entry(kind).or_default().add_seed(faults);
         }

@@ -65,6 +65,37 @@ impl fmt::Display for Failed {
     }
 }
 
+/// The sorts of partition in one or more runs.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Partitions {
+    /// Whether one has an empty side.
+    has_empty: bool,
+    /// Whether one has hosts on both sides.
+    has_real: bool,
+}
+
+impl Partitions {
+    /// Adds `fault`, if it is a partition.
+    pub(super) fn add(&mut self, fault: &Fault) {
+        let (Fault::Cut { from, to, .. } | Fault::Flap { from, to, .. }) = fault else { return };
+        if from.is_empty() || to.is_empty() {
+            self.has_empty = true;
+        } else {
+            self.has_real = true;
+        }
+    }
+
+    pub(super) const fn merge(&mut self, other: Self) {
+        self.has_empty |= other.has_empty;
+        self.has_real |= other.has_real;
+    }
+
+    /// Returns whether there are partitions, and each has an empty side.
+    pub(super) const fn are_all_empty(self) -> bool {
+        self.has_empty && !self.has_real
+    }
+}
+
 /// The result of one run of a test.
 #[derive(Clone, Debug, Default)]
 pub(super) struct StoryOutcome {
@@ -77,6 +108,10 @@ pub(super) struct StoryOutcome {
     /// The numbers of the random ones among them that have not begun.
     pub(super) unused: BTreeSet<usize>,
     pub(super) is_strict: bool,
+    /// Whether a host was started, or a task spawned.
+    pub(super) has_spawned: bool,
+    /// The partitions that the story has scheduled itself.
+    pub(super) partitions: Partitions,
     /// Whether the story has yielded, and time has stood still for it.
     pub(super) has_free_yield: bool,
     /// The records of the run, or none if it was not traced.

@@ -51,8 +51,9 @@ const REPORTED_RUN_BEGINS: &str = "the reported run begins here";
 ///
 /// # Panics
 /// If a seed fails: an invariant is violated, or the story panics, waits for ever, or depends on
-/// something other than its seed. Also if no seed reaches a point of [`World::must_reach`], if
-/// `seeds` is empty, or if an environment variable is invalid.
+/// something other than its seed. Also if no seed reaches a point of [`World::must_reach`], if a
+/// [strict](World::strict) story tests nothing, if `seeds` is empty, or if an environment variable
+/// is invalid.
 ///
 /// On Unix, a call of `std::process::exit` in the story or on a host aborts the test binary.
 pub fn check<F, S>(seeds: Range<u64>, story: F)
@@ -103,6 +104,23 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
 fn check_coverage(test: &Test, seeds: &Range<u64>, coverage: &Coverage, are_fewer: bool) {
     if let Some(warning) = coverage.describe_broken_shutdown() {
         test.warn_of_all_runs(&warning);
+    }
+
+    if coverage.is_strict && !coverage.has_spawned {
+        return test.report_all_runs(&format!(
+            "none of the seeds {seeds:?} starts a host or spawns a task\n  Look for a missing \
+             `.await` after `World::processes` or `World::cluster`. A story that needs no host \
+             needs no `World::strict`."
+        ));
+    }
+
+    // One run proves no mistake, because a story may draw its sides at random.
+    if coverage.partitions.are_all_empty() {
+        let finding = format!("each partition of the seeds {seeds:?} has an empty side");
+        if coverage.is_strict && !are_fewer {
+            return test.report_all_runs(&finding);
+        }
+        test.warn_of_all_runs(&finding);
     }
 
     let missed = coverage.missed_points();

@@ -13,7 +13,7 @@ use std::task::{Context, Poll, Waker};
 use chinwag::protocol::time::Instant;
 
 use super::hosts::no_host;
-use super::outcome::{Failed, SWARM_FIRST, StoryOutcome};
+use super::outcome::{Failed, Partitions, SWARM_FIRST, StoryOutcome};
 use super::slow_seed;
 use super::starts::STARTS_WITHIN;
 use super::token::{Token, Version, Without};
@@ -117,10 +117,7 @@ fn run_in<F: Future<Output = ()>>(
     });
     let (mut story, order) = match begun {
         Err(panic) => return failed_before(panic_of(&panic), panic.place),
-        Ok((_, Poll::Ready(()))) => {
-            let demanded_points = world.orders(|orders| orders.demanded_points.clone());
-            return StoryOutcome { demanded_points, ..StoryOutcome::default() };
-        }
+        Ok((_, Poll::Ready(()))) => return passed_before(&world, tokio.as_ref()),
         Ok((story, Poll::Pending)) => (story, world.orders(|orders| orders.cluster.take())),
     };
     let Some(order) = order else {
@@ -173,6 +170,18 @@ fn rules(world: &World, version: Version) -> Rules {
     }
 }
 
+/// Returns the outcome of a story that has ended before its world had hosts.
+fn passed_before(world: &World, tokio: Option<&EventLoop>) -> StoryOutcome {
+    warnings::warn_of_late_calls(world);
+    world.orders(|orders| StoryOutcome {
+        is_strict: orders.is_strict,
+        has_spawned: tokio.is_some_and(EventLoop::has_spawned),
+        warnings: std::mem::take(&mut orders.warnings),
+        demanded_points: orders.demanded_points.clone(),
+        ..StoryOutcome::default()
+    })
+}
+
 fn failed_before(violation: Violation, place: Option<String>) -> StoryOutcome {
     StoryOutcome { failed: Some(Failed { violation, place, at: 0 }), ..StoryOutcome::default() }
 }
@@ -195,6 +204,7 @@ struct StoryRun<'a> {
     held_faults: Vec<Scheduled>,
     /// The cluster's own number of each entry of `faults`.
     numbers_in_cluster: BTreeMap<usize, usize>,
+    partitions: Partitions,
     /// The file, line and column of the panic that ended the run, if any.
     place: Option<String>,
     /// The true time, in nanoseconds, after which the test is stuck unless something wakes it.
@@ -241,6 +251,7 @@ impl<'a> StoryRun<'a> {
             chaos_calls: 0,
             held_faults: Vec::new(),
             numbers_in_cluster: BTreeMap::new(),
+            partitions: Partitions::default(),
             place: None,
             stuck_at: nanos(WAIT_MAX),
             is_stuck_postponed: false,
@@ -412,15 +423,10 @@ impl<'a> StoryRun<'a> {
         shut_down.into_iter().try_for_each(|host| self.cluster.shut_down(host))?;
         for fault in faults {
             let hosts = self.cluster.setup.nodes;
-            let (from, to) = fault.timed.fault.sides();
-            // A fault between nodes may name hosts that do not exist, because no traffic goes to
-            // them anyway.
-            if !fault.timed.fault.is_between_nodes()
-                && let Some(host) = from.into_iter().chain(to).max()
-                && host as usize >= hosts
-            {
+            if let Some(host) = self.find_missing_host(&fault.timed.fault) {
                 return Err(Violation { oracle: "test", detail: no_host(host, hosts) });
             }
+            self.partitions.add(&fault.timed.fault);
             let past = (fault.timed.at < self.cluster.engine.now()).then_some(Mistake::InThePast);
             if let Some(mistake) = Mistake::of(&fault.timed.fault, hosts).or(past) {
                 self.world.warn(mistake, &fault, fault.timed.at);
@@ -459,6 +465,12 @@ impl<'a> StoryRun<'a> {
             self.world
                 .orders(|orders| orders.warnings.push((Concern::CalmedChaos, warning.into())));
         }
+        if is_calm && swarm.is_some() {
+            let warning = "a swarm never begins, because `calm` ends it first: await \
+                           `World::run_for` between them";
+            self.world
+                .orders(|orders| orders.warnings.push((Concern::CalmedSwarm, warning.into())));
+        }
         if is_calm {
             self.held_faults.clear();
             self.warn_of_future_faults(Mistake::AfterTheCalm);
@@ -480,6 +492,21 @@ impl<'a> StoryRun<'a> {
         Ok(())
     }
 
+    /// Returns a host of `fault` that does not exist, if that fails the test.
+    fn find_missing_host(&self, fault: &Fault) -> Option<u32> {
+        let (from, to) = fault.sides();
+        let is_missing = |host: &u32| *host as usize >= self.cluster.setup.nodes;
+        if !fault.is_between_nodes() {
+            return from.into_iter().chain(to).filter(is_missing).max();
+        }
+        if !self.is_strict() {
+            return None;
+        }
+
+        // A fault between nodes has an effect as long as one host of each side exists.
+        [from, to].into_iter().find_map(|side| side.into_iter().min().filter(is_missing))
+    }
+
     fn is_strict(&self) -> bool {
         self.world.orders(|orders| orders.is_strict)
     }
@@ -491,9 +518,8 @@ impl<'a> StoryRun<'a> {
     /// Warns of the test's own faults that have not begun.
     fn warn_of_future_faults(&self, mistake: Mistake) {
         let now = self.cluster.engine.now();
-        let unscheduled = self.world.orders(|orders| orders.faults.clone());
-        let own = self.faults.range(..SWARM_FIRST).map(|(_, fault)| fault);
-        if let Some(fault) = own.filter(|fault| fault.timed.at > now).chain(&unscheduled).next() {
+        let mut own = self.faults.range(..SWARM_FIRST).map(|(_, fault)| fault);
+        if let Some(fault) = own.find(|fault| fault.timed.at > now) {
             self.world.warn(mistake, fault, fault.timed.at);
         }
     }
@@ -556,6 +582,7 @@ impl<'a> StoryRun<'a> {
         failed.iter().for_each(|failed| self.cluster.trace(None, || failed.violation.record()));
         if failed.is_none() {
             self.warn_of_future_faults(Mistake::AfterTheEnd);
+            warnings::warn_of_late_calls(self.world);
         }
         // A report shows the faults as they happened. Shrinking needs them as they were planned.
         if self.input.traces {
@@ -570,6 +597,8 @@ impl<'a> StoryRun<'a> {
         StoryOutcome {
             failed,
             is_strict: self.is_strict(),
+            has_spawned: self.cluster.engine.has_spawned(),
+            partitions: self.partitions,
             has_free_yield: self.cluster.engine.with(|state| state.story_yields.have_held_time),
             unused: unused.map(|(number, _)| *number).collect(),
             hash: self.cluster.engine.hash(),

@@ -35,6 +35,14 @@ impl World {
     ///   latency while a program terminates, and the stalls that begin then add up to 100 ms at
     ///   most.
     ///
+    /// A strict story also fails if its set-up tests nothing:
+    ///
+    /// - One side of a partition or a bad link names only hosts that do not exist.
+    /// - Each partition of all seeds has an empty side.
+    /// - No seed starts a host or spawns a task, as after a forgotten `.await`.
+    ///
+    /// A replay and [`check_bytes`](crate::check_bytes) are exempt from the last two.
+    ///
     /// # Panics
     /// After [`World::processes`], or another call that starts the hosts.
     #[track_caller]

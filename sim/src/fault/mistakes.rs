@@ -15,6 +15,10 @@ pub(crate) enum Concern {
     ReplacedSwarm,
     /// `calm` has ended a chaos before it began.
     CalmedChaos,
+    /// `calm` has ended a swarm before it began.
+    CalmedSwarm,
+    /// The story has ended before its call of the method with this name took effect.
+    LateCall(&'static str),
     /// A process was killed after its grace period, although no fault hindered it.
     GracePeriod,
     /// A program has exited with an error before any fault.

@@ -90,6 +90,8 @@ pub(super) struct Bridge {
     /// The runtimes of living processes by host, and that of the test itself under `None`.
     runtimes: BTreeMap<Option<u32>, Attached>,
     pub(super) failure: Option<TokioFailure>,
+    /// Whether a task or a blocking job was spawned on any runtime.
+    pub(super) has_spawned: bool,
 }
 
 impl Bridge {
@@ -97,7 +99,8 @@ impl Bridge {
         let pump = world.wakeups.story_pump();
         let timer = VirtualTimer::new(world, None);
         let story = Attached::new(story, Owner::Story, (Entry::StoryPump, pump), timer);
-        Self { world: world.clone(), runtimes: [(None, story)].into(), failure: None }
+        let runtimes = [(None, story)].into();
+        Self { world: world.clone(), runtimes, failure: None, has_spawned: false }
     }
 
     /// Runs `work` in the runtime of the living process on `host`, or of the test for `None`. Then
@@ -122,6 +125,7 @@ impl Bridge {
         let done = runtime.owner.enter(|| {
             if is_pump { event_loop.tick(now, 1, work) } else { event_loop.call(now, work) }
         });
+        self.has_spawned = self.has_spawned || event_loop.has_spawned();
         while event_loop.has_blocking_jobs() && self.failure.is_none() {
             if !world.wakeups.allow_other_threads(|| event_loop.run_blocking_jobs(BLOCKS_MAX)) {
                 self.failure = Some(TokioFailure::Blocked { host });

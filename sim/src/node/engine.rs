@@ -123,6 +123,12 @@ impl Engine {
         self.inner.state().tasks.of_users()
     }
 
+    /// Returns whether any task or blocking job was spawned. The start of a host spawns one.
+    pub(crate) fn has_spawned(&self) -> bool {
+        let has_tokio_tasks = self.bridge.get().is_some_and(|bridge| lock(bridge).has_spawned);
+        has_tokio_tasks || self.inner.state().tasks.has_ever_spawned()
+    }
+
     /// Lists the unfinished tasks of user code, with those of tokio.
     pub(crate) fn describe_waiting_tasks(&self) -> String {
         waiting::describe(&self.waiting_tasks())

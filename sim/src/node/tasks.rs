@@ -300,6 +300,10 @@ impl Tasks {
         (id, waker)
     }
 
+    pub(super) const fn has_ever_spawned(&self) -> bool {
+        !self.slots.is_empty()
+    }
+
     /// Appends a woken task to its host's queue, unless the task has ended.
     pub(crate) fn enqueue(&mut self, id: TaskId) {
         let Some(task) = self.slots[id.slot].task_of(id) else { return };

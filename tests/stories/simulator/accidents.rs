@@ -4,5 +4,6 @@
 mod crashes;
 #[cfg(unix)]
 mod exits;
+mod no_effect;
 mod output;
 mod waits;

@@ -2,7 +2,8 @@
 
 use super::StoryRun;
 use crate::base::system::{self, Sleep};
-use crate::fault::Concern;
+use crate::check::world::World;
+use crate::fault::{Concern, Mistake};
 
 impl StoryRun<'_> {
     /// Takes all warnings of the run.
@@ -23,4 +24,26 @@ impl StoryRun<'_> {
         }
         warnings
     }
+}
+
+/// Warns of the calls that a story has made after its last wait. They never take effect.
+pub(super) fn warn_of_late_calls(world: &World) {
+    if let Some(fault) = world.orders(|orders| orders.faults.first().cloned()) {
+        world.warn(Mistake::AfterTheEnd, &fault, fault.timed.at);
+    }
+
+    world.orders(|orders| {
+        let calls = [
+            ("chaos", !orders.chaos.is_empty(), "a chaos never begins"),
+            ("swarm", orders.swarm.is_some(), "a swarm never begins"),
+            ("calm", orders.calm, "`calm` has no effect"),
+        ];
+        for (method, is_pending, result) in calls {
+            if is_pending {
+                let warning =
+                    format!("{result}, because the run ends first: is an `.await` missing?");
+                orders.warnings.push((Concern::LateCall(method), warning));
+            }
+        }
+    });
 }

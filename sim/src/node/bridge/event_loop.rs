@@ -51,6 +51,7 @@ impl EventLoop {
         let yields_at = Arc::new(AtomicU32::new(0));
         let task_yields_at = yields_at.clone();
         let activity = Arc::new(Mutex::new(Activity::default()));
+        let activity_at_spawn = activity.clone();
         let activity_at_poll = activity.clone();
         let activity_at_end = activity.clone();
         let mut builder = paused();
@@ -65,6 +66,7 @@ impl EventLoop {
                 set_system();
                 forbid_exits();
             })
+            .on_task_spawn(move |_| lock(&activity_at_spawn).has_spawned = true)
             .on_before_task_poll(move |task| {
                 lock(&activity_at_poll).record_poll(task);
                 limit_budget(&task_yields_at);
@@ -166,6 +168,11 @@ impl EventLoop {
         lock(&self.panic).take()
     }
 
+    /// Returns whether a task was ever spawned, or a blocking job waits.
+    pub(crate) fn has_spawned(&self) -> bool {
+        lock(&self.activity).has_spawned || self.has_blocking_jobs()
+    }
+
     pub(super) fn has_blocking_jobs(&self) -> bool {
         self.metrics.blocking_queue_depth() > 0
     }
@@ -206,6 +213,7 @@ impl Drop for EventLoop {
 struct Activity {
     now: u64,
     tasks: BTreeMap<Id, WaitingTask>,
+    has_spawned: bool,
     has_used_real_disk: bool,
 }
 

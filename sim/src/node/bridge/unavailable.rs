@@ -60,6 +60,10 @@ impl EventLoop {
         match self.0 {}
     }
 
+    pub(crate) fn has_spawned(&self) -> bool {
+        match self.0 {}
+    }
+
     pub(super) fn has_blocking_jobs(&self) -> bool {
         match self.0 {}
     }
