@@ -123,7 +123,8 @@ impl<M: Model> History<M> {
     }
 
     /// Checks that the history is linearizable: each operation can take effect at one moment
-    /// between its start and its end, so that every answer matches the model.
+    /// between its start and its end, so that every answer matches the model. A history without a
+    /// successful operation always passes.
     ///
     /// # Errors
     /// [`NotLinearizable`], with the part of the history that has no such order.

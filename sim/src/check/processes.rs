@@ -33,7 +33,8 @@ impl World {
     /// restart a program that ends by itself. [`World::shut_down`] ends it without asking.
     ///
     /// # Limits
-    /// - Hosts share statics, the environment and the global log subscriber.
+    /// - Hosts and restarts share statics, thread-local values, the environment and the global log
+    ///   subscriber.
     /// - `member_file` and `keyring_file` are ignored, with a warning.
     /// - The world cannot change the builder. So [`World::regions`] sets no data centre, the faults
     ///   `Twin` and `Foreign` do not happen, and a crash has neither `moves` nor `keeps_clock`.

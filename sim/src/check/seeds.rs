@@ -218,8 +218,8 @@ fn examine(test: &Test, token: &Token, first: &Failed, story: &BoxedStory<'_>) {
 /// as the body of a fuzz target for your services (`docs/fuzzing.md`): a coverage-guided fuzzer
 /// finds schedules that seeds reach only by luck.
 ///
-/// The first eight bytes also give [`World::seed`], which decides `rand`, the order of hash maps and
-/// that of `select!`. An empty input has the seed 0.
+/// The first eight bytes also give [`World::seed`], which decides `rand`, the order of hash maps
+/// and that of `select!`. An empty input has the seed 0.
 ///
 /// It runs on the calling thread. If the story uses `HashMap` or `rand`, use
 /// [`check_bytes_isolated`].
