@@ -552,7 +552,8 @@ impl World {
     }
 
     pub(super) fn engine(&self) -> &Arc<Inner> {
-        self.shared.engine.get().expect("`World::processes` or `World::cluster` comes first")
+        let engine = self.shared.engine.get();
+        engine.expect("`World::processes` or `World::cluster` comes first: is an `.await` missing?")
     }
 
     pub(super) fn orders<T>(&self, act: impl FnOnce(&mut Orders) -> T) -> T {

@@ -35,6 +35,15 @@ fn a_strict_check_without_a_host_fails() {
 }
 
 #[test]
+fn a_wait_before_the_hosts_start_asks_for_the_await() {
+    let text = report(0..1, async |world| {
+        forgets_an_await(world.clone()).await;
+        world.run_for(secs(1)).await;
+    });
+    assert_says(&text, &["`World::cluster` comes first: is an `.await` missing?"]);
+}
+
+#[test]
 fn a_host_in_one_seed_is_enough() {
     check(0..3, async |world| {
         world.strict();
@@ -95,6 +104,18 @@ fn a_side_without_an_existing_host_fails_only_a_strict_story() {
         let plain = || check(0..1, |world| three(world, step));
         assert_warns(case, &["names a host that does not exist"], plain);
     }
+}
+
+#[test]
+fn a_real_partition_does_not_excuse_one_of_a_missing_host() {
+    let step: Step = |world| {
+        world.now_goes_wrong().partition([0], [1]);
+        if world.seed() == 1 {
+            world.now_goes_wrong().partition([0], [3]);
+        }
+    };
+    let text = report(0..2, |world| three(strict(world), step));
+    assert_says(&text, &["seed 1 fails", "there is no host 3 among 3"]);
 }
 
 #[test]
