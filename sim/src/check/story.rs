@@ -106,6 +106,7 @@ fn run_in<F: Future<Output = ()>>(
     let mut tokio = None;
     let begun = caught(|| {
         let mut story: Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(story(world.clone()));
+        // The call above is still the test's own code. Simulated code begins with the first poll.
         _no_exit = Some(NoExit::begin(input.token.seed));
         let mut poll = || story.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         let mut polled = poll();
