@@ -119,9 +119,11 @@ impl<T> Process<T> {
     /// process ends. A second call replaces the value.
     pub fn ready(&self, value: T) {
         let mut state = self.handles.world.engine().state();
+        let now = state.now;
         let host_state = state.host_state(self.host);
         if host_state.process == self.number {
             host_state.last_ready_process = Some(self.number);
+            host_state.first_ready_at.get_or_insert(now);
             drop(state);
             self.handles.put_of_program(self.host, value);
         }

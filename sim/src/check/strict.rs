@@ -24,8 +24,8 @@ impl World {
     ///   processes that started after [`World::calm`] have failed, the last one 10 s or more after
     ///   it, and the next has not lived twice as long. Three failures later than a minute after
     ///   `calm` count in any case. A fault since then excuses them, as does a host that stays down.
-    ///   A story without `calm` is calm from its start, or from its last start of a spare host, if
-    ///   no fault has begun and it has stopped no process.
+    ///   A story without `calm` is calm once each host has been ready, if no fault has begun and it
+    ///   has stopped no process. If it causes errors on purpose, it must await `calm` after them.
     /// - **`shutdown`:** A program that is asked to terminate returns an error, or outlasts its
     ///   grace period. It is excused by a fault in the last 30 s, a peer that is down or has
     ///   restarted in the last 10 s, or a node that is not ready. A broken connection that the

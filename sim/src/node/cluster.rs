@@ -184,9 +184,8 @@ pub(crate) struct Cluster {
     fault_ended_at: u64,
     /// The true time of the last `calm`, unless the story has stopped a process since then.
     calm_at: Option<u64>,
-    /// The true time of the world's start, or of the last start of a spare host by the story. It is
-    /// `None` once a fault has begun, or the story has stopped a process.
-    undisturbed_since: Option<u64>,
+    /// Whether a fault has ever begun, or the story has stopped a process.
+    is_disturbed: bool,
     /// The warning about the first error of a program that has no cause in the story.
     pub(crate) unexplained_exit: Option<String>,
     pub(crate) on_crash: Vec<Hook>,
@@ -225,7 +224,7 @@ impl Cluster {
             chaos: ChaosState::default(),
             fault_ended_at: 0,
             calm_at: None,
-            undisturbed_since: Some(0),
+            is_disturbed: false,
             unexplained_exit: None,
             on_crash: Vec::new(),
             spare_hosts: 0,
@@ -544,7 +543,7 @@ impl Cluster {
             return;
         }
         self.has_begun[number] = true;
-        self.undisturbed_since = None;
+        self.is_disturbed = true;
         #[cfg(feature = "lab")]
         self.clear.begin(self.engine.now(), &self.plan.faults[number]);
         let fault = self.plan.faults[number].fault.clone();

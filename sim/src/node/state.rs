@@ -103,6 +103,8 @@ pub(crate) struct HostState {
     pub(crate) process: u32,
     /// The number of the last process that has called `Process::ready`.
     pub(crate) last_ready_process: Option<u32>,
+    /// The true time at which the first process has called it.
+    pub(crate) first_ready_at: Option<u64>,
     pub(super) signals: Signals,
     /// The original host in whose place this spare one runs.
     pub(crate) replaces: Option<u32>,

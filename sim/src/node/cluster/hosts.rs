@@ -57,7 +57,8 @@ impl Cluster {
     /// `restarts` is set, a running process is killed first.
     pub(crate) fn start_now(&mut self, host: u32, restarts: bool) {
         if !self.is_in_service(host) {
-            self.excuse_earlier_exits();
+            // A program that has failed may have needed this spare host.
+            self.unexplained_exit = None;
         }
         if let Some(termination) = self.sites[host as usize].supervised.termination {
             self.end(termination.fault);

@@ -10,6 +10,9 @@ use crate::fault::Concern;
 const FAULT_EXCUSES_FOR: u64 = 30_000_000_000;
 /// The time for which the restart of a peer excuses it.
 const RESTART_EXCUSES_FOR: u64 = 10_000_000_000;
+/// The last line of a crash loop's report, for a story without `calm`.
+const EXPECTED_ERRORS_ADVICE: &str =
+    "\n  If the story expects these errors, await `world.calm().converges_within(..)` after them.";
 
 impl Cluster {
     fn fail_if_strict(&self, oracle: &'static str, detail: String) -> Check {
@@ -49,9 +52,9 @@ impl Cluster {
     /// Checks at the end of a story that no program keeps failing after `calm`. A story that has
     /// never disturbed its hosts needs no `calm`.
     pub(crate) fn check_crash_loops(&self) -> Check {
-        let (calm_at, when) = match (self.calm_at, self.undisturbed_since) {
-            (Some(at), _) => (at, "after `calm`"),
-            (None, Some(since)) => (since, "without any fault"),
+        let (calm_at, when, advice) = match (self.calm_at, self.undisturbed_since()) {
+            (Some(at), _) => (at, "after `calm`", ""),
+            (None, Some(since)) => (since, "without any fault", EXPECTED_ERRORS_ADVICE),
             (None, None) => return Ok(()),
         };
         let lacks_host = self.hosts_in_service().any(|host| self.is_down_for_good(host));
@@ -61,12 +64,24 @@ impl Cluster {
         for (host, site) in self.sites.iter().enumerate() {
             if let Some(error) = site.supervised.failures.find_loop(calm_at, self.engine.now()) {
                 let detail = format!(
-                    "the program on host {host} keeps exiting {when}, with the error: {error}"
+                    "the program on host {host} keeps exiting {when}, with the error: \
+                     {error}{advice}"
                 );
                 return self.fail_if_strict("crash_loop", detail);
             }
         }
         Ok(())
+    }
+
+    /// Returns the time at which the last host has first become ready, unless the story has ever
+    /// disturbed its hosts. Until then, a program may fail because it needs a peer.
+    fn undisturbed_since(&self) -> Option<u64> {
+        if self.is_disturbed {
+            return None;
+        }
+
+        let ready_at = |host| self.engine.with(|state| state.host_state(host).first_ready_at);
+        self.hosts_in_service().try_fold(0, |latest, host| Some(ready_at(host)?.max(latest)))
     }
 
     /// Returns whether the cluster is healthy, and no earlier fault has left the process of `host`

@@ -195,7 +195,7 @@ impl Cluster {
     /// Prepares a warning that the ready program of `host` has failed, unless a fault or a peer
     /// that is not ready may be the cause. Its restart would otherwise hide the error.
     fn note_unexplained_exit(&mut self, host: u32, how: &str) {
-        if self.undisturbed_since.is_none() || self.unexplained_exit.is_some() {
+        if self.is_disturbed || self.unexplained_exit.is_some() {
             return;
         }
 
@@ -203,15 +203,6 @@ impl Cluster {
         if self.hosts_in_service().filter(|peer| *peer != host).all(is_ready) {
             let warning = format!("before any fault, the program on host {host} {how}");
             self.unexplained_exit = Some(warning);
-        }
-    }
-
-    /// Excuses the errors of programs so far. Call it when the story adds a host, which they may
-    /// have needed.
-    pub(super) fn excuse_earlier_exits(&mut self) {
-        self.unexplained_exit = None;
-        if let Some(since) = &mut self.undisturbed_since {
-            *since = self.engine.now();
         }
     }
 

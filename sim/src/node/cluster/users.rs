@@ -74,7 +74,7 @@ impl Cluster {
     /// later.
     pub(crate) fn shut_down(&mut self, host: u32) -> Check {
         self.calm_at = None;
-        self.undisturbed_since = None;
+        self.is_disturbed = true;
         let site = &mut self.sites[host as usize];
         site.supervised.restart_at = None;
         site.crashed_by.take_if(|number| self.chaos.faults.contains_key(number));

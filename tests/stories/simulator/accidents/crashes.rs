@@ -1,6 +1,7 @@
 //! Programs that exit with errors in a story without faults or `calm`, whose supervisor hides that.
 
 use std::future::pending;
+use std::time::Duration;
 
 use chinwag_sim::{Handles, Process, Supervisor, World, check, millis, secs};
 use chinwag_tests::cases::{check_cases, in_turn};
@@ -59,6 +60,45 @@ fn a_crash_loop_fails_without_a_calm() {
         world.run_for(secs(300)).await;
     });
     assert_says(&text, &["crash_loop: ", "host 0 keeps exiting without any fault", "a bad record"]);
+    assert_says(&text, &["If the story expects these errors"]);
+}
+
+#[test]
+fn exits_until_a_slow_peer_is_ready_are_no_crash_loop() {
+    async fn main(world: World, process: Process<()>, start_time: Duration) -> Result<()> {
+        if process.host() == 1 {
+            world.run_for(start_time).await;
+            process.disk().write("database", "")?;
+        }
+        if !world.disk(1).exists("database")? {
+            return Err("no database".into());
+        }
+        process.ready(());
+        pending().await
+    }
+
+    assert_warns("the story ends soon after", &[], || {
+        check(0..1, async |world| {
+            two(&world, |world, process| main(world, process, secs(20))).await;
+        });
+    });
+    assert_warns("the peer takes over a minute", &[], || {
+        check(0..1, async |world| {
+            two(&world, |world, process| main(world, process, secs(70))).await;
+            world.run_for(secs(100)).await;
+        });
+    });
+}
+
+#[test]
+fn a_calm_excuses_the_exits_that_the_story_has_caused() {
+    check(0..1, async |world| {
+        two(&world, fails_on_request).await;
+        for _ in 0..20 {
+            send_requests(&world).await;
+        }
+        world.calm().converges_within(secs(120)).await;
+    });
 }
 
 #[test]
