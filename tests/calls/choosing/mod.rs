@@ -11,6 +11,7 @@ mod lacking;
 mod late_servers;
 mod majority;
 mod program;
+mod retries;
 mod seed_failures;
 mod settings;
 mod uploads;

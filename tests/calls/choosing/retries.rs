@@ -1,0 +1,118 @@
+//! Where a failed balanced call goes next, how often, and which error it returns.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+use chinwag::Nearest;
+
+use super::*;
+
+/// A service whose first `failures` calls fail with `code`. Clones share the count of calls.
+#[derive(Clone)]
+struct Flaky {
+    code: Code,
+    failures: u32,
+    calls: Arc<AtomicU32>,
+}
+
+impl Flaky {
+    fn new(code: Code, failures: u32) -> Self {
+        Self { code, failures, calls: Arc::default() }
+    }
+}
+
+#[service(name = "flaky")]
+impl Flaky {
+    #[method(name = "work", idempotent)]
+    async fn work(&self) -> Result<(), Status> {
+        let is_failing = self.calls.fetch_add(1, Relaxed) < self.failures;
+        if is_failing { Err(Status::new(self.code, "not now")) } else { Ok(()) }
+    }
+}
+
+/// Returns a client of the first of three nodes that asks node 2, and then node 3.
+fn second_then_third(caller: &Node) -> FlakyClient<Balanced<Flaky>> {
+    let others = caller.group(|member| member.id.get() > 1);
+    let is_second = |key: &[u8; 1]| others.owners(key, 1).expect("one")[0].get() == 2;
+    let key = (0..).map(|key| [key]).find(is_second).expect("a key");
+    FlakyClient(caller.balanced().among(&others).by_key(key))
+}
+
+#[test]
+fn a_call_may_have_run_if_an_earlier_attempt_has() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 3).await;
+        nodes[1].add_service(Flaky::new(Code::ConnectionLost, 1)).expect("added");
+        let client = second_then_third(&nodes[0]);
+        world.now_goes_wrong().kill(2);
+        world.run_for(millis(1)).await;
+
+        let status = client.work().await.expect_err("node 3 is down");
+        assert!(nodes[0].stats().retries == 1 && status.message != "not now", "{status}");
+        assert!(status.may_have_run(), "a handler has run: {status}");
+    });
+}
+
+#[test]
+fn a_member_without_the_service_does_not_hide_the_failure_of_another() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 3).await;
+        nodes[1].add_service(Flaky::new(Code::ConnectionLost, 1)).expect("added");
+
+        let status = second_then_third(&nodes[0]).work().await.expect_err("both fail");
+        assert_eq!((status.code, nodes[0].stats().retries), (Code::ConnectionLost, 1));
+    });
+}
+
+#[test]
+fn a_call_returns_to_an_overloaded_member_rather_than_to_one_without_the_service() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 3).await;
+        let client = second_then_third(&nodes[0]);
+        client.work().await.expect_err("no member has the service");
+        nodes[1].add_service(Flaky::new(Code::Overloaded, 2)).expect("added");
+
+        client.work().await.expect("its third call succeeds");
+    });
+}
+
+#[test]
+fn a_fifth_of_the_calls_are_retried_in_an_overload() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 3).await;
+        let flaky = Flaky::new(Code::Overloaded, u32::MAX);
+        for node in &nodes[1..] {
+            node.add_service(flaky.clone()).expect("added");
+        }
+
+        let client = FlakyClient(nodes[0].balanced());
+        paced(&world, 300, async |_| client.work().await.expect_err("overloaded")).await;
+        let retries = nodes[0].stats().retries;
+        assert!((150..=160).contains(&retries), "{retries} retries, of which 100 were saved");
+    });
+}
+
+/// The selector prefers three members without the service, so it never picks the cut-off one.
+#[test]
+#[ignore = "slow"]
+fn calls_return_to_an_unreachable_member_that_the_selector_does_not_pick() {
+    check(0..1, |world| async move {
+        let name = |host: u32| ["a", "a", "a", "b", "c"][host as usize];
+        let configure = move |builder: Builder<OnRuntime>, host| builder.data_center(name(host));
+        let (nodes, _) = cluster_of(&world, 5, Config::lan(), configure).await;
+        for node in &nodes[..3] {
+            node.remove_service::<Worker>();
+        }
+        let guest = guest(&world, 0, &nodes[0]).await;
+        let client = guest.balanced().selector(Nearest);
+        let last_server = async |seconds: u64| {
+            let mut results = paced(&world, 50 * seconds, async |_| server(&client).await).await;
+            results.pop().expect("there are calls").map(NodeId::get)
+        };
+
+        world.now_goes_wrong().lasting(secs(8)).partition([0], [3]);
+        world.run_for(millis(1)).await;
+        assert_eq!(last_server(7).await, Ok(5));
+        assert_eq!(last_server(8).await, Ok(4), "it is nearer, and its link is back");
+    });
+}
