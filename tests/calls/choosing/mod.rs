@@ -10,6 +10,7 @@ mod guides;
 mod lacking;
 mod late_servers;
 mod majority;
+mod notices;
 mod program;
 mod retries;
 mod seed_failures;
@@ -43,6 +44,15 @@ async fn paced<T>(world: &World, count: u64, call: impl AsyncFn(u64) -> T) -> Ve
         call(number).await
     });
     join_all(calls).await
+}
+
+/// Runs `add` in a cut that breaks the connections, so that the notices of added services are lost.
+async fn lose_notices(world: &World, add: impl FnOnce()) {
+    let cut = async {
+        world.run_for(millis(1)).await;
+        add();
+    };
+    join(reset(world, millis(3_100)), cut).await;
 }
 
 /// Returns how often each member occurs.

@@ -122,14 +122,17 @@ fn all_send_a_key_to_one_member_once_services_have_been_stable_for_five_seconds(
 }
 
 #[test]
-fn the_oracle_sees_the_disagreement_right_after_a_change() {
+fn the_oracle_sees_the_disagreement_right_after_a_change_whose_notices_are_lost() {
     check(0..1, |world| async move {
         let program = Program::start(&world, 3).await;
         assert_eq!(program.count_strays().await, 0);
-        for node in &program.nodes.borrow()[1..] {
-            node.add_service(Worker::new(&world)).expect("added");
-            program.servers.borrow_mut().insert(node.id());
-        }
+        let add = || {
+            for node in &program.nodes.borrow()[1..] {
+                node.add_service(Worker::new(&world)).expect("added");
+                program.servers.borrow_mut().insert(node.id());
+            }
+        };
+        lose_notices(&world, add).await;
         assert_ne!(program.count_strays().await, 0);
     });
 }

@@ -7,7 +7,6 @@
 //! A member's *backlog* is the number of its open calls that no later call has overtaken. A
 //! *survey* summarises how well all candidates are doing, and is cached for a short time.
 
-mod awaited_checks;
 mod candidates;
 mod lacking;
 
@@ -20,7 +19,7 @@ use chinwag_core::time::Instant;
 
 use self::candidates::Survey;
 pub(crate) use self::candidates::{CandidateSets, Candidates};
-pub(crate) use self::lacking::{CHECK_INTERVAL, Lacking, LackingMethod, Missing};
+pub(crate) use self::lacking::{CHECK_INTERVAL, Lacking, LackingMethod, Missing, Refusal};
 use crate::base::id_map::IdMap;
 
 /// The number of failed or unanswered calls that make a member sick. Envoy also counts five.

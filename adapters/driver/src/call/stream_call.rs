@@ -353,7 +353,8 @@ fn begin(
     };
 
     // Only balanced calls record which members lack a method (docs/protocol.md §5.5.8).
-    let asked = Asked { member: target.peer, service: request.service, method: request.method };
+    let OutboundRequest { service, method, .. } = request;
+    let asked = Asked { member: target.peer, service, method, at: begun.mono };
     let asked = target.is_balanced.then_some(asked);
     let name = CallName::new(&request, Some(target.peer));
     let (call, end, outstanding) = match opened {

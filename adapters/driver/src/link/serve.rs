@@ -21,6 +21,12 @@ pub(crate) trait Inbound: Send {
     /// remove any event from the queue. No lock is held during the call.
     fn handle(&mut self, now: Now, events: &mut VecDeque<Event>);
 
+    /// Returns whether the connection must stay open while it is idle, because the peer could not
+    /// otherwise say that it has added a service (`docs/protocol.md` §5.5.9).
+    fn awaits_notice(&self) -> bool {
+        false
+    }
+
     /// Cancels the handlers of all open calls, because the connection has closed.
     fn finish(&mut self);
 }

@@ -13,7 +13,7 @@ use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
 use chinwag_core::time::{Instant, Now};
 
-use crate::call::balanced::Balanced;
+use crate::call::balanced::{Balanced, announce};
 use crate::call::client::Client;
 use crate::call::fan_out::FanOut;
 use crate::call::target::Target;
@@ -85,7 +85,9 @@ impl Node {
     /// # Errors
     /// See [`AddServiceError`].
     pub fn add_service<S: Service>(&self, service: S) -> Result<(), AddServiceError> {
-        self.shared().registry.add(service, &self.shared().conditions)
+        self.shared().registry.add(service, &self.shared().conditions)?;
+        announce(self.shared(), S::NAME);
+        Ok(())
     }
 
     /// Returns the service that was added as the type `S`, while it is being served.

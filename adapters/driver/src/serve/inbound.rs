@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chinwag_core::drain::Phase;
+use chinwag_core::endpoint::ConnectionId;
 use chinwag_core::rpc::config::COPY_LEN_MAX;
 use chinwag_core::rpc::{Code, Event, InboundId, PeerHello, Priority, Shape, Status};
 use chinwag_core::time::Now;
@@ -24,6 +25,7 @@ use super::one_way::starter::ReceivedRequest;
 use super::tasks::{Begun, Tasks};
 use crate::base::limits::{LONG_BATCH, UNTIMED_MAX};
 use crate::base::request_buffers::HandlerCharge;
+use crate::base::sync::lock;
 use crate::link::gate::Entrant;
 use crate::link::handle::Link;
 use crate::link::serve::{Inbound, Serve};
@@ -31,6 +33,8 @@ use crate::link::stream_halves::End;
 use crate::link::streams::RemoteEnd;
 use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
+use crate::serve::notices::NOTICE_FINGERPRINT;
+use crate::serve::refused_callers::Recipient;
 use crate::serve::registry::{About, Endpoint, MethodCache, shaped};
 use crate::serve::shared::{Shared, SharedRef};
 
@@ -126,15 +130,21 @@ impl Inbound for InboundCalls {
                 }
                 Event::Cancelled(id) => self.tasks.cancel(id),
                 Event::Connected(_) if self.link.peer().is_some() => self.arrivals.connect(),
+                Event::GoAway => self.end_notices(),
                 _ => {}
             }
         }
         self.end_batch(now);
     }
 
+    fn awaits_notice(&self) -> bool {
+        self.link.is_usable() && self.caller.is_some_and(|peer| self.shared.awaits_notice(peer.id))
+    }
+
     fn finish(&mut self) {
         self.tasks.finish();
         self.arrivals.finish();
+        self.end_notices();
     }
 }
 
@@ -287,7 +297,10 @@ impl InboundCalls {
             Some((code, why)) => return self.refuse(now, id, Status::never_ran(code, why)),
             None => match self.endpoint(method_id, shape) {
                 Ok(endpoint) => endpoint,
-                Err(status) => return self.refuse(now, id, status),
+                Err(status) => match self.handle_unmatched(now, method_id, shape, status) {
+                    Ok(endpoint) => endpoint,
+                    Err(status) => return self.refuse(now, id, status),
+                },
             },
         };
         let about = endpoint.about();
@@ -393,6 +406,59 @@ impl InboundCalls {
                 .find(&self.shared.registry, method_id, call.name())
                 .map_err(|error| super::needs::answer_check(&self.shared, call.name(), error)),
             None => Err(Status::new(Code::UnknownMethod, "a method that was not named")),
+        }
+    }
+
+    /// Handles a request that matches no method, and would be refused with `status`. The request is
+    /// a notice, or its caller may be owed one (docs/protocol.md §5.5.9). Returns the method if
+    /// another thread has just added it.
+    #[cold]
+    fn handle_unmatched(
+        &mut self,
+        now: Now,
+        method_id: u16,
+        shape: Shape,
+        status: Status,
+    ) -> Result<Arc<dyn Endpoint>, Status> {
+        let Some(caller) = self.caller else { return Err(status) };
+        let Some(method) = self.link.method(method_id) else { return Err(status) };
+        let name = method.name();
+
+        if name.fingerprint.get() == NOTICE_FINGERPRINT.get() {
+            // A guest may have the id of a member.
+            if !caller.is_guest {
+                self.shared.handle_notice(now.mono, caller.id, name.service);
+            }
+            return Err(status);
+        }
+        if !matches!(status.code, Code::UnknownService | Code::UnknownMethod) {
+            return Err(status);
+        }
+
+        self.shared.owe_notice(self.recipient(caller), name.service);
+        // The notices of a service that was added since the look-up may have missed this caller.
+        match self.shared.registry.named(name.service, name.method) {
+            Some(_) => self.endpoint(method_id, shape),
+            None => Err(status),
+        }
+    }
+
+    /// Handles that the connection takes no new calls, and so can carry no notice to a guest.
+    #[cold]
+    fn end_notices(&self) {
+        let Some(peer) = self.caller else { return };
+        if peer.is_guest {
+            lock(&self.shared.refused_callers).remove(self.recipient(peer));
+        } else {
+            self.shared.stop_awaiting_notices(peer.id);
+        }
+    }
+
+    fn recipient(&self, caller: Caller) -> Recipient {
+        if caller.is_guest {
+            Recipient::Guest(ConnectionId(self.link.key))
+        } else {
+            Recipient::Member(caller.id)
         }
     }
 

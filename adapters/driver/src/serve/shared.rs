@@ -26,6 +26,7 @@ use crate::link::task::LinkTask;
 use crate::secure::{Cipher, Security};
 use crate::serve::guests::Guests;
 use crate::serve::one_way::mailbox::Mailboxes;
+use crate::serve::refused_callers::RefusedCallers;
 use crate::serve::registry::Registry;
 use crate::stats::counters::Role;
 use crate::stats::extension::ExtensionMetrics;
@@ -67,6 +68,8 @@ pub(crate) struct Shared {
     /// Whether the log has not yet warned of the default selector.
     pub(crate) may_warn_of_selector: AtomicBool,
     pub(crate) registry: Registry,
+    /// The callers to tell when this node adds a service.
+    pub(crate) refused_callers: Mutex<RefusedCallers>,
     /// One-way messages that wait for their handlers.
     pub(crate) mailboxes: Mailboxes,
     /// The per-method counters of the calls that this node makes.
@@ -188,6 +191,7 @@ impl Shared {
                 may_warn_of_selector: true.into(),
                 selector: ArcSwap::from_pointee(selector.unwrap_or_else(|| Box::new(Spread))),
                 registry,
+                refused_callers: Mutex::default(),
                 mailboxes: Mailboxes::new(&node, node.nonce),
                 meters: Meters::default(),
                 lacking: ByName::default(),

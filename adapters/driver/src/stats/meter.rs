@@ -211,6 +211,15 @@ impl<T: Default> ByName<T> {
         }
     }
 
+    /// Returns the value for `name`, without creating one.
+    pub(crate) fn get(&self, name: &str) -> Option<&T> {
+        self.entries().find(|entry| entry.name == name).map(|entry| &entry.value)
+    }
+
+    pub(crate) fn values(&self) -> impl Iterator<Item = &T> {
+        self.entries().map(|entry| &entry.value)
+    }
+
     fn entries(&self) -> impl Iterator<Item = &Entry<T>> {
         std::iter::successors(self.0.get(), |entry| entry.rest.0.get()).map(|entry| &**entry)
     }

@@ -1,8 +1,9 @@
 //! [`Lacking`]: the members that have lacked a service, or one of its methods (`docs/protocol.md`
 //! §5.5.8).
 //!
-//! Balanced calls go to these members last. A member can add the service at any time, so each
-//! record is *checked* now and then, with a request that runs no handler.
+//! Balanced calls go to these members last. A member that adds the service sends a *notice*,
+//! which removes its records. A notice can be lost, so each record is also *checked* now and then,
+//! with a request that runs no handler.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -12,7 +13,6 @@ use std::time::Duration;
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::time::Instant;
 
-use super::awaited_checks::AwaitedChecks;
 use crate::base::sync::lock;
 
 /// The time between two checks of one record. A call starts at most one check, so 50 calls a second
@@ -22,9 +22,6 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// The age from which a record is stale, because calls were too rare to check it. It is below the
 /// 5 s after which all nodes must agree on the owner of a key.
 const STALE_AGE: Duration = Duration::from_millis(4_500);
-
-/// The longest time between two calls of a burst.
-const BURST_GAP_MAX: Duration = Duration::from_secs(1);
 
 /// The part of a service that a member lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,7 +38,6 @@ pub(crate) struct Lacking {
     /// The number of times that a member with a record has turned out to have the method.
     finds: AtomicU64,
     table: Mutex<Table>,
-    pub(crate) awaited_checks: AwaitedChecks,
 }
 
 #[derive(Debug, Default)]
@@ -51,8 +47,8 @@ struct Table {
     view_version: Option<u64>,
     /// A time before which no check is due.
     next_check_at: Instant,
-    /// The start of the latest call that has seen records.
-    called_at: Option<Instant>,
+    /// The time at which each member's records were last forgotten.
+    forgotten_at: BTreeMap<NodeId, Instant>,
 }
 
 #[derive(Debug)]
@@ -61,6 +57,16 @@ struct Record {
     /// The time of the member's latest refusal.
     refused_at: Instant,
     check_at: Instant,
+}
+
+/// The answer of the run `epoch` of `member` that it lacks what a request needs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Refusal {
+    pub(crate) member: NodeId,
+    pub(crate) epoch: Epoch,
+    pub(crate) missing: Missing,
+    /// The start of the refused request.
+    pub(crate) asked_at: Instant,
 }
 
 /// The records that concern one method.
@@ -77,13 +83,50 @@ impl Lacking {
         self.has_records.load(Relaxed).then_some(LackingMethod { lacking: self, method })
     }
 
-    /// Records that the run `epoch` of `member` has refused a request for want of `missing`.
-    pub(crate) fn insert(&self, now: Instant, member: NodeId, epoch: Epoch, missing: Missing) {
+    /// Records `refusal`, unless a notice may have overtaken it.
+    pub(crate) fn insert(&self, now: Instant, refusal: Refusal) {
+        let Refusal { member, epoch, missing, asked_at } = refusal;
         self.change(|table| {
+            // No further notice would come to remove the record.
+            if table.forgotten_at.get(&member).is_some_and(|at| asked_at <= *at) {
+                return;
+            }
+
             // A member that lacks only a method has the service.
             table.records.remove(&(member, Missing::Service));
             let record = Record { epoch, refused_at: now, check_at: now + CHECK_INTERVAL };
             table.records.insert((member, missing), record);
+        });
+    }
+
+    /// Removes the records of `member`, and ignores its refusals of the requests begun so far.
+    pub(crate) fn forget(&self, now: Instant, member: NodeId) {
+        self.change(|table| {
+            table.forgotten_at.insert(member, now);
+
+            let len_before = table.records.len();
+            table.records.retain(|(id, _), _| *id != member);
+            if table.records.len() < len_before {
+                self.finds.fetch_add(1, Relaxed);
+            }
+        });
+    }
+
+    /// Returns whether `member` has lacked the service or any of its methods.
+    pub(crate) fn has_record_of(&self, member: NodeId) -> bool {
+        let table = lock(&self.table);
+        let first = table.records.range((member, Missing::Service)..).next();
+        first.is_some_and(|((id, _), _)| *id == member)
+    }
+
+    /// Forgets the runs that have ended, if the view's `version` is new. `epoch_of` returns the
+    /// epoch of a member in that view.
+    pub(crate) fn handle_view(&self, version: u64, epoch_of: impl Fn(NodeId) -> Option<Epoch>) {
+        self.change(|table| {
+            if table.view_version.replace(version) != Some(version) {
+                table.records.retain(|(member, _), record| epoch_of(*member) == Some(record.epoch));
+                table.forgotten_at.retain(|member, _| epoch_of(*member).is_some());
+            }
         });
     }
 
@@ -124,25 +167,9 @@ impl LackingMethod<'_> {
         });
     }
 
-    /// Returns a number that changes whenever [`remove`](Self::remove) removes a record.
+    /// Returns a number that changes whenever an answer or a notice removes a record.
     pub(super) fn finds(self) -> u64 {
         self.lacking.finds.load(Relaxed)
-    }
-
-    /// Records that a call begins, and returns whether it is part of a burst.
-    pub(crate) fn handle_call(self, now: Instant) -> bool {
-        let before = lock(&self.lacking.table).called_at.replace(now);
-        before.is_some_and(|at| now < at + BURST_GAP_MAX)
-    }
-
-    /// Forgets the runs that have ended, if the view's `version` is new. `epoch_of` returns the
-    /// epoch of a member in that view.
-    pub(crate) fn handle_view(self, version: u64, epoch_of: impl Fn(NodeId) -> Option<Epoch>) {
-        self.lacking.change(|table| {
-            if table.view_version.replace(version) != Some(version) {
-                table.records.retain(|(member, _), record| epoch_of(*member) == Some(record.epoch));
-            }
-        });
     }
 
     /// Returns the member whose check is most overdue, if any, and the method to ask it for.

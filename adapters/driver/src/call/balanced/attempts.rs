@@ -56,6 +56,9 @@ pub(super) struct Attempts {
     lacking_left: Vec<NodeId>,
     /// Whether the member of the last attempt was connected when it was chosen.
     was_connected: bool,
+    is_upload: bool,
+    /// Whether the member of an upload's last attempt had lacked the method before.
+    had_record: bool,
     /// The number of attempts that ended with `Overloaded`.
     overloaded: u32,
     /// The status of the last attempt.
@@ -86,6 +89,8 @@ impl Attempts {
             quickest_refusal: ROUND_TRIP_MAX,
             lacking_left: Vec::new(),
             was_connected: false,
+            is_upload: false,
+            had_record: false,
             overloaded: 0,
             // This is only a placeholder. If no member is tried, `give_up` builds its own error.
             last: Status::unsent(Code::Unavailable, String::new()),
@@ -98,7 +103,7 @@ impl Attempts {
     /// Begins a streaming call that sends chunks. It asks each member for the method before it
     /// sends the call, so a member that it skips never uses an attempt.
     pub(super) fn begin_upload<S>(client: &Balanced<S>, now: Now) -> Self {
-        Self { skips_for_free: true, ..Self::begin(client, now) }
+        Self { skips_for_free: true, is_upload: true, ..Self::begin(client, now) }
     }
 
     /// Begins the first attempt if that needs no search. Otherwise [`Attempts::next`] does.
@@ -137,10 +142,12 @@ impl Attempts {
             self.quickest_refusal = self.quickest_refusal.min(took);
         }
 
-        let mut picked = self.picked.take();
-        if self.count == 0 {
-            picked = chooser.check_first_pick(&client.target, picked, self.deadline).await;
+        // The other members with a record would have sent a notice if they had the method.
+        if self.is_upload && self.had_record && lacks_method(&self.last) {
+            self.tried.extend(chooser.lacking_members());
         }
+
+        let picked = self.picked.take();
         let Self { last, tried, lacking_left, deadline, .. } = self;
         let member = chooser.choose_for(last, picked, tried, lacking_left, *deadline).await?;
         if self.would_outlast_deadline(chooser, member) {
@@ -170,6 +177,7 @@ impl Attempts {
         self.count += 1;
         self.asked_at = chooser.now().mono;
         self.was_connected = chooser.is_connected(member);
+        self.had_record = self.is_upload && chooser.has_record(member);
         Some(member)
     }
 

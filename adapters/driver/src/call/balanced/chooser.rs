@@ -24,7 +24,6 @@ use super::selection::Selection;
 use super::{Balanced, Policy, destination};
 use crate::balance::balancer::{Call, Candidates, Lacking, Outcome};
 use crate::base::limits::BALANCED_DIAL_WAIT;
-use crate::base::runtime::Alarm;
 use crate::base::sync::lock;
 use crate::call::group::Group;
 use crate::call::target::{OutboundRequest, Target};
@@ -38,9 +37,6 @@ const DIALS_AHEAD_MAX: usize = 64;
 /// The round trips of a dial without encryption: one for TCP, and one for the hello.
 const DIAL_ROUND_TRIPS: u32 = 2;
 
-/// The longest wait of a call for the check of a stale record. It allows for a dial.
-const CHECK_WAIT_MAX: Duration = BALANCED_DIAL_WAIT;
-
 /// The inputs from which one call chooses its members. It follows the selector, but passes over
 /// members that are unreachable, sick or busy.
 pub(super) struct Chooser<'a> {
@@ -52,9 +48,6 @@ pub(super) struct Chooser<'a> {
     /// Whether the call can afford to try a member that may lack the method. It can if such a
     /// refusal uses none of its attempts, and it sends no chunks, which would be lost.
     may_ask_again: bool,
-    /// Whether the call began shortly after the last call of its service. It is only set if some
-    /// member is on record as lacking the service or any of its methods.
-    is_in_burst: bool,
     lacking: &'a Lacking,
     service: &'static str,
     method: &'static str,
@@ -94,7 +87,6 @@ impl<'a> Chooser<'a> {
             includes_local: client.may_choose_local(),
             is_by_key: matches!(client.policy, Policy::Key(_)),
             may_ask_again: client.skips_for_free(),
-            is_in_burst: false,
             lacking: client.target.shared.lacking.of(request.service),
             service: request.service,
             method: request.method,
@@ -110,65 +102,20 @@ impl<'a> Chooser<'a> {
 
     /// Updates the record of the members that have lacked the method. Call it before a choice.
     #[inline]
-    pub(super) fn review_lacking(&mut self, shared: &SharedRef, now: Now) {
+    pub(super) fn review_lacking(&self, shared: &SharedRef, now: Now) {
         if let Some(lacking) = self.lacking.of(self.method) {
-            self.is_in_burst = lacking.handle_call(now.mono);
             method_check::review(shared, self.service, lacking, now.mono);
         }
     }
 
-    /// Returns the selector's first pick, or `None` if the selector must be asked for one. `picked`
-    /// is that pick, if the selector has been asked already. If the call is part of a burst and the
-    /// pick has a stale record, first checks it, and returns `None` if the check fails.
-    ///
-    /// Checks in the background end too late for a burst, which would all go to the few members
-    /// without a record. A single call overloads no member, so it does not wait.
-    pub(super) async fn check_first_pick(
-        &self,
-        target: &Target,
-        picked: Option<NodeId>,
-        deadline: Option<Instant>,
-    ) -> Option<NodeId> {
-        if !self.is_in_burst {
-            return picked;
-        }
-
-        let now = self.now();
-        let (member, is_worth_a_check) = self.with_selection(now, |selection| {
-            let member = picked.or_else(|| selection.pick())?;
-            Some((member, selection.is_worth_a_check(member)))
-        })?;
-        if !is_worth_a_check {
-            return Some(member);
-        }
-
-        // Boxed, so that this rare path does not enlarge the future of every call.
-        let has_method = Box::pin(self.await_check(target.at(member), deadline)).await;
-        has_method.then_some(member)
-    }
-
-    /// Returns whether a check finds the method at the peer of `target`. If not, first waits for
-    /// the checks of earlier calls.
-    async fn await_check(&self, target: Target, deadline: Option<Instant>) -> bool {
-        // A member may never answer, so leave most of the time for the call itself.
-        let now = self.now().mono;
-        let quarter = deadline.map_or(Duration::MAX, |deadline| deadline.since(now) / 4);
-        let until = now + CHECK_WAIT_MAX.min(quarter);
-
-        let open = self.lacking.awaited_checks.begin();
-        if method_check::check(&target, self.service, self.method, Some(until)).await.is_ok() {
-            return true;
-        }
-        Alarm::new(&*self.shared.node.runtime).race(until, open.end_and_await_earlier()).await;
-        false
-    }
-
-    /// Records whether `member` has the method, after an attempt has ended with `failure` or with a
-    /// reply.
+    /// Records whether the member of `attempt` has the method, after that has ended with `failure`
+    /// or with a reply.
     #[inline]
-    pub(super) fn note_answer(&self, member: NodeId, failure: Option<&Status>) {
+    pub(super) fn note_answer(&self, attempt: &Attempt<'_>, failure: Option<&Status>) {
         if failure.is_some() || self.lacking.of(self.method).is_some() {
-            Asked { member, service: self.service, method: self.method }.note(self.shared, failure);
+            let Self { service, method, .. } = *self;
+            let asked = Asked { member: attempt.member, service, method, at: attempt.begun.mono };
+            asked.note(self.shared, failure);
         }
     }
 
@@ -194,9 +141,17 @@ impl<'a> Chooser<'a> {
     /// member has not refused the method since.
     fn is_confirmed(&self, member: NodeId) -> bool {
         let Some(epoch) = self.connected_run(member) else { return false };
-        let has_refused =
-            self.lacking.of(self.method).is_some_and(|lacking| lacking.contains(member));
-        !has_refused && lock(&self.meter.balancer).confirmed.get(&member) == Some(&epoch)
+        !self.has_record(member)
+            && lock(&self.meter.balancer).confirmed.get(&member) == Some(&epoch)
+    }
+
+    pub(super) fn has_record(&self, member: NodeId) -> bool {
+        self.lacking.of(self.method).is_some_and(|lacking| lacking.contains(member))
+    }
+
+    /// Returns the members that the call avoids, because they have lacked the method.
+    pub(super) fn lacking_members(&self) -> Vec<NodeId> {
+        self.with_selection(self.now(), |selection| selection.lacking_in_reverse())
     }
 
     /// Returns the run that a call to `member` would reach. The view may still list an earlier one.

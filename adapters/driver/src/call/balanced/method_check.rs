@@ -12,7 +12,7 @@ use chinwag_core::id::NodeId;
 use chinwag_core::rpc::{Code, Headers, MethodName, Status};
 use chinwag_core::time::Instant;
 
-use crate::balance::balancer::{CHECK_INTERVAL, LackingMethod, Missing};
+use crate::balance::balancer::{CHECK_INTERVAL, LackingMethod, Missing, Refusal};
 use crate::call::sending::RemoteCall;
 use crate::call::source::Source;
 use crate::call::target::{OutboundRequest, Target};
@@ -28,6 +28,8 @@ pub(crate) struct Asked {
     pub(crate) member: NodeId,
     pub(crate) service: &'static str,
     pub(crate) method: &'static str,
+    /// The start of the request.
+    pub(crate) at: Instant,
 }
 
 impl Asked {
@@ -56,7 +58,9 @@ impl Asked {
         let view = shared.view.members();
         if let Some(member) = view.get(self.member) {
             let now = shared.node.runtime.now().mono;
-            shared.lacking.of(self.service).insert(now, member.id, member.epoch, missing);
+            let refusal =
+                Refusal { member: member.id, epoch: member.epoch, missing, asked_at: self.at };
+            shared.lacking.of(self.service).insert(now, refusal);
         }
     }
 }
@@ -70,7 +74,8 @@ pub(super) fn review(
     now: Instant,
 ) {
     let view = shared.view.members();
-    lacking.handle_view(view.version(), |id| view.get(id).map(|member| member.epoch));
+    let epoch_of = |id| view.get(id).map(|member| member.epoch);
+    shared.lacking.of(service).handle_view(view.version(), epoch_of);
 
     // A leave would wait for the check.
     if shared.node.life.has_reached_or_ended(Phase::Begun) {
@@ -96,8 +101,15 @@ pub(super) async fn check(
     method: &'static str,
     deadline: Option<Instant>,
 ) -> Result<(), Status> {
-    let failure = send(target, service, method, deadline).await;
-    Asked { member: target.peer, service, method }.note(&target.shared, failure.as_ref());
+    let shared = &target.shared;
+    let asked = Asked { member: target.peer, service, method, at: shared.node.runtime.now().mono };
+    let name = MethodName { service, method, fingerprint: CHECK_FINGERPRINT };
+    let failure = if shared.node.is_at(target.peer) {
+        shared.registry.find(name).err().map(|status| answer_check(shared, name, status))
+    } else {
+        send_empty(target, name, deadline).await
+    };
+    asked.note(shared, failure.as_ref());
 
     match failure {
         None => Ok(()),
@@ -109,30 +121,23 @@ pub(super) async fn check(
     }
 }
 
-/// Sends a check, and returns the status of its answer. The request passes no interceptor and no
-/// meter, because it is not one of the program's own calls.
-async fn send(
+/// Sends a check or a notice to another node, and returns the status of its answer. The request
+/// passes no interceptor and no meter, because it is not one of the program's own calls.
+pub(super) async fn send_empty(
     target: &Target,
-    service: &'static str,
-    method: &'static str,
+    MethodName { service, method, fingerprint }: MethodName<'static>,
     deadline: Option<Instant>,
 ) -> Option<Status> {
-    let shared = &target.shared;
-    if shared.node.is_at(target.peer) {
-        let name = MethodName { service, method, fingerprint: CHECK_FINGERPRINT };
-        return shared.registry.find(name).err().map(|status| answer_check(shared, name, status));
-    }
-
     let request = OutboundRequest {
         service,
         method,
-        fingerprint: CHECK_FINGERPRINT,
+        fingerprint,
         headers: Headers::new(),
         body: Packed::EMPTY,
         attachments: Attachments::NONE,
         is_isolated: false,
     };
-    let now = shared.node.runtime.now();
+    let now = target.shared.node.runtime.now();
     let target = target.in_foreground();
     let (_, response) = RemoteCall::new(&target, now, Source::Kept(&request), deadline, None).await;
     response.result.err()

@@ -4,6 +4,7 @@
 mod attempts;
 mod chooser;
 mod method_check;
+mod notice;
 mod search;
 mod selection;
 
@@ -24,6 +25,7 @@ use chinwag_core::time::Instant;
 use self::attempts::Attempts;
 use self::chooser::{Attempt, Chooser};
 pub(super) use self::method_check::Asked;
+pub(crate) use self::notice::announce;
 use crate::balance::balancer::Outcome;
 use crate::balance::retries::RetryBudget;
 use crate::base::limits::RETRY_ATTEMPTS_DEFAULT;
@@ -81,16 +83,13 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 ///
 /// Members can add and remove services at any time. A node remembers which members have lacked a
 /// method, and its calls go to those only if no better member is left. It forgets that when the
-/// member restarts. Every 3 s it asks again in the background, at most one member for each call.
-/// So among 60 members and at 50 calls a second, a member that adds the service is found within
-/// 5 s.
+/// member restarts, or tells it that it has added the service. A guest can be told only over an open
+/// connection, so it keeps those to such members.
 ///
-/// If calls were too rare for that, a call by key asks such members itself, unless it has fewer
-/// than three [attempts](Self::attempts) or is a stream that sends chunks. Any other call waits for
-/// one such member's answer, if it begins within a second of the last call. So a burst reaches the
-/// members that have added the service meanwhile, unless they have refused this node within the
-/// last 4.5 s. The wait takes a round trip, more if the burst needs new connections, and at most
-/// 1 s or a quarter of the timeout.
+/// That notice can be lost, and members before 0.1.12 send none. So every 3 s the node also asks in
+/// the background, at most one member for each call. If calls were too rare for that, a call by key
+/// asks such members itself, unless it has fewer than three [attempts](Self::attempts) or is a
+/// stream that sends chunks.
 ///
 /// A call stops looking for the service when the next answer would come after its deadline. It then
 /// fails as `UnknownService`, although a member that it has not asked may have the service.
@@ -325,7 +324,7 @@ impl<S: Service> Balanced<S> {
         // A retry encodes the request again.
         let request = request.encoder();
 
-        let mut chooser = Chooser::new(self, &outbound);
+        let chooser = Chooser::new(self, &outbound);
         let now = chooser.now();
         // Members that have lacked the method are chosen last, so update that list first.
         chooser.review_lacking(&self.target.shared, now);
@@ -347,7 +346,7 @@ impl<S: Service> Balanced<S> {
             };
 
             let result = self.send(&mut attempt, &chooser, &mut outbound, request, &attempts).await;
-            chooser.note_answer(attempt.member, result.as_ref().err());
+            chooser.note_answer(&attempt, result.as_ref().err());
             let result = result.and_then(|arrived| receive::<M>(arrived.body));
             if let Some(observation) = attempt.observation {
                 observation.end(outcome_of::<M>(&result));
@@ -369,6 +368,8 @@ impl<S: Service> Balanced<S> {
     /// An *upload*, which is a call that sends chunks, cannot move. So before this node's first
     /// upload of a method to a member, `open` asks whether the member has the method, and otherwise
     /// chooses another. That takes one round trip, and is repeated after the member has restarted.
+    /// It asks only one of the members that have lacked the method before.
+    ///
     /// An upload can still be refused if the member has removed the service since, or has just
     /// begun to leave. It has then never run, so you can open it again.
     ///

@@ -101,15 +101,6 @@ impl Selection<'_> {
         }
     }
 
-    /// Returns whether the call avoids `member` for a stale record, which a check could renew.
-    pub(super) fn is_worth_a_check(&self, member: NodeId) -> bool {
-        let Some(lacking) = self.among.lacking else { return false };
-        self.avoids_as_lacking(member)
-            && !lacking.contains_recent(self.now.mono, member)
-            && !self.routes.is_silent(member)
-            && !self.redials(member)
-    }
-
     /// Returns whether `member` is this node, and the other nodes no longer send it calls by key.
     #[inline]
     pub(super) fn avoids_as_leaving(&self, member: NodeId) -> bool {

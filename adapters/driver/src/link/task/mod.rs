@@ -533,7 +533,7 @@ impl LinkTask {
     /// Runs the state machine's timers and the idle timeout. Returns whether the link begins to
     /// close because it is idle.
     fn run_timers(&self, now: Now) -> bool {
-        let is_lifeline = self.links.is_lifeline(&self.link);
+        let is_needed = self.links.is_lifeline(&self.link) || self.inbound.awaits_notice();
         let mut state = self.link.state.lock();
         silence::run_timers(&mut state, now);
 
@@ -544,8 +544,8 @@ impl LinkTask {
         // Restart the idle timeout, or it would fire again at once.
         state.used_at = now.mono;
 
-        // The node keeps this connection open in order to detect the peer's crash.
-        if is_lifeline {
+        // The node keeps this connection open in order to detect the peer's crash, or for a notice.
+        if is_needed {
             return false;
         }
         // A call of the peer may be on its way here. Unlike `go_away`, `give_way` sets it no time
