@@ -7,6 +7,7 @@ mod changes;
 mod data_centers;
 mod growth;
 mod guides;
+mod joining;
 mod lacking;
 mod late_servers;
 mod majority;

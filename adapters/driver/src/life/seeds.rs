@@ -1,6 +1,6 @@
 //! The seeds through which a node joins: [`SeedList`], and [`SeedProvider`] for custom discovery.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
@@ -152,11 +152,15 @@ pub(crate) struct SeedList {
     addrs: BTreeMap<String, Vec<SocketAddr>>,
     /// The last failure of each seed's look-up or dial, by seed name.
     pub(crate) failures: BTreeMap<String, String>,
+    /// The names of the seeds that have no address left to try: each has failed, or is this node's.
+    pub(crate) exhausted: BTreeSet<String>,
     /// The name of the seed that stands for the member file. That file lists former members, which
     /// may no longer be running.
     pub(crate) member_file: Option<String>,
     /// Whether the node has seen another member since a seed was last added.
     pub(crate) has_joined: bool,
+    /// Whether the published view has ever included the member table of another node.
+    pub(crate) has_answer: bool,
 }
 
 impl SeedList {
@@ -190,6 +194,11 @@ impl SeedList {
     /// Returns the last known addresses of the seed `name`, which may be none.
     pub(crate) fn addrs(&self, name: &str) -> &[SocketAddr] {
         self.addrs.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns whether no seed has answered, but one has not failed yet and may be another node.
+    pub(crate) fn awaits_first_answer(&self) -> bool {
+        !self.has_answer && self.seeds.iter().any(|(name, _)| !self.exhausted.contains(name))
     }
 
     pub(crate) fn is_empty(&self) -> bool {

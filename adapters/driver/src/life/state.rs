@@ -11,12 +11,13 @@ use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rng::mix;
 use chinwag_core::rpc;
 use chinwag_core::rpc::config::{BRIEF_SLOTS, SLOTS_MAX};
+use chinwag_core::time::Instant;
 
 use crate::base::limits::{HANDLER_HELD, HANDLERS_MIN};
 use crate::base::request_buffers::RequestBuffers;
 use crate::base::runtime::{BoxFuture, Runtime, Stream};
 use crate::base::streak::Streak;
-use crate::base::sync::lock;
+use crate::base::sync::{WaitList, lock};
 use crate::life::inbox::Inbox;
 use crate::life::lifecycle::Life;
 use crate::life::losses::Losses;
@@ -72,6 +73,9 @@ pub(crate) struct NodeState {
     pub(crate) coarse_wall: AtomicU64,
     /// The seeds through which the node joins the cluster.
     pub(crate) seeds: Mutex<SeedList>,
+    /// The calls that wait until a seed has answered, or all have failed.
+    pub(crate) seed_waiters: WaitList,
+    pub(crate) started_at: Instant,
     /// The metadata keys that `set_metadata` preserves. Lock this after the endpoint's lock.
     pub(crate) pinned: Mutex<BTreeSet<String>>,
     pub(crate) inbox: Inbox,
@@ -124,7 +128,8 @@ impl NodeState {
             rpc
         };
 
-        let coarse_wall = AtomicU64::new(runtime.now().wall.as_nanos());
+        let now = runtime.now();
+        let coarse_wall = AtomicU64::new(now.wall.as_nanos());
         let life = Life::new(&rpc);
         Self {
             tasks: Scope::new(runtime.clone(), life.clone(), id),
@@ -151,6 +156,8 @@ impl NodeState {
             clock,
             coarse_wall,
             seeds: Mutex::new(seeds),
+            seed_waiters: WaitList::default(),
+            started_at: now.mono,
             pinned: Mutex::default(),
             inbox: Inbox::default(),
             life,

@@ -5,7 +5,7 @@
 //! Each look-up runs as its own task and posts its result to the node task's inbox. So a slow
 //! look-up does not block the others, and each times out after [`LOOKUP_TIMEOUT`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -182,6 +182,21 @@ impl Seeds {
     /// Returns the last failure of each seed that has had one, keyed by the seed's name.
     pub(super) fn failures_by_name(&self) -> BTreeMap<String, String> {
         self.all.iter().filter_map(|seed| Some((seed.name.clone(), self.failure(seed)?))).collect()
+    }
+
+    /// Returns the names of the seeds that have no address left to try.
+    pub(super) fn exhausted(&self) -> BTreeSet<String> {
+        let exhausted = self.all.iter().filter(|seed| self.is_exhausted(seed));
+        exhausted.map(|seed| seed.name.clone()).collect()
+    }
+
+    fn is_exhausted(&self, seed: &Seed) -> bool {
+        if seed.addrs.is_empty() {
+            return seed.fault.is_some();
+        }
+
+        let has_failed = |addr: &SocketAddr| self.failures.iter().any(|(failed, _)| failed == addr);
+        seed.addrs.iter().all(|addr| self.own.contains(addr) || has_failed(addr))
     }
 
     /// Returns the resolved addresses of all seeds in one list.

@@ -51,6 +51,8 @@ pub(crate) struct NodeTask {
     seeds: Seeds,
     /// Whether the node has ever seen another member join. Until then `Isolated` is not logged.
     was_joined: bool,
+    /// Whether the calls by key have been told of the seeds' first answer.
+    has_announced_answer: bool,
     /// The receive buffer for datagrams. It starts one byte longer than this node's own datagram
     /// limit, to detect truncation, and grows to `DATAGRAM_LEN_MAX` when a longer datagram arrives.
     received: Vec<u8>,
@@ -86,6 +88,7 @@ impl NodeTask {
             shared: shared.clone(),
             seeds: seeds::of(&shared.node),
             was_joined: false,
+            has_announced_answer: false,
             transmit: Vec::new(),
             unsent: None,
             alarm: Alarm::new(&*shared.node.runtime),
@@ -164,10 +167,16 @@ impl NodeTask {
         self.seeds.look_up(&self.shared.node, now.mono);
     }
 
-    /// Makes the seeds' last failures available to `Node::seed_failure`.
+    /// Makes the seeds' last failures available to `Node::seed_failure`, and to calls by key.
     fn publish_seed_failures(&self) {
         let failures = self.seeds.failures_by_name();
-        lock(&self.shared.node.seeds).failures = failures;
+        let exhausted = self.seeds.exhausted();
+        {
+            let mut list = lock(&self.shared.node.seeds);
+            list.failures = failures;
+            list.exhausted = exhausted;
+        }
+        self.shared.node.seed_waiters.wake_all();
     }
 
     /// Applies the results of seed look-ups. If `has_new_seeds`, first reloads the seed list and
@@ -400,6 +409,18 @@ impl NodeTask {
         true
     }
 
+    /// Ends the wait of the calls by key once a seed has answered (`docs/protocol.md` §4.8.6). Call
+    /// it after `publish`, so that they find the seed's members in the view.
+    fn announce_first_answer(&mut self) {
+        if self.has_announced_answer || !endpoint(&self.shared).membership().has_fetched_table() {
+            return;
+        }
+
+        self.has_announced_answer = true;
+        lock(&self.shared.node.seeds).has_answer = true;
+        self.shared.node.seed_waiters.wake_all();
+    }
+
     /// Logs a member whose timestamp was refused. All members share one warning a minute, because
     /// a node whose own clock is behind refuses them all.
     fn warn_of_clock(&mut self, now: Now, member: NodeId, ahead: Duration) {
@@ -451,6 +472,7 @@ impl NodeTask {
             has_progressed |= self.tick(cx, now);
             has_progressed |= self.send(cx, now);
             has_progressed |= self.publish(now);
+            self.announce_first_answer();
             if !has_progressed {
                 return Poll::Pending;
             }

@@ -298,6 +298,7 @@ impl Shared {
         self.links.close();
         self.view.close();
         self.node.life.owned.wake_all();
+        self.node.seed_waiters.wake_all();
         self.node.life.leave.wake_all();
         // The next two steps run user code, which may panic, so they come after all wake-ups.
         self.registry.close();

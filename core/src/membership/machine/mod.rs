@@ -218,6 +218,12 @@ impl Membership {
         self.live_count() > 0
     }
 
+    /// Returns whether the node has fetched another node's member table, usually a seed's. Until
+    /// then, a node that [has joined](Self::is_joined) may know only the members that have pinged it.
+    pub const fn has_fetched_table(&self) -> bool {
+        self.sync.has_completed()
+    }
+
     /// Returns whether [`leave`](Self::leave) has been called, or the node was evicted.
     #[inline]
     pub fn has_left(&self) -> bool {

@@ -88,6 +88,11 @@ impl AntiEntropy {
         self.exchanges.len()
     }
 
+    /// Returns whether any exchange that this node began has been answered completely.
+    pub(crate) const fn has_completed(&self) -> bool {
+        self.tombstones.has_completed()
+    }
+
     /// Returns the number of open member table requests to seeds that have not answered yet.
     pub(crate) fn seeds_asked(&self) -> usize {
         self.exchanges.iter().filter(|exchange| exchange.to.id.is_none()).count()

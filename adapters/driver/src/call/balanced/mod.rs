@@ -3,6 +3,7 @@
 
 mod attempts;
 mod chooser;
+mod first_round;
 mod method_check;
 mod notice;
 mod search;
@@ -247,6 +248,9 @@ impl<S: Service> Balanced<S> {
     /// services have been stable for 5 s, all nodes and guests call the same member. A leaving node
     /// stops choosing itself at its announcement, unless no other member is left.
     ///
+    /// A node that knows no other member owns every key. So in the first second after its start, a
+    /// call waits until a seed has answered or all have failed, for at most half of its timeout.
+    ///
     /// **The owner is not exclusive.** An owner that is overloaded, unreachable or
     /// [silent](Self#sick-and-slow-members) is passed over for the next in rank, and views can
     /// differ. A sick owner, whose handlers fail or hang, is not passed over. For one owner at a
@@ -330,10 +334,15 @@ impl<S: Service> Balanced<S> {
         chooser.review_lacking(&self.target.shared, now);
 
         let mut attempts = Attempts::begin(self, now);
-        let mut first = attempts.first(&chooser, now);
+        let awaits_seeds = self.awaits_seeds(now.mono);
+        let mut first = if awaits_seeds { None } else { attempts.first(&chooser, now) };
         if first.is_none() {
             // The search for a member may wait, so the body cannot stay in the scratch buffer.
             outbound.body.share();
+        }
+        if awaits_seeds {
+            // Boxed, so that this rare path does not enlarge the future of every call.
+            Box::pin(first_round::await_end(&self.target.shared, attempts.deadline)).await;
         }
 
         loop {
@@ -418,6 +427,9 @@ impl<S: Service> Balanced<S> {
         } else {
             Attempts::begin(self, now)
         };
+        if self.awaits_seeds(now.mono) {
+            first_round::await_end(&self.target.shared, attempts.deadline).await;
+        }
         self.clone().open_next(outbound, attempts).await
     }
 
@@ -532,6 +544,12 @@ impl<S> Balanced<S> {
         // A call with a short timeout must move while it still has time.
         let half = deadline.map_or(Duration::MAX, |deadline| deadline.since(now) / 2);
         now + node.rpc.room_wait_max.min(half.max(MOVE_WAIT_MIN))
+    }
+
+    /// Returns whether a call that begins at `now` must first wait for the node's seeds.
+    #[inline]
+    fn awaits_seeds(&self, now: Instant) -> bool {
+        matches!(self.policy, Policy::Key(_)) && first_round::is_open(&self.target.shared, now)
     }
 
     /// Returns whether a call that begins now may go to this node.
