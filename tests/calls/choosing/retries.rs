@@ -116,3 +116,29 @@ fn calls_return_to_an_unreachable_member_that_the_selector_does_not_pick() {
         assert_eq!(last_server(8).await, Ok(4), "it is nearer, and its link is back");
     });
 }
+
+#[test]
+fn all_clients_of_a_node_share_one_budget_for_each_service() {
+    struct Other(Flaky);
+
+    #[service(name = "other")]
+    impl Other {
+        #[method(name = "work", idempotent)]
+        async fn work(&self) -> Result<(), Status> {
+            self.0.work().await
+        }
+    }
+
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 2).await;
+        nodes[1].add_service(Flaky::new(Code::Overloaded, u32::MAX)).expect("added");
+        nodes[1].add_service(Other(Flaky::new(Code::Overloaded, 2))).expect("added");
+
+        let call = async |_| FlakyClient(nodes[0].balanced()).work().await.expect_err("overloaded");
+        paced(&world, 300, call).await;
+        let retries = nodes[0].stats().retries;
+        assert!((150..=160).contains(&retries), "{retries} retries, of which 100 were saved");
+
+        OtherClient(nodes[0].balanced()).work().await.expect("it is retried twice");
+    });
+}

@@ -4,3 +4,13 @@
 pub(crate) mod balancer;
 pub(crate) mod retries;
 pub(crate) mod rotation;
+
+use self::balancer::Lacking;
+use self::retries::RetryBudget;
+
+/// The state that all balanced calls of a node to one service share.
+#[derive(Debug, Default)]
+pub(crate) struct ServiceCalls {
+    pub(crate) lacking: Lacking,
+    pub(crate) retries: RetryBudget,
+}

@@ -21,10 +21,9 @@ impl Context {
     }
 
     /// Returns a client like [`Node::balanced`](crate::Node::balanced), whose calls inherit this
-    /// handler's deadline as with [`Context::client`]. All such clients of a node share one retry
-    /// budget.
+    /// handler's deadline as with [`Context::client`].
     pub fn balanced<S: Service>(&self) -> Balanced<S> {
-        Balanced::nested(self.target(self.shared().node.id))
+        Balanced::new(self.target(self.shared().node.id))
     }
 
     /// Returns a fan-out like [`Node::fan_out`](crate::Node::fan_out), whose calls inherit this

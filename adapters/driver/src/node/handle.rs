@@ -142,8 +142,7 @@ impl Node {
     }
 
     /// Returns a client for the service `S` that asks the node's selector for a member on each
-    /// call, and retries on another member if the call did not get through. Keep the client and
-    /// clone it, because each new one has a separate retry budget.
+    /// call, and retries on another member if the call did not get through.
     pub fn balanced<S: Service>(&self) -> Balanced<S> {
         Balanced::new(self.target(self.id()))
     }

@@ -32,14 +32,15 @@ impl Shared {
     /// Handles the news that `member`, which may be this node, has added `service`.
     pub(crate) fn handle_notice(&self, now: Instant, member: NodeId, service: &str) {
         // A peer chooses the name, so it must not create an entry.
-        if let Some(lacking) = self.lacking.get(service) {
-            self.forget_records(now, member, lacking);
+        if let Some(calls) = self.balanced.get(service) {
+            self.forget_records(now, member, &calls.lacking);
         }
     }
 
     /// Returns whether this node is a guest that needs its connection to `member` for a notice.
     pub(super) fn awaits_notice(&self, member: NodeId) -> bool {
-        self.node.is_guest && self.lacking.values().any(|lacking| lacking.has_record_of(member))
+        self.node.is_guest
+            && self.balanced.values().any(|calls| calls.lacking.has_record_of(member))
     }
 
     /// Handles the end of a connection to `member`. If this node is a guest, no notice can come for
@@ -50,8 +51,8 @@ impl Shared {
         }
 
         let now = self.node.runtime.now().mono;
-        for lacking in self.lacking.values() {
-            self.forget_records(now, member, lacking);
+        for calls in self.balanced.values() {
+            self.forget_records(now, member, &calls.lacking);
         }
     }
 

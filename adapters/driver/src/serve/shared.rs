@@ -12,8 +12,7 @@ use chinwag_core::membership::{Certified, Event, Membership, Snapshot};
 use chinwag_core::seal::Seal;
 use chinwag_core::select::{NodeSelector, Spread};
 
-use crate::balance::balancer::Lacking;
-use crate::balance::retries::RetryBudget;
+use crate::balance::ServiceCalls;
 use crate::base::sharded::{Apart, Numbers, Sharded};
 use crate::base::sync::lock;
 use crate::health::condition::Conditions;
@@ -74,8 +73,8 @@ pub(crate) struct Shared {
     pub(crate) mailboxes: Mailboxes,
     /// The per-method counters of the calls that this node makes.
     pub(crate) meters: Meters,
-    /// The members that have lacked a method in a balanced call, by service.
-    pub(crate) lacking: ByName<Lacking>,
+    /// The state of this node's balanced calls, by service.
+    pub(crate) balanced: ByName<ServiceCalls>,
     pub(crate) extension_metrics: ExtensionMetrics,
     pub(crate) conditions: Arc<Conditions>,
     pub(crate) parts: part::Parts,
@@ -85,9 +84,6 @@ pub(crate) struct Shared {
     pub(crate) inbound: Chain,
     /// The default timeout of a call, used unless its client sets another.
     pub(crate) call_timeout: Duration,
-    /// The retry budget shared by the load-balanced calls of all handlers. Handlers make a new
-    /// client for each call, so a budget per client would limit nothing.
-    pub(crate) nested_retries: Arc<RetryBudget>,
     callers: Numbers,
     /// The number of groups that have got a seed.
     seeded_groups: AtomicU64,
@@ -194,14 +190,13 @@ impl Shared {
                 refused_callers: Mutex::default(),
                 mailboxes: Mailboxes::new(&node, node.nonce),
                 meters: Meters::default(),
-                lacking: ByName::default(),
+                balanced: ByName::default(),
                 extension_metrics: ExtensionMetrics::default(),
                 conditions,
                 parts: part::Parts::default(),
                 outbound,
                 inbound,
                 call_timeout,
-                nested_retries: Arc::default(),
                 callers: Numbers::default(),
                 seeded_groups: AtomicU64::new(0),
                 handle: OnceLock::new(),

@@ -72,11 +72,8 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
-    /// Returns the retry state for a new call, and adds the call's share to the retry budget.
+    /// Returns the retry state for a new call.
     pub(super) fn begin<S>(client: &Balanced<S>, now: Now) -> Self {
-        // Each call earns a fraction of a retry, which bounds the extra load when all calls fail.
-        client.budget.deposit();
-
         Self {
             deadline: client.target.deadline(now.mono),
             tried: Picks::new(),
@@ -156,7 +153,7 @@ impl Attempts {
 
         if self.count > 0 {
             let counters = &client.target.shared.links.counters;
-            if is_charged(&self.last) && !client.budget.withdraw() {
+            if is_charged(&self.last) && !chooser.retries.withdraw() {
                 counters.retries_unaffordable.add(1);
                 return None;
             }

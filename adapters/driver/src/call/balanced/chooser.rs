@@ -22,7 +22,9 @@ use super::method_check::{self, Asked};
 use super::search::{Choice, search};
 use super::selection::Selection;
 use super::{Balanced, Policy, destination};
+use crate::balance::ServiceCalls;
 use crate::balance::balancer::{Call, Candidates, Lacking, Outcome};
+use crate::balance::retries::RetryBudget;
 use crate::base::limits::BALANCED_DIAL_WAIT;
 use crate::base::sync::lock;
 use crate::call::group::Group;
@@ -49,6 +51,7 @@ pub(super) struct Chooser<'a> {
     /// refusal uses none of its attempts, and it sends no chunks, which would be lost.
     may_ask_again: bool,
     lacking: &'a Lacking,
+    pub(super) retries: &'a RetryBudget,
     service: &'static str,
     method: &'static str,
     pub(super) meter: &'a Meter,
@@ -80,6 +83,7 @@ struct Fallback {
 
 impl<'a> Chooser<'a> {
     pub(super) fn new<S>(client: &'a Balanced<S>, request: &OutboundRequest) -> Self {
+        let ServiceCalls { lacking, retries } = client.target.shared.balanced.of(request.service);
         Self {
             shared: &client.target.shared,
             selector: client.policy.selector(),
@@ -87,7 +91,8 @@ impl<'a> Chooser<'a> {
             includes_local: client.may_choose_local(),
             is_by_key: matches!(client.policy, Policy::Key(_)),
             may_ask_again: client.skips_for_free(),
-            lacking: client.target.shared.lacking.of(request.service),
+            lacking,
+            retries,
             service: request.service,
             method: request.method,
             meter: client.target.meter(request),
@@ -100,9 +105,11 @@ impl<'a> Chooser<'a> {
         Self { may_ask_again: false, ..self }
     }
 
-    /// Updates the record of the members that have lacked the method. Call it before a choice.
+    /// Adds the call's share to the retry budget, and updates the records of the members that have
+    /// lacked the method. Call it once, before the first choice.
     #[inline]
-    pub(super) fn review_lacking(&self, shared: &SharedRef, now: Now) {
+    pub(super) fn begin_call(&self, shared: &SharedRef, now: Now) {
+        self.retries.deposit();
         if let Some(lacking) = self.lacking.of(self.method) {
             method_check::review(shared, self.service, lacking, now.mono);
         }

@@ -49,7 +49,7 @@ impl Asked {
     }
 
     fn remove(self, shared: &Shared) {
-        if let Some(lacking) = shared.lacking.of(self.service).of(self.method) {
+        if let Some(lacking) = shared.balanced.of(self.service).lacking.of(self.method) {
             lacking.remove(self.member);
         }
     }
@@ -60,7 +60,7 @@ impl Asked {
             let now = shared.node.runtime.now().mono;
             let refusal =
                 Refusal { member: member.id, epoch: member.epoch, missing, asked_at: self.at };
-            shared.lacking.of(self.service).insert(now, refusal);
+            shared.balanced.of(self.service).lacking.insert(now, refusal);
         }
     }
 }
@@ -75,7 +75,7 @@ pub(super) fn review(
 ) {
     let view = shared.view.members();
     let epoch_of = |id| view.get(id).map(|member| member.epoch);
-    shared.lacking.of(service).handle_view(view.version(), epoch_of);
+    shared.balanced.of(service).lacking.handle_view(view.version(), epoch_of);
 
     // A leave would wait for the check.
     if shared.node.life.has_reached_or_ended(Phase::Begun) {

@@ -28,7 +28,6 @@ use self::chooser::{Attempt, Chooser};
 pub(super) use self::method_check::Asked;
 pub(crate) use self::notice::announce;
 use crate::balance::balancer::Outcome;
-use crate::balance::retries::RetryBudget;
 use crate::base::limits::RETRY_ATTEMPTS_DEFAULT;
 use crate::base::runtime::{Alarm, BoxFuture};
 use crate::call::client::receive;
@@ -50,7 +49,7 @@ use crate::serve::shared::Shared;
 const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 
 /// A client that spreads calls to the service `S` over the members; see
-/// [`Node::balanced`](crate::Node::balanced). Clones share one retry budget.
+/// [`Node::balanced`](crate::Node::balanced).
 ///
 /// Usually, wrap it in the client that [`#[service]`](crate::service) generates, and keep that:
 ///
@@ -151,9 +150,9 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// A call is not retried after any other answer of the handler, if its deadline has passed,
 /// or if it is too large. After `Overloaded`, it must have as much time left as the quickest reply
 /// has taken. [`attempts`](Balanced::attempts) limits the number of attempts, which all share one
-/// deadline. The retry budget limits them too: each call adds a fifth of a retry to it, so the load
-/// rises by only a fifth when every call fails. A retry is not charged to the budget if the member
-/// was gone, was leaving, or has no such service or method.
+/// deadline. So does a retry budget, which all clients of a node for one service share. Each call
+/// adds a fifth of a retry to it, so the load rises by only a fifth when every call fails. A retry is
+/// not charged to the budget if the member was gone, was leaving, or has no such service or method.
 ///
 /// After an `Overloaded` status, the call waits for a random time before the retry: up to 10 ms at
 /// first, and the bound doubles each time. The call may then return to a member that it has already
@@ -167,7 +166,6 @@ pub struct Balanced<S> {
     group: Option<Group>,
     includes_local: bool,
     attempts: u32,
-    budget: Arc<RetryBudget>,
     service: PhantomData<fn() -> S>,
 }
 
@@ -194,8 +192,8 @@ impl Policy {
 call_options!(Balanced);
 
 impl<S: Service> Balanced<S> {
-    /// Creates a client with the default settings and a new retry budget. `target.peer` is ignored,
-    /// because each attempt chooses its own member.
+    /// Creates a client with the default settings. `target.peer` is ignored, because each attempt
+    /// chooses its own member.
     pub(crate) fn new(target: Target) -> Self {
         Self {
             target: Target { is_balanced: true, ..target },
@@ -203,15 +201,8 @@ impl<S: Service> Balanced<S> {
             group: None,
             includes_local: false,
             attempts: RETRY_ATTEMPTS_DEFAULT,
-            budget: Arc::default(),
             service: PhantomData,
         }
-    }
-
-    /// Creates a client for calls made inside a handler. All such clients of a node share one retry
-    /// budget.
-    pub(super) fn nested(target: Target) -> Self {
-        Self { budget: target.shared.nested_retries.clone(), ..Self::new(target) }
     }
 
     /// Sets the selector that chooses members. The default is the node's selector. If the selector
@@ -330,8 +321,7 @@ impl<S: Service> Balanced<S> {
 
         let chooser = Chooser::new(self, &outbound);
         let now = chooser.now();
-        // Members that have lacked the method are chosen last, so update that list first.
-        chooser.review_lacking(&self.target.shared, now);
+        chooser.begin_call(&self.target.shared, now);
 
         let mut attempts = Attempts::begin(self, now);
         let awaits_seeds = self.awaits_seeds(now.mono);
@@ -447,7 +437,7 @@ impl<S: Service> Balanced<S> {
                 chooser = chooser.never_asking_again();
             }
             if attempts.tried.is_empty() {
-                chooser.review_lacking(&self.target.shared, chooser.now());
+                chooser.begin_call(&self.target.shared, chooser.now());
             }
 
             while let Some(member) = attempts.next(&self, &chooser).await {
@@ -593,7 +583,6 @@ impl<S> Clone for Balanced<S> {
             group: self.group.clone(),
             includes_local: self.includes_local,
             attempts: self.attempts,
-            budget: self.budget.clone(),
             service: PhantomData,
         }
     }
@@ -601,9 +590,6 @@ impl<S> Clone for Balanced<S> {
 
 impl<S> fmt::Debug for Balanced<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Balanced")
-            .field("attempts", &self.attempts)
-            .field("budget", &self.budget)
-            .finish_non_exhaustive()
+        f.debug_struct("Balanced").field("attempts", &self.attempts).finish_non_exhaustive()
     }
 }
