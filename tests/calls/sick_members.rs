@@ -1,5 +1,6 @@
 //! Balanced calls go around a sick member, and around no healthy one (`docs/rpc.md`).
 
+mod background;
 mod cluster;
 mod long_polls;
 mod outage;

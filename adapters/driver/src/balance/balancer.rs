@@ -13,7 +13,7 @@ mod lacking;
 use std::time::Duration;
 
 use chinwag_core::id::{Epoch, NodeId};
-use chinwag_core::rpc::{Code, Status};
+use chinwag_core::rpc::{Code, Priority, Status};
 use chinwag_core::select::{Preference, Topology};
 use chinwag_core::time::Instant;
 
@@ -38,8 +38,14 @@ const TRIAL_WAIT_MAX: Duration = Duration::from_secs(16);
 /// The most members with which one is compared, which bounds the cost in a large cluster.
 const COMPARED_MAX: usize = 8;
 
-/// A member, and the number of a call to it.
-pub(crate) type Call = (NodeId, u64);
+/// A call that has begun.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Call {
+    pub(crate) member: NodeId,
+    /// The call's sequence number, or `None` for a background call. Such a call yields to others,
+    /// so its duration says nothing about the member.
+    number: Option<u64>,
+}
 
 /// The recent balanced calls of one method, by member.
 #[derive(Debug, Default)]
@@ -64,7 +70,7 @@ pub(crate) struct Balancer {
 /// The recent calls of one method to one member.
 #[derive(Clone, Copy, Debug, Default)]
 struct Record {
-    /// The number of calls that have not ended.
+    /// The number of calls that have not ended, other than background calls.
     open: u32,
     /// The sequence number of the latest call.
     begun: u64,
@@ -129,12 +135,18 @@ impl Balancer {
 
     /// Records the start of a call.
     #[inline]
-    pub(crate) fn begin(&mut self, now: Instant, member: NodeId) -> Call {
+    pub(crate) fn begin(&mut self, now: Instant, member: NodeId, priority: Priority) -> Call {
         let record = self.members.entry(member).or_default();
 
         // Failures say nothing about a member that has not been called for long.
         if record.is_outdated(now) {
             *record = Record { longest: record.longest, turn: record.turn, ..Record::default() };
+        }
+
+        // It may be a trial, but the next one must not wait for it.
+        if priority == Priority::Background {
+            record.trial_at = Some(now + TRIAL_WAIT_MIN);
+            return Call { member, number: None };
         }
 
         // Silence counts from the first unanswered call, so further calls do not restart it.
@@ -145,17 +157,20 @@ impl Balancer {
         record.begun += 1;
         record.begun_at = now;
         record.trial_at = Some(now + TRIAL_WAIT_MAX);
-        (member, record.begun)
+        Call { member, number: Some(record.begun) }
     }
 
     /// Records the end of a call that `took` this long.
     pub(crate) fn end(&mut self, now: Instant, call: Call, took: Duration, outcome: Outcome) {
         use Outcome::{Abandoned, Failure, OpaqueReply, Refusal, Success, Unanswered};
 
-        let (member, number) = call;
-        let Some(record) = self.members.get_mut(&member) else { return };
-        record.open -= 1;
+        let Some(record) = self.members.get_mut(&call.member) else { return };
         record.schedule_trial(now, outcome);
+        match call.number {
+            Some(_) => record.open -= 1,
+            None if matches!(outcome, Unanswered | Abandoned) => return,
+            None => {}
+        }
 
         // A dropped call counts only if its reply was overdue, unlike a hedged call that has lost.
         if outcome == Abandoned && !is_reply_overdue(took, self.latest) {
@@ -178,10 +193,13 @@ impl Balancer {
         }
 
         // Only replies show how long the method normally takes, because an error may come at once.
-        if is_reply {
+        if !is_reply {
+            return;
+        }
+        self.may_hide_errors = outcome == OpaqueReply;
+        self.quickest = Some(took.min(self.quickest.unwrap_or(took)));
+        if let Some(number) = call.number {
             self.latest = Some(took);
-            self.may_hide_errors = outcome == OpaqueReply;
-            self.quickest = Some(took.min(self.quickest.unwrap_or(took)));
             record.latest = took;
             record.answered = record.answered.max(number);
             record.longest = took.max(record.longest - record.longest / LONGEST_DECAY);

@@ -34,13 +34,13 @@ impl Fixture {
         };
         for (id, (outcomes, open)) in ids.zip(members) {
             outcomes.iter().for_each(|outcome| fixture.call(id, 20, *outcome));
-            (0..*open).for_each(|_| _ = fixture.balancer.begin(fixture.now, id));
+            (0..*open).for_each(|_| _ = fixture.balancer.begin(fixture.now, id, Priority::Normal));
         }
         fixture
     }
 
     fn call(&mut self, member: NodeId, took_ms: u64, outcome: Outcome) {
-        let call = self.balancer.begin(self.now, member);
+        let call = self.balancer.begin(self.now, member, Priority::Normal);
         self.balancer.end(self.now, call, Duration::from_millis(took_ms), outcome);
     }
 
@@ -114,6 +114,28 @@ fn a_dropped_call_counts_only_if_its_reply_was_overdue() {
         let mut fixture = Fixture::new(&[(&[], 0), (&[Success], 0)]);
         (0..5).for_each(|_| fixture.call(FIRST, took_ms, Abandoned));
         assert_eq!(fixture.verdict_after(0), verdict);
+    }
+}
+
+#[test]
+fn only_the_failures_of_background_calls_count() {
+    for (outcome, verdict) in [
+        (None, Verdict::Admit),
+        (Some(Success), Verdict::Admit),
+        (Some(Unanswered), Verdict::Admit),
+        (Some(Abandoned), Verdict::Admit),
+        (Some(Failure), Verdict::Eject(Symptom::Failing)),
+    ] {
+        let mut fixture = Fixture::new(&[(&[Success], 0), (&[Success], 0)]);
+        for _ in 0..5 {
+            let call = fixture.balancer.begin(fixture.now, FIRST, Priority::Background);
+            if let Some(outcome) = outcome {
+                fixture.balancer.end(fixture.now, call, Duration::from_secs(9), outcome);
+            }
+        }
+        assert_eq!(fixture.verdict_after(900), verdict, "{outcome:?}");
+        assert_eq!(fixture.balancer.record(FIRST).backlog(), 0);
+        assert!(!fixture.balancer.is_far_slower(FIRST, NodeId::new(2)));
     }
 }
 

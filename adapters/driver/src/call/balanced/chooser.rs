@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use chinwag_core::endpoint::Reach;
 use chinwag_core::id::{Epoch, NodeId};
-use chinwag_core::rpc::{Code, Status};
+use chinwag_core::rpc::{Code, Priority, Status};
 use chinwag_core::select::{NodeSelector, Picks, Topology};
 use chinwag_core::time::{Instant, Now};
 
@@ -50,6 +50,7 @@ pub(super) struct Chooser<'a> {
     /// Whether the call can afford to try a member that may lack the method. It can if such a
     /// refusal uses none of its attempts, and it sends no chunks, which would be lost.
     may_ask_again: bool,
+    priority: Priority,
     lacking: &'a Lacking,
     pub(super) retries: &'a RetryBudget,
     service: &'static str,
@@ -91,6 +92,7 @@ impl<'a> Chooser<'a> {
             includes_local: client.may_choose_local(),
             is_by_key: matches!(client.policy, Policy::Key(_)),
             may_ask_again: client.skips_for_free(),
+            priority: client.target.options.class.priority(),
             lacking,
             retries,
             service: request.service,
@@ -178,7 +180,7 @@ impl<'a> Chooser<'a> {
             if !selection.allows_ejection() {
                 return Ok(Attempt { member, begun: now, observation: None });
             }
-            let call = selection.begin_balanced(member).ok_or(picked)?;
+            let call = selection.begin_balanced(member, self.priority).ok_or(picked)?;
             Ok(self.observe(now, call))
         })
     }
@@ -189,12 +191,12 @@ impl<'a> Chooser<'a> {
         if !self.with_selector(|selector| selector.allows_ejection()) {
             return Attempt { member, begun, observation: None };
         }
-        let call = lock(&self.meter.balancer).begin(begun.mono, member);
+        let call = lock(&self.meter.balancer).begin(begun.mono, member, self.priority);
         self.observe(begun, call)
     }
 
     fn observe(&self, begun: Now, call: Call) -> Attempt<'_> {
-        let (member, _) = call;
+        let member = call.member;
         let since = begun.mono;
         let observation = Observation { chooser: self, call, since, outcome: Outcome::Abandoned };
         Attempt { member, begun, observation: Some(observation) }

@@ -126,6 +126,9 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// counts once the member has answered a later one. Your own selector keeps its order, unless the
 /// member's last reply took over 0.5 s plus twice the other member's longest.
 ///
+/// The duration of a [background](Self::background) call never counts against its member, nor does
+/// its missed deadline. Its other failures do, and so does a silent connection.
+///
 /// The errors that count are a [`Status`], and the `Err` of a `Result` that a macro declares as the
 /// reply. Any other reply but `()` may hide an error. With such a reply, a member gives up its turn
 /// only if most members are less busy, and is ejected for silence only if most members answer. So

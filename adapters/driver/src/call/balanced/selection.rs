@@ -7,6 +7,7 @@ use std::sync::Arc;
 use chinwag_core::drain::Phase;
 use chinwag_core::endpoint::Reach;
 use chinwag_core::id::NodeId;
+use chinwag_core::rpc::Priority;
 use chinwag_core::select::{Consistency, NodeSelector, Picks, Preference, Topology};
 use chinwag_core::time::Now;
 
@@ -47,13 +48,13 @@ impl Selection<'_> {
     /// Begins a call at `picked` or a less busy member, under one lock. Returns `None` if `picked`
     /// is ejected.
     #[inline]
-    pub(super) fn begin_balanced(&self, picked: NodeId) -> Option<Call> {
+    pub(super) fn begin_balanced(&self, picked: NodeId, priority: Priority) -> Option<Call> {
         self.with_balancer(|balancer| {
             if balancer.ejects(self.now.mono, picked, &self.among) {
                 return None;
             }
             let member = self.balance_with(balancer, picked, &[]);
-            Some(balancer.begin(self.now.mono, member))
+            Some(balancer.begin(self.now.mono, member, priority))
         })
     }
 
