@@ -447,8 +447,8 @@ impl<'a> Chooser<'a> {
             tracing::warn!(
                 target: "chinwag::call",
                 local = self.shared.node.id.get(),
-                "balanced calls prefer other data centres, because this node has no selector: \
-                 give `Builder::selector` either `Nearest` to keep them close, or `Spread`"
+                "balanced calls prefer other data centres, because their client has no selector: \
+                 give `Balanced::selector` either `Nearest` to keep them close, or `Spread`"
             );
         }
     }
