@@ -1,6 +1,6 @@
 //! [`Balancer`]: corrects a selector's choice by the recent calls of one method.
 //!
-//! A member that fails or is silent is *ejected*: calls pass over it, except for a trial now and
+//! A member whose handlers fail or hang is *ejected*: calls pass over it, except for a trial now and
 //! then. A slow member is not. Its open calls add up, so it gives its turn to a less busy member,
 //! but still gets enough calls to warm a cache or to answer a long poll.
 //!
@@ -19,14 +19,16 @@ use chinwag_core::time::Instant;
 
 use self::candidates::Survey;
 pub(crate) use self::candidates::{CandidateSets, Candidates};
-pub(crate) use self::lacking::{CHECK_INTERVAL, Lacking, LackingMethod, Missing, Refusal};
+pub(crate) use self::lacking::{
+    CHECK_INTERVAL, Lacking, LackingMethod, Missing, RecordAge, Refusal,
+};
 use crate::base::id_map::IdMap;
 
 /// The number of failed or unanswered calls that make a member sick. Envoy also counts five.
 const BAD_CALLS: u32 = 5;
 
 /// The time without a reply that is always allowed. A busy host can cause such a delay.
-const SILENCE_MIN: Duration = Duration::from_millis(500);
+const REPLY_WAIT_MIN: Duration = Duration::from_millis(500);
 
 /// Each reply lowers a member's longest time by one part in this number.
 const LONGEST_DECAY: u32 = 128;
@@ -121,8 +123,10 @@ pub(crate) enum Outcome {
 /// The reason why a member is ejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Symptom {
+    /// Its last calls have failed.
     Failing,
-    Silent,
+    /// Its open calls get no reply, although its connection may work.
+    Hanging,
 }
 
 impl Balancer {
@@ -149,7 +153,7 @@ impl Balancer {
             return Call { member, number: None };
         }
 
-        // Silence counts from the first unanswered call, so further calls do not restart it.
+        // The wait counts from the first unanswered call, so further calls do not restart it.
         if record.open == 0 || record.awaited_since.is_none() {
             record.awaited_since = Some(now);
         }
@@ -258,7 +262,7 @@ impl Balancer {
             let record = self.record(id);
             serving += usize::from(!record.has_refused);
             if record.may_succeed(now) {
-                times.push(record.latest.max(record.silence(now)));
+                times.push(record.latest.max(record.reply_wait(now)));
             }
         }
 
@@ -407,9 +411,9 @@ impl Balancer {
         }
     }
 
-    /// Returns whether `other` would count as silent if it took as long as `member` last has.
+    /// Returns whether `other` would count as hanging if it took as long as `member` last has.
     fn is_far_slower(&self, member: NodeId, other: NodeId) -> bool {
-        self.record(other).silence_max().is_some_and(|max| self.record(member).latest > max)
+        self.record(other).reply_wait_max().is_some_and(|max| self.record(member).latest > max)
     }
 
     #[inline]
@@ -445,13 +449,13 @@ impl Record {
         if self.failures.trailing_ones() >= BAD_CALLS {
             return Some(Symptom::Failing);
         }
-        let may_be_silent = self.open >= BAD_CALLS && self.awaited_since? + SILENCE_MIN < now;
-        (may_be_silent && self.is_overdue(now)).then_some(Symptom::Silent)
+        let may_hang = self.open >= BAD_CALLS && self.awaited_since? + REPLY_WAIT_MIN < now;
+        (may_hang && self.is_overdue(now)).then_some(Symptom::Hanging)
     }
 
     #[cold]
     fn is_overdue(&self, now: Instant) -> bool {
-        self.silence_max().is_some_and(|max| self.silence(now) > max)
+        self.reply_wait_max().is_some_and(|max| self.reply_wait(now) > max)
     }
 
     /// Returns whether `survey` has found a member that does better than this one, which has
@@ -459,14 +463,16 @@ impl Record {
     fn has_substitute(&self, now: Instant, symptom: Symptom, survey: Survey) -> bool {
         match symptom {
             Symptom::Failing => survey.has_healthy,
-            Symptom::Silent => survey.reply_time.is_some_and(|time| time < self.silence(now) / 2),
+            Symptom::Hanging => {
+                survey.reply_time.is_some_and(|time| time < self.reply_wait(now) / 2)
+            }
         }
     }
 
     /// Returns whether the member is far from sick, or worth a trial. The margin keeps members that
     /// fall sick together from ejecting each other.
     fn may_succeed(&self, now: Instant) -> bool {
-        let is_late = self.silence_max().is_some_and(|max| self.silence(now) > max / 2);
+        let is_late = self.reply_wait_max().is_some_and(|max| self.reply_wait(now) > max / 2);
         let is_erring = self.failures.count_ones() > 1 || self.errors == u8::MAX;
         let is_far_from_sick = !is_erring && !self.has_refused && !is_late;
         self.is_trial_due(now) || is_far_from_sick
@@ -501,13 +507,13 @@ impl Record {
     }
 
     /// Returns the time for which the member has left its calls unanswered.
-    fn silence(&self, now: Instant) -> Duration {
+    fn reply_wait(&self, now: Instant) -> Duration {
         now.since(self.awaited_since.unwrap_or(now))
     }
 
-    /// Returns the longest normal silence, or `None` if no reply has shown what is normal.
-    fn silence_max(&self) -> Option<Duration> {
-        (!self.longest.is_zero()).then(|| SILENCE_MIN + 2 * self.longest)
+    /// Returns the longest normal wait for a reply, or `None` if no reply has shown that.
+    fn reply_wait_max(&self) -> Option<Duration> {
+        (!self.longest.is_zero()).then(|| REPLY_WAIT_MIN + 2 * self.longest)
     }
 }
 

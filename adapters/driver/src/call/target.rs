@@ -444,7 +444,7 @@ impl Target {
             None => None,
         };
         let Some(to) = to else {
-            self.dial_if_silent(now, &members);
+            self.dial_if_presumed_dead(now, &members);
             return Err(self.not_a_member(members.members().len()));
         };
 

@@ -22,6 +22,7 @@ impl Routes {
     }
 
     /// Returns whether the connection to `peer` has stopped answering (docs/protocol.md §5.8.3).
+    #[inline]
     pub(crate) fn is_silent(&self, peer: NodeId) -> bool {
         self.get(peer).is_some_and(|link| link.is_silent())
     }

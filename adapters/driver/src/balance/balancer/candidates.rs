@@ -109,7 +109,7 @@ impl Candidates<'_> {
     pub(crate) fn find_substitutes(
         &self,
         now: Instant,
-        is_avoided: impl Fn(NodeId) -> bool,
+        mut is_avoided: impl FnMut(NodeId) -> bool,
     ) -> Arc<Topology> {
         // With an old survey, all members could be ejected in favour of each other.
         *lock(&self.set.survey) = None;

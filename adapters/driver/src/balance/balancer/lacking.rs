@@ -30,6 +30,13 @@ pub(crate) enum Missing {
     Method(&'static str),
 }
 
+/// Whether a refusal within [`STALE_AGE`] has renewed a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RecordAge {
+    Recent,
+    Stale,
+}
+
 /// The members that have lacked one service or its methods. All clients of a node share it.
 #[derive(Debug, Default)]
 pub(crate) struct Lacking {
@@ -143,9 +150,10 @@ impl LackingMethod<'_> {
         self.refused_at(member).is_some()
     }
 
-    /// Returns whether `member` has a record that is not stale.
-    pub(crate) fn contains_recent(self, now: Instant, member: NodeId) -> bool {
-        self.refused_at(member).is_some_and(|at| now < at + STALE_AGE)
+    /// Returns the age of the record of `member`, if it has one.
+    pub(crate) fn age(self, now: Instant, member: NodeId) -> Option<RecordAge> {
+        let is_recent = now < self.refused_at(member)? + STALE_AGE;
+        Some(if is_recent { RecordAge::Recent } else { RecordAge::Stale })
     }
 
     /// Returns the time of the latest refusal of `member`, if it has a record.

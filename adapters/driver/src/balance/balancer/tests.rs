@@ -55,16 +55,16 @@ impl Fixture {
 }
 
 #[test]
-fn a_member_is_ejected_for_failure_or_silence_while_another_may_succeed() {
+fn a_member_is_ejected_for_failing_or_hanging_while_another_may_succeed() {
     let failing = Verdict::Eject(Symptom::Failing);
-    let silent = Verdict::Eject(Symptom::Silent);
+    let hanging = Verdict::Eject(Symptom::Hanging);
     let verdict = |members: &[(&[Outcome], u32)], ms| Fixture::new(members).verdict_after(ms);
     assert_eq!(verdict(&[(&[Failure; 5], 0), (&[Success], 0)], 0), failing);
     assert_eq!(verdict(&[(&[Unanswered; 5], 0), (&[Failure; 5], 0), (&[], 0)], 0), failing);
-    assert_eq!(verdict(&[(&[Success], 5), (&[Success], 0)], 541), silent);
+    assert_eq!(verdict(&[(&[Success], 5), (&[Success], 0)], 541), hanging);
     let opaque = &[OpaqueReply][..];
-    assert_eq!(verdict(&[(opaque, 5), (opaque, 0), (opaque, 0)], 541), silent);
-    assert_eq!(verdict(&[(opaque, 5), (opaque, 0), (opaque, 0), (&[Refusal], 0)], 541), silent);
+    assert_eq!(verdict(&[(opaque, 5), (opaque, 0), (opaque, 0)], 541), hanging);
+    assert_eq!(verdict(&[(opaque, 5), (opaque, 0), (opaque, 0), (&[Refusal], 0)], 541), hanging);
     assert_eq!(verdict(&[(opaque, 5), (opaque, 5), (opaque, 0)], 541), Verdict::Admit);
     for (members, ms) in [
         ([(&[Failure; 4][..], 0), (&[Success], 0)], 0),

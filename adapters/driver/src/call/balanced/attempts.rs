@@ -1,26 +1,37 @@
-//! [`Attempts`]: decides whether a failed balanced call is retried.
+//! [`Attempts`]: the machine that decides what one balanced call does next. It has no clock, sends
+//! nothing and never waits. It gets the time and its [`Inputs`], and returns a [`Step`].
 //!
-//! A member does not *offer* a method if it lacks the method, or is still setting it up
-//! (`docs/protocol.md` §5.5.6 and §5.5.8).
+//! ```text
+//!     ┌────────────────────────── the attempt has failed ───────────────────────────┐
+//!     v                                                                             │
+//! choose a member ──> await its dial, ──> pause, after ──> check it, for ──> send ──┘
+//!                     or pass over it     an overload      an upload
+//! ```
 //!
-//! An *attempt* is one try on one member, and the client limits their number. A call *skips* a
-//! member that is leaving or does not offer the method. A skip is *free* if it does not count
-//! against that limit.
+//! - An *attempt* is one try on one member, and the client limits their number.
+//! - An *upload* is a streaming call that sends chunks. It cannot move once it is sent, so it first
+//!   *checks* that its member has the method.
+//! - A member does not *offer* a method if it lacks the method, or is still setting it up
+//!   (`docs/protocol.md` §5.5.6 and §5.5.8).
+//! - A call *skips* a member that is leaving or does not offer the method. A skip is *free* if it
+//!   does not count against the limit of attempts.
+//!
+//! [`fitness`](super::fitness) defines the other terms, and the order in which members are chosen.
 
+use std::mem::replace;
 use std::time::Duration;
 
+use chinwag_core::endpoint::Reach;
 use chinwag_core::id::NodeId;
 use chinwag_core::rng::Rng;
 use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::Picks;
-use chinwag_core::time::{Instant, Now, nanos};
+use chinwag_core::time::{Instant, nanos};
 
-use super::Balanced;
-use super::chooser::{Attempt, Chooser};
-use crate::base::limits::{RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN};
-use crate::base::runtime::{Alarm, Runtime};
-use crate::call::observed::CallName;
-use crate::call::target::OutboundRequest;
+use super::fitness::Fitness;
+use crate::base::limits::{
+    BALANCED_DIAL_WAIT, RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN,
+};
 use crate::message::member_fault;
 use crate::serve::inbound::LEAVING;
 use crate::serve::needs::is_set_up_refusal;
@@ -32,218 +43,519 @@ const SKIPS_MAX: u32 = 32;
 /// The longest round trip that a call assumes. A slower refusal shows a busy member, not a far one.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(400);
 
-/// The retry state of one balanced call: its deadline, the members tried, and how they failed.
+/// The round trips of a dial without encryption: one for TCP, and one for the hello.
+const DIAL_ROUND_TRIPS: u32 = 2;
+
+/// The state of one balanced call. Call [`poll`](Self::poll), carry out the step, and poll again.
+/// After a failed `Send` or `Check`, first call [`handle_failure`](Self::handle_failure).
 pub(super) struct Attempts {
-    pub(super) deadline: Option<Instant>,
-    pub(super) tried: Picks,
-    /// The selector's pick for the first attempt, if that could not begin at once.
-    picked: Option<NodeId>,
-    /// The number of attempts begun, including the free ones.
-    count: u32,
-    /// Whether the call keeps its attempt when a member refuses it because that member is leaving
-    /// or does not offer the method.
-    skips_for_free: bool,
-    /// The number of attempts whose member was leaving.
-    skipped: u32,
-    /// The number of attempts whose member did not offer the method.
-    unoffered: u32,
-    /// The start of the latest attempt.
-    asked_at: Instant,
+    rules: Rules,
+    deadline: Option<Instant>,
+    stage: Stage,
+    /// The members that the call does not choose again, unless an overload leaves no other.
+    tried: Picks,
+    counts: Counts,
+    latest: Latest,
+    /// `None` until an attempt has failed.
+    failures: Option<Failures>,
     /// The shortest time in which a member has answered that it does not offer the method, or
     /// [`ROUND_TRIP_MAX`] if that is less.
     quickest_refusal: Duration,
     /// The members that are left to ask although they have lacked the method, the next one last.
     lacking_left: Vec<NodeId>,
-    /// Whether the member of the last attempt was connected when it was chosen.
-    was_connected: bool,
-    is_upload: bool,
-    /// Whether the member of an upload's last attempt had lacked the method before.
-    had_record: bool,
-    /// The number of attempts that ended with `Overloaded`.
+}
+
+/// The settings of a call that decide its retries.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rules {
+    pub(super) kind: Kind,
+    pub(super) attempts_max: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// A unary call whose handler may run twice.
+    Idempotent,
+    /// Any other unary call, or a stream without chunks from the caller.
+    AtMostOnce,
+    Upload,
+}
+
+/// The next action of a call.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Send the call to this member.
+    Send(NodeId),
+    /// Make sure that this member has the method, and then send the upload there.
+    Check(NodeId),
+    /// Wait until the dial to `member` has ended, but not beyond `until`.
+    AwaitDial { member: NodeId, until: Instant },
+    /// Dial the members that are not dialled yet, and mark those dials as slow. One dial was, and
+    /// each further one would delay another call.
+    DialOthers,
+    /// Wait until this time.
+    Pause(Instant),
+    /// Fail with this status. `None` means that there was no member to try.
+    GiveUp(Option<Status>),
+}
+
+/// The members that must be dialled in the background, in this order, unless they are backing off.
+pub(super) type Dials = Vec<NodeId>;
+
+/// A condition on a member. It may add the member to the dials.
+pub(super) type Accepts<'a> = &'a mut dyn FnMut(NodeId, &mut Dials) -> bool;
+
+/// The selector and the node's knowledge of its members, as far as a call needs them.
+///
+/// Both methods that choose take the first member in the selector's order that is not avoided, or
+/// else the first of the best fitness. The exception is an `Unreachable` member, which they return
+/// as if it were not avoided. The machine dials it again, and only then passes over it.
+pub(super) trait Inputs {
+    /// Chooses a `wanted` member outside `tried`, or a less busy one that suits the selector as
+    /// well. `picked` is the selector's first proposal, if it has been asked already.
+    fn choose(
+        &self,
+        picked: Option<NodeId>,
+        tried: &[NodeId],
+        wanted: Wanted,
+        dials: &mut Dials,
+    ) -> Option<Choice>;
+
+    /// Chooses a member outside `passed` for which `accepts` returns `true`.
+    fn choose_if(
+        &self,
+        passed: &[NodeId],
+        accepts: Accepts<'_>,
+        dials: &mut Dials,
+    ) -> Option<NodeId>;
+
+    /// Returns the members that the call takes to lack the method, the one to ask first last.
+    fn lacking_in_reverse(&self) -> Vec<NodeId>;
+
+    /// Returns whether `member` has a record of any age.
+    fn has_record(&self, member: NodeId) -> bool;
+
+    /// Returns whether the fitness of `member` is `Silent`.
+    fn is_silent(&self, member: NodeId) -> bool;
+
+    /// Returns whether `member` is connected, or is this node.
+    fn is_connected(&self, member: NodeId) -> bool;
+
+    /// Returns `Connected`, or else how the dials to `member` went. Returns `None` if it is gone.
+    fn reach(&self, member: NodeId) -> Option<Reach>;
+
+    /// Returns the round trip to `member`, if probes have measured it. That to this node is zero.
+    fn round_trip(&self, member: NodeId) -> Option<Duration>;
+
+    /// Returns the shortest time that any reply of the method has taken.
+    fn quickest_reply(&self) -> Option<Duration>;
+
+    /// Takes one retry from the budget of the service, and returns whether it had one.
+    fn take_retry(&self) -> bool;
+
+    /// Returns a random number.
+    fn seed(&self) -> u64;
+}
+
+/// The members among which a call chooses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wanted {
+    Any,
+    /// Those that are not [worse than an overloaded one](Fitness::is_worse_than_overloaded).
+    NoWorseThanOverloaded,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Choice {
+    pub(super) member: NodeId,
+    /// The fitness of the member that the selector has proposed.
+    pub(super) fitness: Fitness,
+}
+
+enum Stage {
+    /// The next poll chooses a member. `picked` is the selector's proposal, if it has been asked.
+    Choosing {
+        picked: Option<NodeId>,
+    },
+    AwaitingDial(Box<DialWait>),
+    DiallingOthers(Box<DialWait>),
+    /// The next attempt goes to this member, after the pause.
+    Pausing(NodeId),
+}
+
+/// The search for a member that can be connected to in time, for one attempt.
+struct DialWait {
+    /// The member that the call would prefer.
+    member: NodeId,
+    /// The time at which the call stops waiting for dials.
+    until: Instant,
+    /// The members that were tried, or could not be connected to.
+    passed: Picks,
+    /// The member to call if none can be connected to: the first of the best reach.
+    fallback: (NodeId, Reach),
+}
+
+/// The numbers of attempts.
+#[derive(Default)]
+struct Counts {
+    /// All that have begun, including the free ones.
+    begun: u32,
+    /// Those whose member was leaving.
+    leaving: u32,
+    /// Those whose member did not offer the method.
+    unoffered: u32,
+    /// Those that ended with `Overloaded`.
     overloaded: u32,
-    /// The status of the last attempt.
+}
+
+/// The circumstances in which the latest attempt began.
+struct Latest {
+    asked_at: Instant,
+    was_connected: bool,
+    /// Whether it is the check of an upload, at a member that had lacked the method before.
+    is_asking_again: bool,
+}
+
+struct Failures {
     last: Status,
     /// The latest status before `last` that does not merely say that a member lacks the method.
     earlier: Option<Box<Status>>,
-    /// Whether the last attempt failed with a status that must not be retried.
-    is_final: bool,
     /// Whether a handler may have run in any attempt.
     may_have_run: bool,
 }
 
+impl Rules {
+    /// Returns whether the call can afford to try a member that may lack the method.
+    #[inline]
+    pub(super) fn may_ask_again(self) -> bool {
+        self.kind != Kind::Upload && self.skips_for_free()
+    }
+
+    /// Returns whether skips use no attempt. A low limit counts every member that gets the call,
+    /// but one that an upload skips gets only a check.
+    #[inline]
+    fn skips_for_free(self) -> bool {
+        self.attempts_max >= RETRY_ATTEMPTS_DEFAULT || self.kind == Kind::Upload
+    }
+}
+
 impl Attempts {
-    /// Returns the retry state for a new call.
-    pub(super) fn begin<S>(client: &Balanced<S>, now: Now) -> Self {
+    #[inline]
+    pub(super) fn new(now: Instant, rules: Rules, deadline: Option<Instant>) -> Self {
         Self {
-            deadline: client.target.deadline(now.mono),
+            rules,
+            deadline,
+            stage: Stage::Choosing { picked: None },
             tried: Picks::new(),
-            picked: None,
-            count: 0,
-            skips_for_free: client.skips_for_free(),
-            skipped: 0,
-            unoffered: 0,
-            asked_at: now.mono,
+            counts: Counts::default(),
+            latest: Latest { asked_at: now, was_connected: false, is_asking_again: false },
+            failures: None,
             quickest_refusal: ROUND_TRIP_MAX,
             lacking_left: Vec::new(),
-            was_connected: false,
-            is_upload: false,
-            had_record: false,
-            overloaded: 0,
-            // This is only a placeholder. If no member is tried, `give_up` builds its own error.
-            last: Status::unsent(Code::Unavailable, String::new()),
-            earlier: None,
-            is_final: false,
-            may_have_run: false,
         }
     }
 
-    /// Begins a streaming call that sends chunks. It asks each member for the method before it
-    /// sends the call, so a member that it skips never uses an attempt.
-    pub(super) fn begin_upload<S>(client: &Balanced<S>, now: Now) -> Self {
-        Self { skips_for_free: true, is_upload: true, ..Self::begin(client, now) }
-    }
-
-    /// Begins the first attempt if that needs no search. Otherwise [`Attempts::next`] does.
-    pub(super) fn first<'a>(&mut self, chooser: &'a Chooser<'_>, now: Now) -> Option<Attempt<'a>> {
-        match chooser.begin_at_once(now) {
-            Ok(attempt) => {
-                self.count = 1;
-                self.was_connected = true;
-                Some(attempt)
-            }
-            Err(picked) => {
-                self.picked = picked;
-                None
-            }
-        }
-    }
-
-    /// Returns the member for the next attempt. For a retry, first charges the retry budget and
-    /// backs off, where the last status requires it. Returns `None` if the last failure is final,
-    /// or if attempts, members, budget or time have run out.
-    pub(super) async fn next<S>(
-        &mut self,
-        client: &Balanced<S>,
-        chooser: &Chooser<'_>,
-    ) -> Option<NodeId> {
-        if self.is_final || self.count - self.free_count() >= client.attempts {
-            return None;
-        }
-        // A retry that is too late would only take the place of a call that can still finish.
-        if self.last.code == Code::Overloaded && chooser.is_too_late(self.deadline) {
-            return None;
-        }
-        if is_unoffered(&self.last) {
-            // A refusal runs no handler, so its time is an estimate of the round trip.
-            let took = chooser.now().mono.since(self.asked_at);
-            self.quickest_refusal = self.quickest_refusal.min(took);
-        }
-
-        // The other members with a record would have sent a notice if they had the method.
-        if self.is_upload && self.had_record && lacks_method(&self.last) {
-            self.tried.extend(chooser.lacking_members());
-        }
-
-        let picked = self.picked.take();
-        let Self { last, tried, lacking_left, deadline, .. } = self;
-        let member = chooser.choose_for(last, picked, tried, lacking_left, *deadline).await?;
-        if self.would_outlast_deadline(chooser, member) {
-            return None;
-        }
-
-        if self.count > 0 {
-            let counters = &client.target.shared.links.counters;
-            if is_charged(&self.last) && !chooser.retries.withdraw() {
-                counters.retries_unaffordable.add(1);
-                return None;
-            }
-            if self.last.code == Code::Overloaded {
-                self.overloaded += 1;
-                if !pause(&*client.target.shared.node.runtime, self.overloaded, self.deadline).await
-                {
-                    return None;
-                }
-            }
-            counters.retries.add(1);
-            tracing::debug!(
-                target: "chinwag::call",
-                %member, status = %self.last, "the call is tried on another member"
-            );
-        }
-
-        self.count += 1;
-        self.asked_at = chooser.now().mono;
-        self.was_connected = chooser.is_connected(member);
-        self.had_record = self.is_upload && chooser.has_record(member);
-        Some(member)
-    }
-
-    /// Returns the number of attempts so far that do not count against the client's limit.
+    /// Records that the selector's first proposal was `Ready`, and the call has been sent there
+    /// without a poll.
     #[inline]
-    fn free_count(&self) -> u32 {
-        if self.skips_for_free { self.skipped.min(SKIPS_MAX) + self.unoffered } else { 0 }
+    pub(super) fn handle_sent_at_once(&mut self) {
+        self.counts.begun = 1;
+        self.latest.was_connected = true;
     }
 
-    /// Returns whether the search for a member that offers the method must end before `member`. At
-    /// its deadline, the call would no longer know that no handler has run, nor why.
-    fn would_outlast_deadline(&self, chooser: &Chooser<'_>, member: NodeId) -> bool {
-        let Some(deadline) = self.deadline else { return false };
-        is_unoffered(&self.last) && chooser.is_too_far(member, self.quickest_refusal, deadline)
+    /// Records the selector's first proposal if that was not `Ready`. Asking the selector again
+    /// would advance its rotation.
+    #[inline]
+    pub(super) fn handle_first_pick(&mut self, picked: Option<NodeId>) {
+        self.stage = Stage::Choosing { picked };
     }
 
-    /// Records that the latest attempt has failed with `status`.
-    pub(super) fn fail(&mut self, status: Status, is_idempotent: bool) {
-        self.may_have_run |= status.may_have_run();
-        self.is_final = !is_worth_another(&status, is_idempotent);
-        self.skipped += u32::from(self.is_skip(&status));
-        self.unoffered += u32::from(is_unoffered(&status));
+    /// Records that the latest attempt has failed at `member` with `status`.
+    pub(super) fn handle_failure(&mut self, member: NodeId, status: Status) {
+        self.tried.push(member);
+        self.counts.leaving += u32::from(self.shows_leave(&status));
+        self.counts.unoffered += u32::from(is_unoffered(&status));
         if !lacks_method(&status) {
             self.lacking_left.clear();
         }
 
-        let before = std::mem::replace(&mut self.last, status);
-        if self.count > 1 && !lacks_method(&before) {
-            self.earlier = Some(Box::new(before));
+        let may_have_run = status.may_have_run();
+        let Some(failures) = &mut self.failures else {
+            self.failures = Some(Failures { last: status, earlier: None, may_have_run });
+            return;
+        };
+        failures.may_have_run |= may_have_run;
+        let before = replace(&mut failures.last, status);
+        if !lacks_method(&before) {
+            failures.earlier = Some(Box::new(before));
         }
+    }
+
+    /// Returns the next step. The members that it adds to `dials` must be dialled before that.
+    pub(super) fn poll(&mut self, now: Instant, inputs: &dyn Inputs, dials: &mut Dials) -> Step {
+        match replace(&mut self.stage, Stage::Choosing { picked: None }) {
+            Stage::Choosing { picked } => self.choose(now, picked, inputs, dials),
+            Stage::AwaitingDial(wait) if inputs.is_connected(wait.member) => {
+                self.admit(now, wait.member, inputs)
+            }
+            Stage::AwaitingDial(wait) if now >= wait.until => {
+                self.stage = Stage::DiallingOthers(wait);
+                Step::DialOthers
+            }
+            Stage::AwaitingDial(mut wait) | Stage::DiallingOthers(mut wait) => {
+                match wait.pass_over(now, inputs, dials) {
+                    Ok(()) => self.connect(now, wait, inputs, dials),
+                    Err(fallback) => self.admit(now, fallback, inputs),
+                }
+            }
+            Stage::Pausing(member) => self.begin(now, member, inputs),
+        }
+    }
+
+    /// Returns the deadline that all attempts share.
+    #[inline]
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    #[inline]
+    pub(super) fn tried(&self) -> &[NodeId] {
+        &self.tried
+    }
+
+    pub(super) fn last_failure(&self) -> Option<&Status> {
+        self.failures.as_ref().map(|failures| &failures.last)
+    }
+
+    /// Chooses the member for the next attempt, and goes on with it. Gives up if the call may not
+    /// be retried, or no member is left.
+    fn choose(
+        &mut self,
+        now: Instant,
+        picked: Option<NodeId>,
+        inputs: &dyn Inputs,
+        dials: &mut Dials,
+    ) -> Step {
+        if let Some(Failures { last, .. }) = &self.failures {
+            if !self.may_retry(now, last, inputs) {
+                return self.give_up();
+            }
+            if is_unoffered(last) {
+                // A refusal runs no handler, so its time is an estimate of the round trip.
+                self.quickest_refusal = self.quickest_refusal.min(now.since(self.latest.asked_at));
+            }
+            if self.latest.is_asking_again && lacks_method(last) {
+                // The other members with a record would have said so if they had the method.
+                self.tried.extend(inputs.lacking_in_reverse());
+            }
+        }
+
+        let next = self.next_lacking(inputs).or_else(|| self.search(picked, inputs, dials));
+        let Some(member) = next else { return self.give_up() };
+        if inputs.is_connected(member) {
+            return self.admit(now, member, inputs);
+        }
+
+        // Leave at least half of the remaining time for the call itself.
+        let half = self.deadline.map_or(Duration::MAX, |deadline| deadline.since(now) / 2);
+        let until = now + BALANCED_DIAL_WAIT.min(half);
+        let passed = self.tried.clone();
+        let wait = DialWait { member, until, passed, fallback: (member, Reach::Failed) };
+        self.connect(now, Box::new(wait), inputs, dials)
+    }
+
+    /// Returns whether another attempt may follow one that has failed with `last`.
+    fn may_retry(&self, now: Instant, last: &Status, inputs: &dyn Inputs) -> bool {
+        if !is_worth_another(last, self.rules.kind) {
+            return false;
+        }
+        if self.attempts_used() >= self.rules.attempts_max {
+            return false;
+        }
+        // A retry that is too late would only take the place of a call that can still finish.
+        last.code != Code::Overloaded || !self.is_too_late(now, inputs)
+    }
+
+    /// Returns the number of attempts so far that count against the client's limit.
+    fn attempts_used(&self) -> u32 {
+        let Counts { begun, leaving, unoffered, .. } = self.counts;
+        if self.rules.skips_for_free() { begun - leaving.min(SKIPS_MAX) - unoffered } else { begun }
+    }
+
+    /// Returns whether less time is left than any reply of the method has taken.
+    fn is_too_late(&self, now: Instant, inputs: &dyn Inputs) -> bool {
+        let Some(deadline) = self.deadline else { return false };
+        inputs.quickest_reply().is_some_and(|quickest| deadline.since(now) < quickest)
+    }
+
+    /// Takes the next member from `lacking_left` that is untried and not silent.
+    fn next_lacking(&mut self, inputs: &dyn Inputs) -> Option<NodeId> {
+        while let Some(member) = self.lacking_left.pop() {
+            if !self.tried.contains(&member) && !inputs.is_silent(member) {
+                return Some(member);
+            }
+        }
+        None
+    }
+
+    /// Returns the best member that the call has not tried. After `Overloaded` it may return to one
+    /// that it has tried, if the others are less likely to serve it.
+    fn search(
+        &mut self,
+        mut picked: Option<NodeId>,
+        inputs: &dyn Inputs,
+        dials: &mut Dials,
+    ) -> Option<NodeId> {
+        if self.last_failure().is_some_and(|last| last.code == Code::Overloaded) {
+            let wanted = Wanted::NoWorseThanOverloaded;
+            if let Some(choice) = inputs.choose(picked.take(), &self.tried, wanted, dials) {
+                return Some(choice.member);
+            }
+            self.tried.clear();
+        }
+
+        let choice = inputs.choose(picked, &self.tried, Wanted::Any, dials)?;
+        if choice.fitness.is_lacking() {
+            // No better member is left. A search for each of these would take quadratic time.
+            self.lacking_left = inputs.lacking_in_reverse();
+        }
+        Some(choice.member)
+    }
+
+    /// Goes on with the member of `wait` if it is connected, or waits for its dial. Passes over
+    /// members whose last dial was slow or has failed, because no call waits for their next one.
+    fn connect(
+        &mut self,
+        now: Instant,
+        mut wait: Box<DialWait>,
+        inputs: &dyn Inputs,
+        dials: &mut Dials,
+    ) -> Step {
+        loop {
+            let DialWait { member, until, .. } = *wait;
+            match inputs.reach(member) {
+                // An attempt at a member that is gone fails at once, and says why.
+                None | Some(Reach::Connected) => return self.admit(now, member, inputs),
+                Some(Reach::Untried) => {
+                    dials.push(member);
+                    self.stage = Stage::AwaitingDial(wait);
+                    return Step::AwaitDial { member, until };
+                }
+                Some(Reach::Slow | Reach::Failed) => {}
+            }
+
+            if let Err(fallback) = wait.pass_over(now, inputs, dials) {
+                return self.admit(now, fallback, inputs);
+            }
+        }
+    }
+
+    /// Begins an attempt at `member`. A retry must first be in time and within the budget, and
+    /// pauses after an overload.
+    fn admit(&mut self, now: Instant, member: NodeId, inputs: &dyn Inputs) -> Step {
+        let Some(last) = self.last_failure() else { return self.begin(now, member, inputs) };
+
+        // At its deadline, the call would no longer know that no handler has run, nor why.
+        if is_unoffered(last) && self.is_too_far(now, member, inputs) {
+            return self.give_up();
+        }
+        if is_charged(last) && !inputs.take_retry() {
+            return self.give_up();
+        }
+        if last.code != Code::Overloaded {
+            return self.begin(now, member, inputs);
+        }
+
+        self.counts.overloaded += 1;
+        let until = now + backoff(self.counts.overloaded, inputs.seed());
+        if self.deadline.is_some_and(|deadline| until >= deadline) {
+            return self.give_up();
+        }
+        self.stage = Stage::Pausing(member);
+        Step::Pause(until)
+    }
+
+    /// Returns whether an answer of `member` would probably come after the deadline.
+    fn is_too_far(&self, now: Instant, member: NodeId, inputs: &dyn Inputs) -> bool {
+        let Some(deadline) = self.deadline else { return false };
+
+        let round_trip = inputs.round_trip(member).unwrap_or(self.quickest_refusal);
+        let round_trips = if inputs.is_connected(member) { 1 } else { 1 + DIAL_ROUND_TRIPS };
+        let expected = round_trip * round_trips;
+        deadline.since(now) < expected + expected / 4
+    }
+
+    fn begin(&mut self, now: Instant, member: NodeId, inputs: &dyn Inputs) -> Step {
+        let is_upload = self.rules.kind == Kind::Upload;
+        self.counts.begun += 1;
+        self.latest = Latest {
+            asked_at: now,
+            was_connected: inputs.is_connected(member),
+            is_asking_again: is_upload && inputs.has_record(member),
+        };
+        if is_upload { Step::Check(member) } else { Step::Send(member) }
     }
 
     /// Returns whether `status` shows that the member is leaving. The refusal of a condition other
     /// than the set-up uses an attempt, so that an outage of all members does not multiply the
     /// calls.
-    fn is_skip(&self, status: &Status) -> bool {
+    fn shows_leave(&self, status: &Status) -> bool {
         match status.code {
             // The member's connection has gone away under the call, and no other could be made.
-            Code::Unavailable | Code::PeerGone if status.never_sent() => self.was_connected,
+            Code::Unavailable | Code::PeerGone if status.never_sent() => self.latest.was_connected,
             Code::Unavailable => status.message == LEAVING && !status.may_have_run(),
             _ => false,
         }
     }
 
-    /// Returns the error of the whole call: the last attempt's status, marked as "may have run" if
-    /// a handler may have run in any attempt. Yields now and then, so that a loop of failing calls
-    /// does not block the thread.
-    pub(super) async fn give_up<S>(
-        self,
-        client: &Balanced<S>,
-        request: &OutboundRequest,
-    ) -> Status {
-        client.target.shared.node.quick_calls.extend().await;
-
-        // No member was chosen, so no attempt has left a status.
-        if self.count == 0 {
-            let life = &client.target.shared.node.life;
-            let why = if life.is_closed() { life.why_closed() } else { "there is no other member" };
-            let status = Status::unsent(Code::Unavailable, why);
-            CallName::new(request, None).report_failure(&status);
-            return status;
-        }
-
-        let status = match self.earlier {
-            // A member that is still starting must not hide why the others have failed.
-            Some(earlier) if lacks_method(&self.last) && !self.is_final => *earlier,
-            _ => self.last,
+    /// Ends the call with the last attempt's status, which is marked as "may have run" if a handler
+    /// may have run in any attempt.
+    fn give_up(&mut self) -> Step {
+        let Some(Failures { last, earlier, may_have_run }) = self.failures.take() else {
+            return Step::GiveUp(None);
         };
-        if self.may_have_run { status.having_run() } else { status }
+
+        let status = match earlier {
+            // A member that is still starting must not hide why the others have failed.
+            Some(earlier) if lacks_method(&last) && !last.may_have_run() => *earlier,
+            _ => last,
+        };
+        Step::GiveUp(Some(if may_have_run { status.having_run() } else { status }))
+    }
+}
+
+impl DialWait {
+    /// Replaces `member` with the next choice that is connected, or may be in time. Fails with the
+    /// fallback if there is none.
+    fn pass_over(
+        &mut self,
+        now: Instant,
+        inputs: &dyn Inputs,
+        dials: &mut Dials,
+    ) -> Result<(), NodeId> {
+        let Self { member, until, passed, fallback } = self;
+        let mut is_worth_trying = |member, dials: &mut Dials| {
+            let Some(reach) = inputs.reach(member) else { return false };
+            let (_, best_reach) = *fallback;
+            if reach < best_reach {
+                *fallback = (member, reach);
+            }
+            if reach == Reach::Connected {
+                return true;
+            }
+
+            dials.push(member);
+            reach == Reach::Untried && now < *until
+        };
+
+        // This member's dial may yet succeed, so it can become the fallback too.
+        is_worth_trying(*member, dials);
+        passed.push(*member);
+
+        let next = inputs.choose_if(passed, &mut is_worth_trying, dials);
+        let (fallback, _) = *fallback;
+        *member = next.ok_or(fallback)?;
+        Ok(())
     }
 }
 
@@ -257,7 +569,8 @@ fn lacks_method(status: &Status) -> bool {
 }
 
 /// Returns whether a call that failed with `status` may be retried on another member.
-fn is_worth_another(status: &Status, is_idempotent: bool) -> bool {
+fn is_worth_another(status: &Status, kind: Kind) -> bool {
+    let is_idempotent = kind == Kind::Idempotent;
     match status.code {
         Code::TooLarge | Code::DeadlineExceeded | Code::Cancelled => false,
         Code::ConnectionLost | Code::PeerGone | Code::Unavailable | Code::Overloaded => {
@@ -277,16 +590,6 @@ fn is_charged(status: &Status) -> bool {
         || !matches!(status.code, Unavailable | PeerGone | UnknownService | UnknownMethod)
 }
 
-/// Sleeps for a random backoff. Returns `false` at once if that would reach the deadline.
-async fn pause(runtime: &dyn Runtime, overloaded: u32, deadline: Option<Instant>) -> bool {
-    let until = runtime.now().mono + backoff(overloaded, runtime.seed());
-    let has_time = deadline.is_none_or(|deadline| until < deadline);
-    if has_time {
-        Alarm::new(runtime).sleep(until).await;
-    }
-    has_time
-}
-
 /// Returns a random wait before a retry. Its upper bound doubles, up to a limit, with `overloaded`,
 /// the number of attempts that ended with `Overloaded`. It is random so that callers that were
 /// refused together do not retry together.
@@ -296,48 +599,4 @@ fn backoff(overloaded: u32, seed: u64) -> Duration {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::base::runtime::fake::FakeRuntime;
-
-    #[test]
-    fn a_balanced_call_does_not_pause_beyond_its_deadline() {
-        let runtime = std::sync::Arc::<FakeRuntime>::default();
-        assert!(!runtime.block_on(pause(&*runtime, 3, Some(runtime.now().mono))));
-    }
-
-    #[test]
-    fn waits_spread_over_a_time_that_doubles_up_to_a_limit() {
-        for (overloaded, times) in [(1, 1), (2, 2), (3, 4), (99, 1 << RETRY_WAIT_DOUBLINGS)] {
-            let most = nanos(RETRY_WAIT_MIN * times);
-            let tenths = (0..200).map(|seed| nanos(backoff(overloaded, seed)) * 10 / most);
-            assert!(std::collections::BTreeSet::from_iter(tenths).into_iter().eq(0..10));
-        }
-    }
-
-    #[test]
-    fn only_what_another_member_may_do_is_tried_there() {
-        let ran = |code| Status::new(code, "");
-        let never_ran = |code| Status::never_ran(code, "");
-        for (status, plain, idempotent) in [
-            (ran(Code::AppError), false, false),
-            (ran(Code::Internal), false, false),
-            (ran(Code::ConnectionLost), false, true),
-            (ran(Code::PeerGone), false, true),
-            (never_ran(Code::PeerGone), true, true),
-            (never_ran(Code::Overloaded), true, true),
-            (ran(Code::Overloaded), false, true),
-            (ran(Code::UnknownService), true, true),
-            (ran(Code::UnknownMethod), true, true),
-            (ran(Code::SchemaMismatch), true, true),
-            (ran(Code::Unavailable), true, true),
-            (never_ran(Code::AppError), true, true),
-            (never_ran(Code::TooLarge), false, false),
-            (never_ran(Code::DeadlineExceeded), false, false),
-            (ran(Code::Cancelled), false, false),
-        ] {
-            assert_eq!(is_worth_another(&status, false), plain, "{status:?}");
-            assert_eq!(is_worth_another(&status, true), idempotent, "{status:?}, idempotent");
-        }
-    }
-}
+mod tests;

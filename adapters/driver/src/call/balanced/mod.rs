@@ -1,13 +1,18 @@
 //! [`Balanced`]: a client that calls the member that a selector chooses, and retries a failed call
 //! on another member.
+//!
+//! Two pure modules decide: [`fitness`] ranks a member for a call, and [`attempts`] says what a call
+//! does next. The loop in [`steps`] does it.
 
 mod attempts;
 mod chooser;
 mod first_round;
+mod fitness;
 mod method_check;
 mod notice;
 mod search;
 mod selection;
+mod steps;
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -17,16 +22,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chinwag_core::drain::Phase;
-use chinwag_core::id::NodeId;
-use chinwag_core::membership::Destination;
 use chinwag_core::rpc::Status;
 use chinwag_core::select::{NodeSelector, Rendezvous};
 use chinwag_core::time::Instant;
 
-use self::attempts::Attempts;
+use self::attempts::{Attempts, Kind, Rules};
 use self::chooser::{Attempt, Chooser};
 pub(super) use self::method_check::Asked;
 pub(crate) use self::notice::announce;
+use self::steps::next_member;
 use crate::balance::balancer::Outcome;
 use crate::base::limits::RETRY_ATTEMPTS_DEFAULT;
 use crate::base::runtime::{Alarm, BoxFuture};
@@ -43,7 +47,6 @@ use crate::message::answer::ReplyParts;
 use crate::message::member_fault;
 use crate::message::method::{Message, Method, Received, Streaming, stream_fingerprint};
 use crate::serve::service::{Handler, Service, StreamHandler};
-use crate::serve::shared::Shared;
 
 /// The least time for which a call waits for one member before it moves to another.
 const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
@@ -106,11 +109,11 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// method correct its choice. All clients of a node share these observations.
 ///
 /// A member is *ejected* if its last five calls have failed. A deadline or a timeout around the
-/// call counts as a failure, and an `AppError` does not. It is also ejected if five calls are open
-/// and it has been silent for 0.5 s plus twice its longest recent reply. An ejection lasts until
-/// the member answers, and only while another member succeeds or is worth a trial. The member gets
-/// a trial call 1 s after its last call has ended. If that ended with an error, it waits for as
-/// long as such errors have lasted, up to 16 s.
+/// call counts as a failure, and an `AppError` does not. It is also ejected if it *hangs*: five
+/// calls are open, and none has got a reply for 0.5 s plus twice its longest recent reply. An
+/// ejection lasts until the member answers, and only while another member succeeds or is worth a
+/// trial. The member gets a trial call 1 s after its last call has ended. If that ended with an
+/// error, it waits for as long as such errors have lasted, up to 16 s.
 ///
 /// While members are sick, calls reuse their findings about the other members for 1 ms per member,
 /// and at most 0.5 s. A member that has recovered can wait that long for its share of the calls of
@@ -131,7 +134,7 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 ///
 /// The errors that count are a [`Status`], and the `Err` of a `Result` that a macro declares as the
 /// reply. Any other reply but `()` may hide an error. With such a reply, a member gives up its turn
-/// only if most members are less busy, and is ejected for silence only if most members answer. So
+/// only if most members are less busy, and is ejected for hanging only if most members answer. So
 /// the slow one of two members keeps its calls. A majority that hides quick errors looks healthy,
 /// and attracts the calls of the members that work.
 ///
@@ -322,29 +325,41 @@ impl<S: Service> Balanced<S> {
         // A retry encodes the request again.
         let request = request.encoder();
 
-        let chooser = Chooser::new(self, &outbound);
+        let kind = if M::IDEMPOTENT { Kind::Idempotent } else { Kind::AtMostOnce };
+        let rules = Rules { kind, attempts_max: self.attempts };
+        let chooser = Chooser::new(self, &outbound, rules);
         let now = chooser.now();
         chooser.begin_call(&self.target.shared, now);
+        let mut attempts = Attempts::new(now.mono, rules, self.target.deadline(now.mono));
 
-        let mut attempts = Attempts::begin(self, now);
+        let mut first = None;
         let awaits_seeds = self.awaits_seeds(now.mono);
-        let mut first = if awaits_seeds { None } else { attempts.first(&chooser, now) };
+        if !awaits_seeds {
+            match chooser.begin_at_once(now) {
+                Ok(attempt) => {
+                    attempts.handle_sent_at_once();
+                    first = Some(attempt);
+                }
+                Err(picked) => attempts.handle_first_pick(picked),
+            }
+        }
+
         if first.is_none() {
             // The search for a member may wait, so the body cannot stay in the scratch buffer.
             outbound.body.share();
         }
         if awaits_seeds {
             // Boxed, so that this rare path does not enlarge the future of every call.
-            Box::pin(first_round::await_end(&self.target.shared, attempts.deadline)).await;
+            Box::pin(first_round::await_end(&self.target.shared, attempts.deadline())).await;
         }
 
         loop {
             let mut attempt = match first.take() {
                 Some(attempt) => attempt,
-                None => match attempts.next(self, &chooser).await {
-                    Some(member) => chooser.begin(member),
-                    None => return Err(attempts.give_up(self, &outbound).await),
-                },
+                None => {
+                    let next = next_member(&mut attempts, &chooser, &self.target, &outbound);
+                    chooser.begin(next.await?)
+                }
             };
 
             let result = self.send(&mut attempt, &chooser, &mut outbound, request, &attempts).await;
@@ -356,9 +371,8 @@ impl<S: Service> Balanced<S> {
 
             match result {
                 Ok(reply) => return Ok(reply),
-                Err(status) => attempts.fail(status, M::IDEMPOTENT),
+                Err(status) => attempts.handle_failure(attempt.member, status),
             }
-            attempts.tried.push(attempt.member);
         }
     }
 
@@ -415,13 +429,10 @@ impl<S: Service> Balanced<S> {
         };
 
         let now = self.target.shared.node.runtime.now();
-        let attempts = if M::SHAPE.streams_in {
-            Attempts::begin_upload(self, now)
-        } else {
-            Attempts::begin(self, now)
-        };
+        let attempts =
+            Attempts::new(now.mono, self.stream_rules::<M>(), self.target.deadline(now.mono));
         if self.awaits_seeds(now.mono) {
-            first_round::await_end(&self.target.shared, attempts.deadline).await;
+            first_round::await_end(&self.target.shared, attempts.deadline()).await;
         }
         self.clone().open_next(outbound, attempts).await
     }
@@ -435,38 +446,37 @@ impl<S: Service> Balanced<S> {
         mut attempts: Attempts,
     ) -> BoxFuture<Result<StreamCall<M>, Status>> {
         Box::pin(async move {
-            let mut chooser = Chooser::new(&self, &request);
-            if M::SHAPE.streams_in {
-                chooser = chooser.never_asking_again();
-            }
-            if attempts.tried.is_empty() {
+            let chooser = Chooser::new(&self, &request, self.stream_rules::<M>());
+            if attempts.last_failure().is_none() {
                 chooser.begin_call(&self.target.shared, chooser.now());
             }
 
-            while let Some(member) = attempts.next(&self, &chooser).await {
-                attempts.tried.push(member);
+            loop {
+                let member = next_member(&mut attempts, &chooser, &self.target, &request).await?;
                 let mut target = self.target.at(member);
-                target.end_all_at(attempts.deadline);
+                target.end_all_at(attempts.deadline());
 
-                let mut admitted = target.admit_stream().await;
-                if admitted.is_ok() && M::SHAPE.streams_in {
-                    admitted = chooser.confirm(&target, attempts.deadline).await;
-                }
-
+                // An upload was admitted before its check.
+                let admitted =
+                    if M::SHAPE.streams_in { Ok(()) } else { target.admit_stream().await };
                 match admitted.and_then(|()| stream_call::open::<M>(&target, request.clone())) {
                     // An upload cannot move, because the chunks that it has sent would be lost.
                     Ok(call) if M::SHAPE.streams_in => return Ok(call),
                     Ok(call) => {
                         return Ok(call.when_refused(move |status| {
-                            attempts.fail(status, false);
+                            attempts.handle_failure(member, status);
                             self.open_next(request, attempts)
                         }));
                     }
-                    Err(status) => attempts.fail(status, false),
+                    Err(status) => attempts.handle_failure(member, status),
                 }
             }
-            Err(attempts.give_up(&self, &request).await)
         })
+    }
+
+    fn stream_rules<M: Streaming>(&self) -> Rules {
+        let kind = if M::SHAPE.streams_in { Kind::Upload } else { Kind::AtMostOnce };
+        Rules { kind, attempts_max: self.attempts }
     }
 
     /// Sends one attempt of a unary call, and returns the result. Each time the call has waited
@@ -480,8 +490,8 @@ impl<S: Service> Balanced<S> {
         message: &dyn Encode,
         attempts: &Attempts,
     ) -> Result<ReplyParts, Status> {
-        let deadline = attempts.deadline;
-        let tried = &attempts.tried;
+        let deadline = attempts.deadline();
+        let tried = attempts.tried();
         let node = &self.target.shared.node;
 
         loop {
@@ -550,12 +560,6 @@ impl<S> Balanced<S> {
         let includes_local = self.includes_local || matches!(self.policy, Policy::Key(_));
         includes_local && !self.target.shared.node.life.has_reached_or_ended(Phase::WorkEnded)
     }
-
-    /// Returns whether a call keeps its attempt when a member refuses it because that member is
-    /// leaving, lacks the method or is still setting it up.
-    fn skips_for_free(&self) -> bool {
-        self.attempts >= RETRY_ATTEMPTS_DEFAULT
-    }
 }
 
 /// Returns what the `result` of an attempt shows about the health of its member.
@@ -570,12 +574,6 @@ fn outcome_of<M: Method>(result: &Result<Received<M::Reply>, Status>) -> Outcome
         (Ok(reply), Some(is_error)) if is_error(reply) => Outcome::RequestError,
         (Ok(_), Some(_)) => Outcome::Success,
     }
-}
-
-/// Returns where to dial `member`, or `None` if it is gone or is this node.
-fn destination(shared: &Shared, member: NodeId) -> Option<Destination> {
-    let addr = shared.view.members().get(member)?.addr;
-    (!shared.node.is_at(member)).then(|| Destination::new(addr, Some(member)))
 }
 
 impl<S> Clone for Balanced<S> {

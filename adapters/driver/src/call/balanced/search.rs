@@ -1,72 +1,56 @@
 //! [`search`]: asks a selector again and again, until it picks a member that can take a call.
 //!
-//! A *pick* is a member that the selector proposes. A call *avoids* a pick that is ejected as sick,
-//! has lacked the method, has a silent connection, or is this node during its leave. It goes to
-//! such a member only as a last resort. The *substitutes* are the members that are not ejected,
-//! silent or unreachable, and have not lacked the method.
+//! A *pick* is a member that the selector proposes. A call goes to a pick that it *avoids* for its
+//! [`Fitness`] only as a last resort. The *substitutes* are the members that are not avoided.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use chinwag_core::id::NodeId;
 use chinwag_core::select::{Consistency, Picks, Topology};
 
+use super::attempts::{Accepts, Choice, Dials, Wanted};
+use super::fitness::Fitness;
 use super::selection::Selection;
 
 /// The most times in a row that the selector is asked for a single member.
 const TURNS_MAX: usize = 15;
 
-pub(super) enum Choice {
-    Healthy(NodeId),
-    /// A member that has lacked the method, because no better one is left.
-    Lacking(NodeId),
-    /// An ejected member, this node during its leave, or a member whose connection is silent.
-    Sick(NodeId),
-}
-
-impl Choice {
-    pub(super) fn member(self) -> NodeId {
-        let (Self::Healthy(member) | Self::Lacking(member) | Self::Sick(member)) = self;
-        member
-    }
-}
-
-/// Returns the selector's first choice that is not in `passed`, and for which `accepts` returns
-/// `true`. `picked` is the selector's first pick, if it has been asked already.
+/// Returns the selector's first choice that is `wanted`, is not in `passed`, and for which `accepts`
+/// returns `true`. `picked` is the selector's first pick, if it has been asked already.
 pub(super) fn search(
     selection: &Selection<'_>,
     picked: Option<NodeId>,
     passed: &[NodeId],
-    accepts: &mut dyn FnMut(NodeId) -> bool,
+    wanted: Wanted,
+    accepts: Accepts<'_>,
+    dials: &mut Dials,
 ) -> Option<Choice> {
     let picked = picked.or_else(|| selection.pick())?;
     let mut search = Search {
         selection,
         passed,
+        wanted,
         accepts,
+        dials,
         seen: Picks::new(),
-        ejected: None,
-        lacking: None,
-        leaving: None,
-        silent: None,
+        last_resort: None,
+        has_seen_silent: false,
     };
-    search.run(picked).break_value().or_else(|| search.last_resort())
+    search.run(picked).break_value().or(search.last_resort)
 }
 
 /// One search. Its methods break with the choice as soon as there is one.
 struct Search<'a> {
     selection: &'a Selection<'a>,
     passed: &'a [NodeId],
-    accepts: &'a mut dyn FnMut(NodeId) -> bool,
+    wanted: Wanted,
+    accepts: Accepts<'a>,
+    dials: &'a mut Dials,
     /// The picks that were not chosen.
     seen: Picks,
-    /// The first acceptable pick that is ejected.
-    ejected: Option<NodeId>,
-    /// The first acceptable pick that has lacked the method.
-    lacking: Option<NodeId>,
-    /// This node, if it is acceptable but avoided as leaving.
-    leaving: Option<NodeId>,
-    /// The first acceptable pick whose connection is silent.
-    silent: Option<NodeId>,
+    /// The first of the best acceptable picks that are avoided.
+    last_resort: Option<Choice>,
+    has_seen_silent: bool,
 }
 
 impl Search<'_> {
@@ -89,26 +73,15 @@ impl Search<'_> {
         self.ask_for_few(all)?;
 
         // `All` has a fixed order, in which one member would stand in for all avoided ones.
-        if selection.allows_ejection() && self.seen.iter().any(|id| selection.avoids(*id)) {
+        if selection.allows_ejection()
+            && self.seen.iter().any(|id| selection.rule_out(*id, self.dials))
+        {
             self.seen.clear();
-            self.ask_for_few(&selection.find_substitutes())?;
+            let substitutes = selection.find_substitutes(self.dials);
+            self.ask_for_few(&substitutes)?;
         }
 
         self.ask(all, Consistency::All)
-    }
-
-    /// Returns the best of the avoided picks. A silent member comes last, because it can hold the
-    /// call until its deadline.
-    fn last_resort(&self) -> Option<Choice> {
-        let ejected = self.ejected.map(Choice::Sick);
-        let lacking = self.lacking.map(Choice::Lacking);
-        let leaving = self.leaving.map(Choice::Sick);
-
-        // The leaving node is better for a call that cannot afford to be refused by a member that
-        // lacks the method.
-        let answering =
-            if self.selection.may_ask_again { lacking.or(leaving) } else { leaving.or(lacking) };
-        ejected.or(answering).or(self.silent.map(Choice::Sick))
     }
 
     /// Asks for a single member as long as that yields new members, so that round-robin selection
@@ -137,28 +110,35 @@ impl Search<'_> {
         Continue(())
     }
 
-    /// Chooses `pick` if the call accepts it and does not avoid it. Remembers an avoided pick for
-    /// [`Self::last_resort`].
+    /// Chooses `pick` if the call accepts it and does not avoid it. Otherwise it may become the last
+    /// resort.
     fn consider(&mut self, pick: NodeId) -> ControlFlow<Choice> {
-        if self.passed.contains(&pick) || !(self.accepts)(pick) {
+        if self.passed.contains(&pick) || !(self.accepts)(pick, self.dials) {
             return Continue(());
         }
 
-        if self.selection.avoids_as_silent(pick) {
-            // Further picks would advance the selector's rotation, which could then give every call
-            // to the same member.
-            if self.silent.is_none() && self.are_all_silent() {
-                return Break(Choice::Sick(pick));
+        let fitness = self.selection.fitness(pick);
+        if self.wanted == Wanted::NoWorseThanOverloaded && fitness.is_worse_than_overloaded() {
+            return Continue(());
+        }
+
+        // The call dials an unreachable member again, and then searches among the reachable ones.
+        let choice = Choice { member: pick, fitness };
+        if !fitness.is_avoided() || fitness == Fitness::Unreachable {
+            return Break(choice);
+        }
+
+        // Further picks would advance the selector's rotation, which could then give every call to
+        // the same member.
+        if fitness == Fitness::Silent && !self.has_seen_silent {
+            self.has_seen_silent = true;
+            if self.are_all_silent() {
+                return Break(choice);
             }
-            self.silent.get_or_insert(pick);
-        } else if self.selection.avoids_as_lacking(pick) {
-            self.lacking.get_or_insert(pick);
-        } else if self.selection.avoids_as_leaving(pick) {
-            self.leaving = Some(pick);
-        } else if self.selection.ejects(pick) {
-            self.ejected.get_or_insert(pick);
-        } else {
-            return Break(Choice::Healthy(pick));
+        }
+
+        if self.last_resort.is_none_or(|best| fitness < best.fitness) {
+            self.last_resort = Some(choice);
         }
         Continue(())
     }

@@ -1,17 +1,19 @@
 //! [`Selection`]: the selector, the members and their connections, read once for one choice.
 //!
-//! The terms *pick*, *record*, *stale* and *check* are those of [`chooser`](super::chooser).
+//! It gathers the facts for [`fitness`]. A *pick* is a member that the selector proposes.
 
 use std::sync::Arc;
 
 use chinwag_core::drain::Phase;
 use chinwag_core::endpoint::Reach;
 use chinwag_core::id::NodeId;
+use chinwag_core::membership::Destination;
 use chinwag_core::rpc::Priority;
 use chinwag_core::select::{Consistency, NodeSelector, Picks, Preference, Topology};
 use chinwag_core::time::Now;
 
-use super::destination;
+use super::attempts::Dials;
+use super::fitness::{CallTraits, Connection, Facts, Fitness, fitness};
 use crate::balance::balancer::{Balancer, Call, Candidates, Symptom};
 use crate::base::sync::lock;
 use crate::link::routes::Routes;
@@ -30,10 +32,7 @@ pub(super) struct Selection<'a> {
     pub(super) selector: &'a dyn NodeSelector,
     /// The selector's preference, or `None` if it allows no ejection.
     pub(super) preference: Option<Preference>,
-    /// Whether the call can afford to try a member that may lack the method. It can if such a
-    /// refusal uses none of its attempts, and it sends no chunks, which would be lost.
-    pub(super) may_ask_again: bool,
-    pub(super) is_by_key: bool,
+    pub(super) call: CallTraits,
 }
 
 impl Selection<'_> {
@@ -65,8 +64,7 @@ impl Selection<'_> {
 
     fn balance_with(&self, balancer: &mut Balancer, picked: NodeId, tried: &[NodeId]) -> NodeId {
         let Some(preference) = self.preference else { return picked };
-        let is_usable =
-            |id| !tried.contains(&id) && self.is_answering(id) && !self.avoids_as_lacking(id);
+        let is_usable = |id| !tried.contains(&id) && self.fitness_at_best(id) == Fitness::Ready;
         balancer.balance(self.now.mono, picked, preference, &self.among, is_usable)
     }
 
@@ -78,55 +76,67 @@ impl Selection<'_> {
         self.shared.node.is_at(member) || self.routes.is_connected(member)
     }
 
-    #[inline]
-    pub(super) fn is_answering(&self, member: NodeId) -> bool {
-        self.routes.is_answering(member) || self.shared.node.is_at(member)
+    /// Returns the fitness of `member`. Asks the balancer and the table of connections only if their
+    /// answer counts, because both take a lock, and the balancer reports an ejection when asked.
+    pub(super) fn fitness(&self, member: NodeId) -> Fitness {
+        let mut facts = self.facts_at_best(member);
+        let at_best = fitness(self.call, facts);
+        if at_best.is_avoided() {
+            return at_best;
+        }
+
+        facts.is_ejected = self.ejects(member);
+        if !facts.is_ejected && at_best == Fitness::NotDialled && self.is_unreachable(member) {
+            facts.connection = Connection::Unreachable;
+        }
+        fitness(self.call, facts)
     }
 
-    /// Returns whether the call goes to `member` last, because its host or its link seems lost.
-    pub(super) fn avoids_as_silent(&self, member: NodeId) -> bool {
-        (self.allows_ejection() || self.is_by_key) && self.routes.is_silent(member)
+    /// Returns the fitness that `member` has unless it is ejected or unreachable. The balancer's
+    /// lock may be held.
+    #[inline]
+    pub(super) fn fitness_at_best(&self, member: NodeId) -> Fitness {
+        fitness(self.call, self.facts_at_best(member))
     }
 
-    /// Returns whether the call goes to `member` last, because that member has lacked the method.
-    #[inline]
-    pub(super) fn avoids_as_lacking(&self, member: NodeId) -> bool {
-        let Some(lacking) = self.among.lacking else { return false };
-
-        // A selector that binds calls to members must find the same member on every node. Nodes
-        // have different stale records, so the call ignores those if it can afford a refusal.
-        if self.may_ask_again && !self.allows_ejection() {
-            lacking.contains_recent(self.now.mono, member)
+    #[inline(always)]
+    fn facts_at_best(&self, member: NodeId) -> Facts {
+        let node = &self.shared.node;
+        let is_local = node.is_at(member);
+        let connection = if is_local || self.routes.is_answering(member) {
+            Connection::Answering
+        } else if self.routes.is_silent(member) {
+            Connection::Silent
         } else {
-            lacking.contains(member)
+            Connection::NotDialled
+        };
+
+        Facts {
+            connection,
+            record: self.among.lacking.and_then(|lacking| lacking.age(self.now.mono, member)),
+            is_leaving: is_local && node.life.leave.has_reached(Phase::Announced),
+            is_ejected: false,
         }
     }
 
-    /// Returns whether `member` is this node, and the other nodes no longer send it calls by key.
-    #[inline]
-    pub(super) fn avoids_as_leaving(&self, member: NodeId) -> bool {
-        let node = &self.shared.node;
-        self.is_by_key && node.is_at(member) && node.life.leave.has_reached(Phase::Announced)
-    }
-
-    /// Returns whether the call goes to `member` only if no other member is left.
-    #[inline]
-    pub(super) fn is_last_resort(&self, member: NodeId) -> bool {
-        self.avoids_as_lacking(member) || self.avoids_as_leaving(member)
-    }
-
-    pub(super) fn ejects(&self, member: NodeId) -> bool {
+    fn ejects(&self, member: NodeId) -> bool {
         self.allows_ejection()
             && self.with_balancer(|balancer| balancer.ejects(self.now.mono, member, &self.among))
     }
 
-    /// Returns whether all calls pass over `member`, because it lacks the method, or is silent,
-    /// ejected or unreachable.
-    pub(super) fn avoids(&self, member: NodeId) -> bool {
-        self.avoids_as_lacking(member)
-            || self.avoids_as_silent(member)
-            || self.ejects(member)
-            || self.redials(member)
+    fn is_unreachable(&self, member: NodeId) -> bool {
+        let Some(to) = destination(self.shared, member) else { return false };
+        self.shared.links.reach(self.now, to) >= Reach::Slow
+    }
+
+    /// Returns whether calls avoid `member`. Adds it to `dials` if it is unreachable, because no call
+    /// may come to dial it again.
+    pub(super) fn rule_out(&self, member: NodeId, dials: &mut Dials) -> bool {
+        let fitness = self.fitness(member);
+        if fitness == Fitness::Unreachable {
+            dials.push(member);
+        }
+        fitness.is_avoided()
     }
 
     /// Returns the members that have lacked the method, in the reverse of the order in which to ask
@@ -134,7 +144,11 @@ impl Selection<'_> {
     pub(super) fn lacking_in_reverse(&self) -> Vec<NodeId> {
         let mut picks = Picks::new();
         _ = self.selector.select(&self.among.members, Consistency::All, &mut picks);
-        picks.retain(|member| self.avoids_as_lacking(*member));
+        // A silent member is listed too, because it may answer again before its turn.
+        picks.retain(|member| {
+            let facts = Facts { connection: Connection::Answering, ..self.facts_at_best(*member) };
+            fitness(self.call, facts).is_lacking()
+        });
 
         // A call may lack the time to ask all. The next one then begins with those that are left.
         if self.allows_ejection()
@@ -146,23 +160,8 @@ impl Selection<'_> {
     }
 
     /// Returns the members that calls do not avoid, and keeps them for the next calls.
-    pub(super) fn find_substitutes(&self) -> Arc<Topology> {
-        self.among.find_substitutes(self.now.mono, |member| self.avoids(member))
-    }
-
-    /// Returns whether the last dial to `member` has failed or was slow. If so, dials again when
-    /// that is due, because no call may come to do it.
-    fn redials(&self, member: NodeId) -> bool {
-        if self.is_connected(member) {
-            return false;
-        }
-        let Some(to) = destination(self.shared, member) else { return false };
-        let links = &self.shared.links;
-        let is_unreachable = matches!(links.reach(self.now, to), Reach::Slow | Reach::Failed);
-        if is_unreachable {
-            links.dial_if_due(self.now, to);
-        }
-        is_unreachable
+    pub(super) fn find_substitutes(&self, dials: &mut Dials) -> Arc<Topology> {
+        self.among.find_substitutes(self.now.mono, |member| self.rule_out(member, dials))
     }
 
     /// Runs `work` under the balancer's lock. Reports new ejections after the lock is released,
@@ -191,4 +190,10 @@ impl Selection<'_> {
             );
         }
     }
+}
+
+/// Returns where to dial `member`, or `None` if it is gone or is this node.
+pub(super) fn destination(shared: &Shared, member: NodeId) -> Option<Destination> {
+    let addr = shared.view.members().get(member)?.addr;
+    (!shared.node.is_at(member)).then(|| Destination::new(addr, Some(member)))
 }
