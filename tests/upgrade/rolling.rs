@@ -1,10 +1,12 @@
 //! Upgrades a cluster of three processes (`process/node.rs`) one at a time, and takes it back.
 //!
-//! Arguments: `nodes|keepers|groups|views FOLDER`. All but the first run the module of that name.
-//! The folder has the programs `release-process`, `release-tool`, `tree-process` and `tree-tool`.
+//! Arguments: `nodes|keepers|groups|views|late FOLDER`. All but the first run the module of that
+//! name. The folder has the programs `release-process`, `release-tool`, `tree-process` and
+//! `tree-tool`.
 
 mod groups;
 mod keepers;
+mod late;
 mod views;
 
 use std::collections::BTreeMap;
@@ -202,7 +204,7 @@ impl Cluster {
 }
 
 fn run() -> Outcome {
-    const USAGE: &str = "nodes|keepers|groups|views FOLDER";
+    const USAGE: &str = "nodes|keepers|groups|views|late FOLDER";
     let args = Vec::from_iter(std::env::args().skip(1));
     let [story, folder] = &args[..] else { return Err(USAGE.into()) };
     let folder = Path::new(folder);
@@ -219,6 +221,10 @@ fn run() -> Outcome {
             groups::roll(folder, &tree("voter"), &released("voter"))
         }
         "views" => views::exchange(folder, &released("viewer"), &tree("viewer")),
+        "late" => {
+            late::add_service(folder, &released("latecomer"), &tree("latecomer"))?;
+            late::add_service(folder, &tree("latecomer"), &released("latecomer"))
+        }
         _ => Err(USAGE.into()),
     }
 }

@@ -5,6 +5,8 @@
 mod files;
 #[cfg(feature = "parts")]
 mod keys;
+#[cfg(feature = "groups")]
+mod latecomer;
 mod node;
 #[cfg(feature = "keepers")]
 mod replica;
@@ -35,6 +37,8 @@ fn run() -> Outcome {
         "replica" => replica::run(args),
         #[cfg(feature = "outages")]
         "survivor" => survivor::run(args),
+        #[cfg(feature = "groups")]
+        "latecomer" => latecomer::run(args),
         #[cfg(feature = "groups")]
         "viewer" => viewer::run(args),
         #[cfg(feature = "groups")]
