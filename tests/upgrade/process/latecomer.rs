@@ -1,8 +1,8 @@
 //! One of the three nodes of the story in `late.rs`, with a guest beside it. This file is compiled
 //! against the release and against the tree.
 //!
-//! Arguments: `ID PORT FOLDER [SEED...]`. The command `add` adds the service. `miss` makes calls that
-//! node 2 must refuse, and `find` makes calls until node 2 has answered. No call may fail.
+//! Arguments: `ID PORT FOLDER [SEED...]`. The command `add` adds the service. `miss` makes calls
+//! that node 2 must refuse, and `find` makes calls until node 2 has answered. No call may fail.
 
 use std::time::{Duration, Instant};
 

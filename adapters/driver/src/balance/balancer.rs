@@ -1,8 +1,8 @@
 //! [`Balancer`]: corrects a selector's choice by the recent calls of one method.
 //!
-//! A member whose handlers fail or hang is *ejected*: calls pass over it, except for a trial now and
-//! then. A slow member is not. Its open calls add up, so it gives its turn to a less busy member,
-//! but still gets enough calls to warm a cache or to answer a long poll.
+//! A member whose handlers fail or hang is *ejected*: calls pass over it, except for a trial now
+//! and then. A slow member is not. Its open calls add up, so it gives its turn to a less busy
+//! member, but still gets enough calls to warm a cache or to answer a long poll.
 //!
 //! A member's *backlog* is the number of its open calls that no later call has overtaken. A
 //! *survey* summarises how well all candidates are doing, and is cached for a short time.

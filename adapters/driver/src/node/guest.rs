@@ -220,8 +220,8 @@ impl Guest {
 
     /// Closes the connection to `peer` unless it is in use, and returns whether it did. The next
     /// call connects again. An idle connection closes by itself after
-    /// [`IDLE_MAX`](crate::limits::IDLE_MAX), so this is for tools that visit more members than they
-    /// have file descriptors.
+    /// [`IDLE_MAX`](crate::limits::IDLE_MAX), unless its member lacks the service of a balanced
+    /// call. So this is for tools that visit more members than they have file descriptors.
     pub fn disconnect(&self, peer: impl Into<NodeId>) -> bool {
         let link = self.node.shared().links.find(peer.into());
         link.is_some_and(|link| link.close_if_quiet(self.now()))

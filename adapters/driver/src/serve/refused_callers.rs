@@ -31,7 +31,8 @@ pub(crate) struct RefusedCallers {
 }
 
 impl RefusedCallers {
-    /// Records a refusal, unless a limit is reached. A caller also finds a service without a notice.
+    /// Records a refusal, unless a limit is reached. A caller also finds a service without a
+    /// notice.
     pub(crate) fn insert(&mut self, caller: Recipient, service: &str) {
         let has_room = self.entries.len() < ENTRIES_MAX
             && self.entries.range(entries_of(caller)).count() < SERVICES_MAX;

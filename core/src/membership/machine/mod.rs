@@ -219,7 +219,7 @@ impl Membership {
     }
 
     /// Returns whether the node has fetched another node's member table, usually a seed's. Until
-    /// then, a node that [has joined](Self::is_joined) may know only the members that have pinged it.
+    /// then, a node that [has joined](Self::is_joined) may know only those that have pinged it.
     pub const fn has_fetched_table(&self) -> bool {
         self.sync.has_completed()
     }

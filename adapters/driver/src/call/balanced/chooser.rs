@@ -1,5 +1,5 @@
-//! [`Chooser`]: one balanced call's access to the selector, the members and their records. It begins
-//! the usual call at once, and records how attempts end.
+//! [`Chooser`]: one balanced call's access to the selector, the members and their records. It
+//! begins the usual call at once, and records how attempts end.
 //!
 //! A *pick* is a member that the selector proposes, and a *run* is one lifetime of a member's
 //! process. The other terms are those of [`fitness`](super::fitness) and

@@ -1,8 +1,8 @@
 //! [`Balanced`]: a client that calls the member that a selector chooses, and retries a failed call
 //! on another member.
 //!
-//! Two pure modules decide: [`fitness`] ranks a member for a call, and [`attempts`] says what a call
-//! does next. The loop in [`steps`] does it.
+//! Two pure modules decide: [`fitness`] ranks a member for a call, and [`attempts`] says what a
+//! call does next. The loop in [`steps`] does it.
 
 mod attempts;
 mod chooser;
@@ -86,8 +86,8 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 ///
 /// Members can add and remove services at any time. A node remembers which members have lacked a
 /// method, and its calls go to those only if no better member is left. It forgets that when the
-/// member restarts, or tells it that it has added the service. A guest can be told only over an open
-/// connection, so it keeps those to such members.
+/// member restarts, or tells it that it has added the service. A guest can be told only over an
+/// open connection, so it keeps those to such members.
 ///
 /// That notice can be lost, and members before 0.1.12 send none. So every 3 s the node also asks in
 /// the background, at most one member for each call. If calls were too rare for that, a call by key
@@ -157,8 +157,9 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// or if it is too large. After `Overloaded`, it must have as much time left as the quickest reply
 /// has taken. [`attempts`](Balanced::attempts) limits the number of attempts, which all share one
 /// deadline. So does a retry budget, which all clients of a node for one service share. Each call
-/// adds a fifth of a retry to it, so the load rises by only a fifth when every call fails. A retry is
-/// not charged to the budget if the member was gone, was leaving, or has no such service or method.
+/// adds a fifth of a retry to it, so the load rises by only a fifth when every call fails. A retry
+/// is not charged to the budget if the member was gone, was leaving, or has no such service or
+/// method.
 ///
 /// After an `Overloaded` status, the call waits for a random time before the retry: up to 10 ms at
 /// first, and the bound doubles each time. The call may then return to a member that it has already

@@ -15,8 +15,8 @@ use super::selection::Selection;
 /// The most times in a row that the selector is asked for a single member.
 const TURNS_MAX: usize = 15;
 
-/// Returns the selector's first choice that is `wanted`, is not in `passed`, and for which `accepts`
-/// returns `true`. `picked` is the selector's first pick, if it has been asked already.
+/// Returns the selector's first choice that is `wanted`, is not in `passed`, and for which
+/// `accepts` returns `true`. `picked` is the selector's first pick, if it has been asked already.
 pub(super) fn search(
     selection: &Selection<'_>,
     picked: Option<NodeId>,
@@ -110,8 +110,8 @@ impl Search<'_> {
         Continue(())
     }
 
-    /// Chooses `pick` if the call accepts it and does not avoid it. Otherwise it may become the last
-    /// resort.
+    /// Chooses `pick` if the call accepts it and does not avoid it. Otherwise it may become the
+    /// last resort.
     fn consider(&mut self, pick: NodeId) -> ControlFlow<Choice> {
         if self.passed.contains(&pick) || !(self.accepts)(pick, self.dials) {
             return Continue(());

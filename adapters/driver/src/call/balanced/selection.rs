@@ -76,8 +76,9 @@ impl Selection<'_> {
         self.shared.node.is_at(member) || self.routes.is_connected(member)
     }
 
-    /// Returns the fitness of `member`. Asks the balancer and the table of connections only if their
-    /// answer counts, because both take a lock, and the balancer reports an ejection when asked.
+    /// Returns the fitness of `member`. Asks the balancer and the table of connections only if
+    /// their answer counts, because both take a lock, and the balancer reports an ejection when
+    /// asked.
     pub(super) fn fitness(&self, member: NodeId) -> Fitness {
         let mut facts = self.facts_at_best(member);
         let at_best = fitness(self.call, facts);
@@ -129,8 +130,8 @@ impl Selection<'_> {
         self.shared.links.reach(self.now, to) >= Reach::Slow
     }
 
-    /// Returns whether calls avoid `member`. Adds it to `dials` if it is unreachable, because no call
-    /// may come to dial it again.
+    /// Returns whether calls avoid `member`. Adds it to `dials` if it is unreachable, because no
+    /// call may come to dial it again.
     pub(super) fn rule_out(&self, member: NodeId, dials: &mut Dials) -> bool {
         let fitness = self.fitness(member);
         if fitness == Fitness::Unreachable {
