@@ -15,7 +15,7 @@ use chinwag_core::select::{NodeSelector, Topology};
 use chinwag_core::time::{Instant, Now};
 
 use super::attempts::{Dials, Rules, Wanted};
-use super::fitness::{CallTraits, Fitness, Routing};
+use super::fitness::{CallTraits, Routing};
 use super::method_check::{self, Asked};
 use super::search::search;
 use super::selection::{Selection, destination};
@@ -147,8 +147,7 @@ impl<'a> Chooser<'a> {
     pub(super) fn begin_at_once(&self, now: Now) -> Result<Attempt<'_>, Option<NodeId>> {
         self.with_selection(now, |selection| {
             let picked = selection.pick();
-            let is_ready = |id: &NodeId| selection.fitness_at_best(*id) == Fitness::Ready;
-            let member = picked.filter(is_ready).ok_or(picked)?;
+            let member = picked.filter(|id| selection.is_ready_at_best(*id)).ok_or(picked)?;
 
             if !selection.allows_ejection() {
                 return Ok(Attempt { member, begun: now, observation: None });

@@ -64,7 +64,7 @@ impl Selection<'_> {
 
     fn balance_with(&self, balancer: &mut Balancer, picked: NodeId, tried: &[NodeId]) -> NodeId {
         let Some(preference) = self.preference else { return picked };
-        let is_usable = |id| !tried.contains(&id) && self.fitness_at_best(id) == Fitness::Ready;
+        let is_usable = |id| !tried.contains(&id) && self.is_ready_at_best(id);
         balancer.balance(self.now.mono, picked, preference, &self.among, is_usable)
     }
 
@@ -93,9 +93,17 @@ impl Selection<'_> {
         fitness(self.call, facts)
     }
 
+    /// Returns whether `member` is `Ready` unless it is ejected. Each call asks that of several
+    /// members, so the usual case takes a shortcut: another node that answers and has no record.
+    #[inline]
+    pub(super) fn is_ready_at_best(&self, member: NodeId) -> bool {
+        let is_usual = self.among.lacking.is_none() && self.routes.is_answering(member);
+        is_usual || self.fitness_at_best(member) == Fitness::Ready
+    }
+
     /// Returns the fitness that `member` has unless it is ejected or unreachable. The balancer's
     /// lock may be held.
-    #[inline]
+    #[inline(never)]
     pub(super) fn fitness_at_best(&self, member: NodeId) -> Fitness {
         fitness(self.call, self.facts_at_best(member))
     }
