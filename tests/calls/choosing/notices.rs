@@ -2,7 +2,6 @@
 //! member without it (`docs/protocol.md` §5.5.8 and §5.5.9).
 //!
 //! With `--nocapture`, each run prints its figures.
-#![expect(clippy::print_stdout, reason = "the figures compare releases")]
 
 use chinwag_tests::cases::{check_cases, in_turn};
 

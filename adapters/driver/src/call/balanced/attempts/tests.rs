@@ -33,9 +33,13 @@ struct Members {
     retries_left: Cell<u32>,
 }
 
+fn index_of(member: NodeId) -> usize {
+    usize::try_from(member.get() - 1).expect("few")
+}
+
 impl Members {
     fn get(&self, member: NodeId) -> (Fitness, Answer) {
-        self.members.borrow()[member.get() as usize - 1]
+        self.members.borrow()[index_of(member)]
     }
 
     fn fitness(&self, member: NodeId) -> Fitness {
@@ -44,7 +48,7 @@ impl Members {
     }
 
     fn set_fitness(&self, member: NodeId, new: Fitness) {
-        let (fitness, _) = &mut self.members.borrow_mut()[member.get() as usize - 1];
+        let (fitness, _) = &mut self.members.borrow_mut()[index_of(member)];
         *fitness = new;
     }
 
