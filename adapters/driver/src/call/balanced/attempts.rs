@@ -191,7 +191,8 @@ struct DialWait {
     until: Instant,
     /// The members that were tried, or could not be connected to.
     passed: Picks,
-    /// The member to call if none can be connected to: the first of the best reach.
+    /// The member to call if none can be connected to: the first of the best reach, in the order
+    /// connected, untried, slow, failed.
     fallback: (NodeId, Reach),
 }
 
@@ -213,7 +214,7 @@ struct Latest {
     asked_at: Instant,
     was_connected: bool,
     /// Whether it is the check of an upload, at a member that had lacked the method before.
-    is_asking_again: bool,
+    is_recheck: bool,
 }
 
 struct Failures {
@@ -248,7 +249,7 @@ impl Attempts {
             stage: Stage::Choosing { picked: None },
             tried: Picks::new(),
             counts: Counts::default(),
-            latest: Latest { asked_at: now, was_connected: false, is_asking_again: false },
+            latest: Latest { asked_at: now, was_connected: false, is_recheck: false },
             failures: None,
             quickest_refusal: ROUND_TRIP_MAX,
             lacking_left: Vec::new(),
@@ -344,7 +345,7 @@ impl Attempts {
                 // A refusal runs no handler, so its time is an estimate of the round trip.
                 self.quickest_refusal = self.quickest_refusal.min(now.since(self.latest.asked_at));
             }
-            if self.latest.is_asking_again && lacks_method(last) {
+            if self.latest.is_recheck && lacks_method(last) {
                 // The other members with a record would have said so if they had the method.
                 self.tried.extend(inputs.lacking_in_reverse());
             }
@@ -491,14 +492,13 @@ impl Attempts {
         self.latest = Latest {
             asked_at: now,
             was_connected: inputs.is_connected(member),
-            is_asking_again: is_upload && inputs.has_record(member),
+            is_recheck: is_upload && inputs.has_record(member),
         };
         if is_upload { Step::Check(member) } else { Step::Send(member) }
     }
 
-    /// Returns whether `status` shows that the member is leaving. The refusal of a condition other
-    /// than the set-up uses an attempt, so that an outage of all members does not multiply the
-    /// calls.
+    /// Returns whether `status` shows that the member is leaving. A member that is merely not ready
+    /// uses an attempt, so that an outage of all members does not multiply the calls.
     fn shows_leave(&self, status: &Status) -> bool {
         match status.code {
             // The member's connection has gone away under the call, and no other could be made.

@@ -9,7 +9,8 @@
 //!   better.
 //!
 //! A call goes to the first member that its selector proposes and that is `Ready` or `NotDialled`.
-//! If there is none, it goes to the first one of the best [`Fitness`].
+//! If there is none, it goes to the first one of the best [`Fitness`]. On the way, it dials each
+//! `Unreachable` member again in the background.
 
 use crate::balance::balancer::RecordAge;
 
@@ -50,7 +51,7 @@ pub(super) enum Routing {
     Free,
     /// The call is for the owner of a key.
     ByKey,
-    /// The selector allows no ejection.
+    /// The selector allows no ejection, as one that shards by its own rule.
     Bound,
 }
 
@@ -103,7 +104,7 @@ pub(super) fn fitness(call: CallTraits, member: Facts) -> Fitness {
 
 /// Returns whether `call` takes a member with a record of this `age` to lack the method still.
 ///
-/// A call that is bound to a member must find the same one on every node. Nodes have different
+/// A call whose routing is not `Free` must find the same member on every node. Nodes have different
 /// stale records, so such a call ignores those if it can afford a refusal.
 #[inline]
 fn trusts_record(call: CallTraits, age: RecordAge) -> bool {
