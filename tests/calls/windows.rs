@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use chinwag::{Bytes, Outgoing, Raw, service};
+use chinwag::{Bytes, Incoming, Outgoing, Raw, service};
 use futures_lite::future::or;
 
 use super::*;
@@ -26,6 +26,20 @@ impl Source {
             chunks.send(&zeros(len)).await?;
             self.sent_len.fetch_add(len, Relaxed);
         }
+    }
+
+    /// Answers each chunk with `count` chunks of 64 KiB.
+    #[method(name = "bursts")]
+    async fn bursts(
+        &self,
+        count: usize,
+        mut requests: Incoming<Raw>,
+        mut chunks: Outgoing<Raw>,
+    ) -> Result<(), Status> {
+        while requests.next().await.transpose()?.is_some() {
+            chunks.send_all(zeros(count * 64 * KIB).0).await?;
+        }
+        Ok(())
     }
 
     #[method(name = "get")]
@@ -80,6 +94,32 @@ fn s5_12_6_a_reader_that_syncs_after_each_batch_fills_the_link() {
                 assert!(share >= share_min, "{share:.2} of the link at {case}");
             });
         }
+    }
+}
+
+/// The pause between two bursts must not count as a delay of the sender.
+#[test]
+#[ignore = "slow"]
+fn s5_12_6_a_window_grows_until_a_repeated_burst_needs_no_grant() {
+    const ROUND_TRIP: Duration = millis(300);
+
+    for count in [16, 31, 32] {
+        check(0..1, move |world| async move {
+            let (_, client) = pair(&world, ROUND_TRIP).await;
+            let mut call = SourceClient(client).bursts(count).await.expect("it opens");
+
+            for burst in 0..4 {
+                world.run_for(3 * ROUND_TRIP).await;
+                let began = world.now();
+                call.send(&zeros(1)).await.expect("sent");
+                for _ in 0..count {
+                    call.next().await.expect("no end").expect("a chunk");
+                }
+
+                let took = world.now() - began;
+                assert!(burst == 0 || took < ROUND_TRIP * 3 / 2, "{count} chunks took {took:?}");
+            }
+        });
     }
 }
 

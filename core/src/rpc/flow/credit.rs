@@ -81,21 +81,18 @@ impl Inflow {
     /// be granted, or the last grant may be too small for its next chunk (§5.12.8).
     pub(crate) fn is_grant_due(&self) -> bool {
         let may_wait = self.granted < self.released + self.largest;
-        may_wait || self.released + self.window >= self.granted + self.step()
-    }
-
-    /// Returns the bytes by which the grants of a steady stream rise.
-    fn step(&self) -> u64 {
-        (self.window / 2).clamp(1, UNGRANTED_MAX)
+        let step = (self.window / 2).clamp(1, UNGRANTED_MAX);
+        may_wait || self.released + self.window >= self.granted + step
     }
 
     /// Records that a grant is due `now`, although it may be written later.
     pub(crate) fn handle_grant_due(&mut self, now: Instant) {
-        // After a growth, a grant rises by more than a step. Its first chunk would show only that
-        // the previous window was too small, so follow its last step. That must hold a whole chunk.
-        let last_step = self.step().max(self.largest);
-        let last_step_start = (self.released + self.window).saturating_sub(last_step);
-        self.probe.handle_grant(now, self.granted.max(last_step_start));
+        // After a growth, the grant's first chunk lies early in the window, and shows only that the
+        // previous one was too small. A chunk at its very end may belong to the sender's next
+        // burst. So follow one in its second half, which must hold a whole chunk.
+        let second_half = (self.window / 2).max(self.largest);
+        let middle = (self.released + self.window).saturating_sub(second_half);
+        self.probe.handle_grant(now, self.granted.max(middle));
     }
 
     /// Raises the sender's cumulative credit to the consumed bytes plus the window, and returns it.

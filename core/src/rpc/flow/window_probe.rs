@@ -1,8 +1,9 @@
 //! [`WindowProbe`]: finds out whether a stream's window limits its speed (`docs/protocol.md`
 //! §5.12.6).
 //!
-//! The probe follows one grant at a time, to the first chunk near the end of the window that could
-//! not have been sent without it. The window is the limit if both ends have waited for that grant:
+//! The probe follows one grant at a time, to the first chunk in the second half of the window that
+//! could not have been sent without it. The window is the limit if both ends have waited for that
+//! grant:
 //!
 //! - The sender has, if the chunk begins to arrive about one round trip after the grant was due. A
 //!   full link, a slow sender, or a reader that blocks the connection's thread brings it later.
@@ -78,12 +79,13 @@ impl WindowProbe {
 }
 
 impl Delays {
-    /// Returns whether both ends have waited for the grant. The sender cannot respond in less than
-    /// `round_trip`, and gets as much again for queues on the way. The reader gets as much too, to
-    /// save the previous chunks in one batch.
-    pub(crate) fn show_limit(self, round_trip: Duration) -> bool {
-        let has_sender_waited = self.sender <= 2 * round_trip;
-        let has_reader_waited = self.reader <= round_trip;
+    /// Returns whether both ends have waited for the grant. A `round_trip` below `trip_min` counts
+    /// as that for the sender, and as a quarter of that for the reader.
+    pub(crate) fn show_limit(self, round_trip: Duration, trip_min: Duration) -> bool {
+        // The sender needs one round trip, and gets as much again for queues on the way.
+        let has_sender_waited = self.sender <= 2 * round_trip.max(trip_min);
+        // The reader may be saving the previous chunks in one batch.
+        let has_reader_waited = self.reader <= round_trip.max(trip_min / 4);
         has_sender_waited && has_reader_waited
     }
 }

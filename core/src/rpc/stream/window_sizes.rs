@@ -65,19 +65,19 @@ impl WindowSizes {
     ) {
         let window = reader.inflow.window();
         let doubled = self.max.min(2 * window);
-        let at_least = |floor| round_trip.unwrap_or_default().max(floor);
 
-        let (assumed_trip, next_size) = if self.is_beside_background(now, priority) {
-            (at_least(LOADED_TRIP_MIN), doubled.max(self.first_loaded_size()))
+        let (trip_min, next_size) = if self.is_beside_background(now, priority) {
+            (LOADED_TRIP_MIN, doubled.max(self.first_loaded_size()))
         } else if window < self.busy {
-            (at_least(FIRST_TRIP_MIN), self.busy)
+            (FIRST_TRIP_MIN, self.busy)
+        } else if round_trip.is_some() {
+            (Duration::ZERO, doubled)
         } else {
             // No window doubles before the first sample (§5.12.8).
-            let Some(round_trip) = round_trip else { return };
-            (round_trip, doubled)
+            return;
         };
 
-        if delays.show_limit(assumed_trip) {
+        if delays.show_limit(round_trip.unwrap_or_default(), trip_min) {
             reader.speed_up_to(next_size);
         }
     }

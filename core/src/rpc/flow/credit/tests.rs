@@ -86,7 +86,7 @@ fn s5_12_8_the_largest_chunk_fits_once_all_earlier_ones_are_taken() {
 
 /// Returns whether a window of one chunk is the limit at a round trip of 20 ms, if the chunk after
 /// a grant at 0 ms begins, is complete, and is taken at these times.
-fn is_limit([begun, complete, taken]: [u32; 3]) -> bool {
+fn is_limit([begun, complete, taken]: [u32; 3], trip_min: Duration) -> bool {
     let mut into = Inflow::new(1_000, 1_000);
     into.begin_within(at(0), 1_000).expect("credit");
     into.complete(at(0));
@@ -96,7 +96,7 @@ fn is_limit([begun, complete, taken]: [u32; 3]) -> bool {
 
     into.begin_within(at(begun), 1_000).expect("credit");
     into.complete(at(complete));
-    into.release(at(taken), 1_000).expect("it has needed the grant").show_limit(20 * MS)
+    into.release(at(taken), 1_000).expect("it has needed the grant").show_limit(20 * MS, trip_min)
 }
 
 #[test]
@@ -109,7 +109,16 @@ fn s5_12_6_a_window_is_the_limit_if_both_ends_wait_for_its_grant() {
         ("the link is full, or the sender slow", [41, 41, 41], false),
         ("the reader is busy", [20, 21, 42], false),
     ] {
-        assert_eq!(is_limit(times), expected, "{case}");
+        assert_eq!(is_limit(times, Duration::ZERO), expected, "{case}");
+    }
+}
+
+#[test]
+fn s5_16_6_an_assumed_round_trip_excuses_a_late_chunk_more_than_a_slow_reader() {
+    for (times, expected) in
+        [([400, 400, 450], true), ([401, 401, 401], false), ([20, 20, 71], false)]
+    {
+        assert_eq!(is_limit(times, 200 * MS), expected, "{times:?}");
     }
 }
 
