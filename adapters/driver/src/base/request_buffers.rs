@@ -85,7 +85,8 @@ impl RequestBuffers {
 
         let charge = Mutex::new(charge);
         let buffer = Arc::new(Buffer { list: self.clone(), address, charge });
-        for part in once(body).chain(attachments) {
+        // An empty part does not keep the buffer alive, so it must not keep it listed.
+        for part in once(body).chain(attachments).filter(|part| !part.is_empty()) {
             let bytes = std::mem::take(part);
             *part = Bytes::from_owner(Part { _buffer: buffer.clone(), bytes });
         }
@@ -136,5 +137,25 @@ impl Drop for HandlerCharge {
         if let Some(buffer) = self.0.upgrade() {
             lock(&buffer.charge).take();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_buffer_is_listed_as_long_as_a_part_keeps_it_alive() {
+        let buffers = RequestBuffers::default();
+        let mut body = Bytes::new();
+        let mut attachments = [Bytes::from(vec![7; 100_000])];
+        buffers.list_if_attached(&mut body, &mut attachments);
+
+        let part = attachments[0].slice(..10_000);
+        drop(attachments);
+        assert!(buffers.copy_for_queue(&part).is_some());
+
+        drop(part);
+        assert!(lock(&buffers.0).is_empty(), "only the empty body is left: {body:?}");
     }
 }
