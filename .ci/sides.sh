@@ -39,6 +39,8 @@ add_programs() {
 # the tests have compiled.
 lay_out() {
     local entry release
+    # Another script would lose its sides, so wait for its end.
+    mkdir -p "$work" && exec 8>"$work/lock" && flock 8
     rm -rf "$work/tree" && mkdir -p "$work/tree"
     for entry in *; do
         case $entry in
