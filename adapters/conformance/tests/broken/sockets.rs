@@ -213,6 +213,10 @@ impl Stream for Bytes {
         self.inner.as_mut().ok_or_else(ended)?.poll_close(cx)
     }
 
+    fn raise_receive_buffer(&self) -> io::Result<()> {
+        self.inner.as_ref().ok_or_else(ended)?.raise_receive_buffer()
+    }
+
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         if self.shared.has(Fault::WrongPeer) {
             return Ok(([192, 0, 2, 1], 1).into());

@@ -27,7 +27,7 @@ enum Source {
 enum Part {
     /// The body with this length, which is sent beside an attachment of 1 MiB.
     Body(usize),
-    /// The first bytes of a body of 1 MiB.
+    /// The first bytes of a body of 1 MiB, which is sent beside an empty attachment.
     Slice(usize),
 }
 
