@@ -274,3 +274,24 @@ fn a_refusal_that_is_handled_after_its_notice_leaves_no_record() {
         assert_eq!(server(&client).await.map(NodeId::get), Ok(3), "no record is left");
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_leave_does_not_wait_for_the_notice_to_a_lost_caller() {
+    let gaps = in_turn("gap", [Duration::ZERO, millis(100)]);
+    check_cases(0..2, &gaps, |world, gap| async move {
+        let nodes = bare(&world, 8).await;
+        Style::Call.run(nodes[1].balanced(), 0).await.expect_err("none has it");
+        world.run_for(chinwag::limits::IDLE_MAX * 3 / 2).await;
+        let is_apart = |node: &&Node| node.connections().iter().all(|it| it.peer != nodes[1].id());
+        let server = nodes[2..].iter().find(is_apart).expect("an idle connection has closed");
+
+        world.now_goes_wrong().power_off(1);
+        world.run_for(millis(1)).await;
+        server.add_service(Jobs).expect("added");
+        world.run_for(gap).await;
+
+        let took = timed(&world, server.leave()).await;
+        assert!(took < secs(1), "{took:?}");
+    });
+}

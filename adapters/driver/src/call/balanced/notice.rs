@@ -12,7 +12,7 @@ use chinwag_core::rpc::{Body, MethodName, Request};
 
 use super::method_check::send_empty;
 use crate::balance::balancer::CHECK_INTERVAL;
-use crate::base::sync::lock;
+use crate::base::sync::{first_of, lock};
 use crate::call::target::Target;
 use crate::life::owned_task::OwnedTask;
 use crate::link::call::Call;
@@ -24,22 +24,24 @@ use crate::serve::shared::Shared;
 pub(crate) fn announce(shared: &Arc<Shared>, service: &'static str) {
     shared.handle_notice(shared.node.runtime.now().mono, shared.node.id, service);
 
-    // A leave would wait for the notices.
-    if shared.node.life.has_reached_or_ended(Phase::Begun) {
-        return;
-    }
-
     let callers = lock(&shared.refused_callers).take(service);
     for caller in callers {
-        let sender = shared.clone();
-        let task = async move {
-            match caller {
-                Recipient::Member(member) => notify_member(sender, member, service).await,
-                Recipient::Guest(connection) => notify_guest(&sender, connection, service).await,
-            }
-        };
-        OwnedTask::spawn(&shared.node, Box::pin(task));
+        OwnedTask::spawn(&shared.node, Box::pin(notify(shared.clone(), caller, service)));
     }
+}
+
+/// Sends a notice to `caller`. Gives up when this node begins to leave, because a leave waits for
+/// open requests.
+async fn notify(shared: Arc<Shared>, caller: Recipient, service: &'static str) {
+    let leave = &shared.node.life.leave;
+    let leaving = leave.wait_until(|| leave.has_reached(Phase::Begun));
+    let sending = async {
+        match caller {
+            Recipient::Member(member) => notify_member(shared.clone(), member, service).await,
+            Recipient::Guest(connection) => notify_guest(&shared, connection, service).await,
+        }
+    };
+    first_of(leaving, sending).await;
 }
 
 /// Sends a notice to `member`, and dials it if necessary.
