@@ -5,7 +5,7 @@ use std::path::Path;
 
 use chinwag_admin::Admin;
 use chinwag_openraft::Replicated;
-use chinwag_tokio::{Nearest, Node, Secret};
+use chinwag_tokio::{Node, Secret};
 
 use crate::Error;
 use crate::jobs::Jobs;
@@ -40,7 +40,7 @@ pub enum Mode {
 pub async fn start_node(settings: NodeSettings) -> Result<Node, Error> {
     let NodeSettings { id, listen, seeds, secret } = settings;
     let builder = Node::builder(id, listen).cluster("queue").seeds([seeds]);
-    let node = builder.selector(Nearest).secret(secret).start().await?;
+    let node = builder.secret(secret).start().await?;
     node.add_extension(Admin::default()).await?; // for the tool `chinwag`
     Ok(node)
 }
