@@ -9,7 +9,7 @@ pub(crate) mod observer;
 pub(crate) mod pipe;
 pub(crate) mod point;
 mod primitives;
-pub(crate) mod request_buffers;
+pub(crate) mod received_buffers;
 pub mod runtime;
 pub(crate) mod sharded;
 pub(crate) mod streak;

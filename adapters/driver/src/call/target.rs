@@ -95,7 +95,7 @@ impl OutboundRequest {
     /// Copies the parts that would keep a much larger buffer alive in a queue. Call it for a
     /// request that can stay queued after its sender has gone on (`docs/protocol.md` §5.12.4).
     pub(super) fn prepare_for_queue(&mut self, shared: &SharedRef) {
-        let buffers = &shared.node.request_buffers;
+        let buffers = &shared.node.received_buffers;
         self.body.prepare_for_queue(buffers);
         buffers.prepare_for_queue(&mut self.attachments);
     }

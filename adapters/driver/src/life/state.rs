@@ -14,7 +14,7 @@ use chinwag_core::rpc::config::{BRIEF_SLOTS, SLOTS_MAX};
 use chinwag_core::time::Instant;
 
 use crate::base::limits::{HANDLER_HELD, HANDLERS_MIN};
-use crate::base::request_buffers::RequestBuffers;
+use crate::base::received_buffers::ReceivedBuffers;
 use crate::base::runtime::{BoxFuture, Runtime, Stream};
 use crate::base::streak::Streak;
 use crate::base::sync::{WaitList, lock};
@@ -51,7 +51,7 @@ pub(crate) struct NodeState {
     limits_unsent: bool,
     /// The memory budget that all connections share for holding their peers' data.
     pub(crate) budget: Arc<rpc::Budget>,
-    pub(crate) request_buffers: RequestBuffers,
+    pub(crate) received_buffers: ReceivedBuffers,
     /// The number of pending handlers of peers' calls, over all connections.
     handlers: AtomicUsize,
     /// The number of `handlers` that are [background streams](crate::StreamHandler::IS_BACKGROUND).
@@ -144,7 +144,7 @@ impl NodeState {
             rpc,
             limits_unsent,
             budget: rpc::Budget::new(held_max),
-            request_buffers: RequestBuffers::default(),
+            received_buffers: ReceivedBuffers::default(),
             nonce: mix(!seed ^ mix(epoch.get())),
             one_ways_in: Unfinished::new(life.clone()),
             one_ways_out: Unfinished::new(life.clone()),

@@ -22,7 +22,7 @@ use super::state::State;
 use super::state::forward::Forward;
 use super::state::guarded::Guarded;
 use super::state::ports::Port;
-use crate::base::request_buffers::RequestBuffers;
+use crate::base::received_buffers::ReceivedBuffers;
 use crate::base::runtime::Runtime;
 use crate::base::streak::Streak;
 use crate::base::sync::{TaskWaker, WaitList, lock};
@@ -44,7 +44,7 @@ pub(crate) struct Link {
     retired: Retired,
     pub(crate) task_waker: TaskWaker,
     pub(super) runtime: Arc<dyn Runtime>,
-    pub(super) request_buffers: RequestBuffers,
+    pub(super) received_buffers: ReceivedBuffers,
     pub(super) peer: OnceLock<PeerHello>,
     /// Whether new calls may use the link. Cleared once it is replaced, going away, or closed.
     is_usable: AtomicBool,
@@ -90,11 +90,11 @@ impl Link {
             retired,
             task_waker: TaskWaker::default(),
             runtime: node.runtime.clone(),
-            request_buffers: node.request_buffers.clone(),
+            received_buffers: node.received_buffers.clone(),
             peer: OnceLock::new(),
             is_usable: AtomicBool::new(true),
             is_silent: AtomicBool::new(false),
-            state: Guarded::new(State::new(machine, target, node.request_buffers.clone(), now)),
+            state: Guarded::new(State::new(machine, target, node.received_buffers.clone(), now)),
             gates: Gates::default(),
             channel_tasks: WaitList::default(),
             listeners: WaitList::default(),

@@ -14,7 +14,7 @@ use chinwag_core::time::Instant;
 
 use crate::base::limits::NESTED_IN_PLACE_MAX;
 use crate::base::pipe::{Arrival, Pipe, too_large};
-use crate::base::request_buffers::RequestBuffers;
+use crate::base::received_buffers::ReceivedBuffers;
 use crate::base::runtime::Alarm;
 use crate::base::sync::{TaskWaker, lock};
 use crate::life::owned_task::OwnedTask;
@@ -60,8 +60,8 @@ impl LocalCall {
         })
     }
 
-    pub(super) fn request_buffers(&self) -> &RequestBuffers {
-        &self.node.request_buffers
+    pub(super) fn received_buffers(&self) -> &ReceivedBuffers {
+        &self.node.received_buffers
     }
 
     /// Counts the call in `meter`, and runs the handler `answer` in a new task until it finishes,

@@ -13,7 +13,7 @@ use chinwag_core::rpc::{Code, Status};
 use futures_core::Stream;
 
 use crate::base::pipe::{Arrival, Pipe};
-use crate::base::request_buffers::RequestBuffers;
+use crate::base::received_buffers::ReceivedBuffers;
 use crate::link::local::LocalEnd;
 use crate::link::replaced::Replaced;
 use crate::link::streams::RemoteEnd;
@@ -43,10 +43,10 @@ impl End {
         }
     }
 
-    fn request_buffers(&self) -> &RequestBuffers {
+    fn received_buffers(&self) -> &ReceivedBuffers {
         match self {
-            Self::Remote(end) => &end.link.request_buffers,
-            Self::Local(end) => end.call.request_buffers(),
+            Self::Remote(end) => &end.link.received_buffers,
+            Self::Local(end) => end.call.received_buffers(),
         }
     }
 
@@ -57,7 +57,7 @@ impl End {
         if is_copied_by_connection {
             return None;
         }
-        self.request_buffers().copy_for_queue(body)
+        self.received_buffers().copy_for_queue(body)
     }
 
     /// Does the same for each of a chunk's `attachments`. Returns `None` if there are none.
@@ -68,7 +68,7 @@ impl End {
         }
 
         let mut attachments = attachments.to_vec();
-        self.request_buffers().prepare_for_queue(&mut attachments);
+        self.received_buffers().prepare_for_queue(&mut attachments);
         Some(attachments)
     }
 

@@ -17,7 +17,7 @@ use rkyv::api::high::to_bytes_in_with_alloc;
 use rkyv::rancor::Error;
 use rkyv::ser::allocator::Arena;
 
-use crate::base::request_buffers::RequestBuffers;
+use crate::base::received_buffers::ReceivedBuffers;
 use crate::message::buffers::{self, Buffer};
 use crate::message::cause;
 use crate::message::method::Payload;
@@ -95,7 +95,7 @@ impl Packed {
 
     /// Copies a long message if it is a small part of a received message.
     #[inline]
-    pub(crate) fn prepare_for_queue(&mut self, buffers: &RequestBuffers) {
+    pub(crate) fn prepare_for_queue(&mut self, buffers: &ReceivedBuffers) {
         if self.len() > COPY_LEN_MAX
             && let Some(copy) = buffers.copy_for_queue(self)
         {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use chinwag_core::time::Instant;
 use tracing::Instrument;
 
-use crate::base::request_buffers::HandlerCharge;
+use crate::base::received_buffers::HandlerCharge;
 use crate::base::runtime::{Alarm, BoxFuture};
 use crate::link::stream_halves::End;
 use crate::message::answer::{Answer, HandlerFuture};
@@ -65,7 +65,7 @@ fn charged(
         let mut answer = handling.await;
 
         // The answer may be a small part of the request, and may have to wait for the socket.
-        let buffers = &shared.node.request_buffers;
+        let buffers = &shared.node.received_buffers;
         if let Ok(body) = &mut answer.result {
             body.prepare_for_queue(buffers);
         }

@@ -24,7 +24,7 @@ use super::one_way::arrivals::{Arrivals, Delivery};
 use super::one_way::starter::ReceivedRequest;
 use super::tasks::{Begun, Tasks};
 use crate::base::limits::{LONG_BATCH, UNTIMED_MAX};
-use crate::base::request_buffers::HandlerCharge;
+use crate::base::received_buffers::HandlerCharge;
 use crate::base::sync::lock;
 use crate::link::gate::Entrant;
 use crate::link::handle::Link;
@@ -219,7 +219,7 @@ impl InboundCalls {
         }
 
         let charge = self.link.take_charge(body, attachments)?;
-        Some(self.shared.node.request_buffers.adopt(charge, body, attachments))
+        Some(self.shared.node.received_buffers.adopt(charge, body, attachments))
     }
 
     /// Returns the code and message with which to refuse a call before its method is looked up: the

@@ -27,7 +27,7 @@ use self::calls::Calls;
 use self::one_way::NotifiedStatus;
 use self::ports::Ports;
 use crate::base::pipe::Arrival;
-use crate::base::request_buffers::RequestBuffers;
+use crate::base::received_buffers::ReceivedBuffers;
 use crate::message::answer::{Answer, Response};
 use crate::message::archive::Packed;
 
@@ -43,7 +43,7 @@ pub(super) struct State {
     pub(super) trouble: Option<String>,
     pub(super) calls: Calls,
     pub(super) ports: Ports,
-    buffers: RequestBuffers,
+    buffers: ReceivedBuffers,
     /// The last time that the link carried a call or gossip in either direction. The idle timeout
     /// counts from here.
     pub(super) used_at: Instant,
@@ -79,7 +79,7 @@ impl State {
     pub(super) fn new(
         machine: Connection,
         target: Option<Destination>,
-        buffers: RequestBuffers,
+        buffers: ReceivedBuffers,
         now: Now,
     ) -> Self {
         Self {

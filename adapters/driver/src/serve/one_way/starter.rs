@@ -14,7 +14,7 @@ use chinwag_core::time::Instant;
 
 use super::handlers::{Handlers, Permit};
 use crate::base::limits::{MAILBOX_STALL_MAX, STREAK_MAX, UNTIMED_MAX};
-use crate::base::request_buffers::HandlerCharge;
+use crate::base::received_buffers::HandlerCharge;
 use crate::base::runtime::Alarm;
 use crate::base::streak::yield_now;
 use crate::base::sync::lock;

@@ -1,4 +1,4 @@
-//! [`RequestBuffers`]: the memory of a node's large received requests, and of its large received
+//! [`ReceivedBuffers`]: the memory of a node's large received requests, and of its large received
 //! replies and chunks that have attachments (`docs/protocol.md` §5.12.4).
 //!
 //! A message's body and attachments are slices of one buffer, and any slice keeps all of that
@@ -21,11 +21,11 @@ use crate::base::sync::lock;
 
 /// The length of each live buffer, by the address of its first byte. Clones share the list.
 #[derive(Clone, Default)]
-pub(crate) struct RequestBuffers(Arc<Mutex<BTreeMap<usize, usize>>>);
+pub(crate) struct ReceivedBuffers(Arc<Mutex<BTreeMap<usize, usize>>>);
 
 /// The state that all slices of one message share.
 struct Buffer {
-    list: RequestBuffers,
+    list: ReceivedBuffers,
     address: usize,
     charge: Mutex<Option<RequestCharge>>,
 }
@@ -41,7 +41,7 @@ struct Part {
 /// waits for its handler, or that handler runs.
 pub(crate) struct HandlerCharge(Weak<Buffer>);
 
-impl RequestBuffers {
+impl ReceivedBuffers {
     /// Lists the buffer of a received request, and ties `charge` to its `body` and `attachments`.
     pub(crate) fn adopt(
         &self,
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn a_buffer_is_listed_as_long_as_a_part_keeps_it_alive() {
-        let buffers = RequestBuffers::default();
+        let buffers = ReceivedBuffers::default();
         let mut body = Bytes::new();
         let mut attachments = [Bytes::from(vec![7; 100_000])];
         buffers.list_if_attached(&mut body, &mut attachments);
