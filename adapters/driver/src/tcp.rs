@@ -134,6 +134,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::disallowed_methods, reason = "a read that never wakes must not hang the test")]
     fn a_raised_receive_buffer_is_larger_and_still_wakes_its_reader_for_one_byte() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let mut writer = TcpStream::connect(listener.local_addr().expect("bound")).expect("open");
