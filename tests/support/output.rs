@@ -1,4 +1,4 @@
-//! What a test shows to its user when the harness captures its output, as it does by default.
+//! The lines that a test shows when the harness captures its output, as it does by default.
 
 use std::process::Command;
 

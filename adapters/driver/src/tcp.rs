@@ -60,9 +60,9 @@ pub fn lift_tcp_unsent_limit<S>(_stream: &S) {}
 /// calls this in [`Stream::raise_receive_buffer`](crate::runtime::Stream::raise_receive_buffer). It
 /// does nothing on other systems than Linux, or if the kernel refuses.
 ///
-/// Recent kernels can leave that buffer at its initial 128 KiB if each window arrives at once. A far
-/// stream then carries 100 kB in a round trip. `SO_RCVBUF` would fix the size for good. A low-water
-/// mark raises it, and lets the kernel raise it further.
+/// Recent kernels can leave that buffer at its initial 128 KiB if each window arrives at once. A
+/// far stream then carries 100 kB in a round trip. `SO_RCVBUF` would fix the size for good. A
+/// low-water mark raises it, and lets the kernel raise it further.
 ///
 /// # Errors
 /// If the mark could not be removed again. Small messages then wake no reader, so close the stream.

@@ -409,8 +409,8 @@ impl NodeTask {
         true
     }
 
-    /// Ends the wait of the calls by key once a seed has answered (`docs/protocol.md` §4.8.6). Call
-    /// it after `publish`, so that they find the seed's members in the view.
+    /// Ends the wait of the calls by key once a seed has answered (`docs/protocol.md` §4.8.6).
+    /// Call it after `publish`, so that they find the seed's members in the view.
     fn announce_first_answer(&mut self) {
         if self.has_announced_answer || !endpoint(&self.shared).membership().has_fetched_table() {
             return;

@@ -1,4 +1,4 @@
-//! What a node does when it refuses a call for want of a method, and when a *notice* arrives
+//! Handles the refusal of a call for want of a method, and the arrival of a *notice*
 //! (`docs/protocol.md` §5.5.9).
 //!
 //! A notice is an empty request that says that its sender has added a service. The receiver then

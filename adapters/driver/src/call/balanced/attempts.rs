@@ -161,7 +161,7 @@ pub(super) trait Inputs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wanted {
     Any,
-    /// Those that are not [worse than an overloaded one](Fitness::is_worse_than_overloaded).
+    /// The members that are not [worse than an overloaded one](Fitness::is_worse_than_overloaded).
     NoWorseThanOverloaded,
 }
 
@@ -199,13 +199,13 @@ struct DialWait {
 /// The numbers of attempts.
 #[derive(Default)]
 struct Counts {
-    /// All that have begun, including the free ones.
+    /// All attempts that have begun, including the free ones.
     begun: u32,
-    /// Those whose member was leaving.
+    /// The attempts whose member was leaving.
     leaving: u32,
-    /// Those whose member did not offer the method.
+    /// The attempts whose member did not offer the method.
     unoffered: u32,
-    /// Those that ended with `Overloaded`.
+    /// The attempts that ended with `Overloaded`.
     overloaded: u32,
 }
 
