@@ -16,7 +16,8 @@ pub(super) struct Path {
     wires: [Wire; 2],
 }
 
-/// What one end has written, with the time of its arrival, and when the link has sent all of it.
+/// The bytes that one end has written with their times of arrival, and the time at which the link
+/// has sent them all.
 type Wire = (VecDeque<(Instant, Vec<u8>)>, Instant);
 
 impl Path {
