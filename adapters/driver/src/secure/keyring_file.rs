@@ -26,8 +26,8 @@ const KNOWN_MAX: usize = 256;
 
 pub(super) struct KeyringFile {
     path: PathBuf,
-    /// The ids of all keys that the node has had, oldest first. They distinguish a new secret from
-    /// a removed one that is still in the node's configuration.
+    /// The ids of the keys that the node has or has removed, oldest first. They distinguish a new
+    /// secret from a removed one that is still in the node's configuration.
     known: Mutex<Vec<KeyId>>,
 }
 
@@ -35,8 +35,8 @@ impl KeyringFile {
     /// Loads or creates the file, and merges in the configured secrets `given`. Returns the file
     /// and the secrets to start with, the one in use first.
     ///
-    /// A first given secret that the node has never had replaces the saved keys. Other new secrets
-    /// are appended.
+    /// A first given secret that the file does not know replaces the saved keys. Other unknown
+    /// secrets are appended.
     pub(super) fn open(
         path: PathBuf,
         given: &[Secret],
@@ -60,13 +60,13 @@ impl KeyringFile {
 
         let replaces_saved = given.first().is_some_and(|first| !known.contains(&id_of(first)));
         if replaces_saved {
+            // The new secret may be a mistake, so a rollback must be able to restore these keys.
+            known.retain(|id| !saved.contains(id));
             secrets.clear();
         }
-        for secret in given {
-            if must_add(id_of(secret), &known, &saved, replaces_saved) {
-                secrets.push(secret.clone());
-            }
-        }
+
+        // A known key is in the keyring already, or was removed and is never restored.
+        secrets.extend(given.iter().filter(|secret| !known.contains(&id_of(secret))).cloned());
         if secrets.len() > KEYS_MAX {
             return Err(invalid(&path, &format!("a keyring has {KEYS_MAX} keys at most")));
         }
@@ -110,18 +110,6 @@ impl KeyringFile {
         text::replace(&self.path, &text, 0o600).map_err(|error| of_file(&self.path, error))?;
         *lock(&self.known) = known;
         Ok(())
-    }
-}
-
-/// Returns whether a given `key` is added to the keyring at the start. `known` are all the keys
-/// that the node has had, and `saved` are those in its file.
-fn must_add(key: KeyId, known: &[KeyId], saved: &[KeyId], replaces_saved: bool) -> bool {
-    if saved.contains(&key) {
-        // The key is in the keyring already, unless a new secret has just replaced the saved keys.
-        replaces_saved
-    } else {
-        // A known key was removed. It is never restored, even if it is given with a new one.
-        !known.contains(&key)
     }
 }
 

@@ -54,11 +54,25 @@ fn a_restart_forgets_no_step_of_a_rotation() {
     assert_eq!(keys_after(&path, &[4]), [key(3), key(4)], "a known secret changes nothing");
     assert_eq!(keys_after(&path, &[3, 5]), [key(3), key(4), key(5)], "one more is accepted");
     assert_eq!(keys_after(&path, &[6, 5, 1]), [key(6), key(5)]);
-    let log = logged(|| assert_eq!(keys_after(&path, &[3]), [key(6), key(5)]));
+    let log = logged(|| assert_eq!(keys_after(&path, &[1]), [key(6), key(5)]));
     assert!(matches!(&log[..], [line] if line.contains("not with the")), "{log:?}");
+    assert_eq!(keys_after(&path, &[3]), [key(3)], "a replaced key is not banned");
     #[cfg(unix)]
     assert_eq!(super::super::secret::mode_of(&path).expect("it is there"), 0o600);
     assert_eq!(fs::read_dir(folder.path()).expect("listed").count(), 1, "nothing else is left");
+}
+
+#[test]
+fn a_rollback_undoes_a_start_with_a_wrong_secret() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("keyring");
+    started(&path, &[2, 1]).expect("it starts").remove(key(1)).expect("not in use");
+
+    for _ in 0..2 {
+        assert_eq!(keys_after(&path, &[9]), [key(9)]);
+        assert_eq!(keys_after(&path, &[1]), [key(9)], "a removed key stays banned");
+        assert_eq!(keys_after(&path, &[2, 1]), [key(2)]);
+    }
 }
 
 #[cfg(unix)]
