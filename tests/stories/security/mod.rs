@@ -2,5 +2,6 @@
 
 mod attacks;
 mod encrypted;
+mod guests;
 mod renewal;
 mod rollout;

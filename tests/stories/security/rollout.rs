@@ -13,11 +13,11 @@ use chinwag_tests::seeds;
 
 use crate::echo::{Add, Echo};
 
-const NODES: u32 = 5;
+pub(super) const NODES: u32 = 5;
 
 /// The security settings with which a node starts.
 #[derive(Clone, Copy, PartialEq)]
-enum Start {
+pub(super) enum Start {
     Plain,
     Secret(SecurityMode),
     /// A secret and a certificate. With `is_transitional`, peers without a certificate can connect.
@@ -27,7 +27,9 @@ enum Start {
     },
 }
 
-static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::new("demo", 1..=NODES.into()));
+/// The authority of all nodes, and of one guest.
+static AUTHORITY: LazyLock<Authority> =
+    LazyLock::new(|| Authority::new("demo", 1..=u64::from(NODES) + 1));
 
 /// The configuration of the cluster that the certificates are for.
 pub(crate) fn config() -> Config {
@@ -39,7 +41,7 @@ pub(crate) fn certificates(host: u32) -> Certificates {
 }
 
 /// The state that the operator and the calling tasks share.
-struct Plan {
+pub(super) struct Plan {
     starts: Mutex<Vec<Start>>,
     /// The host that is restarting. Its own calls are allowed to fail.
     restarting: Mutex<Option<u32>>,
@@ -80,7 +82,7 @@ impl Plan {
     }
 }
 
-async fn begin(world: &World, start: Start) -> (Arc<Plan>, Vec<Node>) {
+pub(super) async fn begin(world: &World, start: Start) -> (Arc<Plan>, Vec<Node>) {
     let plan = Arc::new(Plan {
         starts: Mutex::new(vec![start; NODES as usize]),
         restarting: Mutex::new(None),
@@ -100,7 +102,7 @@ async fn begin(world: &World, start: Start) -> (Arc<Plan>, Vec<Node>) {
 }
 
 /// Makes the node on `host` leave, and restarts it with the settings `start`.
-async fn restart(world: &World, plan: &Plan, host: u32, start: Start) {
+pub(super) async fn restart(world: &World, plan: &Plan, host: u32, start: Start) {
     *plan.restarting.lock().expect("not poisoned") = Some(host);
     plan.starts.lock().expect("not poisoned")[host as usize] = start;
     let before = world.node(host).expect("it runs").epoch();
@@ -113,7 +115,7 @@ async fn restart(world: &World, plan: &Plan, host: u32, start: Start) {
     world.run_for(Duration::from_millis(u64::from(200 + world.choose(3_000)))).await;
 }
 
-fn nodes(world: &World) -> Vec<Node> {
+pub(super) fn nodes(world: &World) -> Vec<Node> {
     (0..NODES).map(|host| world.node(host).expect("it runs")).collect()
 }
 
@@ -192,7 +194,7 @@ fn s2_10_5_a_running_cluster_is_given_a_secret_and_changes_it() {
 }
 
 /// Returns all hosts in random order.
-fn shuffled(world: &World) -> Vec<u32> {
+pub(super) fn shuffled(world: &World) -> Vec<u32> {
     let mut hosts: Vec<u32> = (0..NODES).collect();
     for last in (1..NODES).rev() {
         hosts.swap(last as usize, world.choose(last + 1) as usize);

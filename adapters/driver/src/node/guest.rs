@@ -2,7 +2,7 @@
 //! guest through a few seeds.
 
 use std::fmt;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,9 +12,9 @@ use chinwag_core::id::NodeId;
 use chinwag_core::membership::{Member, Snapshot};
 use chinwag_core::rpc::{self, Headers, Status};
 use chinwag_core::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
-use chinwag_core::time::Now;
+use chinwag_core::time::{Instant, Now};
 
-use crate::base::runtime::{Ambient, BoxFuture, Runtime};
+use crate::base::runtime::{Alarm, Ambient, BoxFuture, Runtime};
 use crate::base::streak::yield_on_error;
 use crate::call::balanced::Balanced;
 use crate::call::client::Client;
@@ -39,7 +39,7 @@ use crate::node::start_error::StartError;
 #[cfg(feature = "secure")]
 use crate::secure::{Certificates, Secret};
 use crate::serve::service::Service;
-use crate::serve::shared::EndsWithRuntime;
+use crate::serve::shared::{EndsWithRuntime, Shared};
 use crate::stats::counters::{Role, Stats};
 use crate::stats::interceptor::Interceptor;
 
@@ -468,8 +468,28 @@ impl GuestBuilder<OnRuntime> {
             follower.run(stream).await;
         };
         OwnedTask::spawn(&shared.node, Box::pin(follow));
+
+        if let Some(at) = review_certificate(&shared) {
+            OwnedTask::spawn(&shared.node, Box::pin(keep_reviewing(shared.clone(), at)));
+        }
         Ok(guest)
     }
+}
+
+/// Logs warnings about the expiry of a guest's certificate from the time `at` on, as the node task
+/// does for a member.
+async fn keep_reviewing(shared: Arc<Shared>, mut at: Instant) {
+    let mut alarm = Alarm::new(&*shared.node.runtime);
+    loop {
+        poll_fn(|cx| alarm.poll(cx, Some(at))).await;
+        let Some(next) = review_certificate(&shared) else { return };
+        at = next;
+    }
+}
+
+/// Returns the time of the next review, or `None` without a certificate.
+fn review_certificate(shared: &Shared) -> Option<Instant> {
+    shared.node.security.as_ref()?.review(shared.node.runtime.now())
 }
 
 impl<R: Ambient> GuestBuilder<R> {
