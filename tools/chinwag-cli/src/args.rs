@@ -1,12 +1,15 @@
 //! [`Args`]: the command line.
 
+mod lists;
+
+use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use chinwag_tokio::{KeyId, text};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 
 use crate::members::State;
@@ -38,7 +41,7 @@ pub(crate) struct Args {
 impl Args {
     /// Parses the command line and the environment, or ends the process with an error.
     pub(crate) fn read() -> Self {
-        Self::try_parse().unwrap_or_else(|mut error| {
+        Self::parse_line(std::env::args_os()).unwrap_or_else(|mut error| {
             // clap blames the flag also for a value that came from its variable.
             let blamed = error.get(ContextKind::InvalidArg).map(ToString::to_string);
             let blamed = blamed.as_deref().and_then(|argument| argument.split(' ').next());
@@ -52,6 +55,18 @@ impl Args {
             }
             .exit()
         })
+    }
+
+    /// Returns the grammar of the command line, in which every command takes the lists too.
+    pub(crate) fn grammar() -> clap::Command {
+        lists::add_to_subcommands(Self::command())
+    }
+
+    fn parse_line(line: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
+        let matches = Self::grammar().try_get_matches_from(line)?;
+        let mut args = Self::from_arg_matches(&matches)?;
+        lists::gather(&matches, &mut args.cluster);
+        Ok(args)
     }
 
     /// Warns of the values that may explain a failure to connect.
@@ -102,7 +117,6 @@ pub(crate) struct Cluster {
     #[arg(
         short,
         long = "seed",
-        global = true,
         value_name = "HOST:PORT",
         env = "CHINWAG_SEEDS",
         value_delimiter = ',',
@@ -119,14 +133,14 @@ pub(crate) struct Cluster {
     )]
     pub(crate) name: String,
     /// The file with the cluster's secret, if it has one; repeat it while the secret is changed
-    #[arg(long = "secret", global = true, value_name = "FILE", env = "CHINWAG_SECRET_FILE")]
+    #[arg(long = "secret", value_name = "FILE", env = "CHINWAG_SECRET_FILE")]
     #[arg(hide_env_values = true)] // it may be the secret itself, by mistake
     pub(crate) secrets: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) certificate: Certificate,
     /// A header to send with every call, such as a token that an interceptor checks. Repeat it for
     /// several; the variable has one on each line
-    #[arg(long = "header", global = true, value_name = "NAME=VALUE", env = "CHINWAG_HEADERS")]
+    #[arg(long = "header", value_name = "NAME=VALUE", env = "CHINWAG_HEADERS")]
     #[arg(hide_env_values = true)]
     pub(crate) headers: Vec<String>,
     /// How long a member may take to answer. If all seeds are silent, the tool waits at least 5s.
@@ -323,15 +337,25 @@ mod tests {
 
     #[test]
     fn the_command_line_is_sound() {
-        Args::command().debug_assert();
+        Args::grammar().debug_assert();
     }
 
     #[test]
     fn options_may_come_after_the_command() {
         let line = ["chinwag", "ping", "7", "--seed", "a:1,b:2", "--json", "--timeout", "500ms"];
-        let args = Args::try_parse_from(line).expect("parsed");
+        let args = Args::parse_line(line.map(OsString::from)).expect("parsed");
         assert_eq!(args.cluster.seeds, ["a:1", "b:2"]);
         assert_eq!(args.cluster.timeout, Duration::from_millis(500));
         assert!(args.json && matches!(args.command, Command::Ping { count: 4, .. }));
+    }
+
+    #[test]
+    fn a_list_has_the_values_from_before_within_and_after_the_command() {
+        let line = "chinwag -s a:1 --secret x --header a=1 keys --seed b:2,c:3 --header b=2 list \
+                    --secret y --header c=3";
+        let args = Args::parse_line(line.split(' ').map(OsString::from)).expect("parsed");
+        assert_eq!(args.cluster.seeds, ["a:1", "b:2", "c:3"]);
+        assert_eq!(args.cluster.secrets, ["x", "y"].map(PathBuf::from));
+        assert_eq!(args.cluster.headers, ["a=1", "b=2", "c=3"]);
     }
 }

@@ -24,7 +24,6 @@ mod who;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use clap::CommandFactory as _;
 use tokio::runtime::Runtime;
 
 use args::{Args, Command, Keys};
@@ -59,7 +58,7 @@ async fn run(args: Args) -> Result<(), Failure> {
     match &args.command {
         Command::Completions { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(*shell, &mut Args::command(), "chinwag", &mut script);
+            clap_complete::generate(*shell, &mut Args::grammar(), "chinwag", &mut script);
             return output::bytes(&script);
         }
         Command::Keys(Keys::Generate { file }) => return keys::generate(file, args.json),

@@ -29,6 +29,8 @@ async fn headers_come_from_the_command_line_or_the_environment() {
 
     let flags = ["--header", "token=Bearer a,b==", "--header", "tenant=acme"];
     assert_eq!(cluster.json(&[&["members"][..], &flags].concat()).await.len(), 3);
+    let (before, after) = flags.split_at(2);
+    assert_eq!(cluster.json(&[before, &["members"], after].concat()).await.len(), 3);
 
     let mut call = cluster.command(&["call", "3", "echo", "back", "hello"]);
     call.env("CHINWAG_HEADERS", "token=Bearer a,b==\r\ntenant=acme\n");
