@@ -62,7 +62,13 @@ pub(crate) async fn start(
     node.add_service(worker.clone())?;
     node.spawn(async move {
         while let Some(lease) = worker.slots.next().await {
-            NodeRuntime::current().spawn(work(worker.clone(), lease));
+            let slot = lease.slot();
+            let worked = work(worker.clone(), lease);
+            NodeRuntime::current().spawn(async move {
+                if let Err(error) = worked.await {
+                    tracing::warn!(slot, %error, "the slot's counts may be lost");
+                }
+            });
         }
     });
     node.spawn(async move {

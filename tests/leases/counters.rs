@@ -43,8 +43,12 @@ impl Counters {
 async fn keep(counters: Arc<Counters>, mut lease: Lease) -> Result<(), Status> {
     let shard = match lease.inherit::<Shard>()? {
         Some(inherited) => inherited.into_owned()?,
-        // The slot is new, or its state was lost. A program with a database would load it here.
-        None => Shard { since: lease.token(), counts: BTreeMap::new() },
+        None => tokio::select! {
+            biased;
+            // A load that outlasts its lease would replace the state of a later lease.
+            _ = lease.ending() => return Ok(()),
+            shard = load(&lease) => shard,
+        },
     };
     counters.shards.lock().expect("no panic").insert(lease.slot(), shard);
     lease.ending().await;
@@ -61,7 +65,13 @@ pub(crate) fn start(node: &Node, leases: &Leases) -> Result<Slots, Box<dyn Error
     node.add_service(counters.clone())?;
     node.spawn_critical("slots", async move {
         while let Some(lease) = counters.slots.next().await {
-            NodeRuntime::current().spawn(keep(counters.clone(), lease));
+            let slot = lease.slot();
+            let kept = keep(counters.clone(), lease);
+            NodeRuntime::current().spawn(async move {
+                if let Err(error) = kept.await {
+                    tracing::warn!(slot, %error, "the slot's counters may be lost");
+                }
+            });
         }
         Ok(())
     });
@@ -71,4 +81,17 @@ pub(crate) fn start(node: &Node, leases: &Leases) -> Result<Slots, Box<dyn Error
 /// Works on any node, also while the key moves.
 pub(crate) async fn add(slots: &Slots, key: &str) -> Result<(u64, u64), Status> {
     Ok(CountersClient(slots.client(key)).add(&Add { key: key.into() }).await?.into_owned()?)
+}
+
+// The guide has another `load`.
+
+/// The metadata entry of a node that needs 30 s to load a slot.
+pub(crate) const SLOW_LOAD: &str = "slow load";
+
+async fn load(lease: &Lease) -> Shard {
+    let view = Node::current().map(|node| node.members());
+    if view.is_some_and(|view| view.local().metadata.get(SLOW_LOAD).is_some()) {
+        NodeRuntime::current().sleep(chinwag_sim::secs(30)).await;
+    }
+    Shard { since: lease.token(), counts: BTreeMap::new() }
 }

@@ -8,13 +8,40 @@ use chinwag_tests::seeds;
 use futures_util::future::join_all;
 
 use super::caller::{Caller, KEYS};
-use super::counters::{add, start};
+use super::counters::{SLOW_LOAD, add, start};
 
 #[test]
 fn the_guide_shows_the_tested_code() {
     let (_, code) = include_str!("counters.rs").split_once("\n\n").expect("it has a heading");
+    let (code, _) = code.split_once("\n// The guide has another").expect("it has that comment");
     let guide = include_str!("../../docs/sharding.md").replace('\r', "");
     assert!(guide.contains(&code.replace("pub(crate) ", "")));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_slow_load_spoils_no_later_lease_of_a_slot_that_moves_away_and_back() {
+    check(0..1, |world| async move {
+        world.spare_hosts(1);
+        let boot = |node: Node| async move {
+            if node.id().get() == 1 {
+                node.set_metadata_entry(SLOW_LOAD, "yes")?;
+            }
+            start(&node, &node.add_extension(Leases::voters([1])).await?)
+        };
+        let (_, handles) = world.cluster_of(1, boot).await;
+        world.run_for(secs(6)).await;
+
+        let visitor = world.start(1).await;
+        world.run_for(secs(15)).await;
+        visitor.leave().await.expect("it hands its slots back");
+        world.run_for(secs(20)).await;
+
+        let slots = handles.get(0).expect("it runs");
+        for key in 0..KEYS {
+            add(&slots, &key.to_string()).await.expect("the slot has its state");
+        }
+    });
 }
 
 #[test]

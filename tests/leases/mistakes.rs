@@ -95,6 +95,25 @@ fn a_lease_that_ignores_its_end_is_taken_away() {
 }
 
 #[test]
+fn the_warning_about_a_lost_state_names_the_layout() {
+    check(0..1, |world| async move {
+        let warnings = Log::warnings();
+        let (_, all) = cluster(&world, 3).await;
+        let (slots, leader, lease) = elect(&world, &all).await;
+        slots[leader as usize].withdraw();
+        let heir = lease.hand_over(&7_u64).await.expect("two are left");
+
+        let mut lease = slots[host(heir) as usize].next().await.expect("it competes");
+        assert!(lease.inherit::<i64>().is_err());
+        drop(lease);
+        assert_eq!(
+            warnings.of(heir.get(), "never taken: it has another layout than `i64`").len(),
+            1
+        );
+    });
+}
+
+#[test]
 fn a_state_of_another_type_or_size_or_without_an_heir_is_an_error() {
     check(0..1, |world| async move {
         let (_, all) = cluster(&world, 3).await;

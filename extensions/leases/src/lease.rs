@@ -22,6 +22,8 @@ pub struct Lease {
     ticket: Ticket,
     predecessor: Option<u64>,
     cargo: Cargo,
+    /// The name of the first type for which `inherit` has failed, because the layouts differ.
+    mismatch: Option<&'static str>,
     signal: Arc<Signal>,
     is_handed_over: bool,
 }
@@ -33,7 +35,7 @@ impl Lease {
         Inheritance { predecessor, cargo }: Inheritance,
         signal: Arc<Signal>,
     ) -> Self {
-        Self { slots, ticket, predecessor, cargo, signal, is_handed_over: false }
+        Self { slots, ticket, predecessor, cargo, mismatch: None, signal, is_handed_over: false }
     }
 
     /// Returns the number of the slot.
@@ -90,13 +92,41 @@ impl Lease {
     /// Takes the state that the slot's previous holder has handed over. Returns `None` if there is
     /// no state, as after a crash, or if it was already taken.
     ///
+    /// Any change of the state's fields changes its layout. So keep the old type for one release,
+    /// and fall back to it. Otherwise a rollout loses the state of every slot:
+    ///
+    /// ```
+    /// # use chinwag::{Status, View, message};
+    /// # use chinwag_leases::{InheritError, Lease};
+    /// #[message]
+    /// struct OldShard { count: u64 }
+    ///
+    /// #[message]
+    /// struct Shard { count: u64, errors: u64 }
+    ///
+    /// fn inherit(lease: &mut Lease) -> Result<Option<Shard>, Status> {
+    ///     match lease.inherit::<Shard>() {
+    ///         Err(InheritError::Layout(_)) => {
+    ///             let old = lease.inherit::<OldShard>()?;
+    ///             Ok(old.map(|old| Shard { count: old.count.to_native(), errors: 0 }))
+    ///         }
+    ///         new => Ok(new?.map(View::into_owned).transpose()?),
+    ///     }
+    /// }
+    /// ```
+    ///
+    /// The old program cannot read the new type. So a slot that moves to it, as in a rollback,
+    /// loses its state.
+    ///
     /// # Errors
     /// [`InheritError`] if the state is not a valid `B`.
     pub fn inherit<B: Described>(&mut self) -> Result<Option<Received<B>>, InheritError> {
         let Cargo::State { fingerprint, bytes } = &self.cargo else { return Ok(None) };
         if *fingerprint != body::fingerprint::<B>() {
+            self.mismatch.get_or_insert(type_name::<B>());
             return Err(InheritError::Layout(type_name::<B>()));
         }
+
         let state = body::decode::<B>(bytes.clone())?;
         self.cargo = Cargo::Nothing;
         Ok(Some(state))
@@ -134,6 +164,21 @@ impl Lease {
         }
     }
 
+    fn warn_of_lost_state(&self) {
+        let set = self.slots.set();
+        if set.shared.runtime.has_ended() {
+            return;
+        }
+
+        let local = set.shared.runtime.id();
+        let name = &set.name;
+        let slot = self.ticket.slot;
+        let cause = self.mismatch.map_or_else(String::new, |wanted| {
+            format!(": it has another layout than `{wanted}`, so inherit the old type too")
+        });
+        tracing::warn!(target: LOG, %local, name, slot, "inherited state was never taken{cause}");
+    }
+
     fn pass(&mut self, cargo: Cargo) -> Passing {
         self.is_handed_over = true;
         let inheritance = Inheritance { predecessor: Some(self.ticket.token), cargo };
@@ -143,13 +188,10 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let set = self.slots.set();
-        let slot = self.ticket.slot;
-        if matches!(self.cargo, Cargo::State { .. }) && !set.shared.runtime.has_ended() {
-            let local = set.shared.runtime.id();
-            let name = &set.name;
-            tracing::warn!(target: LOG, %local, name, slot, "inherited state was never taken");
+        if matches!(self.cargo, Cargo::State { .. }) {
+            self.warn_of_lost_state();
         }
+
         if !self.is_handed_over {
             let next = match self.signal.next.get() {
                 Some(next) if self.signal.is_seen.load(Relaxed) => *next,
