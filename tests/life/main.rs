@@ -19,6 +19,7 @@ mod revocation;
 mod run;
 mod set_up_needs;
 mod slot_needs;
+mod starting_needs;
 mod tasks;
 mod workers;
 mod wrong_clock;

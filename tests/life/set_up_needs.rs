@@ -53,10 +53,12 @@ fn a_method_is_refused_exactly_during_the_set_up() {
 }
 
 #[test]
-fn a_programs_own_condition_of_that_name_keeps_its_grace_period() {
+fn a_programs_own_condition_of_that_name_is_like_any_other() {
     check(0..1, |world| async move {
         let nodes = bare(&world, 1).await;
         let condition = nodes[0].condition("set-up");
+        nodes[0].check_need("set-up").expect_err("it has never been met");
+        condition.set_ready();
         assert_eq!(nodes[0].check_need("set-up"), Ok(()));
         condition.remove();
         nodes[0].check_need("set-up").expect_err("there is no such condition");

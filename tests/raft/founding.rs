@@ -285,3 +285,15 @@ fn a_late_voter_keeps_to_its_own_of_two_groups() {
         late.write(put("a", "stray")).await.expect_err("its own group has no majority");
     });
 }
+
+#[test]
+fn calls_that_need_a_group_are_admitted_while_it_is_founded() {
+    check(0..1, |world| async move {
+        nodes(&world, 2).await;
+        start(&world, 0, open(&world, 0), &[1, 2]).await;
+
+        let node = world.node(0).expect("it runs");
+        assert!(!node.readiness().is_ready());
+        assert_eq!(node.check_need("raft map"), Ok(()));
+    });
+}

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use chinwag::__private::Grace;
 use chinwag::protocol::time::Instant;
 use chinwag::{ClusterExtension, Code, Node, NodeId, Status};
 
@@ -80,7 +81,9 @@ impl LeasesExtension {
         node.add_service(Voting(shared.clone()))?;
         node.add_service(Operator(shared.clone()))?;
         node.parts().add("leases", &shared);
-        node.spawn(monitor.run(node.condition("leases"), node.watch()));
+        let condition = node.condition("leases");
+        condition.set_grace(Grace::Usual);
+        node.spawn(monitor.run(condition, node.watch()));
         if let Ok(guard) = node.work_guard("leases") {
             node.spawn(leave::run(shared.clone(), guard));
         }

@@ -9,22 +9,21 @@ use chinwag::{Node, Status};
 /// The time between two checks. No event reports that an outage has lasted long enough to count.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The name of the condition that waits during the set-up of [`Node::run`].
-const SET_UP: &str = "set-up";
-
 #[derive(Default)]
 pub(crate) struct Needs {
     pub(crate) conditions: BTreeSet<String>,
     /// Whether the last check has failed.
     is_lacking: bool,
+    /// Whether a check of at least one condition has passed.
+    were_met: bool,
 }
 
 /// A result of a check that differs from the last one.
 pub(crate) enum Change {
     Met,
     Unmet(Status),
-    /// The node's set-up has not ended, as is normal after each start.
-    SettingUp,
+    /// A condition has not been met yet, as is normal after each start.
+    Starting(Status),
 }
 
 impl Needs {
@@ -34,12 +33,13 @@ impl Needs {
 
     pub(crate) fn check(&mut self, node: &Node) -> Option<Change> {
         let result = self.conditions.iter().try_for_each(|name| node.check_need(name));
-        let awaits_set_up = || self.conditions.contains(SET_UP) && node.check_need(SET_UP).is_err();
         let was_lacking = std::mem::replace(&mut self.is_lacking, result.is_err());
+        self.were_met |= result.is_ok() && !self.conditions.is_empty();
+
         match result {
             Ok(()) if was_lacking => Some(Change::Met),
-            Err(_) if !was_lacking && awaits_set_up() => Some(Change::SettingUp),
-            Err(refusal) if !was_lacking => Some(Change::Unmet(refusal)),
+            Err(refusal) if !was_lacking && self.were_met => Some(Change::Unmet(refusal)),
+            Err(refusal) if !was_lacking => Some(Change::Starting(refusal)),
             _ => None,
         }
     }

@@ -168,7 +168,7 @@ impl Task {
         let name = &self.set.name;
         match change {
             Change::Met => info!(target: LOG, name, "this node competes for its slots again"),
-            Change::SettingUp => info!(target: LOG, name, "the slots wait for this node's set-up"),
+            Change::Starting(reason) => info!(target: LOG, name, %reason, "the slots wait"),
             Change::Unmet(error) => {
                 warn!(target: LOG, name, %error, "this node gives up its slots");
             }

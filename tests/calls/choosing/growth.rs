@@ -132,7 +132,7 @@ fn no_job_fails_in_a_drawn_burst_after_an_early_call() {
 }
 
 #[test]
-fn the_refusals_of_another_condition_use_attempts() {
+fn the_refusals_of_an_outage_use_attempts() {
     struct Bank;
 
     #[service(name = "bank", needs = ["set-up of the vault"])]
@@ -144,7 +144,9 @@ fn the_refusals_of_another_condition_use_attempts() {
     check(0..1, |world| async move {
         let nodes = bare(&world, 6).await;
         for node in &nodes {
-            node.condition("set-up of the vault");
+            let vault = node.condition("set-up of the vault");
+            vault.set_ready();
+            vault.set_waiting("it is starting");
             node.add_service(Bank).expect("added");
         }
         world.run_for(secs(5)).await;

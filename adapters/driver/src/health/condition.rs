@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-use chinwag_core::rpc::{Code, Status};
+use chinwag_core::rpc::Status;
 use chinwag_core::time::Instant;
 
-use super::outage::Outage;
+use super::outage::{Grace, Outage};
+use super::refusal;
 use crate::base::runtime::Runtime;
 use crate::base::sync::{WaitList, lock};
 
@@ -116,6 +117,17 @@ impl Condition {
         self.all.waiters.wake_all();
     }
 
+    /// Sets how the calls that need this condition are treated until it is next met. A new
+    /// condition has [`Grace::None`]. Does nothing while the condition is met.
+    #[doc(hidden)]
+    pub fn set_grace(&self, grace: Grace) {
+        let mut table = lock(&self.all.table);
+        let own = table.entries.get_mut(&self.name).filter(|entry| entry.number == self.number);
+        if let Some(entry) = own {
+            entry.outage.set_grace(grace);
+        }
+    }
+
     /// Removes the condition, because the node no longer has the part.
     pub fn remove(&self) {
         let is_own = |entry: &Entry| entry.number == self.number;
@@ -185,9 +197,24 @@ impl Table {
     fn refuses(&self, now: Instant, name: &str) -> bool {
         match self.entries.get(name) {
             None => !self.is_ended_set_up(name),
-            // A set-up is no passing outage, so it has no grace period.
-            Some(entry) if Some(entry.number) == self.set_up => true,
             Some(entry) => entry.outage.refuses_calls(now),
+        }
+    }
+
+    /// Returns the status that refuses the work which needs the condition `name`.
+    fn refusal(&self, name: &str) -> Status {
+        let Some(Entry { number, status, outage, .. }) = self.entries.get(name) else {
+            return refusal::of_outage(format_args!("it has no condition {name:?}"));
+        };
+
+        if Some(*number) == self.set_up {
+            refusal::of_set_up()
+        } else if outage.grace() == Grace::None {
+            refusal::of_start(status)
+        } else if status.is_ready() {
+            refusal::of_outage(format_args!("{name} has only just recovered"))
+        } else {
+            refusal::of_outage(status)
         }
     }
 }
@@ -237,6 +264,8 @@ impl Conditions {
 
     pub(crate) fn add_set_up(self: &Arc<Self>) -> Condition {
         let condition = self.add(SET_UP.to_owned());
+        // It may have replaced a program's condition of the same name, which was met.
+        condition.set_grace(Grace::None);
         lock(&self.table).set_up = Some(condition.number);
         condition
     }
@@ -304,19 +333,15 @@ impl Conditions {
         table.entries.contains_key(name) || table.is_ended_set_up(name)
     }
 
-    /// Checks a call that needs the condition `name`. Fails with `Unavailable` if there is no such
-    /// condition, or if it has been unmet for too long in its current outage.
-    pub(crate) fn check(&self, name: &str) -> Result<(), Status> {
+    /// Checks a call that needs the conditions `names`. Fails with `Unavailable` if one of them is
+    /// missing, has never been met, or has been unmet for too long in its current outage.
+    pub(crate) fn check(&self, names: &[&str]) -> Result<(), Status> {
         let table = lock(&self.table);
-        if !table.refuses(table.runtime.now().mono, name) {
-            return Ok(());
-        }
-        let reason = match table.entries.get(name) {
-            None => format!("it has no condition {name:?}"),
-            Some(entry) if entry.status.is_ready() => format!("{name} has only just recovered"),
-            Some(entry) => entry.status.to_string(),
-        };
-        Err(Status::never_ran(Code::Unavailable, format!("the node is not ready: {reason}")))
+        let now = table.runtime.now().mono;
+
+        let refusing = names.iter().filter(|name| table.refuses(now, name));
+        let refusals = refusing.map(|name| table.refusal(name));
+        refusals.min_by_key(refusal::Cause::of).map_or(Ok(()), Err)
     }
 
     pub(crate) fn has_failed(&self) -> bool {

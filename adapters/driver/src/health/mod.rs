@@ -3,5 +3,6 @@
 
 pub(crate) mod condition;
 pub(crate) mod node_health;
-mod outage;
+pub(crate) mod outage;
 pub mod part;
+pub(crate) mod refusal;

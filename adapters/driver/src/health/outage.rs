@@ -13,9 +13,20 @@ const UNMET_MAX: Duration = Duration::from_secs(5);
 /// because a bad network link lets a condition recover for a few seconds at a time.
 const MET_MIN: Duration = Duration::from_secs(5);
 
+/// The treatment of the calls that need an unmet condition, until it is next met.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grace {
+    /// They are refused at once, because their handlers would give wrong answers.
+    None,
+    /// They are admitted for 5 s, because their handlers wait for the part, or fail.
+    Usual,
+}
+
 /// The recent history of one condition.
 pub(crate) struct Outage {
     phase: Phase,
+    /// It is `Usual` while the condition is met.
+    grace: Grace,
     /// The time at which the phase began.
     since: Instant,
     /// The time for which the condition was unmet in the latest outage, before this phase.
@@ -31,8 +42,9 @@ enum Phase {
 }
 
 impl Outage {
+    /// Creates the history of a new condition. It has no grace period until it is first met.
     pub(crate) fn new(now: Instant) -> Self {
-        Self { phase: Phase::Starting, since: now, unmet: Duration::ZERO }
+        Self { phase: Phase::Starting, grace: Grace::None, since: now, unmet: Duration::ZERO }
     }
 
     pub(crate) fn handle_state(&mut self, now: Instant, is_met: bool) {
@@ -44,11 +56,22 @@ impl Outage {
             (Phase::Met, false) => (Phase::Unmet, self.unmet_time(now)),
             (Phase::Met, true) | (Phase::Starting | Phase::Unmet, false) => return,
         };
-        *self = Self { phase, since: now, unmet };
+        *self = Self { phase, grace: Grace::Usual, since: now, unmet };
+    }
+
+    /// Sets the grace period until the condition is next met. Does nothing while it is met.
+    pub(crate) fn set_grace(&mut self, grace: Grace) {
+        if !matches!(self.phase, Phase::Met) {
+            self.grace = grace;
+        }
+    }
+
+    pub(crate) fn grace(&self) -> Grace {
+        self.grace
     }
 
     pub(crate) fn refuses_calls(&self, now: Instant) -> bool {
-        self.unmet_time(now) >= UNMET_MAX
+        self.grace == Grace::None || self.unmet_time(now) >= UNMET_MAX
     }
 
     /// Returns the total time for which the condition has been unmet in the current outage.

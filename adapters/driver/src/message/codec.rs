@@ -10,7 +10,7 @@
 //! exception is a type whose own implementation loses information, for example by skipping a field.
 
 #[cfg(feature = "cbor")]
-mod cbor;
+pub(crate) mod cbor;
 #[cfg(feature = "json")]
 mod json;
 #[cfg(feature = "prost")]
@@ -76,7 +76,8 @@ pub trait Codec<T>: 'static {
 /// frees them.
 pub struct Encoded<T, C> {
     value: Arc<T>,
-    _charged: Bytes,
+    /// The encoded bytes. They count against the flow control of their connection until dropped.
+    received: Bytes,
     codec: PhantomData<fn() -> C>,
 }
 
@@ -88,7 +89,7 @@ impl<T, C> Encoded<T, C> {
 
     /// Wraps a shared value.
     pub fn from_arc(value: Arc<T>) -> Self {
-        Self { value, _charged: Bytes::new(), codec: PhantomData }
+        Self { value, received: Bytes::new(), codec: PhantomData }
     }
 
     /// Returns the value. It is cloned only if it is shared.
@@ -104,8 +105,14 @@ impl<T, C> Encoded<T, C> {
     /// # Errors
     /// Returns `self` if the value is shared. A received value is shared only with its clones.
     pub fn try_into_inner(self) -> Result<T, Self> {
-        let Self { value, _charged, codec } = self;
-        Arc::try_unwrap(value).map_err(|value| Self { value, _charged, codec })
+        let Self { value, received, codec } = self;
+        Arc::try_unwrap(value).map_err(|value| Self { value, received, codec })
+    }
+
+    /// Returns the bytes from which the value was decoded, or none if it was not received.
+    #[doc(hidden)]
+    pub fn __received(&self) -> &[u8] {
+        &self.received
     }
 
     /// Returns the shared pointer to the value, without cloning the value.
@@ -126,7 +133,7 @@ impl<T: Send + Sync + 'static, C: Codec<T>> Body for Encoded<T, C> {
     fn receive(bytes: Bytes) -> Result<Self, Malformed> {
         let value =
             C::decode(bytes.clone()).map_err(|why| Malformed::undecodable(C::NAME, &why))?;
-        Ok(Self { _charged: bytes, ..Self::new(value) })
+        Ok(Self { received: bytes, ..Self::new(value) })
     }
 }
 
@@ -160,7 +167,7 @@ impl<T, C> Deref for Encoded<T, C> {
 
 impl<T, C> Clone for Encoded<T, C> {
     fn clone(&self) -> Self {
-        Self { value: self.value.clone(), _charged: self._charged.clone(), codec: PhantomData }
+        Self { value: self.value.clone(), received: self.received.clone(), codec: PhantomData }
     }
 }
 

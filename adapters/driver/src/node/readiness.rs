@@ -151,7 +151,8 @@ impl Node {
 
     /// Adds a condition to [`Node::readiness`], and returns the handle that sets its state. It
     /// begins as waiting, and replaces an earlier condition of the same name. The gauge
-    /// `chinwag_condition_ready` shows it.
+    /// `chinwag_condition_ready` shows it. Calls that [need](crate::Service::NEEDS) it are refused
+    /// until it is first met.
     ///
     /// ```
     /// # async fn fill_cache() {}
@@ -174,7 +175,7 @@ impl Node {
     /// a name that no condition has.
     pub fn check_need(&self, name: &str) -> Result<(), Status> {
         self.shared().conditions.mark_needed(name);
-        self.shared().conditions.check(name)
+        self.shared().conditions.check(&[name])
     }
 
     /// Returns the list through which extensions report to `chinwag status`.

@@ -1,13 +1,14 @@
 //! [`Conditional`]: a method that refuses calls while a condition that it needs is unmet
-//! (`docs/protocol.md` §5.5.6), and the refusal of a set-up, which balanced callers pass over.
+//! (`docs/protocol.md` §5.5.6).
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chinwag_core::id::fnv1a;
-use chinwag_core::rpc::{Code, Fingerprint, MethodName, Status};
+use chinwag_core::rpc::{Fingerprint, MethodName, Status};
 
 use crate::base::runtime::BoxFuture;
+use crate::health::refusal::is_start_refusal;
 use crate::link::stream_halves::End;
 use crate::message::answer::Answer;
 use crate::message::member_fault;
@@ -19,12 +20,6 @@ use crate::serve::shared::{Shared, SharedRef};
 /// The fingerprint of a request that only asks for a method (`docs/protocol.md` §5.5.8).
 /// No handler has it.
 pub(crate) const CHECK_FINGERPRINT: Fingerprint = Fingerprint::new(fnv1a(b"chinwag.method-check"));
-
-const SET_UP: &str = "set-up";
-
-/// The message with which a node refuses a call during its set-up. Nothing else marks that refusal
-/// in release 0.1.10, so the text must not change.
-const SET_UP_REFUSAL: &str = "the node is not ready: set-up is waiting: it is starting";
 
 /// A method, and the names of the conditions that it or its service needs.
 pub(super) struct Conditional {
@@ -46,10 +41,8 @@ impl Endpoint for Conditional {
 
         // The future owns `self`, because a connection expects a handler to keep its method alive.
         Box::pin(async move {
-            if let Err(status) =
-                self.needs.iter().try_for_each(|name| shared.conditions.check(name))
-            {
-                return set_up_refusal(&shared, &self.needs).unwrap_or(status).into();
+            if let Err(refusal) = shared.conditions.check(&self.needs) {
+                return refusal.into();
             }
 
             let mut answer = self.method.clone().begin(&shared, &caller, request, body, end).await;
@@ -72,26 +65,12 @@ impl Endpoint for Conditional {
     }
 }
 
-/// Returns whether `status` shows that the member has the method, but has not ended its set-up.
-pub(crate) fn is_set_up_refusal(status: &Status) -> bool {
-    status.code == Code::Unavailable && !status.may_have_run() && status.message == SET_UP_REFUSAL
-}
-
 /// Returns the answer to a request for which the registry has returned `error`. That is `error`,
-/// unless the request is a check of a method that waits for the set-up. An upload would fail there.
+/// unless the request is a check of a method whose node is starting. An upload would fail there.
 pub(crate) fn answer_check(shared: &Shared, name: MethodName<'_>, error: Status) -> Status {
     if name.fingerprint.get() != CHECK_FINGERPRINT.get() {
         return error;
     }
     let Some(method) = shared.registry.named(name.service, name.method) else { return error };
-    set_up_refusal(shared, method.needs()).unwrap_or(error)
-}
-
-/// Returns the set-up's refusal, if a method with these `needs` gets it. It takes precedence over
-/// that of another condition, which is often unmet only because the set-up has not ended.
-fn set_up_refusal(shared: &Shared, needs: &[&str]) -> Option<Status> {
-    if !needs.contains(&SET_UP) {
-        return None;
-    }
-    shared.conditions.check(SET_UP).err().filter(is_set_up_refusal)
+    shared.conditions.check(method.needs()).err().filter(is_start_refusal).unwrap_or(error)
 }

@@ -71,12 +71,12 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// The names of the [conditions](crate::Node::condition) that all methods of the service need.
     /// [`Handler::NEEDS`] adds those of one method. Default: none.
     ///
-    /// Once such a condition has been unmet for 5 s, calls fail as `Unavailable` before their
-    /// handler runs, so balanced calls go to another member. One-way messages are refused too, and
-    /// count as lost. Handlers that have begun go on.
+    /// Until such a condition is first met, calls fail as `Unavailable` before their handler runs,
+    /// so balanced calls go to another member. One-way messages are refused too, and count as lost.
     ///
-    /// The outage ends when the condition has been met for 5 s, or is met for the first time. Until
-    /// then, the times for which it is unmet add up.
+    /// Later, calls are refused once the condition has been unmet for 5 s in all, and until it has
+    /// been met for 5 s in a row. Handlers that have begun go on. The conditions of chinwag's own
+    /// extensions have these 5 s at their start too, because their operations wait.
     ///
     /// The node must have each condition when the service is added. If one is removed later, calls
     /// are refused at once.

@@ -14,6 +14,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::__private::Grace;
 use chinwag::cluster::Snapshot;
 use chinwag::{Bytes, ClusterExtension, Node, NodeId};
 use futures_util::future::BoxFuture;
@@ -95,6 +96,7 @@ impl RegistryExtension {
         let sink = Mirrors::new(Table::new(gauges), self.member_len_max);
         let mesh = Mesh::start(node, Journal::new(self.member_len_max), sink, broken)?;
         let condition = node.condition("registry");
+        condition.set_grace(Grace::Usual);
         node.spawn(mesh.clone().report_first_sync(condition, Probing::Never, is_ready));
         Ok(Registry {
             mesh,

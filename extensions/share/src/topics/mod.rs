@@ -16,6 +16,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::__private::Grace;
 use chinwag::cluster::Snapshot;
 use chinwag::messages::Described;
 use chinwag::server::Methods;
@@ -131,6 +132,7 @@ impl TopicsExtension {
         node.spawn(monitor::run(mesh.clone(), node.watch()));
         let outlet = Arc::new(Outlet::new(mesh.clone(), published, self));
         let condition = node.condition("topics");
+        condition.set_grace(Grace::Usual);
         let probing = Probing::WhileStarting;
         node.spawn(mesh.clone().report_first_sync(condition, probing, is_ready));
         Ok(Topics { mesh, outlet, timeout: self.timeout })

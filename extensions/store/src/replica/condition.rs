@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::__private::Grace;
 use chinwag::Node;
 
 use super::Replica;
@@ -34,6 +35,7 @@ impl Replica {
     /// the storage works.
     pub(crate) fn report_to(self: &Arc<Self>, node: &Node) {
         let condition = self.condition.get_or_init(|| node.condition(NAME));
+        condition.set_grace(Grace::Usual);
         self.disk.report_failures_to(condition);
         self.report();
 

@@ -29,6 +29,7 @@ use std::marker::PhantomData;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use chinwag::__private::Grace;
 use chinwag::{Cbor, Condition, Guest, MetricError, Node, NodeId, Status};
 
 use self::bridge::Types;
@@ -327,6 +328,7 @@ fn spawn_replica(
     let replica = Arc::new(Replica::new(run, voters.clone(), shared));
     (shell.add_service)(node, replica.clone())?;
     let condition = node.condition(format!("raft {name}"));
+    condition.set_grace(Grace::Usual);
     condition.set_waiting("the replica reads its log");
     let shard_condition = name.shard.map(|_| condition.clone());
     let signals = Arc::new(Signals { shard_condition, ..Signals::default() });

@@ -11,8 +11,8 @@
 //! - An *attempt* is one try on one member, and the client limits their number.
 //! - An *upload* is a streaming call that sends chunks. It cannot move once it is sent, so it first
 //!   *checks* that its member has the method.
-//! - A member does not *offer* a method if it lacks the method, or is still setting it up
-//!   (`docs/protocol.md` §5.5.6 and §5.5.8).
+//! - A member does not *offer* a method if it lacks the method, or is still starting a part that
+//!   the method needs (`docs/protocol.md` §5.5.6 and §5.5.8).
 //! - A call *skips* a member that is leaving or does not offer the method. A skip is *free* if it
 //!   does not count against the limit of attempts.
 //!
@@ -32,9 +32,9 @@ use super::fitness::Fitness;
 use crate::base::limits::{
     BALANCED_DIAL_WAIT, RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN,
 };
+use crate::health::refusal::is_start_refusal;
 use crate::message::member_fault;
 use crate::serve::inbound::LEAVING;
-use crate::serve::needs::is_set_up_refusal;
 
 /// The number of members that a call may ask without using an attempt, because they are leaving.
 /// Many members may leave at once.
@@ -559,9 +559,9 @@ impl DialWait {
     }
 }
 
-/// Returns whether `status` shows that the member lacks the method, or is still setting it up.
+/// Returns whether `status` shows that the member lacks the method, or is still starting.
 fn is_unoffered(status: &Status) -> bool {
-    lacks_method(status) || is_set_up_refusal(status)
+    lacks_method(status) || is_start_refusal(status)
 }
 
 fn lacks_method(status: &Status) -> bool {

@@ -1,8 +1,8 @@
 //! Keeps a node's record of the members that lack a method up to date (`docs/protocol.md` §5.5.8).
 //!
 //! A *check* is a request with a fingerprint that no handler has. A member of any release answers
-//! `SchemaMismatch` if it has the method, and runs no interceptor or handler. From 0.1.11 on, it
-//! answers with the set-up's refusal instead while a call would get that.
+//! `SchemaMismatch` if it has the method, and runs no interceptor or handler. While the member is
+//! starting, it answers with the refusal that a call would get (§5.5.6).
 //!
 //! Real calls cannot replace checks: a node whose calls cannot be repeated would never return to a
 //! member that it has met during that member's set-up.
@@ -16,10 +16,11 @@ use crate::balance::balancer::{CHECK_INTERVAL, LackingMethod, Missing, Refusal};
 use crate::call::sending::RemoteCall;
 use crate::call::source::Source;
 use crate::call::target::{OutboundRequest, Target};
+use crate::health::refusal::is_start_refusal;
 use crate::life::owned_task::OwnedTask;
 use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
-use crate::serve::needs::{CHECK_FINGERPRINT, answer_check, is_set_up_refusal};
+use crate::serve::needs::{CHECK_FINGERPRINT, answer_check};
 use crate::serve::shared::{Shared, SharedRef};
 
 /// A method, and the member that was asked for it.
@@ -41,8 +42,8 @@ impl Asked {
             Some((Code::UnknownService, false)) => self.insert(shared, Missing::Service),
             Some((Code::UnknownMethod, false)) => self.insert(shared, Missing::Method(self.method)),
             None | Some((Code::AppError | Code::SchemaMismatch, _)) => self.remove(shared),
-            // The member has the method, and must get its calls as soon as its set-up ends.
-            Some(_) if failure.is_some_and(is_set_up_refusal) => self.remove(shared),
+            // The member has the method, and must get its calls as soon as it has started.
+            Some(_) if failure.is_some_and(is_start_refusal) => self.remove(shared),
             // The member may not have looked for the method.
             Some(_) => {}
         }

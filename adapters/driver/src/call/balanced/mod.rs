@@ -280,8 +280,8 @@ impl<S: Service> Balanced<S> {
     /// Sets the maximum number of attempts per call, including the first. 0 counts as 1. The
     /// default is [`RETRY_ATTEMPTS_DEFAULT`]. Unless the limit is lower than that, members that
     /// lack the service or the method do not count, nor do those whose method
-    /// [needs](Service::NEEDS) their unfinished set-up, nor up to 32 members that are leaving. For
-    /// a stream that sends chunks, that holds with any limit.
+    /// [needs](Service::NEEDS) a condition that they have never met, nor up to 32 members that are
+    /// leaving. For a stream that sends chunks, that holds with any limit.
     #[must_use]
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts.max(1);

@@ -9,6 +9,7 @@
 //! surveys detects a change without `PartialEq`.
 
 mod exact;
+pub(crate) mod ignored;
 mod read;
 mod write;
 
