@@ -12,6 +12,7 @@ pub struct Kv(BTreeMap<String, String>);
 
 /// A write. Its output is the key's earlier value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)] // an old replica must not ignore a later field
 pub struct Command {
     /// The key that is written.
     pub key: String,

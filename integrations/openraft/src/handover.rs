@@ -35,12 +35,8 @@ pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>
     if !before.state.is_leader() || others.is_empty() {
         return;
     }
-    // This member has answered all writes that it accepted once it has applied an entry of the next
-    // leader.
-    let own = before.vote.leader_id().to_committed();
-    let is_replaced = |now: &RaftMetrics<C>| {
-        now.last_applied.as_ref().is_some_and(|entry| *entry.committed_leader_id() > own)
-    };
+
+    let is_replaced = |now: &RaftMetrics<C>| is_hand_over_complete(&before, now);
     for id in others {
         if would_lead(member, id).await
             && raft.trigger().transfer_leader(id).await.is_ok()
@@ -53,6 +49,18 @@ pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>
     // because the followers end its lease when they learn of the leave, so a lease read could be
     // stale.
     let _has_stopped = raft.trigger().transfer_leader(before.id).await;
+}
+
+/// Returns whether a member that was the leader `before` has nothing more to wait for.
+fn is_hand_over_complete<C: RaftGroup>(before: &RaftMetrics<C>, now: &RaftMetrics<C>) -> bool {
+    // No leader calls a member that was removed from the group, so it can only step down.
+    if now.membership_config.membership().get_node(&now.id).is_none() {
+        return !now.state.is_leader();
+    }
+
+    // It has answered all writes that it accepted once it has applied an entry of the next leader.
+    let own = before.vote.leader_id().to_committed();
+    now.last_applied.as_ref().is_some_and(|entry| *entry.committed_leader_id() > own)
 }
 
 /// Transfers the leadership to `target`. If no election has begun after an election timeout, this

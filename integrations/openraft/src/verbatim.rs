@@ -38,7 +38,7 @@ pub(crate) fn pack<C: RaftGroup>(
 /// decode.
 pub(crate) fn unpack<C: RaftGroup>(
     mut body: &[u8],
-    decode: fn(Bytes) -> Result<C::Entry, CodecError>,
+    decode: impl Fn(Bytes) -> Result<C::Entry, CodecError>,
 ) -> Result<(AppendEntriesRequest<C>, Vec<Bytes>), CodecError> {
     let (vote, prev_log_id, last, leader_commit): Head<C> =
         CborCodec::decode(take_part(&mut body)?)?;

@@ -18,12 +18,13 @@ use serde::de::DeserializeOwned;
 /// A snapshot that CBOR cannot carry, such as one nested over 256 deep, stops the replica too.
 ///
 /// All five types travel as CBOR, and commands and snapshots are saved that way. A later version of
-/// your program must still decode them. Upgrade all replicas before you write a new kind of
-/// command.
+/// your program must still decode them, and must apply a saved command as before. Upgrade all
+/// replicas before you write a new kind of command.
 ///
-/// Replicas save each command as the leader encoded it. A replica of an older program ignores a new
-/// `#[serde(default)]` field, and applies the field when it replays the command after its upgrade.
-/// But a snapshot that the older program has taken lacks the field's effect.
+/// A replica of an older program ignores a new field of a command or query, unless the type has
+/// `#[serde(deny_unknown_fields)]`. If the field is not empty, zero or false, the replica warns,
+/// and counts it in `chinwag_raft_ignored_fields_total`. An old leader drops the field for good. An
+/// old follower applies it after its upgrade, unless it has taken a snapshot meanwhile.
 ///
 /// Mark a `Vec<u8>` with `#[serde(with = "serde_bytes")]`. Otherwise serde handles it byte by byte,
 /// which is several times slower.

@@ -333,6 +333,9 @@ impl Leadership {
         if has_joined && facts.awaits_founders {
             // The program may have meant to found a second group under a name that is in use.
             Unready::WithoutFounders
+        } else if facts.own.all_voters().is_empty() {
+            // The log is empty. A leader calls only the replicas that its own log names.
+            Unready::NeverCalled
         } else if facts.sync_time > self.timing.sync_time_max {
             // A vote counts only once it is synced, so a slow disk can make every election fail.
             Unready::NoLeaderOnSlowDisk(self.timing.sync_time_max)

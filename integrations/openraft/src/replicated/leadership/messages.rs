@@ -70,8 +70,10 @@ pub(super) enum Unready {
     HungDisk(Duration),
     #[error("{}", complaint(*.0))]
     Rival(u64),
-    #[error("the group exists without any of the replica's named voters")]
+    #[error("the group exists without any of the replica's named voters; `set_voters` adds it")]
     WithoutFounders,
+    #[error("no leader has called the replica; if it is no voter yet, add it with `set_voters`")]
+    NeverCalled,
     #[error("the replica hears no leader; {}", slow_disk(*.0))]
     NoLeaderOnSlowDisk(Duration),
     #[error("the replica hears no leader")]

@@ -2,6 +2,7 @@
 //! a [`leader`] and openraft's calls as a [`follower`].
 
 mod follower;
+mod ignored_fields;
 mod leader;
 mod life;
 mod service;
@@ -10,6 +11,7 @@ mod shared;
 mod ticks;
 mod write;
 
+pub(super) use self::ignored_fields::{Carrier, IgnoredFields};
 pub(super) use self::leader::{Leader, behind, can_serve, query_state, unheard_for};
 pub(super) use self::life::{Life, Signals};
 pub(super) use self::service::{RaftMember, Replica};

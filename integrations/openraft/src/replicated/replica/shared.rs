@@ -12,6 +12,7 @@ use chinwag::{Bytes, NodeRuntime};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::Notify;
 
+use super::ignored_fields::IgnoredFields;
 use crate::log::{EntryLog, Mark};
 use crate::network::{Borrowed, BoxFuture, Header, Sender};
 use crate::replicated::gate::{Gate, Limit};
@@ -32,6 +33,7 @@ pub(crate) struct Shared {
     pub(crate) founders: Arc<Founders>,
     pub(crate) snapshots: Snapshots,
     pub(crate) metrics: Metrics,
+    pub(crate) ignored_fields: IgnoredFields,
     pub(crate) rivals: Rivals,
     /// The queue in which writes wait for room in the backlog.
     pub(crate) gate: Arc<Gate>,
@@ -56,15 +58,18 @@ impl Shared {
         metrics: Metrics,
         founders: Founders,
     ) -> Self {
+        let name = GroupName { machine: shell.names.unnumbered, shard: settings.shard };
+        let ignored_count = metrics.ignored_fields.clone();
         Self {
             shell,
-            name: GroupName { machine: shell.names.unnumbered, shard: settings.shard },
+            name,
             is_learner: settings.is_learner,
             identity: Identity::new(log.clone()),
             founders: Arc::new(founders),
             log,
             snapshots: Snapshots::new(settings.snapshot_every),
             metrics,
+            ignored_fields: IgnoredFields::new(name, runtime.clone(), ignored_count),
             rivals: Rivals::default(),
             gate: Gate::new(runtime, Limit::Measured),
             borrowed: OnceLock::new(),

@@ -10,6 +10,7 @@ pub(crate) mod services;
 use std::io;
 use std::sync::Arc;
 
+use chinwag::__private::ignored_field;
 use chinwag::codec::{CborCodec, CodecError};
 use chinwag::{Bytes, Codec, Node};
 use openraft::raft::AppendEntriesRequest;
@@ -19,20 +20,23 @@ use openraft::{Entry, EntryPayload};
 use super::erased::{AnyMachine, AnyTypes, AnyValue};
 use crate::log::{CodecFns, decode, encode};
 use crate::replicated::bridge::{Proposal, Types};
-use crate::replicated::replica::Replica;
+use crate::replicated::replica::{Carrier, IgnoredFields, Replica};
 use crate::shards::ServiceNames;
 use crate::{ReplicaError, StateMachine};
 
 type AnyAppend = AppendEntriesRequest<AnyTypes>;
+type AnyEntry = EntryOf<AnyTypes>;
 
 /// The constants and the functions of one type of state machine.
 pub(crate) struct Shell {
     pub(crate) names: ServiceNames,
     /// See [`StateMachine::IS_IN_ONCE`].
     pub(crate) is_in_once: bool,
-    pub(crate) entries: CodecFns<EntryOf<AnyTypes>>,
+    pub(crate) entries: CodecFns<AnyEntry>,
     pub(crate) snapshots: CodecFns<AnyValue>,
     appends: CodecFns<AnyAppend>,
+    /// See [`receive_entry`].
+    pub(crate) receive_entry: fn(Bytes, &IgnoredFields) -> Result<AnyEntry, CodecError>,
     /// See [`check_command`].
     pub(crate) check_command: fn(AnyValue) -> io::Result<(AnyValue, usize)>,
     /// See [`services::add`].
@@ -62,6 +66,7 @@ impl Shell {
                     encode: |request| CborCodec::encode(&map_entries::<_, S>(request, typed::<S>)),
                     decode: |bytes| Ok(map_entries::<S, _>(CborCodec::decode(bytes)?, erased::<S>)),
                 },
+                receive_entry: receive_entry::<S>,
                 check_command: check_command::<S>,
                 add_service: services::add::<S>,
                 remove_service: services::remove::<S>,
@@ -84,6 +89,18 @@ impl Shell {
     }
 }
 
+/// Decodes an entry that the leader has sent, and reports a field that this program ignores.
+fn receive_entry<S: StateMachine>(
+    bytes: Bytes,
+    ignored: &IgnoredFields,
+) -> Result<AnyEntry, CodecError> {
+    let entry = CborCodec::decode(bytes.clone())?;
+    if let Some(field) = ignored_field(&bytes, &entry) {
+        ignored.report(Carrier::Command, &field);
+    }
+    Ok(erased::<S>(entry))
+}
+
 /// Returns `command` and the length of its CBOR, if the followers can decode it. An entry that they
 /// cannot decode would block all later ones.
 fn check_command<S: StateMachine>(command: AnyValue) -> io::Result<(AnyValue, usize)> {
@@ -96,11 +113,11 @@ fn check_command<S: StateMachine>(command: AnyValue) -> io::Result<(AnyValue, us
     Ok((AnyValue::new(command), len))
 }
 
-fn typed<S: StateMachine>(entry: EntryOf<AnyTypes>) -> EntryOf<Types<S>> {
+fn typed<S: StateMachine>(entry: AnyEntry) -> EntryOf<Types<S>> {
     map_command::<AnyMachine, S>(entry, AnyValue::downcast)
 }
 
-fn erased<S: StateMachine>(entry: EntryOf<Types<S>>) -> EntryOf<AnyTypes> {
+fn erased<S: StateMachine>(entry: EntryOf<Types<S>>) -> AnyEntry {
     map_command::<S, AnyMachine>(entry, AnyValue::new)
 }
 

@@ -3,10 +3,13 @@
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use chinwag::__private::ignored_field;
 use chinwag::{AddServiceError, Cbor, Context, Handler, Methods, Node, Service, Status};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::replicated::bridge::Types;
-use crate::replicated::replica::{Replica, Shards};
+use crate::replicated::replica::{Carrier, Replica, Shards};
 use crate::replicated::state::erased::AnyValue;
 use crate::replicated::wire::{Outcome, Read, Write};
 use crate::service::owned;
@@ -58,7 +61,9 @@ impl<S: StateMachine, R: Replicas> Handler<Write<S>> for Named<S, R> {
         cx: &Context,
         command: Cbor<S::Command>,
     ) -> Result<Cbor<Outcome<S::Output>>, Status> {
-        let outcome = self.0.called(cx)?.write(cx, AnyValue::new(owned(command))).await?;
+        let replica = self.0.called(cx)?;
+        let command = receive(&replica, Carrier::Command, command);
+        let outcome = replica.write(cx, command).await?;
         Ok(Cbor::new(outcome.map(AnyValue::downcast)))
     }
 }
@@ -69,9 +74,22 @@ impl<S: StateMachine, R: Replicas> Handler<Read<S>> for Named<S, R> {
         cx: &Context,
         query: Cbor<S::Query>,
     ) -> Result<Cbor<Outcome<S::Answer>>, Status> {
-        let outcome = self.0.called(cx)?.read(AnyValue::new(owned(query))).await?;
+        let replica = self.0.called(cx)?;
+        let query = receive(&replica, Carrier::Query, query);
+        let outcome = replica.read(query).await?;
         Ok(Cbor::new(outcome.map(AnyValue::downcast)))
     }
+}
+
+/// Returns the command or query in `body`, and reports a field that this program ignores.
+fn receive<T>(replica: &Replica, carrier: Carrier, body: Cbor<T>) -> AnyValue
+where
+    T: Serialize + DeserializeOwned + Send + 'static,
+{
+    if let Some(field) = ignored_field::<T>(body.__received(), &body) {
+        replica.shared.ignored_fields.report(carrier, &field);
+    }
+    AnyValue::new(owned(body))
 }
 
 /// The replicas behind one service: that of the unnumbered group, or those of all shards.
