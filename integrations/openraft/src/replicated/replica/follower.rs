@@ -93,7 +93,7 @@ impl Replica {
     }
 
     async fn append_verbatim(&self, cx: &Context, body: &[u8]) -> AppendReply {
-        let decode = |bytes| (self.shared.shell.receive_entry)(bytes, &self.shared.ignored_fields);
+        let decode = |bytes| (self.shared.shell.receive_entry)(&bytes, &self.shared.ignored_fields);
         let (request, originals) = verbatim::unpack::<AnyTypes>(body, decode).map_err(failed)?;
         self.append(cx, request, originals).await
     }

@@ -36,7 +36,7 @@ pub(crate) struct Shell {
     pub(crate) snapshots: CodecFns<AnyValue>,
     appends: CodecFns<AnyAppend>,
     /// See [`receive_entry`].
-    pub(crate) receive_entry: fn(Bytes, &IgnoredFields) -> Result<AnyEntry, CodecError>,
+    pub(crate) receive_entry: fn(&Bytes, &IgnoredFields) -> Result<AnyEntry, CodecError>,
     /// See [`check_command`].
     pub(crate) check_command: fn(AnyValue) -> io::Result<(AnyValue, usize)>,
     /// See [`services::add`].
@@ -91,11 +91,11 @@ impl Shell {
 
 /// Decodes an entry that the leader has sent, and reports a field that this program ignores.
 fn receive_entry<S: StateMachine>(
-    bytes: Bytes,
+    bytes: &Bytes,
     ignored: &IgnoredFields,
 ) -> Result<AnyEntry, CodecError> {
     let entry = CborCodec::decode(bytes.clone())?;
-    if let Some(field) = ignored_field(&bytes, &entry) {
+    if let Some(field) = ignored_field(bytes, &entry) {
         ignored.report(Carrier::Command, &field);
     }
     Ok(erased::<S>(entry))
