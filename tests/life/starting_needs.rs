@@ -114,6 +114,33 @@ fn slots_are_taken_only_after_the_condition_is_first_met() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_node_inherits_slots_as_soon_as_its_condition_is_first_met() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 2).await;
+        let compete = async |node: &Node| {
+            let leases = node.add_extension(Leases::voters([2])).await.expect("added");
+            let cache = node.condition("cache");
+            (leases.spread("jobs", 1).and_then(|it| it.needs(["cache"])).expect("known"), cache)
+        };
+        let (old, old_cache) = compete(&nodes[0]).await;
+        let (new, new_cache) = compete(&nodes[1]).await;
+        old_cache.set_ready();
+        let mut lease = old.next().await.expect("it is the only candidate");
+
+        // The withdrawal wakes the new node's task too, so it must have arrived earlier.
+        old.withdraw();
+        world.run_for(millis(1_250)).await;
+
+        new_cache.set_ready();
+        assert_eq!(lease.hand_over(&7_u64).await.ok(), Some(nodes[1].id()));
+
+        lease = new.next().await.expect("it competes");
+        assert!(lease.inherit::<u64>().expect("the same type").is_some());
+    });
+}
+
+#[test]
 fn the_shipped_extensions_admit_calls_for_the_first_five_seconds() {
     check(0..1, |world| async move {
         let nodes = bare(&world, 1).await;

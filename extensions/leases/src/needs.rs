@@ -12,8 +12,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub(crate) struct Needs {
     pub(crate) conditions: BTreeSet<String>,
-    /// Whether the last check has failed.
-    is_lacking: bool,
+    /// The condition for which the last check has failed.
+    pub(crate) lacking: Option<String>,
     /// Whether a check of at least one condition has passed.
     were_met: bool,
 }
@@ -28,12 +28,14 @@ pub(crate) enum Change {
 
 impl Needs {
     pub(crate) fn are_met(&self) -> bool {
-        !self.is_lacking
+        self.lacking.is_none()
     }
 
     pub(crate) fn check(&mut self, node: &Node) -> Option<Change> {
-        let result = self.conditions.iter().try_for_each(|name| node.check_need(name));
-        let was_lacking = std::mem::replace(&mut self.is_lacking, result.is_err());
+        let was_lacking = self.lacking.take().is_some();
+        let result = self.conditions.iter().try_for_each(|name| {
+            node.check_need(name).inspect_err(|_| self.lacking = Some(name.clone()))
+        });
         self.were_met |= result.is_ok() && !self.conditions.is_empty();
 
         match result {

@@ -85,7 +85,7 @@ pub(crate) fn run(set: Arc<Set>, mut watch: Watch) -> impl Future<Output = ()> {
                 true
             };
             let work = async {
-                or(set.task_waker.notified(), &mut alarm).await;
+                or(or(set.task_waker.notified(), &mut alarm), lacking_need_met(&set)).await;
                 true
             };
             let is_node_alive = or(view, work).await;
@@ -93,6 +93,17 @@ pub(crate) fn run(set: Arc<Set>, mut watch: Watch) -> impl Future<Output = ()> {
                 return;
             }
         }
+    }
+}
+
+/// Waits until the condition that `set` lacks is met. The next check would be too late: a rollout
+/// stops the previous holder once this node is ready, and that holder needs an heir.
+async fn lacking_need_met(set: &Set) {
+    let lacking = set.state().needs.lacking.clone();
+    let met = lacking.and_then(|name| Some(set.shared.node.upgrade()?.need_met(name)));
+    match met {
+        Some(met) => met.await,
+        None => std::future::pending().await,
     }
 }
 

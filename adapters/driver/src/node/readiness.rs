@@ -178,6 +178,21 @@ impl Node {
         self.shared().conditions.check(&[name])
     }
 
+    /// Waits until [`Node::check_need`] passes for `name`. Only a change of a condition wakes the
+    /// future, not the passing of time. It does not keep the node alive.
+    #[doc(hidden)]
+    pub fn need_met(&self, name: String) -> impl Future<Output = ()> + Send + use<> {
+        let conditions = self.shared().conditions.clone();
+        async move {
+            let mut registration = conditions.waiters.registration();
+            poll_fn(|cx| {
+                registration.register(cx.waker());
+                if conditions.check(&[&name]).is_ok() { Poll::Ready(()) } else { Poll::Pending }
+            })
+            .await;
+        }
+    }
+
     /// Returns the list through which extensions report to `chinwag status`.
     #[doc(hidden)]
     pub fn parts(&self) -> &Parts {
