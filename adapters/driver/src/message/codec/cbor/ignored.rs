@@ -30,6 +30,11 @@ pub fn ignored_field<T: Serialize + DeserializeOwned>(
     received: &[u8],
     value: &T,
 ) -> Option<String> {
+    // A value from the same node was never encoded.
+    if received.is_empty() {
+        return None;
+    }
+
     let copy = match Style::strip(received) {
         Some((style, _)) => write::to_vec(value, style).ok()?,
         None => cbor4ii::serde::to_vec(Vec::new(), value).ok()?,
