@@ -1,3 +1,5 @@
+#![expect(clippy::disallowed_types, reason = "the copy of a `HashMap` has another order")]
+
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -22,6 +24,7 @@ const fn new<T>(extra: T) -> New<T> {
 }
 
 /// Returns the field that a receiver of the type `R` ignores in `sent`.
+#[expect(clippy::needless_pass_by_value, reason = "the cases read better without a borrow")]
 fn ignored_by<R: Serialize + DeserializeOwned>(
     sent: impl Serialize + DeserializeOwned,
 ) -> Option<String> {
