@@ -290,9 +290,9 @@ impl View {
 
             // Report the old process of a restarted member as dead first, as members do.
             if let Some(earlier) = self.superseded_by(&member) {
-                events.extend(self.put(dead(earlier, Cause::Superseded)));
+                self.put(dead(earlier, Cause::Superseded), &mut events);
             }
-            events.extend(self.put(member));
+            self.put(member, &mut events);
         }
 
         self.version += u64::from(!events.is_empty());
@@ -315,20 +315,20 @@ impl View {
         }
     }
 
-    /// Stores the new record of `member`, and returns the event for the change, if there is one.
-    fn put(&mut self, member: Member) -> Option<Event> {
+    /// Stores the new record of `member`, and adds the events for the change to `events`.
+    fn put(&mut self, member: Member, events: &mut Vec<Event>) {
         let before = self.members.get(&member.id);
         if before == Some(&member) {
-            return None;
+            return;
         }
         // A full view takes no new member, but still follows those that it has.
         if before.is_none() && self.members.len() >= MEMBERS_MAX {
-            return None;
+            return;
         }
 
         let event = match (before, member.state) {
             // The view does not have this member, so its end is no news.
-            (None, State::Dead | State::Left) => return None,
+            (None, State::Dead | State::Left) => return,
             (Some(_), State::Dead) => Event::Died(member.clone()),
             (Some(_), State::Left) => Event::Left(member.clone()),
             (None, _) => Event::Joined(member.clone()),
@@ -341,12 +341,17 @@ impl View {
             (Some(_), _) => Event::Updated(member.clone()),
         };
 
+        let is_of_state = matches!(event, Event::Suspected(_) | Event::Recovered(_));
+        events.push(event);
+        if is_of_state && before.is_some_and(|before| before.metadata != member.metadata) {
+            events.push(Event::Updated(member.clone()));
+        }
+
         if member.state.is_live() {
             self.members.insert(member.id, member);
         } else {
             self.members.remove(&member.id);
         }
-        Some(event)
     }
 
     /// Returns the member that supplies this view, or `None` until one has sent a whole view.

@@ -80,7 +80,7 @@ impl Claims {
         }
 
         changed.ended = self.ended(known, claim, slot);
-        self.adopt(inputs, slot, claim, details);
+        let has_other_metadata = self.adopt(inputs, slot, claim, details);
         changed.outcome = ClaimOutcome::Applied;
         if claim.state == State::Dead {
             let death = update.death().map_or_else(|| self.suspected_death(slot), Arc::new);
@@ -101,6 +101,9 @@ impl Claims {
         }
 
         self.settle(inputs, slot, known, via, changed);
+        if has_other_metadata {
+            changed.report_metadata();
+        }
         // §4.15.5: a node that believes a reported crash passes it on at once.
         if is_second_hand_death && update.cause == Some(Cause::Refused) {
             changed.effects.push(Effect::PassOn(update.id));
@@ -231,11 +234,14 @@ impl Claims {
         let suspicion = Suspicion::of_second_hand_death(claim.life(), inputs.config, inputs.now);
         let claim = Rank { state: State::Suspect, ..claim };
         changed.ended = self.ended(known, claim, slot);
-        self.adopt(inputs, slot, claim, details);
+        let has_other_metadata = self.adopt(inputs, slot, claim, details);
         self.suspicions.start(slot, suspicion);
 
         changed.outcome = ClaimOutcome::Applied;
         self.settle(inputs, slot, known, Via::Gossip, changed);
+        if has_other_metadata {
+            changed.report_metadata();
+        }
         changed.effects.push(Effect::Warn(slot));
     }
 
@@ -405,7 +411,8 @@ impl Claims {
     }
 
     /// Overwrites the epoch, incarnation and state of the record in `slot` with `claim`. Also
-    /// stores `details` if they are newer or belong to another epoch.
+    /// stores `details` if they are newer or belong to another epoch. Returns whether that has
+    /// changed the metadata.
     #[inline]
     fn adopt(
         &mut self,
@@ -413,7 +420,7 @@ impl Claims {
         slot: Slot,
         claim: Rank,
         details: Option<(&Details<'_>, Metadata)>,
-    ) {
+    ) -> bool {
         let epoch = self.table.get(slot).epoch;
         let details_incarnation = self.table.get(slot).details;
         // Each run counts its incarnations from zero, so those of two runs cannot be compared.
@@ -421,7 +428,9 @@ impl Claims {
             claim.epoch != epoch || details.incarnation > details_incarnation
         });
 
-        if let Some((details, _)) = &newer {
+        let mut has_other_metadata = false;
+        if let Some((details, metadata)) = &newer {
+            has_other_metadata = *metadata != self.table.get(slot).metadata;
             self.table.set_addr(slot, details.addr);
         }
         self.table.update(slot, inputs.rng, inputs.now, |record| {
@@ -434,6 +443,7 @@ impl Claims {
             record.incarnation = claim.incarnation;
             record.state = claim.state;
         });
+        has_other_metadata
     }
 
     /// Returns the event for the change of the member in `slot` from `known`, its previous epoch

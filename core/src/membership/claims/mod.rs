@@ -62,6 +62,9 @@ pub(crate) struct Changed {
     pub(crate) ended: Option<Member>,
     /// The event that describes the change of the member list, if it changed.
     pub(crate) event: Option<Event>,
+    /// The member's record, if `event` is a suspicion or a recovery that also brings other
+    /// metadata. Its `Updated` event is emitted after `event` (§4.13).
+    pub(crate) updated: Option<Member>,
     /// The actions that the caller must perform, in order, after emitting `event`.
     pub(crate) effects: SmallVec<[Effect; 4]>,
 }
@@ -71,6 +74,14 @@ impl Changed {
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.event.is_none() && self.effects.is_empty()
+    }
+
+    /// Records that the change has replaced the member's metadata. It needs an `Updated` event of
+    /// its own if `event` reports only the member's state.
+    fn report_metadata(&mut self) {
+        if let Some(Event::Suspected(member) | Event::Recovered(member)) = &self.event {
+            self.updated = Some(member.clone());
+        }
     }
 }
 

@@ -74,6 +74,9 @@ impl Membership {
         if let Some(event) = self.changed.event.take() {
             self.emit_change(now, event);
         }
+        if let Some(member) = self.changed.updated.take() {
+            self.out.emit(Event::Updated(member));
+        }
         // Iterate by index, because each action borrows the whole machine.
         for at in 0..self.changed.effects.len() {
             match self.changed.effects[at] {
@@ -110,6 +113,7 @@ impl Membership {
     pub(super) fn carry_out(&mut self, now: Now, changed: Changed) {
         self.out.stats.count_claim(changed.outcome);
         debug_assert!(changed.ended.is_none(), "only a claim puts one run in the place of another");
+        debug_assert!(changed.updated.is_none(), "only a claim brings another member's metadata");
         if let Some(event) = changed.event {
             self.emit_change(now, event);
         }

@@ -34,7 +34,8 @@ pub enum Event {
     Died(Member),
     /// The member left gracefully.
     Left(Member),
-    /// The member's incarnation or metadata changed.
+    /// The member's incarnation or metadata changed. If new metadata arrives with a suspicion or a
+    /// recovery, this event follows that one.
     Updated(Member),
     /// A member that died or left is no longer remembered: it is not in [`Snapshot::gone`] any
     /// more.
