@@ -45,7 +45,7 @@ pub enum Phase {
     /// Hold back the node's own new calls and messages.
     Drained,
     /// Accept no connection. Whenever no call is open, go away on every connection and cancel the
-    /// idle subscriptions.
+    /// idle downloads, which are its calls without a deadline that only read chunks.
     Closing,
     /// Report that the leave is complete.
     Left,
@@ -89,7 +89,7 @@ pub struct OpenWork {
     /// Whether an accepted call or one-way message has not been handled to its end. Only
     /// [`Phase::Announced`] reads it, and ignores the fields below while it is set.
     pub has_handlers: bool,
-    /// Whether a call or message is open in either direction, other than the node's subscriptions.
+    /// Whether a call or message is open in either direction, other than the node's downloads.
     /// It is read from [`Phase::Drained`] on, where the fields below are ignored while it is set.
     pub has_calls: bool,
     /// The state of the connections.

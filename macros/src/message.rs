@@ -60,7 +60,8 @@ impl Arguments {
             _ if self.wire.parse(&meta)? => Ok(()),
             _ => Err(meta.error(
                 "unknown argument: expected `name`, `reply`, `incoming`, `outgoing`, \
-                 `chunk_len_max`, `error`, `idempotent`, `app_error`, `derive` or `crate`",
+                 `chunk_len_max`, `subscription`, `error`, `idempotent`, `app_error`, `derive` or \
+                 `crate`",
             )),
         });
         parser.parse2(tokens)?;

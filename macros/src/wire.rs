@@ -23,6 +23,8 @@ pub(crate) struct Wire {
     error: Option<Type>,
     chunk_len_max: Option<Expr>,
     is_idempotent: bool,
+    /// The argument `subscription`, if it is given.
+    subscription: Option<Path>,
     /// The first argument that means nothing without a name.
     needs_name: Option<Path>,
 }
@@ -38,6 +40,7 @@ impl Wire {
             "error" => set(&mut self.error, meta)?,
             "chunk_len_max" => set(&mut self.chunk_len_max, meta)?,
             "idempotent" => self.is_idempotent = true,
+            "subscription" => self.subscription = Some(meta.path.clone()),
             _ => return Ok(false),
         }
         self.needs_name.get_or_insert_with(|| meta.path.clone());
@@ -48,6 +51,11 @@ impl Wire {
     pub(crate) fn check(&self) -> Result<()> {
         if let (None, Some(argument)) = (&self.name, &self.needs_name) {
             let why = "this argument describes a method, so it belongs beside `name = \"..\"`";
+            return Err(Error::new_spanned(argument, why));
+        }
+        if let (Some(argument), None) = (&self.subscription, &self.outgoing) {
+            let why = "the handler of a subscription sends chunks: take an `Outgoing<T>`, or give \
+                       the message `outgoing = T`";
             return Err(Error::new_spanned(argument, why));
         }
         match &self.chunk_len_max {
@@ -96,6 +104,7 @@ impl Wire {
         let [incoming, outgoing] = [&self.incoming, &self.outgoing]
             .map(|chunk| chunk.as_ref().map_or_else(|| quote!(#root::Never), |ty| quote!(#ty)));
         let len_max = self.chunk_len_max.iter();
+        let is_subscription = self.subscription.is_some();
         let checks = [
             hook("in", root, &incoming, self.incoming.as_ref()),
             hook("out", root, &outgoing, self.outgoing.as_ref()),
@@ -105,6 +114,7 @@ impl Wire {
                 type In = #incoming;
                 type Out = #outgoing;
                 #(const CHUNK_LEN_MAX: u32 = #len_max;)*
+                const IS_SUBSCRIPTION: bool = #is_subscription;
                 #(#checks)*
             }
         })

@@ -169,6 +169,6 @@ fn a_member_that_is_named_twice_counts_once_in_a_quorum() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster_with(&world, 2, encrypted).await;
         let fan_out = nodes[0].fan_out::<Worker>([2, 2, 7]);
-        assert!(fan_out.first(2, &Job(Plan::default())).await.is_err());
+        assert!(fan_out.first_and_cancel_rest(2, &Job(Plan::default())).await.is_err());
     });
 }

@@ -130,7 +130,11 @@ impl Worker {
                 return only.call(&job).await.map(Raw);
             }
             Via::FanOut => {
-                let first = cx.fan_out::<Self>([next]).timeout(secs(3_600)).first(1, &job).await;
+                let first = cx
+                    .fan_out::<Self>([next])
+                    .timeout(secs(3_600))
+                    .first_and_cancel_rest(1, &job)
+                    .await;
                 return first.map(|_| zeros(job.0.len)).map_err(|it| it.failures[0].1.clone());
             }
         };

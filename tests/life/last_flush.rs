@@ -213,6 +213,10 @@ enum Readying {
     OnlyOnceLeaving,
     TimingOutBeforeTheLeave,
     InTheLastFlush,
+    HoldingAGuard,
+    HoldingAGuardAndCleaningUp,
+    AfterDroppingAGuard,
+    RightAfterDroppingAGuard,
 }
 
 impl Readying {
@@ -233,9 +237,31 @@ impl Readying {
                 node.work_guard("buffer")?.drained().await;
                 node.ready(secs(60)).await?;
             }
+            Self::HoldingAGuard => flush_once_ready(&node, node.work_guard("buffer")?).await?,
+            Self::HoldingAGuardAndCleaningUp => {
+                let flushed = flush_once_ready(&node, node.work_guard("buffer")?).await;
+                node.sleep(millis(1)).await;
+                flushed?;
+            }
+            Self::AfterDroppingAGuard => {
+                drop(node.work_guard("first job")?);
+                node.ready(secs(60)).await?;
+            }
+            Self::RightAfterDroppingAGuard => {
+                let guard = node.work_guard("first job")?;
+                guard.leaving().await;
+                drop(guard);
+                node.ready(secs(60)).await?;
+            }
         }
         Ok(())
     }
+}
+
+async fn flush_once_ready(node: &Node, guard: WorkGuard) -> Result<(), Error> {
+    node.ready(secs(60)).await?;
+    guard.drained().await;
+    Ok(())
 }
 
 #[test]
@@ -246,6 +272,10 @@ fn only_a_wait_for_readiness_that_the_leave_ends_is_no_failure() {
         (Readying::OnlyOnceLeaving, false),
         (Readying::TimingOutBeforeTheLeave, true),
         (Readying::InTheLastFlush, true),
+        (Readying::HoldingAGuard, true),
+        (Readying::HoldingAGuardAndCleaningUp, true),
+        (Readying::AfterDroppingAGuard, false),
+        (Readying::RightAfterDroppingAGuard, false),
     ];
     for (readying, is_failure) in cases {
         check(0..1, move |world| async move {
@@ -259,6 +289,25 @@ fn only_a_wait_for_readiness_that_the_leave_ends_is_no_failure() {
             assert_eq!(log.of(1, "has failed").len(), usize::from(is_failure), "{readying:?}");
         });
     }
+}
+
+#[test]
+fn a_worker_that_was_given_a_guard_and_never_became_ready_fails_the_run() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 2).await;
+        nodes[0].condition("cache").set_waiting("it is empty");
+        let guard = nodes[0].work_guard("audit").expect("in time");
+        let node = nodes[0].clone();
+        nodes[0].spawn_critical("audit", async move {
+            node.ready(secs(60)).await?;
+            guard.drained().await;
+            Ok(())
+        });
+
+        let (result, _) = run(&world, &nodes[0]).await;
+        let error = result.expect_err("the worker has not saved its lines");
+        assert!(error.starts_with("task audit has failed: the node is not ready"), "{error}");
+    });
 }
 
 #[test]

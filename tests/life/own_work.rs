@@ -8,7 +8,7 @@ use chinwag::{Code, Context, Incoming, Node, Outgoing, Raw, Status, message, ser
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::life::desk::PeerClient;
-use futures_util::future::join;
+use futures_util::future::{join, join_all};
 
 use crate::cluster::{bare, time_of_leave};
 
@@ -207,5 +207,64 @@ fn an_endless_series_of_messages_to_the_node_itself_does_not_hold_its_leave() {
         world.run_for(millis(100)).await;
         let took = time_of_leave(&world, &node).await;
         assert!(took < millis(500), "{took:?}");
+    });
+}
+
+#[test]
+fn s5_9_5_the_open_calls_of_a_node_to_itself_finish_before_its_run_ends() {
+    for count in [1, 2] {
+        check(0..1, move |world| async move {
+            let nodes = bare(&world, count).await;
+            let node = &nodes[0];
+            node.add_service(Source).expect("added");
+            let own = SourceClient(node.client(node.id()));
+            let calls = join_all([2_000, 3_000].map(|ms| own.wait(ms)));
+            let download = async { own.download(8, 8, 500).await?.reply().await };
+
+            let began = world.now();
+            let run = node.run(async { Ok(()) }, world.run_for(secs(1)));
+            let (ended, (answers, downloaded)) = join(run, join(calls, download)).await;
+            ended.expect("it was stopped");
+            assert!(answers.iter().all(Result::is_ok), "{answers:?}");
+            downloaded.expect("the stream has a deadline too");
+            assert_eq!((world.now() - began).as_secs(), 4);
+        });
+    }
+}
+
+#[test]
+fn s5_9_5_a_guard_is_drained_only_after_the_open_calls_to_the_node_itself() {
+    check(0..1, |world| async move {
+        let (node, _) = leaver(&world).await;
+        let own = SourceClient(node.client(node.id()));
+        let guard = node.work_guard("buffer").expect("in time");
+
+        let began = world.now();
+        let flush = async {
+            guard.drained().await;
+            drop(guard);
+            (world.now() - began).as_secs()
+        };
+        let ((answer, drained_after), _) =
+            join(join(own.wait(3_000), flush), time_of_leave(&world, &node)).await;
+        assert_eq!((answer.is_ok(), drained_after), (true, 3));
+    });
+}
+
+#[test]
+fn s5_9_5_endless_streams_and_loops_of_calls_to_the_node_itself_do_not_hold_its_leave() {
+    check(0..1, |world| async move {
+        let (node, _) = leaver(&world).await;
+        let unlimited = SourceClient(node.client(node.id()).without_timeout());
+        let _ticks = unlimited.download(1_000, 8, 100).await.expect("it opens");
+        node.spawn(async move { _ = unlimited.wait(60_000).await });
+        for _ in 0..5 {
+            let own = SourceClient(node.client(node.id()));
+            node.spawn(async move { while own.wait(100).await.is_ok() {} });
+            world.run_for(millis(20)).await;
+        }
+
+        let took = time_of_leave(&world, &node).await;
+        assert!(took < millis(200), "{took:?}");
     });
 }

@@ -28,6 +28,7 @@ const LINK: &[&str] = &[
     "replaced",
     "streams",
     "stream_halves",
+    "subscriptions",
     "serve",
     "routes",
     "table",

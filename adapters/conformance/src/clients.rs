@@ -303,26 +303,29 @@ pub async fn a_fan_out_takes_the_first_answers(host: &dyn Host) {
     let repeat = Repeat { byte: 3, times: 1 };
     let fan_out = one.fan_out::<Mixed>([1_u64, 2, 3, 4]).timeout(PATIENCE);
 
-    let answers = fan_out.first(2, &repeat).await.expect("three have it");
+    let answers = fan_out.first_and_cancel_rest(2, &repeat).await.expect("three have it");
     assert_eq!(answers.len(), 2);
     assert!(answers.iter().all(|(member, reply)| member.get() < 4 && *reply == vec![3]));
-    assert_eq!(fan_out.first(3, &repeat).await.expect("three have it").len(), 3);
-    let error = fan_out.first(4, &repeat).await.expect_err("node 4 does not");
+    assert_eq!(fan_out.first_and_cancel_rest(3, &repeat).await.expect("three have it").len(), 3);
+    let error = fan_out.first_and_cancel_rest(4, &repeat).await.expect_err("node 4 does not");
     assert_eq!(error.needed, 4);
     let [(member, status)] = &error.failures[..] else { panic!("one fails: {error}") };
     assert_eq!((member.get(), status.code), (4, Code::UnknownService));
     assert!(error.to_string().contains("of 4 needed answers"), "{error}");
-    let too_few =
-        one.fan_out::<Mixed>([2_u64]).first(2, &repeat).await.expect_err("one is not two");
+    let too_few = one
+        .fan_out::<Mixed>([2_u64])
+        .first_and_cancel_rest(2, &repeat)
+        .await
+        .expect_err("one is not two");
     assert_eq!(
         (too_few.answered.len(), too_few.failures.len()),
         (0, 0),
         "nobody is called for nothing"
     );
 
-    // The remaining calls continue with `keep_rest`, and are cancelled without it.
+    // The remaining calls either finish or are cancelled.
     let hang = one.fan_out::<Probe>([2_u64, 3]).timeout(PATIENCE);
-    assert!(hang.keep_rest().first(0, &Hang).await.is_ok_and(|answers| answers.is_empty()));
+    assert!(hang.first_and_finish_rest(0, &Hang).await.is_ok_and(|answers| answers.is_empty()));
     for (_, probe) in &nodes[1..3] {
         probe.begun.reaches(1).await;
         assert_eq!(probe.dropped.count(), 0);
@@ -340,8 +343,11 @@ pub async fn a_fan_out_takes_the_first_answers(host: &dyn Host) {
     nodes[2].1.dropped.reaches(1).await;
 
     let all = one.select(Consistency::All).expect("the other three");
-    let echoed =
-        one.fan_out::<Probe>(all).first(3, &Echo { text: "x".into() }).await.expect("all have it");
+    let echoed = one
+        .fan_out::<Probe>(all)
+        .first_and_cancel_rest(3, &Echo { text: "x".into() })
+        .await
+        .expect("all have it");
     let mut servers: Vec<u64> =
         echoed.iter().map(|(_, echoed)| echoed.server.to_native()).collect();
     servers.sort_unstable();

@@ -83,7 +83,10 @@ pub async fn a_guest_calls_members_and_is_in_nobodys_view(host: &dyn Host) {
         // The guest does not count towards the quorum.
         let quorum = guest.select(Consistency::Quorum).expect("they are there");
         assert_eq!(quorum.len() as u64, count / 2 + 1);
-        let answers = guest.fan_out::<Probe>(quorum.clone()).first(quorum.len(), &question).await;
+        let answers = guest
+            .fan_out::<Probe>(quorum.clone())
+            .first_and_cancel_rest(quorum.len(), &question)
+            .await;
         assert_eq!(answers.expect("all answer").len(), quorum.len());
         for (node, _) in &nodes {
             assert_eq!(node.members().live() as u64, count, "a guest is no member");

@@ -53,7 +53,9 @@ impl Loop {
                 Self::Timeout => _ = runtime.timeout(PERIOD, std::future::pending::<()>()).await,
                 Self::Call => _ = node.client::<Probe>(1).call(&Hang).await,
                 Self::Balanced => _ = node.balanced::<Probe>().call(&Hang).await,
-                Self::FanOut => _ = node.fan_out::<Probe>([1, 2]).first(2, &Hang).await,
+                Self::FanOut => {
+                    _ = node.fan_out::<Probe>([1, 2]).first_and_cancel_rest(2, &Hang).await;
+                }
                 Self::FanOutCalls => {
                     let mut calls = node.fan_out::<Probe>([1, 2]).begin(&Hang).expect("encoded");
                     while calls.next().await.is_some() {}

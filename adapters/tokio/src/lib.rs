@@ -125,7 +125,7 @@ pub use signal::{stop_signal, stop_signal_or_exit};
 /// | call one member | [`client`](chinwag::Node::client) | [`client_at`](chinwag::Node::client_at), if you know only its address |
 /// | call several members | [`fan_out`](chinwag::Node::fan_out) | [`select`](chinwag::Node::select) picks enough members for a consistency level |
 /// | call the owner of a key | [`balanced`](chinwag::Node::balanced), then [`by_key`](Balanced::by_key) | [`owners`](chinwag::Node::owners) and [`owners_across_data_centers`](chinwag::Node::owners_across_data_centers) place several copies |
-/// | announce a role | [`set_metadata_entry`](chinwag::Node::set_metadata_entry) | [`set_metadata`](chinwag::Node::set_metadata) replaces all entries that are not pinned |
+/// | announce a role | [`set_metadata_entry`](chinwag::Node::set_metadata_entry) | [`set_metadata`](chinwag::Node::set_metadata) replaces all entries but the data centre and pinned ones |
 /// | add a store or leases | [`add_extension`](chinwag::Node::add_extension), then [`ready`](chinwag::Node::ready) | [`condition`](chinwag::Node::condition) makes readiness wait for your own work |
 /// | run a background task | [`spawn_critical`](chinwag::Node::spawn_critical) | [`spawn`](chinwag::Node::spawn), if the task may fail, and a leave need not wait for it |
 /// | monitor the node | [`readiness`](chinwag::Node::readiness), [`stats`](chinwag::Node::stats) | [`counter`](chinwag::Node::counter) and [`gauge`](chinwag::Node::gauge) add your own metrics |

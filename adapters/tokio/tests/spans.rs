@@ -117,7 +117,7 @@ impl Hops {
         }
         let (to, last) = (hop.to.to_native(), Hop { to: 0, fans_out: false });
         if hop.fans_out {
-            let all = cx.fan_out::<Hops>([to]).first(1, &last).await;
+            let all = cx.fan_out::<Hops>([to]).first_and_cancel_rest(1, &last).await;
             return all.map(drop).map_err(|mut error| error.failures.remove(0).1);
         }
         cx.client::<Hops>(to).call(&last).await.map(drop)

@@ -1,19 +1,19 @@
-//! Decides when a leaving node cancels a subscription (`docs/protocol.md` §5.9.5).
+//! Decides when a leaving node cancels a download (`docs/protocol.md` §5.9.5).
 
 use core::time::Duration;
 
 use crate::time::Instant;
 
-/// The time without a read after which a subscription is idle.
+/// The time without a read after which a download is idle.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 
-/// The number of unread bytes from which a subscription is not idle.
+/// The number of unread bytes from which a download is not idle.
 const BACKLOG_LEN_MIN: usize = 32 * 1024;
 
-/// The state of an outbound call that has no deadline and only reads chunks.
+/// The state of a *download*: an outbound call that has no deadline and only reads chunks.
 ///
-/// Such a call may never end, but it may also be a download. So a leave waits for it only until it
-/// is idle.
+/// Such a call may never end, if it is a subscription that its method does not declare. So a leave
+/// waits for it only until it is idle.
 #[derive(Clone, Copy, Debug)]
 pub struct Subscription {
     /// The time at which it was opened, or the application last read from it.
@@ -27,7 +27,7 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Returns the time from which the subscription is idle, or `None` if its state must change
+    /// Returns the time from which the download is idle, or `None` if its state must change
     /// first.
     pub fn idle_at(&self) -> Option<Instant> {
         // A chunk may be on its way over a slow or stalled connection.

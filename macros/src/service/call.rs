@@ -113,7 +113,8 @@ impl Call {
                     _ => {
                         return Err(meta.error(
                             "unknown argument: expected `name`, `idempotent`, `error`, `reply`, \
-                             `marker`, `chunk_len_max`, `one_way`, `serial`, `long` or `needs`",
+                             `marker`, `chunk_len_max`, `subscription`, `one_way`, `serial`, \
+                             `long` or `needs`",
                         ));
                     }
                 }

@@ -1,7 +1,6 @@
 //! The code of `docs/membership.md` and `docs/sharding.md`.
 
 use super::batches::{Visits, touch, touch_all};
-use super::majority::{Journal, record};
 use super::weighted::use_weights;
 use super::*;
 
@@ -10,11 +9,9 @@ const SHARDING: &str = include_str!("../../../docs/sharding.md");
 
 #[test]
 fn the_guides_show_the_tested_code() {
-    for (guide, file) in [
-        (MEMBERSHIP, include_str!("weighted.rs")),
-        (MEMBERSHIP, include_str!("majority.rs")),
-        (SHARDING, include_str!("batches.rs")),
-    ] {
+    for (guide, file) in
+        [(MEMBERSHIP, include_str!("weighted.rs")), (SHARDING, include_str!("batches.rs"))]
+    {
         let file = file.replace('\r', "").replace("pub(crate) ", "");
         let (heading, code) = file.split_once("\n\n").expect("it has a heading");
         let guide = guide.replace('\r', "").replace("use chinwag_tokio::", "use chinwag::");
@@ -97,31 +94,6 @@ fn the_weighted_selector_does_not_keep_its_node_alive() {
         let weak = node.downgrade();
         drop(node);
         assert!(weak.upgrade().is_none());
-    });
-}
-
-#[test]
-#[ignore = "slow"]
-fn no_write_to_a_majority_fails_in_a_rollout() {
-    check(0..1, |world| async move {
-        let nodes = bare(&world, 3).await;
-        for node in &nodes {
-            node.add_service(Journal).expect("added");
-        }
-        let rollout = async {
-            let mut restarted = Vec::new();
-            for (host, node) in (1..).zip(&nodes[1..]) {
-                world.run_for(millis(510)).await;
-                leave_and_shut_down(node).await;
-                let node = world.restart(host).await;
-                world.run_for(secs(3)).await;
-                node.add_service(Journal).expect("added");
-                restarted.push(node);
-            }
-            restarted
-        };
-        let writes = paced(&world, 400, async |line| record(&nodes[0], line.to_string()).await);
-        assert_all_ok(join(writes, rollout).await.0);
     });
 }
 

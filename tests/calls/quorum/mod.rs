@@ -2,6 +2,7 @@
 
 mod failures;
 mod headers;
+mod rest;
 mod tokens;
 mod write;
 

@@ -32,6 +32,6 @@ pub(crate) async fn write(node: &Node, key: u64, value: u64) -> Result<(), Statu
     let majority = members.len().max(REPLICAS) / 2 + 1;
 
     let put = Put { key, value, stamp: node.clock().now().get() };
-    node.fan_out::<Replica>(members).keep_rest().first(majority, &put).await?;
+    node.fan_out::<Replica>(members).first_and_finish_rest(majority, &put).await?;
     Ok(())
 }

@@ -75,14 +75,14 @@ impl Client {
     /// Returns the newest value among a majority's answers, or `None` if no majority answers.
     async fn newest(&self) -> Option<Stamped> {
         let calls = self.node.fan_out::<Copy>(self.members.clone()).timeout(PATIENCE);
-        let answers = calls.first(MAJORITY, &Look).await.ok()?;
+        let answers = calls.first_and_cancel_rest(MAJORITY, &Look).await.ok()?;
         answers.iter().map(|(_, copy)| Stamped::from(&**copy)).max()
     }
 
     /// Sends `stamped` to all copies, and returns whether a majority has acknowledged it.
     async fn give(&self, stamped: Stamped) -> bool {
         let calls = self.node.fan_out::<Copy>(self.members.clone()).timeout(PATIENCE);
-        calls.keep_rest().first(MAJORITY, &Keep(stamped)).await.is_ok()
+        calls.first_and_finish_rest(MAJORITY, &Keep(stamped)).await.is_ok()
     }
 
     async fn write(&mut self, value: u64, history: &History<Register>) {

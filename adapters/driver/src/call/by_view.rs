@@ -11,7 +11,7 @@ use chinwag_core::rpc::Status;
 
 use crate::call::balanced::Balanced;
 use crate::call::client::{Client, Request, receive};
-use crate::call::fan_out::{Calls, FanOut, FanOutError};
+use crate::call::fan_out::{Calls, FanOut, FanOutError, Rest};
 use crate::call::request_body::RequestBody;
 use crate::call::source::Source;
 use crate::call::stream_call::StreamCall;
@@ -256,7 +256,56 @@ impl<S: Service> ViewSender<&Balanced<S>> {
 }
 
 impl<S: Service> ViewSender<&FanOut<S>> {
+    /// Calls every member like [`FanOut::first_and_finish_rest`].
+    pub async fn first_and_finish_rest<M: Message>(
+        self,
+        needed: usize,
+        message: &View<M>,
+    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
+    where
+        S: Handler<M>,
+    {
+        self.0.first_body::<M>(needed, RequestBody::of_view(message), Rest::Finish).await
+    }
+
+    /// Calls every member like [`FanOut::first_and_cancel_rest`].
+    pub async fn first_and_cancel_rest<M: Message>(
+        self,
+        needed: usize,
+        message: &View<M>,
+    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
+    where
+        S: Handler<M>,
+    {
+        self.0.first_body::<M>(needed, RequestBody::of_view(message), Rest::Cancel).await
+    }
+
+    /// Calls every member like [`FanOut::first_and_finish_rest_method`].
+    pub async fn first_and_finish_rest_method<M: Method<Request: Payload>>(
+        self,
+        needed: usize,
+        request: &View<M::Request>,
+    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
+    where
+        S: Handler<M>,
+    {
+        self.0.first_body(needed, RequestBody::of_view(request), Rest::Finish).await
+    }
+
+    /// Calls every member like [`FanOut::first_and_cancel_rest_method`].
+    pub async fn first_and_cancel_rest_method<M: Method<Request: Payload>>(
+        self,
+        needed: usize,
+        request: &View<M::Request>,
+    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
+    where
+        S: Handler<M>,
+    {
+        self.0.first_body(needed, RequestBody::of_view(request), Rest::Cancel).await
+    }
+
     /// Calls every member like [`FanOut::first`].
+    #[deprecated(note = "use `first_and_finish_rest` to write, or `first_and_cancel_rest` to read")]
     pub async fn first<M: Message>(
         self,
         needed: usize,
@@ -265,10 +314,11 @@ impl<S: Service> ViewSender<&FanOut<S>> {
     where
         S: Handler<M>,
     {
-        self.first_method::<M>(needed, message).await
+        self.0.first_body::<M>(needed, RequestBody::of_view(message), self.0.rest).await
     }
 
     /// Calls every member like [`FanOut::first_method`].
+    #[deprecated(note = "use `first_and_finish_rest_method` or `first_and_cancel_rest_method`")]
     pub async fn first_method<M: Method<Request: Payload>>(
         self,
         needed: usize,
@@ -277,7 +327,7 @@ impl<S: Service> ViewSender<&FanOut<S>> {
     where
         S: Handler<M>,
     {
-        self.0.first_body(needed, RequestBody::of_view(request)).await
+        self.0.first_body(needed, RequestBody::of_view(request), self.0.rest).await
     }
 
     /// Creates a call to every member like [`FanOut::begin`].

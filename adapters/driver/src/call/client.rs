@@ -221,8 +221,8 @@ impl<S: Service> Client<S> {
     /// capacity.
     ///
     /// A timeout or deadline that was set on the client, or that a handler's client has inherited,
-    /// travels with the message. When it expires, the message or its running handler is dropped.
-    /// The node's default timeout does not apply.
+    /// travels with the message. When it expires, the message or its running handler is dropped,
+    /// with a warning in the log. The node's default timeout does not apply.
     ///
     /// # Errors
     /// A [`Status`] that says why the message was not accepted: `Overloaded` while `request_budget`
@@ -327,6 +327,19 @@ impl<S: Service> Client<S> {
         request: RequestBody<'_, M>,
         attachments: &[Bytes],
     ) -> Result<StreamCall<M>, Status> {
+        if !M::IS_SUBSCRIPTION {
+            return self.open_stream(service, request, attachments).await;
+        }
+        let client = Self::new(self.target.for_subscription());
+        client.target.subscribe(client.open_stream(service, request, attachments)).await
+    }
+
+    async fn open_stream<M: Streaming>(
+        &self,
+        service: &'static str,
+        request: RequestBody<'_, M>,
+        attachments: &[Bytes],
+    ) -> Result<StreamCall<M>, Status> {
         self.target.admit_stream().await?;
         let outbound = request.outbound::<S>(self.target.options.headers.clone())?;
         let fingerprint = stream_fingerprint::<M>();
@@ -334,6 +347,7 @@ impl<S: Service> Client<S> {
         let opened = stream_call::open(
             &self.target,
             OutboundRequest { service, fingerprint, attachments, ..outbound },
+            None,
         );
         if opened.is_err() {
             self.target.shared.node.quick_calls.extend().await;

@@ -42,20 +42,29 @@ use crate::serve::service::{Handler, Service};
 /// # }
 /// # async fn example(node: Node) -> Result<(), Box<dyn std::error::Error>> {
 /// let members: Vec<_> = node.members().all().map(|member| member.id).collect();
-/// let answers = node.fan_out::<Store>(members).first(2, &Read { key: 7 }).await?;
+/// let replicas = node.fan_out::<Store>(members);
+/// let answers = replicas.first_and_cancel_rest(2, &Read { key: 7 }).await?;
 /// let newest = answers.iter().map(|(_member, value)| value.to_native()).max();
 /// # Ok(())
 /// # }
 /// ```
 ///
 /// Ask more members than you need. `select(Quorum)` picks just enough, so one member that leaves
-/// fails the fan-out. For a write, add [`keep_rest`](FanOut::keep_rest), or the slowest member may
-/// never get one.
+/// fails the fan-out. Write with [`first_and_finish_rest`](FanOut::first_and_finish_rest), and read
+/// with [`first_and_cancel_rest`](FanOut::first_and_cancel_rest).
 pub struct FanOut<S> {
     target: Target,
     members: Vec<NodeId>,
-    keeps_rest: bool,
+    /// The choice of the deprecated `keep_rest`, for the deprecated `first`.
+    pub(super) rest: Rest,
     service: PhantomData<fn() -> S>,
+}
+
+/// The fate of the calls that are still open when a fan-out has its result.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rest {
+    Finish,
+    Cancel,
 }
 
 call_options!(FanOut);
@@ -72,28 +81,89 @@ impl<S: Service> FanOut<S> {
         Self {
             target,
             members: members.into_iter().map(Into::into).filter(|id| named.insert(*id)).collect(),
-            keeps_rest: false,
+            rest: Rest::Cancel,
             service: PhantomData,
         }
-    }
-
-    /// Lets the calls that are still open when [`FanOut::first`] returns run to their end in their
-    /// own tasks, instead of cancelling them. Use it for writes that every member should get.
-    /// Dropping the future of `first` before it completes still cancels all calls.
-    #[must_use]
-    pub fn keep_rest(mut self) -> Self {
-        self.keeps_rest = true;
-        self
     }
 
     /// Calls every member, and returns the first `needed` successful replies in order of arrival.
     /// Fails as soon as too many calls have failed to reach `needed`.
     ///
-    /// Unless [`keep_rest`](FanOut::keep_rest) is set, the remaining calls are cancelled, and a
-    /// `needed` of 0 calls no member.
+    /// The other calls then run to their end in the background, so a slow member gets a write too.
+    /// Dropping the future before it completes cancels all calls.
     ///
     /// # Errors
     /// [`FanOutError`], which holds the replies and failures that arrived.
+    pub async fn first_and_finish_rest<M: Message>(
+        &self,
+        needed: usize,
+        message: &M,
+    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
+    where
+        S: Handler<M>,
+    {
+        self.first_body::<M>(needed, RequestBody::Value(message), Rest::Finish).await
+    }
+
+    /// Calls like [`FanOut::first_and_finish_rest`], but cancels the other calls. It suits reads: a
+    /// member that is always a little slower may never finish one. A `needed` of 0 calls no member.
+    ///
+    /// # Errors
+    /// As [`FanOut::first_and_finish_rest`].
+    pub async fn first_and_cancel_rest<M: Message>(
+        &self,
+        needed: usize,
+        message: &M,
+    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
+    where
+        S: Handler<M>,
+    {
+        self.first_body::<M>(needed, RequestBody::Value(message), Rest::Cancel).await
+    }
+
+    /// Calls like [`FanOut::first_and_finish_rest`], but accepts any [`Method`].
+    ///
+    /// # Errors
+    /// As [`FanOut::first_and_finish_rest`].
+    pub async fn first_and_finish_rest_method<M: Method>(
+        &self,
+        needed: usize,
+        request: &M::Request,
+    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
+    where
+        S: Handler<M>,
+    {
+        self.first_body(needed, RequestBody::Value(request), Rest::Finish).await
+    }
+
+    /// Calls like [`FanOut::first_and_cancel_rest`], but accepts any [`Method`].
+    ///
+    /// # Errors
+    /// As [`FanOut::first_and_finish_rest`].
+    pub async fn first_and_cancel_rest_method<M: Method>(
+        &self,
+        needed: usize,
+        request: &M::Request,
+    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
+    where
+        S: Handler<M>,
+    {
+        self.first_body(needed, RequestBody::Value(request), Rest::Cancel).await
+    }
+
+    /// Makes [`FanOut::first`] call like [`FanOut::first_and_finish_rest`].
+    #[deprecated(note = "use `first_and_finish_rest`")]
+    #[must_use]
+    pub fn keep_rest(mut self) -> Self {
+        self.rest = Rest::Finish;
+        self
+    }
+
+    /// Calls like [`FanOut::first_and_cancel_rest`], unless [`FanOut::keep_rest`] is set.
+    ///
+    /// # Errors
+    /// As [`FanOut::first_and_finish_rest`].
+    #[deprecated(note = "use `first_and_finish_rest` to write, or `first_and_cancel_rest` to read")]
     pub async fn first<M: Message>(
         &self,
         needed: usize,
@@ -102,13 +172,14 @@ impl<S: Service> FanOut<S> {
     where
         S: Handler<M>,
     {
-        self.first_method::<M>(needed, message).await
+        self.first_body::<M>(needed, RequestBody::Value(message), self.rest).await
     }
 
     /// Calls like [`FanOut::first`], but accepts any [`Method`].
     ///
     /// # Errors
-    /// As [`FanOut::first`].
+    /// As [`FanOut::first_and_finish_rest`].
+    #[deprecated(note = "use `first_and_finish_rest_method` or `first_and_cancel_rest_method`")]
     pub async fn first_method<M: Method>(
         &self,
         needed: usize,
@@ -117,13 +188,14 @@ impl<S: Service> FanOut<S> {
     where
         S: Handler<M>,
     {
-        self.first_body(needed, RequestBody::Value(request)).await
+        self.first_body(needed, RequestBody::Value(request), self.rest).await
     }
 
     pub(super) async fn first_body<M: Method>(
         &self,
         needed: usize,
         request: RequestBody<'_, M>,
+        rest: Rest,
     ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>> {
         // This function can return without waiting, for example if `needed` is 0. Yield now and
         // then, so that a loop of such fan-outs does not block the thread.
@@ -149,7 +221,7 @@ impl<S: Service> FanOut<S> {
             }
         }
 
-        if self.keeps_rest {
+        if rest == Rest::Finish {
             calls.detach();
         }
         if error.answered.len() >= needed { Ok(error.answered) } else { Err(error) }

@@ -65,6 +65,7 @@ impl Group {
     pub fn select(&self, level: Consistency) -> Result<Picks, SelectError> {
         let mut picks = Picks::new();
         self.shared.selector.load().select(&self.topology(), level, &mut picks)?;
+        self.shared.warn_of_lone_quorum(level, &picks);
         Ok(picks)
     }
 

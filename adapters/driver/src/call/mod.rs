@@ -17,6 +17,7 @@ pub(crate) mod route;
 mod sending;
 mod source;
 pub(crate) mod stream_call;
+mod subscription;
 pub(crate) mod target;
 #[cfg(feature = "tower")]
 pub(crate) mod tower;

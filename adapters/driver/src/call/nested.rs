@@ -27,8 +27,8 @@ impl Context {
     }
 
     /// Returns a fan-out like [`Node::fan_out`](crate::Node::fan_out), whose calls inherit this
-    /// handler's deadline as with [`Context::client`]. That includes calls that are [kept
-    /// running](FanOut::keep_rest).
+    /// handler's deadline as with [`Context::client`]. That includes calls that
+    /// [finish in the background](FanOut::first_and_finish_rest).
     pub fn fan_out<S: Service>(
         &self,
         members: impl IntoIterator<Item = impl Into<NodeId>>,

@@ -18,6 +18,7 @@ use crate::call::balanced::Asked;
 use crate::call::client::{Reply, receive};
 use crate::call::observed::CallName;
 use crate::call::options::Timeout;
+use crate::call::subscription::Subscription;
 use crate::call::target::{OutboundRequest, Streams, Target};
 use crate::link::call::Call;
 use crate::link::local::{LocalCall, LocalEnd};
@@ -25,6 +26,7 @@ use crate::link::replaced::Replaced;
 use crate::link::state::ports::Port;
 use crate::link::stream_halves::{Chunk, DeadlineOrigin, End, Incoming, Outgoing};
 use crate::link::streams::RemoteEnd;
+use crate::link::subscriptions::{KeyRoute, OpenSubscription};
 use crate::message::answer::{ReplyParts, Response};
 use crate::message::method::{Method, Raw, Received, Streaming};
 use crate::serve::shared::SharedRef;
@@ -141,6 +143,8 @@ pub struct CallReader<M: Streaming> {
     /// The state of moving the call to another member after a refusal. The mutex only keeps the
     /// reader `Sync`.
     failover: Mutex<Failover<M>>,
+    /// `None` unless the call is a subscription.
+    subscription: Option<Subscription>,
 }
 
 type Reopening<M> = BoxFuture<Result<StreamCall<M>, Status>>;
@@ -183,22 +187,48 @@ impl<M: Streaming> CallReader<M> {
         while matches!(self.failover(), Failover::Ready(_) | Failover::Reopening(_)) {
             self.next_with().await;
         }
-        if let Failover::Failed(status) = self.failover() {
-            return Err(status.clone());
-        }
+        let refusal = match self.failover() {
+            Failover::Failed(status) => Some(status.clone()),
+            _ => None,
+        };
 
-        let Self { incoming, mut answer, .. } = self;
+        let Self { incoming, mut answer, subscription, .. } = self;
         let deadline = incoming.deadline;
         drop(incoming);
-        let parts = answer.end().await.into_parts();
-        let ReplyParts { headers, attachments, body } =
-            parts.map_err(|status| deadline.explain(status))?;
+        let parts = match refusal {
+            Some(status) => Err(status),
+            None => answer.end().await.into_parts().map_err(|status| deadline.explain(status)),
+        };
+
+        let ReplyParts { headers, attachments, body } = match (parts, subscription) {
+            (Err(status), Some(subscription)) => return Err(subscription.delay(status).await),
+            (parts, _) => parts?,
+        };
         Ok(Reply { headers, attachments: attachments.into(), body: receive::<M>(body)? })
+    }
+
+    /// Polls for the next chunk. Delays the failure of a subscription that has only just begun.
+    fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Chunk<M::Out>, Status>>> {
+        loop {
+            if let Some(subscription) = &mut self.subscription
+                && let Some(status) = ready!(subscription.poll_failure(cx))
+            {
+                return Poll::Ready(Some(Err(status)));
+            }
+
+            match (ready!(self.poll_with_failover(cx)), &mut self.subscription) {
+                (Some(Err(status)), Some(subscription)) => subscription.hold_failure(status),
+                (next, _) => return Poll::Ready(next),
+            }
+        }
     }
 
     /// Polls for the next chunk. If the member has refused a balanced call, first reopens the call
     /// on another member.
-    fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Chunk<M::Out>, Status>>> {
+    fn poll_with_failover(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Chunk<M::Out>, Status>>> {
         loop {
             if let Failover::Reopening(reopening) = self.failover() {
                 match ready!(reopening.as_mut().poll(cx)) {
@@ -314,18 +344,32 @@ impl Drop for Pending {
 }
 
 /// Opens a streaming call of `M` to the peer of `target`, which may be this node. Runs the outbound
-/// interceptors first, and does not wait for the peer.
+/// interceptors first, and does not wait for the peer. `key` is that of a subscription by key.
 pub(crate) fn open<M: Streaming>(
     target: &Target,
     request: OutboundRequest,
+    key: Option<KeyRoute>,
 ) -> Result<StreamCall<M>, Status> {
+    let OutboundRequest { service, method, .. } = request;
+    let member = target.peer;
+    // The view is read first, because the member may leave as soon as it has the request.
+    let view = M::IS_SUBSCRIPTION.then(|| target.shared.view.members());
+
     let (answer, end, origin) = begin(target, request, M::SHAPE, M::CHUNK_LEN_MAX)?;
+    let subscription = view.map(|view| {
+        let end = end.twin();
+        let epoch = view.get(member).map(|member| member.epoch);
+        let opened_at = answer.begun;
+        let open = OpenSubscription { end, service, method, member, epoch, opened_at, key };
+        Subscription::new(target, open)
+    });
+
     let mut incoming = Incoming::new(end.twin(), answer.meter.clone());
     let mut outgoing =
         Outgoing::new(end, answer.meter.clone(), true, M::__check_in(), M::CHUNK_LEN_MAX);
     incoming.deadline = origin;
     outgoing.deadline = origin;
-    let reader = CallReader { incoming, answer, failover: Mutex::default() };
+    let reader = CallReader { incoming, answer, failover: Mutex::default(), subscription };
     Ok(StreamCall { reader, outgoing })
 }
 
@@ -402,10 +446,9 @@ fn open_remotely(
     shape: Shape,
     chunk_len_max: u32,
 ) -> Result<Opened, Status> {
-    let is_subscription = shape.streams_out && !shape.streams_in && deadline.is_none();
+    let is_download = shape.streams_out && !shape.streams_in && deadline.is_none();
     let now = target.shared.node.runtime.now();
-    let port =
-        Arc::new(if is_subscription { Port::of_subscription(now.mono) } else { Port::default() });
+    let port = Arc::new(if is_download { Port::of_download(now.mono) } else { Port::default() });
     let outstanding = target.shared.view.outstanding(target.peer);
     let streams = Streams { shape, chunk_len_max, port: Some(&port) };
     let call = target.place(now, request, deadline, streams, None)?;
@@ -426,7 +469,7 @@ fn open_locally(
     let now = shared.node.runtime.now();
     let handler =
         target.begin_locally(now, request, deadline, (shape, Some(End::Local(theirs))))?;
-    call.spawn(handler.future, handler.meter, deadline);
+    call.spawn(handler, deadline);
     let ours = LocalEnd { call: call.clone(), is_caller: true };
     Ok((Peer::Local(call), End::Local(ours), None))
 }

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use chinwag_core::drain::Phase;
 use chinwag_core::endpoint::NoConnection;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
@@ -22,17 +23,17 @@ use crate::call::source::Source;
 use crate::life::losses::Since;
 use crate::link::call::Call;
 use crate::link::handle::Link;
-use crate::link::local::{InPlace, LocalCall, Waiting};
+use crate::link::local::{InPlace, LocalCall, LocalHandler, Waiting};
 use crate::link::state::Ended;
 use crate::link::state::ports::Port;
 use crate::link::stream_halves::End;
-use crate::message::answer::{HandlerFuture, depth_here};
+use crate::message::answer::depth_here;
 use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
 use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::one_way::starter::ReceivedRequest;
-use crate::serve::registry::{Endpoint, shaped};
+use crate::serve::registry::{About, Endpoint, shaped};
 use crate::serve::shared::SharedRef;
 use crate::stats::counters::Role;
 use crate::stats::interceptor::{CallInfo, Entered};
@@ -104,15 +105,6 @@ impl OutboundRequest {
     pub(crate) fn len(&self) -> usize {
         self.body.len() + self.attachments.bytes_len()
     }
-}
-
-/// The handler of a call from this node to itself, before its first poll.
-pub(crate) struct LocalHandler {
-    pub(crate) future: HandlerFuture,
-    pub(crate) meter: Arc<Meter>,
-    /// Whether the handler is expected to be slow, and so must start in its own task. Polling it
-    /// inline could block a connection's task, in which the caller may be running.
-    is_long: bool,
 }
 
 /// The state of a call from this node to itself once it has started: already ended, or waiting for
@@ -476,20 +468,20 @@ impl Target {
         request: &OutboundRequest,
         deadline: Option<Instant>,
     ) -> Local {
-        let LocalHandler { mut future, meter, is_long } =
-            match self.begin_locally(now, request, deadline, (Shape::UNARY, None)) {
-                Ok(handler) => handler,
-                Err(status) => return Local::Ended(self.failed(status)),
-            };
+        let mut handler = match self.begin_locally(now, request, deadline, (Shape::UNARY, None)) {
+            Ok(handler) => handler,
+            Err(status) => return Local::Ended(self.failed(status)),
+        };
         let runtime = &*self.shared.node.runtime;
-        let mut measured = Measured::begin(&meter, runtime, now.mono);
+        let meter = &handler.meter;
+        let mut measured = Measured::begin(meter, runtime, now.mono);
 
         // The no-op waker is safe: a pending handler becomes a task, which polls it again at once
         // with a real waker.
         let polled = match InPlace::enter() {
-            Some(_here) if !is_long && runtime.is_here() => {
+            Some(_here) if !handler.is_long && runtime.is_here() => {
                 let cx = &mut Context::from_waker(Waker::noop());
-                self.shared.node.tasks.enter(|| Pin::new(&mut future).poll(cx))
+                self.shared.node.tasks.enter(|| Pin::new(&mut handler.future).poll(cx))
             }
             _ => Poll::Pending,
         };
@@ -504,7 +496,7 @@ impl Target {
         // The handler is pending, or was not polled here, so it continues in a task of its own.
         let begun = measured.go_on();
         let call = LocalCall::new(&self.shared.node, 0);
-        call.go_on(future, meter, deadline, begun);
+        call.go_on(handler, deadline, begun);
         Local::Waits(Waiting(call))
     }
 
@@ -519,8 +511,19 @@ impl Target {
             self.arrive_locally(now, request, deadline, shape)?;
         let meter = endpoint.about().meter.clone();
         let is_long = endpoint.about().is_long(body.len());
+        let holds_leave = self.holds_leave(endpoint.about(), deadline);
         let future = begin::begin(&self.shared, endpoint, &caller, request, body, end, charge);
-        Ok(LocalHandler { future, meter, is_long })
+        Ok(LocalHandler { future, meter, is_long, holds_leave })
+    }
+
+    /// Returns whether a leave waits for a call to this node that begins now (docs/protocol.md
+    /// §5.9.5).
+    #[inline]
+    fn holds_leave(&self, method: &About, deadline: Option<Instant>) -> bool {
+        // A call without a deadline may never end, and a background stream outlasts the handlers.
+        let ends_by_itself = deadline.is_some() && !method.is_background;
+        // The node takes its own calls even after the announcement, so a loop of them never stops.
+        ends_by_itself && !self.shared.node.life.leave.has_reached(Phase::Announced)
     }
 
     /// Checks a request from this node to itself as a receiver would. Returns the registered method

@@ -91,7 +91,8 @@ impl WorkGuard {
     /// on, that task no longer counts as work, and keeps this guard's turn until it ends. A
     /// critical task that lets another task await this, and joins that task, waits for itself.
     ///
-    /// The node's calls to itself are not waited for, and can still begin afterwards.
+    /// Of the node's calls to itself, it waits only for those that have a deadline and began before
+    /// the announcement. Others can still begin afterwards.
     ///
     /// From the first poll on, this guard no longer delays the announcement of the leave. Work that
     /// is stuck is not waited for in the last 2 s of `drain_timeout`, or in its last quarter if
@@ -159,6 +160,14 @@ impl WorkGuard {
 
         if let Some(task) = TaskGuard::current(life) {
             task.handle_drained();
+        }
+    }
+}
+
+impl Drop for WorkGuard {
+    fn drop(&mut self) {
+        if let Some(task) = TaskGuard::current(&self.0.life) {
+            task.handle_work_guard_dropped();
         }
     }
 }

@@ -3,6 +3,9 @@
 //! A critical task counts like an open handler. If it awaited the end of the handlers, it would
 //! wait for itself. So [`WorkGuard::drained`](crate::WorkGuard::drained) looks up the task that
 //! polls it, and moves that task's guard to its own place in the leave.
+//!
+//! A work guard can be moved into a task unseen. So that a task has held one shows only when the
+//! task drops it, which it does at the latest when it returns.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -23,6 +26,10 @@ pub(crate) struct TaskGuard {
     pub(super) key: u64,
     /// Whether the task has waited until the handlers had ended. Only that task uses the flag.
     has_drained: AtomicBool,
+    /// Whether the leave has ended a wait of the task for readiness.
+    is_interrupted: AtomicBool,
+    /// Whether the task has dropped a work guard since that wait ended, or else in its latest poll.
+    has_dropped_guard: AtomicBool,
 }
 
 impl TaskGuard {
@@ -33,12 +40,18 @@ impl TaskGuard {
             let kind = if is_leaving { GuardKind::OfHandler } else { GuardKind::Work };
             state.guards.add(name.to_owned(), kind, Owner::CriticalTask)
         });
-        Arc::new(Self { life: life.clone(), key, has_drained: AtomicBool::new(false) })
+        Arc::new(Self {
+            life: life.clone(),
+            key,
+            has_drained: AtomicBool::new(false),
+            is_interrupted: AtomicBool::new(false),
+            has_dropped_guard: AtomicBool::new(false),
+        })
     }
 
     /// Returns the guard of the task that this thread polls, if that is a critical task of the node
     /// with this `life`.
-    pub(super) fn current(life: &Arc<Life>) -> Option<Arc<Self>> {
+    pub(crate) fn current(life: &Arc<Life>) -> Option<Arc<Self>> {
         let current = CURRENT.try_with(|current| current.borrow().clone()).ok()??;
         Arc::ptr_eq(&current.life, life).then_some(current)
     }
@@ -53,12 +66,32 @@ impl TaskGuard {
             }
         }
 
+        if !self.is_interrupted.load(Relaxed) {
+            self.has_dropped_guard.store(false, Relaxed);
+        }
+
         let _restore = Restore(CURRENT.replace(Some(self.clone())));
         poll()
     }
 
     pub(super) fn handle_drained(&self) {
         self.has_drained.store(true, Relaxed);
+    }
+
+    /// Records that the leave has ended the task's wait for readiness.
+    pub(crate) fn handle_interrupted(&self) {
+        if !self.is_interrupted.swap(true, Relaxed) {
+            self.has_dropped_guard.store(false, Relaxed);
+        }
+    }
+
+    pub(super) fn handle_work_guard_dropped(&self) {
+        self.has_dropped_guard.store(true, Relaxed);
+    }
+
+    /// Returns whether the task, which has ended, held a work guard when the leave interrupted it.
+    pub(crate) fn has_held_work_guard(&self) -> bool {
+        self.has_dropped_guard.load(Relaxed)
     }
 
     /// Returns whether the task has begun its last work, after the handlers.

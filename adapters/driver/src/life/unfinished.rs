@@ -1,21 +1,22 @@
-//! [`Unfinished`]: the work on one-way messages for which a leave waits (`docs/protocol.md`
-//! §5.9.5).
+//! [`Unfinished`]: a count of work for which a leave waits (`docs/protocol.md` §5.9.5).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use crate::life::lifecycle::Life;
 
-/// The count of unfinished work on one-way messages, which delays a leave: channels and mailboxes
-/// that hold messages, and running handlers. Each stage starts the next stage's [`Work`] before its
-/// own ends, so the count is never zero in between.
+/// The count of one kind of unfinished work that delays a leave.
+///
+/// For one-way messages, it counts channels and mailboxes that hold messages, and running handlers.
+/// Each stage starts the next stage's [`Work`] before its own ends, so the count is never zero in
+/// between.
 pub(crate) struct Unfinished {
     count: AtomicUsize,
     life: Arc<Life>,
 }
 
-/// A guard that counts one piece of unfinished work on one-way messages. Dropping it may wake a
-/// leave, so drop it with no lock held.
+/// A guard that counts one piece of unfinished work. Dropping it may wake a leave, so drop it with
+/// no lock held.
 pub(crate) struct Work(Arc<Unfinished>);
 
 impl Unfinished {

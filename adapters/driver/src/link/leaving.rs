@@ -1,8 +1,8 @@
 //! The state of a node's connections that matters in a leave, at the leaver and at its peers
 //! (`docs/protocol.md` §5.9.5).
 //!
-//! A *subscription* here is an outbound call without a deadline that only reads chunks. The core's
-//! [`Subscription`] decides how long a leave waits for one.
+//! A *download* here is an outbound call without a deadline that only reads chunks. The core's
+//! [`Subscription`] decides how long a leave waits for one, because it may never end.
 
 use std::task::Waker;
 
@@ -37,7 +37,7 @@ impl Links {
         self.all().iter().filter_map(|link| heard_at(link)).max()
     }
 
-    /// Returns whether a call is open in either direction, other than a subscription of this node.
+    /// Returns whether a call is open in either direction, other than a download of this node.
     pub(crate) fn has_calls(&self) -> bool {
         let has_inbound = |link: &Link| link.state.lock().machine.inbound_open() > 0;
         self.all().iter().any(|link| link.has_own_calls() || has_inbound(link))
@@ -56,10 +56,10 @@ impl Links {
         Some(Destination::new(link.peer()?.addr, Some(peer)))
     }
 
-    /// Cancels the subscriptions of this node that are idle. Returns the earliest time at which
+    /// Cancels the downloads of this node that are idle. Returns the earliest time at which
     /// another one can become idle.
-    pub(crate) fn cancel_idle_subscriptions(&self, now: Now) -> Option<Instant> {
-        self.all().iter().filter_map(|link| link.cancel_idle_subscriptions(now)).min()
+    pub(crate) fn cancel_idle_downloads(&self, now: Now) -> Option<Instant> {
+        self.all().iter().filter_map(|link| link.cancel_idle_downloads(now)).min()
     }
 
     /// Returns how far the connections have closed.
@@ -82,21 +82,21 @@ impl Links {
 }
 
 impl Link {
-    /// Cancels the idle subscriptions of this link, which would keep the leave from ending. Returns
+    /// Cancels the idle downloads of this link, which would keep the leave from ending. Returns
     /// the earliest time at which another one can become idle.
-    fn cancel_idle_subscriptions(&self, now: Now) -> Option<Instant> {
+    fn cancel_idle_downloads(&self, now: Now) -> Option<Instant> {
         let mut state = self.state.lock();
         let mut wakers = Vec::new();
 
         let awaits_go_away = awaits_go_away(&state);
-        let idle_times = state.ports.subscriptions().filter_map(|(stream, port)| {
-            let subscription = Subscription {
+        let idle_times = state.ports.downloads().filter_map(|(stream, port)| {
+            let download = Subscription {
                 unread_len: port.incoming.unread_len(),
                 read_at: port.read_at()?,
                 has_partial_message: state.has_partial_message,
                 awaits_go_away,
             };
-            Some((*stream, subscription.idle_at()?))
+            Some((*stream, download.idle_at()?))
         });
         let (idle, active): (Vec<_>, Vec<_>) =
             idle_times.partition(|(_, idle_at)| *idle_at <= now.mono);
@@ -121,7 +121,7 @@ impl Link {
 
     fn has_own_calls(&self) -> bool {
         let state = self.state.lock();
-        state.machine.calls_open() as usize > state.ports.subscriptions().count()
+        state.machine.calls_open() as usize > state.ports.downloads().count()
             || state.machine.has_unsent()
     }
 

@@ -19,6 +19,7 @@ use crate::base::runtime::Alarm;
 use crate::base::sync::{TaskWaker, lock};
 use crate::life::owned_task::OwnedTask;
 use crate::life::state::NodeState;
+use crate::life::unfinished::Work;
 use crate::link::state::Ended;
 use crate::message::answer::{HandlerFuture, Response};
 use crate::stats::meter::Meter;
@@ -35,6 +36,17 @@ pub(crate) struct LocalCall {
     window: usize,
     task_waker: TaskWaker,
     ending: Mutex<Ending>,
+}
+
+/// The handler of a call from this node to itself, before it has a task.
+pub(crate) struct LocalHandler {
+    pub(crate) future: HandlerFuture,
+    pub(crate) meter: Arc<Meter>,
+    /// Whether the handler is expected to be slow, and so must start in its own task. Polling it
+    /// inline could block a connection's task, in which the caller may be running.
+    pub(crate) is_long: bool,
+    /// Whether a leave waits for the handler.
+    pub(crate) holds_leave: bool,
 }
 
 #[derive(Default)]
@@ -64,32 +76,28 @@ impl LocalCall {
         &self.node.received_buffers
     }
 
-    /// Counts the call in `meter`, and runs the handler `answer` in a new task until it finishes,
-    /// its deadline passes, or the caller gives up.
-    pub(crate) fn spawn(
-        self: &Arc<Self>,
-        answer: HandlerFuture,
-        meter: Arc<Meter>,
-        deadline: Option<Instant>,
-    ) {
-        meter.arrived(0);
+    /// Counts the call in its meter, and runs `handler` in a new task until it finishes, its
+    /// deadline passes, or the caller gives up.
+    pub(crate) fn spawn(self: &Arc<Self>, handler: LocalHandler, deadline: Option<Instant>) {
+        handler.meter.arrived(0);
         let begun = self.node.runtime.now().mono;
-        self.go_on(answer, meter, deadline, begun);
+        self.go_on(handler, deadline, begun);
     }
 
-    /// Runs the handler `answer` in a new task, like `spawn`, for a call that started at `begun`
-    /// and is already counted in `meter`.
+    /// Runs `handler` in a new task, like `spawn`, for a call that started at `begun` and is
+    /// already counted in its meter.
     pub(crate) fn go_on(
         self: &Arc<Self>,
-        answer: HandlerFuture,
-        meter: Arc<Meter>,
+        handler: LocalHandler,
         deadline: Option<Instant>,
         begun: Instant,
     ) {
+        let LocalHandler { future, meter, holds_leave, .. } = handler;
         let alarm = Alarm::new(&*self.node.runtime);
         let call = self.clone();
-        let answer = Some(answer);
-        let task = LocalTask { call, answer, meter, deadline, begun, alarm };
+        let answer = Some(future);
+        let _work = holds_leave.then(|| self.node.own_calls.begin());
+        let task = LocalTask { call, answer, meter, deadline, begun, alarm, _work };
         OwnedTask::spawn(&self.node, Box::pin(task));
     }
 
@@ -109,8 +117,13 @@ impl LocalCall {
     /// Ends the call as `Cancelled`, and wakes its task to drop the handler. Used when the caller
     /// drops its future or an unfinished stream.
     pub(crate) fn give_up(&self) {
+        self.cancel(Status::new(Code::Cancelled, "the caller gave up"));
+    }
+
+    /// Ends the call with `status` if it is still open, and wakes its task to drop the handler.
+    pub(super) fn cancel(&self, status: Status) {
         let at = self.node.runtime.now().mono;
-        self.end((at, Status::new(Code::Cancelled, "the caller gave up").into()));
+        self.end((at, status.into()));
         self.task_waker.wake();
     }
 
@@ -192,6 +205,7 @@ struct LocalTask {
     deadline: Option<Instant>,
     begun: Instant,
     alarm: Alarm,
+    _work: Option<Work>,
 }
 
 impl Future for LocalTask {

@@ -8,6 +8,7 @@
 //! | `replaced` | the future that is ready once a link takes no new calls |
 //! | `call`, `one_way` | calls and one-way messages |
 //! | `local`, `streams`, `stream_halves` | calls to this node, and streams |
+//! | `subscriptions` | the open subscriptions of this node |
 //! | `serve`, `table` | the receiver of a peer's calls, and all links of a node |
 //! | `task` | the task that reads and writes |
 
@@ -23,6 +24,7 @@ pub(crate) mod serve;
 pub(crate) mod state;
 pub(crate) mod stream_halves;
 pub(crate) mod streams;
+pub(crate) mod subscriptions;
 pub(crate) mod table;
 pub(crate) mod task;
 

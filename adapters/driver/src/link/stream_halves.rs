@@ -36,6 +36,14 @@ impl End {
         }
     }
 
+    /// Ends the call of a caller's end with `status`, if it is still open.
+    pub(crate) fn cancel(&self, status: Status) {
+        match self {
+            Self::Remote(end) => end.cancel(status),
+            Self::Local(end) => end.call.cancel(status),
+        }
+    }
+
     fn incoming(&self) -> &Pipe {
         match self {
             Self::Remote(end) => &end.port.incoming,
@@ -346,7 +354,10 @@ impl<B> Drop for Outgoing<B> {
             return;
         }
         match &self.end {
-            End::Remote(end) => end.cancel(),
+            End::Remote(end) => {
+                let why = "the caller's stream was dropped unfinished";
+                end.cancel(Status::new(Code::Cancelled, why));
+            }
             End::Local(end) => end.call.give_up(),
         }
     }

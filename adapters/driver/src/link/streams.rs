@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use chinwag_core::rpc::config::COPY_LEN_MAX;
-use chinwag_core::rpc::{Body, Code, Held, InboundId, Status, StreamError, StreamRef};
+use chinwag_core::rpc::{Body, Held, InboundId, Status, StreamError, StreamRef};
 
 use super::call::Call;
 use super::handle::Link;
@@ -117,12 +117,11 @@ impl RemoteEnd {
         }
     }
 
-    /// Cancels the call if it is outbound and still open. Its future gets `Cancelled`.
-    pub(crate) fn cancel(&self) {
+    /// Cancels the call if it is outbound and still open. Its future gets `status`.
+    pub(crate) fn cancel(&self, status: Status) {
         let now = self.link.runtime.now();
         let mut wakers = Vec::new();
         let ((), link) = self.with_state(|state, stream| {
-            let status = Status::new(Code::Cancelled, "the caller's stream was dropped unfinished");
             state.cancel_stream(now, stream, status, &mut wakers);
         });
         wakers.into_iter().for_each(Waker::wake);

@@ -382,7 +382,7 @@ impl<M: Message> Method for M {
 /// | `In` | `Out` | |
 /// |---|---|---|
 /// | a body | [`Never`] | client-streaming: an upload |
-/// | [`Never`] | a body | server-streaming: a subscription, a scan |
+/// | [`Never`] | a body | server-streaming: a download, a [subscription](Self::IS_SUBSCRIPTION) |
 /// | a body | a body | bidirectional: a session |
 ///
 /// ```
@@ -410,6 +410,29 @@ pub trait Streaming: Method {
     /// larger one fails as `TooLarge`. Each node reserves this much memory for each open direction
     /// of a stream, and refuses streams when it can reserve no more (`docs/protocol.md` §5.12.5).
     const CHUNK_LEN_MAX: u32 = chinwag_core::rpc::config::CHUNK_LEN_DEFAULT;
+
+    /// Whether the call is a *subscription*: a stream that has no end of its own, and that its
+    /// caller opens again whenever it fails. Default `false`. The macros set it for the argument
+    /// `subscription`. It changes no fingerprint.
+    ///
+    /// The node's default timeout does not apply to a subscription, but a timeout or deadline of
+    /// its client does. It ends as [`Unavailable`](crate::Code::Unavailable), and its handler is
+    /// dropped,
+    ///
+    /// - when the caller's or the handler's node announces its leave. A node that has announced its
+    ///   leave opens no subscription.
+    /// - when it was opened [by key](crate::Balanced::by_key), and a new call with that key would
+    ///   go to another member. The caller notices a change of the members or an added service
+    ///   within a few round trips. For other changes, such as the end of a set-up, it asks the
+    ///   members each second.
+    ///
+    /// Chunks in flight can be lost then, and none is sent until the next subscription begins. A
+    /// failure is reported no sooner than 100 ms after the opening, so a loop that opens the
+    /// subscription again needs no pause of its own.
+    ///
+    /// If only the caller declares a subscription, these rules still hold. If only the handler's
+    /// node does, the stream ends only for that node's leave, and has the default timeout.
+    const IS_SUBSCRIPTION: bool = false;
 
     /// The fingerprint sent with a streaming call: the method's, mixed with both chunk layouts.
     #[doc(hidden)]

@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, Location, catch_unwind};
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 
@@ -49,8 +50,8 @@ impl Node {
     /// A panic is caught only if it unwinds: with `panic = "abort"` it ends the process at once.
     ///
     /// A task also fails if it is still running when the `drain_timeout` of `run`'s leave passes.
-    /// A [`NotReady`] that the leave has caused is no failure. But after `drained` every error is
-    /// one, because the task has not done its last work.
+    /// A [`NotReady`] that the leave has caused is no failure, unless the task then held a work
+    /// guard or had awaited `drained`. Such a task has not done its last work.
     ///
     /// For a future with another type of error, write `async move { Ok(future.await?) }`.
     #[track_caller]
@@ -117,10 +118,13 @@ impl NodeRuntime {
 
 /// Awaits `task`, and turns its panic into an error.
 async fn outcome(
-    mut task: BoxFuture<TaskResult>,
+    task: BoxFuture<TaskResult>,
     guard: &Arc<TaskGuard>,
     on_panic: impl Fn(),
 ) -> TaskResult {
+    // The wrapper drops the task in its last poll, so that `guard` sees its work guards go.
+    #[expect(clippy::redundant_async_block, reason = "it decides when the task is dropped")]
+    let mut task = pin!(async move { task.await });
     poll_fn(move |cx| {
         let poll = || guard.enter(|| task.as_mut().poll(cx));
         catch_unwind(AssertUnwindSafe(poll)).unwrap_or_else(|panic| {
@@ -132,11 +136,12 @@ async fn outcome(
     .await
 }
 
-/// Returns whether `error` only says that the node's leave has ended a wait for readiness. After
-/// the handlers, such an error means that the task has not done its last work.
+/// Returns whether `error` only says that the node's leave has ended a wait for readiness. If the
+/// task had a work guard, such an error means that it has not done its last work.
 fn is_stopped_by_leave(error: &(dyn Error + 'static), guard: &TaskGuard, life: &Life) -> bool {
     let is_leaving = life.leave.has_reached(Phase::Begun);
-    is_leaving && !guard.has_drained() && NotReady::is_due_to_leave(error)
+    let has_work_left = guard.has_drained() || guard.has_held_work_guard();
+    is_leaving && !has_work_left && NotReady::is_due_to_leave(error)
 }
 
 /// Returns the text of `error` and of its sources.

@@ -82,12 +82,12 @@ fn advance(shared: &Shared, goal: Phase) -> Option<Instant> {
         let now = node.runtime.now();
         let mut work = open_work(shared);
 
-        // When a closing node has no open calls other than subscriptions, it sends `GoAway` on all
-        // connections and cancels the idle subscriptions (§5.9.5). Both can change the open work.
+        // When a closing node has no open calls other than downloads, it sends `GoAway` on all
+        // connections and cancels the idle downloads (§5.9.5). Both can change the open work.
         let mut idle_at = None;
         if node.life.leave.has_reached(Phase::Closing) && !work.has_calls {
             links.drain(now);
-            idle_at = links.cancel_idle_subscriptions(now);
+            idle_at = links.cancel_idle_downloads(now);
             work = open_work(shared);
         }
 
@@ -108,7 +108,7 @@ fn advance(shared: &Shared, goal: Phase) -> Option<Instant> {
             (state.drain.poll_phase(now.mono, &work), state.drain.poll_timeout())
         });
 
-        // If no phase is due, try again at the drain's timeout, or when a subscription can become
+        // If no phase is due, try again at the drain's timeout, or when a download can become
         // idle.
         let Some(phase) = phase else { return timeout.into_iter().chain(idle_at).min() };
         enter(shared, now, phase);
@@ -190,7 +190,7 @@ fn note_calls(shared: &Shared, work: &mut OpenWork) {
     }
 }
 
-/// Returns whether a peer's call or any one-way message is accepted and not yet handled.
+/// Returns whether an awaited call or any one-way message is accepted and not yet handled.
 pub(super) fn has_handlers(Shared { node, links, .. }: &Shared) -> bool {
     let is_handling = || node.is_handling_calls() || node.one_ways_in.is_busy();
     // Check `is_handling` again, because a request's handler may have started while
@@ -199,7 +199,8 @@ pub(super) fn has_handlers(Shared { node, links, .. }: &Shared) -> bool {
 }
 
 fn has_calls(Shared { node, links, .. }: &Shared) -> bool {
-    links.has_calls() || node.one_ways_in.is_busy() || node.one_ways_out.is_busy()
+    let has_messages = node.one_ways_in.is_busy() || node.one_ways_out.is_busy();
+    has_messages || node.own_calls.is_busy() || links.has_calls()
 }
 
 /// Logs `warning` with the names of the guards of these kinds, if any is held.

@@ -62,7 +62,7 @@ use crate::stats::view::ViewStats;
 /// | call one member | [`client`](Self::client) | [`client_at`](Self::client_at), if you know only its address |
 /// | call several members | [`fan_out`](Self::fan_out) | [`select`](Self::select) picks enough members for a consistency level |
 /// | call the owner of a key | [`balanced`](Self::balanced), then [`by_key`](Balanced::by_key) | [`owners`](Self::owners) and [`owners_across_data_centers`](Self::owners_across_data_centers) place several copies |
-/// | announce a role | [`set_metadata_entry`](Self::set_metadata_entry) | [`set_metadata`](Self::set_metadata) replaces all entries that are not pinned |
+/// | announce a role | [`set_metadata_entry`](Self::set_metadata_entry) | [`set_metadata`](Self::set_metadata) replaces all entries but the data centre and pinned ones |
 /// | add a store or leases | [`add_extension`](Self::add_extension), then [`ready`](Self::ready) | [`condition`](Self::condition) makes readiness wait for your own work |
 /// | run a background task | [`spawn_critical`](Self::spawn_critical) | [`spawn`](Self::spawn), if the task may fail, and a leave need not wait for it |
 /// | monitor the node | [`readiness`](Self::readiness), [`stats`](Self::stats) | [`counter`](Self::counter) and [`gauge`](Self::gauge) add your own metrics |
@@ -167,10 +167,13 @@ impl Node {
 impl Node {
     /// Picks the members needed for the consistency `level`, using the node's selector.
     ///
+    /// A quorum is a majority of the current view. So a node that is cut off is soon a quorum by
+    /// itself, and picks no member. It logs a warning then, once each time that it is cut off.
+    ///
     /// # Errors
     /// [`SelectError`] if there are too few members for `level`.
     pub fn select(&self, level: Consistency) -> Result<Picks, SelectError> {
-        self.select_on(&self.shared().view.topology(), level)
+        self.select_by(&***self.shared().selector.load(), level)
     }
 
     /// Picks members with `selector` instead of the node's own, for example by rendezvous hashing
@@ -185,6 +188,7 @@ impl Node {
     ) -> Result<Picks, SelectError> {
         let mut picks = Picks::new();
         selector.select(&self.shared().view.topology(), level, &mut picks)?;
+        self.shared().warn_of_lone_quorum(level, &picks);
         Ok(picks)
     }
 

@@ -88,7 +88,7 @@ impl Node {
         let name = name.into();
         let life = &shared.node.life;
         // During a leave, a handler gets a guard only if the leave still waits for handlers or
-        // peers. The leave does not wait for the node's calls to itself, which may never stop.
+        // peers. It does not wait for the node's new calls to itself, which may never stop.
         let is_awaited = || {
             !life.leave.has_reached(Phase::Announced)
                 || drain::has_handlers(shared)
@@ -109,6 +109,7 @@ impl Node {
     ///    [guards](Node::leave_guard), while everything works as before.
     /// 2. **Announcement.** The others report the node as left. New calls are refused as
     ///    [`Unavailable`](crate::Code::Unavailable), never run.
+    ///    [Subscriptions](crate::Streaming::IS_SUBSCRIPTION) from and to the node end.
     /// 3. **Drain.** The node waits for open handlers, accepted one-way messages and
     ///    [work guards](Node::work_guard). They can still use the cluster.
     /// 4. **End.** The node is *drained*. It finishes its own calls and messages, and closes its
@@ -120,7 +121,8 @@ impl Node {
     /// by default. Calls that are still open then end as
     /// [`ConnectionLost`](crate::Code::ConnectionLost). A peer that does not confirm that it
     /// makes no more calls, for example a dead one, is given up after 5 s of silence
-    /// (`keepalive_calls`). The leave does not wait for the node's calls to itself.
+    /// (`keepalive_calls`). Of the node's calls to itself, the leave waits for those that have a
+    /// deadline and began before the announcement.
     ///
     /// A second call waits for the same leave. To stop waiting, drop the future or call
     /// [`Node::shutdown`]. A handler that awaits the leave blocks it, so [spawn](Node::spawn) the
@@ -152,9 +154,9 @@ impl Node {
 }
 
 impl Context {
-    /// Waits until the handler's node has announced its leave, or has ended. A subscription or a
-    /// long poll should end then: its client's next call goes to another node, and the leave would
-    /// wait for it until `drain_timeout`.
+    /// Waits until the handler's node has announced its leave, or has ended. A long poll should
+    /// end then: its client's next call goes to another node, and the leave would wait for it until
+    /// `drain_timeout`. A [subscription](crate::Streaming::IS_SUBSCRIPTION) ends by itself.
     pub fn leaving(&self) -> Leaving {
         Leaving::new(&self.shared().node.life, Phase::Announced)
     }

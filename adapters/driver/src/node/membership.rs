@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::{
-    AdvertiseError, BroadcastError, EvictError, Membership, Metadata, MetadataError, SendError,
-    Snapshot,
+    AdvertiseError, BroadcastError, DATA_CENTER_KEY, EvictError, Membership, Metadata,
+    MetadataError, SendError, Snapshot,
 };
 use chinwag_core::time::Now;
 
@@ -120,17 +120,25 @@ impl Node {
 
 /// # Metadata and the advertised address
 impl Node {
-    /// Replaces this node's metadata, except for [pinned entries](Node::pin_metadata_entry), and
-    /// gossips the change to the other members.
+    /// Replaces this node's metadata, and gossips the change to the other members.
+    ///
+    /// [Pinned entries](Node::pin_metadata_entry) stay. So does the data centre, unless `metadata`
+    /// names one; [`Node::remove_metadata_entry`] removes it. The node's
+    /// [name](crate::Builder::name) is replaced like any other entry.
     ///
     /// # Errors
     /// See [`MetadataError`].
     pub fn set_metadata(&self, metadata: Metadata) -> Result<(), MetadataError> {
-        let keep_pinned = |present: &Metadata, pinned: &BTreeSet<String>| {
-            let mut kept = present.iter().filter(|(key, _)| pinned.contains(*key));
+        let keeps_data_center = metadata.get(DATA_CENTER_KEY).is_none();
+        let replace = |present: &Metadata, pinned: &BTreeSet<String>| {
+            let is_kept = |key: &str| match key {
+                DATA_CENTER_KEY if keeps_data_center => true,
+                _ => pinned.contains(key),
+            };
+            let mut kept = present.iter().filter(|(key, _)| is_kept(key));
             kept.try_fold(metadata, |metadata, (key, value)| metadata.with(key, value))
         };
-        self.edit_metadata(keep_pinned, |_| {})
+        self.edit_metadata(replace, |_| {})
     }
 
     /// Sets one entry of this node's metadata atomically, so concurrent changes to other entries

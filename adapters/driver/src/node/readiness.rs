@@ -13,6 +13,7 @@ use crate::base::runtime::Alarm;
 use crate::health::condition::{Condition, ConditionStatus};
 use crate::health::node_health::Health;
 use crate::health::part::Parts;
+use crate::life::task_guard::TaskGuard;
 use crate::node::handle::Node;
 
 /// The interval at which the node's health is polled. Polling is needed because no event reports a
@@ -112,7 +113,8 @@ impl Node {
     ///
     /// # Errors
     /// [`NotReady`] with every reason: after `timeout`, or as soon as the node leaves or has ended.
-    /// A [critical task](Node::spawn_critical) that returns the error of a leave has not failed.
+    /// A [critical task](Node::spawn_critical) that returns the error of a leave has not failed,
+    /// unless it holds a [work guard](Node::work_guard).
     pub async fn ready(&self, timeout: Duration) -> Result<(), NotReady> {
         let shared = self.shared();
         shared.node.life.quick_results.extend().await;
@@ -139,6 +141,11 @@ impl Node {
                 // A node that leaves or has ended never becomes ready, so there is no point in
                 // waiting.
                 let is_ending = readiness.health == Health::Leaving || !readiness.health.is_live();
+                if readiness.health == Health::Leaving
+                    && let Some(task) = TaskGuard::current(&shared.node.life)
+                {
+                    task.handle_interrupted();
+                }
                 if now >= deadline || is_ending {
                     return Poll::Ready(Err(NotReady { readiness }));
                 }

@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Poll, ready};
 
 use bytes::Bytes;
 use chinwag_core::time::Instant;
@@ -10,6 +10,7 @@ use tracing::Instrument;
 
 use crate::base::received_buffers::HandlerCharge;
 use crate::base::runtime::{Alarm, BoxFuture};
+use crate::base::sync::lock;
 use crate::link::stream_halves::End;
 use crate::message::answer::{Answer, HandlerFuture};
 use crate::serve::context::{Caller, InboundRequest};
@@ -34,6 +35,8 @@ pub(crate) fn begin(
     // The code that awaits a call's answer enforces its deadline. A one-way message has no such
     // code, so it needs its own timer.
     let own_deadline = if request.is_one_way { request.deadline } else { None };
+    let own_deadline =
+        own_deadline.map(|at| (at, endpoint.about().service, endpoint.about().method));
     let depth = request.depth;
 
     let handling = if shared.inbound.is_watched(None) {
@@ -43,7 +46,9 @@ pub(crate) fn begin(
     };
 
     let handling = match own_deadline {
-        Some(deadline) => Box::pin(until(shared.clone(), deadline, handling)),
+        Some((at, service, method)) => {
+            Box::pin(until(shared.clone(), at, service, method, handling))
+        }
         None => handling,
     };
     let handling = match charge {
@@ -81,6 +86,8 @@ fn charged(
 fn until(
     shared: SharedRef,
     deadline: Instant,
+    service: &'static str,
+    method: &'static str,
     mut handling: BoxFuture<Answer>,
 ) -> impl Future<Output = Answer> {
     let mut alarm = None;
@@ -89,8 +96,25 @@ fn until(
             return Poll::Ready(response);
         }
         let alarm = alarm.get_or_insert_with(|| Alarm::new(&*shared.node.runtime));
-        alarm.poll(cx, Some(deadline)).map(|()| Answer::late())
+        ready!(alarm.poll(cx, Some(deadline)));
+        warn_of_dropped_handler(&shared, service, method);
+        Poll::Ready(Answer::late())
     })
+}
+
+/// Logs that the handler of a one-way message is dropped. Its sender cannot learn of that.
+#[cold]
+fn warn_of_dropped_handler(shared: &SharedRef, service: &str, method: &str) {
+    let name = format!("{service}.{method}");
+    let now = shared.node.runtime.now().mono;
+    let Some(repeats) = lock(&shared.mailboxes.warned).admit(now, &name) else { return };
+    tracing::warn!(
+        target: "chinwag::call",
+        local = %shared.node.id,
+        "the handler of a one-way message to {name} is dropped at the message's deadline. \
+         `one_way` passes on the deadline of its client, which `cx.client` inherits. To let the \
+         handler finish, use `send`, or a client of `cx.node()` without a timeout{repeats}"
+    );
 }
 
 /// Returns the boxed handler future with its interceptors and span. It takes the same arguments as

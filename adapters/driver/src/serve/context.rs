@@ -140,14 +140,14 @@ impl Context {
         lock(self.beside.get_or_init(Arc::default)).attachments.push(bytes);
     }
 
-    /// Adds metadata to the answer, whether that is a reply or a failure. For a one-way message,
-    /// nothing is sent.
+    /// Sets a header of the answer, whether that is a reply or a failure. It replaces an earlier
+    /// value of `key`. For a one-way message, nothing is sent.
     ///
     /// # Errors
     /// [`HeadersError`] if the key is empty or too long, or the headers exceed 32 KiB in total.
     /// Headers beyond the caller's limit make the answer `TooLarge`.
     pub fn set_header(&self, key: &str, value: &[u8]) -> Result<(), HeadersError> {
-        lock(self.beside.get_or_init(Arc::default)).headers.push(key, value)
+        lock(self.beside.get_or_init(Arc::default)).headers.set(key, value)
     }
 
     /// Returns the caller's hybrid logical clock at the time of sending. This node's clock has

@@ -9,10 +9,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chinwag_core::drain::Phase;
 use chinwag_core::rpc::{Code, Fingerprint, Shape, Status};
 
 use crate::base::runtime::BoxFuture;
 use crate::base::streak::yield_now;
+use crate::base::sync::first_of;
+use crate::life::guards::Leaving;
 use crate::life::resident::Resident;
 use crate::link::stream_halves::{End, Incoming, Outgoing};
 use crate::message::answer::Answer;
@@ -56,6 +59,7 @@ pub(crate) struct Enrolment {
     is_long: bool,
     is_serial: bool,
     is_background: bool,
+    is_subscription: bool,
     is_validated: bool,
     begin: Begin,
 }
@@ -74,6 +78,7 @@ impl Enrolment {
             is_long: <S as Handler<M>>::IS_LONG,
             is_serial: <S as Handler<M>>::IS_SERIAL,
             is_background: false,
+            is_subscription: false,
             is_validated: M::Request::IS_VALIDATED,
             begin: begin_call::<S, M>,
         }
@@ -92,6 +97,7 @@ impl Enrolment {
             is_long: <S as StreamHandler<M>>::IS_LONG,
             is_serial: false,
             is_background: <S as StreamHandler<M>>::IS_BACKGROUND,
+            is_subscription: M::IS_SUBSCRIPTION,
             is_validated: M::Request::IS_VALIDATED,
             begin: begin_stream::<S, M>,
         }
@@ -125,6 +131,7 @@ impl Enrolment {
             pace: Pace::new(self.is_long),
             is_serial: self.is_serial,
             is_background: self.is_background,
+            is_subscription: self.is_subscription,
             is_validated: self.is_validated,
         };
         Arc::new(Offered { service, about, begin: self.begin })
@@ -206,7 +213,7 @@ fn begin_stream<S: StreamHandler<M>, M: Streaming>(
     end: Option<End>,
 ) -> BoxFuture<Answer> {
     let cx = Context::new(shared, caller, request);
-    Box::pin(async move {
+    let handling = Box::pin(async move {
         let Some(end) = end else {
             // The call ended before its stream could be opened.
             return Status::new(Code::Cancelled, "the call is over").into();
@@ -224,7 +231,21 @@ fn begin_stream<S: StreamHandler<M>, M: Streaming>(
             Err(malformed) => Err(not_received(&malformed)),
         };
         cx.answer(result)
-    })
+    });
+    if M::IS_SUBSCRIPTION { until_announcement(shared, handling) } else { handling }
+}
+
+/// Wraps the handler of a subscription, so that it is dropped when its node announces a leave
+/// (`docs/protocol.md` §5.17.2).
+fn until_announcement(shared: &SharedRef, handling: BoxFuture<Answer>) -> BoxFuture<Answer> {
+    let life = shared.node.life.clone();
+    let announced = async move {
+        Leaving::new(&life, Phase::Announced).await;
+        let why = if life.is_closed() { "has shut down" } else { "is leaving" };
+        let why = format!("the subscription has ended, because the called node {why}");
+        Status::new(Code::Unavailable, why).having_run().into()
+    };
+    Box::pin(first_of(announced, handling))
 }
 
 fn not_received(malformed: &Malformed) -> Status {

@@ -7,6 +7,7 @@ pub(crate) mod guests;
 pub(crate) mod inbound;
 pub(crate) mod layout_file;
 mod limited;
+mod lone_quorum;
 pub(crate) mod needs;
 pub(crate) mod notices;
 pub(crate) mod one_way;

@@ -67,10 +67,15 @@ impl Endpoint for Conditional {
 
 /// Returns the answer to a request for which the registry has returned `error`. That is `error`,
 /// unless the request is a check of a method whose node is starting. An upload would fail there.
+/// The check of a subscription gets any refusal of a condition.
 pub(crate) fn answer_check(shared: &Shared, name: MethodName<'_>, error: Status) -> Status {
     if name.fingerprint.get() != CHECK_FINGERPRINT.get() {
         return error;
     }
     let Some(method) = shared.registry.named(name.service, name.method) else { return error };
-    shared.conditions.check(method.needs()).err().filter(is_start_refusal).unwrap_or(error)
+
+    // A subscriber asks whether a new call would be refused (docs/protocol.md §5.17.4).
+    let is_reported =
+        |refusal: &Status| method.about().is_subscription || is_start_refusal(refusal);
+    shared.conditions.check(method.needs()).err().filter(is_reported).unwrap_or(error)
 }

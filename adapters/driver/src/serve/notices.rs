@@ -35,6 +35,7 @@ impl Shared {
         if let Some(calls) = self.balanced.get(service) {
             self.forget_records(now, member, &calls.lacking);
         }
+        self.subscriptions.handle_notice(member, service);
     }
 
     /// Returns whether this node is a guest that needs its connection to `member` for a notice.

@@ -70,6 +70,8 @@ pub(crate) struct About {
     pub(crate) is_serial: bool,
     /// As [`StreamHandler::IS_BACKGROUND`](crate::StreamHandler::IS_BACKGROUND).
     pub(crate) is_background: bool,
+    /// As [`Streaming::IS_SUBSCRIPTION`](crate::Streaming::IS_SUBSCRIPTION).
+    pub(super) is_subscription: bool,
     /// Whether the request's bytes are validated before the handler runs. The time for that grows
     /// with their length.
     pub(crate) is_validated: bool,

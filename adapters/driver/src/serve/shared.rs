@@ -20,6 +20,7 @@ use crate::health::part;
 use crate::life::lifecycle::Ending;
 use crate::life::state::{NodeParts, NodeState};
 use crate::life::watch::SharedView;
+use crate::link::subscriptions::Subscriptions;
 use crate::link::table::{Links, SharedTable};
 use crate::link::task::LinkTask;
 use crate::secure::{Cipher, Security};
@@ -66,6 +67,8 @@ pub(crate) struct Shared {
     pub(crate) has_selector: AtomicBool,
     /// Whether the log has not yet warned of the default selector.
     pub(crate) may_warn_of_selector: AtomicBool,
+    /// Whether the node has been cut off since the log last warned that it is a quorum by itself.
+    pub(crate) may_warn_of_lone_quorum: AtomicBool,
     pub(crate) registry: Registry,
     /// The callers to tell when this node adds a service.
     pub(crate) refused_callers: Mutex<RefusedCallers>,
@@ -75,6 +78,8 @@ pub(crate) struct Shared {
     pub(crate) meters: Meters,
     /// The state of this node's balanced calls, by service.
     pub(crate) balanced: ByName<ServiceCalls>,
+    /// The open subscriptions that this node has made.
+    pub(crate) subscriptions: Subscriptions,
     pub(crate) extension_metrics: ExtensionMetrics,
     pub(crate) conditions: Arc<Conditions>,
     pub(crate) parts: part::Parts,
@@ -185,12 +190,14 @@ impl Shared {
                 view: SharedView::new(view, seed),
                 has_selector: selector.is_some().into(),
                 may_warn_of_selector: true.into(),
+                may_warn_of_lone_quorum: false.into(),
                 selector: ArcSwap::from_pointee(selector.unwrap_or_else(|| Box::new(Spread))),
                 registry,
                 refused_callers: Mutex::default(),
                 mailboxes: Mailboxes::new(&node, node.nonce),
                 meters: Meters::default(),
                 balanced: ByName::default(),
+                subscriptions: Subscriptions::default(),
                 extension_metrics: ExtensionMetrics::default(),
                 conditions,
                 parts: part::Parts::default(),

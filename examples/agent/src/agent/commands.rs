@@ -257,7 +257,11 @@ fn set(node: &Node, key: &str, value: &str) -> Value {
     let metadata = node.members().local().metadata.clone();
     let metadata =
         if value.is_empty() { Ok(metadata.without(key)) } else { metadata.with(key, value) };
-    match metadata.and_then(|metadata| node.set_metadata(metadata.clone()).map(|()| metadata)) {
+    let publish = || match value {
+        "" => node.remove_metadata_entry(key),
+        _ => node.set_metadata_entry(key, value),
+    };
+    match metadata.and_then(|metadata| publish().map(|()| metadata)) {
         Ok(metadata) => json!({ "reply": "set", "metadata": pairs(&metadata) }),
         Err(error) => failure("set", error),
     }

@@ -80,7 +80,10 @@ async fn every_kind_of_call_takes_every_codec() {
     assert_eq!(any.cbor(&tree.clone().into()).await.expect("answered").into_inner(), tree);
 
     let all = one.fan_out::<Mirror>([2, 3]);
-    let answers = all.first_method::<MirrorProto>(2, &list.clone().into()).await.expect("both");
+    let answers = all
+        .first_and_cancel_rest_method::<MirrorProto>(2, &list.clone().into())
+        .await
+        .expect("both");
     assert_eq!(answers.iter().map(|(_, list)| &**list).collect::<Vec<_>>(), [&list, &list]);
 
     let mut call = mirror.repeat(&2.into()).await.expect("opened");

@@ -125,7 +125,7 @@ async fn general_clients_send_views() {
     assert!(call.next().await.expect("a chunk").is_ok());
 
     let both = one.fan_out::<Shop>([1, 2]);
-    let answers = both.by_view().first(2, &view(7)).await.expect("answered");
+    let answers = both.by_view().first_and_cancel_rest(2, &view(7)).await.expect("answered");
     assert_eq!(Vec::from_iter(answers.iter().map(|(_, count)| count.to_native())), [7, 7]);
     let mut calls = both.by_view().begin(&view(8)).expect("begun");
     assert_eq!(number(calls.next().await.expect("one is open").1), 8);

@@ -26,6 +26,8 @@ impl Greeter {
     async fn in_turns(&self, _: View<Hello>) {}
     async fn first(&self, _: View<Hello>) {}
     async fn second(&self, _: View<Hello>) {}
+    #[method(name = "c", subscription)]
+    async fn without_chunks(&self) {}
 }
 
 fn main() {}

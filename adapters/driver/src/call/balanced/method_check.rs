@@ -96,7 +96,7 @@ pub(super) fn review(
 ///
 /// # Errors
 /// The reason why the peer may not take a call of the method. It is marked as "never ran".
-pub(super) async fn check(
+pub(in crate::call) async fn check(
     target: &Target,
     service: &'static str,
     method: &'static str,

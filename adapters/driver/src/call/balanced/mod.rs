@@ -28,7 +28,7 @@ use chinwag_core::time::Instant;
 
 use self::attempts::{Attempts, Kind, Rules};
 use self::chooser::{Attempt, Chooser};
-pub(super) use self::method_check::Asked;
+pub(super) use self::method_check::{Asked, check as check_method};
 pub(crate) use self::notice::announce;
 use self::steps::next_member;
 use crate::balance::balancer::Outcome;
@@ -43,6 +43,7 @@ use crate::call::source::{Encode, Source};
 use crate::call::stream_call::{self, StreamCall};
 use crate::call::target::{OutboundRequest, Target};
 use crate::link::call::Call;
+use crate::link::subscriptions::KeyRoute;
 use crate::message::answer::ReplyParts;
 use crate::message::member_fault;
 use crate::message::method::{Message, Method, Received, Streaming, stream_fingerprint};
@@ -249,6 +250,9 @@ impl<S: Service> Balanced<S> {
     /// A node that knows no other member owns every key. So in the first second after its start, a
     /// call waits until a seed has answered or all have failed, for at most half of its timeout.
     ///
+    /// A [subscription](Streaming::IS_SUBSCRIPTION) ends when its key moves. Any other stream stays
+    /// with the member on which it was opened.
+    ///
     /// **The owner is not exclusive.** An owner that is overloaded, unreachable or
     /// [silent](Self#sick-and-slow-members) is passed over for the next in rank, and views can
     /// differ. A sick owner, whose handlers fail or hang, is not passed over. For one owner at a
@@ -379,7 +383,7 @@ impl<S: Service> Balanced<S> {
 
     /// Opens a streaming call on some member, as [`Client::open`](crate::Client::open) does.
     ///
-    /// If the method has no chunks from the caller, as in a subscription, and a member refuses the
+    /// If the method has no chunks from the caller, as in a download, and a member refuses the
     /// call before its handler runs, the call moves to another member.
     ///
     /// An *upload*, which is a call that sends chunks, cannot move. So before this node's first
@@ -423,6 +427,18 @@ impl<S: Service> Balanced<S> {
         request: RequestBody<'_, M>,
         attachments: &[Bytes],
     ) -> Result<StreamCall<M>, Status> {
+        if !M::IS_SUBSCRIPTION {
+            return self.open_stream(request, attachments).await;
+        }
+        let client = Self { target: self.target.for_subscription(), ..self.clone() };
+        client.target.subscribe(client.open_stream(request, attachments)).await
+    }
+
+    async fn open_stream<M: Streaming>(
+        &self,
+        request: RequestBody<'_, M>,
+        attachments: &[Bytes],
+    ) -> Result<StreamCall<M>, Status> {
         let outbound = OutboundRequest {
             fingerprint: stream_fingerprint::<M>(),
             attachments: attachments.to_vec().into(),
@@ -460,7 +476,9 @@ impl<S: Service> Balanced<S> {
                 // An upload was admitted before its check.
                 let admitted =
                     if M::SHAPE.streams_in { Ok(()) } else { target.admit_stream().await };
-                match admitted.and_then(|()| stream_call::open::<M>(&target, request.clone())) {
+                let key = if M::IS_SUBSCRIPTION { self.key_route() } else { None };
+                match admitted.and_then(|()| stream_call::open::<M>(&target, request.clone(), key))
+                {
                     // An upload cannot move, because the chunks that it has sent would be lost.
                     Ok(call) if M::SHAPE.streams_in => return Ok(call),
                     Ok(call) => {
@@ -554,6 +572,18 @@ impl<S> Balanced<S> {
     #[inline]
     fn awaits_seeds(&self, now: Instant) -> bool {
         matches!(self.policy, Policy::Key(_)) && first_round::is_open(&self.target.shared, now)
+    }
+
+    /// Returns what a subscription needs in order to follow this client's key, if it has one.
+    fn key_route(&self) -> Option<KeyRoute> {
+        let Policy::Key(ranking) = self.policy else { return None };
+        let shared = self.target.shared.clone();
+        let group = self.group.clone();
+        let members = move || match &group {
+            Some(group) => group.topology(),
+            None => shared.view.topology().clone(),
+        };
+        Some(KeyRoute { ranking, members: Box::new(members) })
     }
 
     /// Returns whether a call that begins now may go to this node.

@@ -19,7 +19,7 @@ pub(crate) struct Port {
     /// The chunks received from the peer and not yet read.
     pub(crate) incoming: Pipe,
     /// The time at which the call was opened, or its reader last took a chunk. Only a
-    /// *subscription* has it: an outbound call without a deadline that only reads chunks.
+    /// *download* has it: an outbound call without a deadline that only reads chunks.
     read_at: Option<Mutex<Instant>>,
     /// The waker of the task that waits for capacity to send a chunk.
     pub(in crate::link) writer: Mutex<Option<Waker>>,
@@ -32,8 +32,8 @@ pub(crate) struct Port {
 }
 
 impl Port {
-    /// Returns the port for a subscription that is opened `now`.
-    pub(crate) fn of_subscription(now: Instant) -> Self {
+    /// Returns the port for a download that is opened `now`.
+    pub(crate) fn of_download(now: Instant) -> Self {
         Self { read_at: Some(Mutex::new(now)), ..Self::default() }
     }
 
@@ -44,7 +44,7 @@ impl Port {
         }
     }
 
-    /// Returns the time at which a subscription was opened or last read. Returns `None` for other
+    /// Returns the time at which a download was opened or last read. Returns `None` for other
     /// calls.
     pub(in crate::link) fn read_at(&self) -> Option<Instant> {
         self.read_at.as_ref().map(|read_at| *lock(read_at))
@@ -109,9 +109,9 @@ impl Ports {
         }
     }
 
-    /// Returns this node's open subscriptions: outbound calls without a deadline that only read
+    /// Returns this node's open downloads: outbound calls without a deadline that only read
     /// chunks.
-    pub(in crate::link) fn subscriptions(&self) -> impl Iterator<Item = &(StreamRef, Arc<Port>)> {
+    pub(in crate::link) fn downloads(&self) -> impl Iterator<Item = &(StreamRef, Arc<Port>)> {
         self.ours.iter().flatten().filter(|(_, port)| port.read_at.is_some())
     }
 

@@ -73,7 +73,7 @@ fn both_ends_of_a_moved_stream_follow_it() {
         let arrival = pair.runtime.block_on(poll_fn(|cx| to.port.incoming.poll_take(cx)));
         to.release(arrival.expect("not the end").expect("not a failure").held);
     }
-    ours.cancel();
+    ours.cancel(Status::new(Code::Cancelled, "it is dropped"));
     assert_eq!(pair.runtime.block_on(call).1.error(), Some(Code::Cancelled));
     pair.runtime.run();
     assert_eq!(pair.seen(), ["request ", "cancelled"]);

@@ -34,7 +34,7 @@ pub(crate) struct Mailboxes {
     len_max: usize,
     pub(super) handlers: Arc<AllHandlers>,
     /// The rate limiter for log warnings about services that delay a shared mailbox.
-    pub(super) warned: Mutex<Warned>,
+    pub(in crate::serve) warned: Mutex<Warned>,
 }
 
 pub(super) struct Mailbox {

@@ -1,0 +1,129 @@
+//! The caller's side of a subscription (`docs/protocol.md` §5.17): its opening, and the delay of
+//! its failure. The [`monitor`] ends it.
+
+mod monitor;
+
+use std::future::poll_fn;
+use std::sync::{Mutex, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use chinwag_core::drain::Phase;
+use chinwag_core::rpc::{Code, Status};
+use chinwag_core::time::Instant;
+
+use crate::base::runtime::{Alarm, Boxed};
+use crate::call::options::Timeout;
+use crate::call::target::Target;
+use crate::life::owned_task::OwnedTask;
+use crate::link::subscriptions::OpenSubscription;
+use crate::serve::shared::SharedRef;
+
+/// The least time from the opening of a subscription to the report of its failure. Callers open
+/// subscriptions in a loop, which would otherwise keep a core or a peer busy.
+const FAILURE_DELAY: Duration = Duration::from_millis(100);
+
+/// A reader's entry among the open subscriptions of its node. Dropping it removes the entry.
+pub(super) struct Subscription {
+    shared: SharedRef,
+    number: u64,
+    may_fail_at: Instant,
+    /// A failure that the reader has taken from its stream, but may not report yet. The mutex only
+    /// keeps the reader `Sync`.
+    failure: Mutex<Option<Boxed<'static, Status>>>,
+}
+
+impl Subscription {
+    /// Registers the call that `target` has just opened.
+    pub(super) fn new(target: &Target, open: OpenSubscription) -> Self {
+        let shared = target.shared.clone();
+        let number = shared.subscriptions.insert(open);
+        if shared.subscriptions.claim_task() {
+            OwnedTask::spawn(&shared.node, Box::pin(monitor::run(shared.clone())));
+        } else if shared.node.life.leave.has_reached(Phase::Announced) {
+            // The monitor may have ended the other subscriptions just before.
+            shared.subscriptions.task_waker.wake();
+        }
+        Self { shared, number, may_fail_at: may_fail_at(target), failure: Mutex::default() }
+    }
+
+    /// Returns `status` once the subscription may fail.
+    pub(super) async fn delay(mut self, status: Status) -> Status {
+        self.hold_failure(status);
+        poll_fn(|cx| self.poll_failure(cx)).await.expect("a failure is held")
+    }
+
+    /// Keeps `status` for [`poll_failure`](Self::poll_failure).
+    pub(super) fn hold_failure(&mut self, status: Status) {
+        *self.failure() = Some(delayed(self.shared.clone(), self.may_fail_at, status));
+    }
+
+    /// Returns the held failure when it is due, or `None` at once if there is none.
+    pub(super) fn poll_failure(&mut self, cx: &mut Context<'_>) -> Poll<Option<Status>> {
+        let Some(failure) = self.failure() else { return Poll::Ready(None) };
+        let status = ready!(failure.as_mut().poll(cx));
+        *self.failure() = None;
+        Poll::Ready(Some(status))
+    }
+
+    fn failure(&mut self) -> &mut Option<Boxed<'static, Status>> {
+        self.failure.get_mut().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.shared.subscriptions.remove(self.number);
+    }
+}
+
+impl Target {
+    /// Returns a clone to which the node's default timeout does not apply.
+    pub(super) fn for_subscription(&self) -> Self {
+        let mut target = self.clone();
+        if matches!(target.options.timeout, Timeout::NodeDefault) {
+            target.options.timeout = Timeout::Never;
+        }
+        target
+    }
+
+    /// Awaits the `opening` of a subscription unless this node has announced its leave, and delays
+    /// a failure.
+    pub(super) async fn subscribe<T>(
+        &self,
+        opening: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let may_fail_at = may_fail_at(self);
+        let status = if self.shared.node.life.leave.has_reached(Phase::Announced) {
+            Status::unsent(Code::Unavailable, "this node is leaving, and opens no subscription")
+        } else {
+            match opening.await {
+                Ok(call) => return Ok(call),
+                Err(status) => status,
+            }
+        };
+        Err(delayed(self.shared.clone(), may_fail_at, status).await)
+    }
+}
+
+/// Returns the earliest time at which a subscription that `target` opens now reports a failure.
+fn may_fail_at(target: &Target) -> Instant {
+    let now = target.shared.node.runtime.now().mono;
+    let after_delay = now + FAILURE_DELAY;
+    target.deadline(now).map_or(after_delay, |deadline| deadline.min(after_delay))
+}
+
+/// Returns a future that yields `status` at the time `until`, or when the node has ended.
+fn delayed(shared: SharedRef, until: Instant, status: Status) -> Boxed<'static, Status> {
+    Box::pin(async move {
+        let node = &shared.node;
+        // The runtime of a node that has ended may have no timers any more.
+        if node.life.is_closed() || until <= node.runtime.now().mono {
+            node.life.quick_results.extend().await;
+        } else {
+            let ended = node.life.leave.wait_until(|| node.life.is_closed());
+            Alarm::new(&*node.runtime).race(until, ended).await;
+        }
+        status
+    })
+}
