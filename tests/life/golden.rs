@@ -137,7 +137,12 @@ impl<const IS_KNOWN: bool> Handler<Check<IS_KNOWN>> for Broken {
 fn a_check_for_a_method_is_answered_as_in_999ba6f9() {
     check(0..1, |world| async move {
         let nodes = world.cluster(2, |_: &Node| Ok::<(), Infallible>(())).await;
-        let _unmet = nodes[1].condition("store");
+        // A check does not show the outage of a condition that has once been met.
+        let condition = nodes[1].condition("store");
+        condition.set_ready();
+        condition.set_waiting("its disk is full");
+        world.run_for(secs(6)).await;
+
         let client = nodes[0].client::<Broken>(nodes[1].id());
         let empty = Raw::default();
         let line = |case: &str, status: Status| {
@@ -155,5 +160,8 @@ fn a_check_for_a_method_is_answered_as_in_999ba6f9() {
         text += &line("the method", answer.expect_err("no handler has the fingerprint"));
 
         assert_eq!(text, include_str!("../golden/999ba6f9/checks.txt"));
+
+        let refusal = BrokenClient(client).write().await.expect_err("the condition is unmet");
+        assert_eq!((refusal.code, refusal.may_have_run()), (Code::Unavailable, false));
     });
 }

@@ -1,3 +1,5 @@
+#![expect(clippy::disallowed_types, reason = "the order of a map must not change the result")]
+
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -22,6 +24,7 @@ const fn new<T>(extra: T) -> New<T> {
 }
 
 /// Returns the field that a receiver of the type `R` ignores in `sent`.
+#[expect(clippy::needless_pass_by_value, reason = "the cases pass temporary values")]
 fn ignored_by<R: Serialize + DeserializeOwned>(
     sent: impl Serialize + DeserializeOwned,
 ) -> Option<String> {
