@@ -11,7 +11,7 @@ fn writes_per_replica(write: impl AsyncFn(FanOut<Replica>, Put) -> bool + Sync) 
     check(0..1, async |world: World| {
         let nodes = three(&world, |_| Ok::<_, Status>(())).await;
         let replicas: [Arc<Replica>; 3] = Default::default();
-        for (at, delay) in [millis(2), millis(2), millis(8)].into_iter().enumerate() {
+        for (at, delay) in [millis(2), millis(2), millis(5)].into_iter().enumerate() {
             let replica = replicas[at].clone();
             nodes[at].add_service(SlowReplica { replica, delay }).expect("added");
         }

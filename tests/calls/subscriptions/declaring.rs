@@ -88,3 +88,33 @@ fn s5_17_a_loop_that_opens_a_failing_subscription_is_not_busy() {
         }
     });
 }
+
+/// [`Feed`] with a handler that has nothing to send, as when its channel is closed.
+struct ClosedFeed;
+
+#[service(name = "feed")]
+impl ClosedFeed {
+    #[method(name = "follow", subscription)]
+    async fn follow(&self, _ids: Outgoing<u64>) {}
+}
+
+#[test]
+fn s5_17_a_loop_whose_handler_returns_at_once_is_not_busy() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(2, |node: &Node| node.add_service(ClosedFeed)).await;
+        for member in [1, 2] {
+            let open = async || FeedClient(nodes[0].client(member)).follow().await.expect("opened");
+            let read = async {
+                let mut call = open().await;
+                assert!(call.next().await.is_none());
+                assert!(call.next().await.is_none());
+                Ok::<_, Status>(())
+            };
+            let reply = async { open().await.reply().await };
+
+            for took in [timed(&world, read).await, timed(&world, reply).await] {
+                assert!((millis(100)..millis(150)).contains(&took), "{member}: {took:?}");
+            }
+        }
+    });
+}

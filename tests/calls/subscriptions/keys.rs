@@ -226,10 +226,10 @@ fn the_listeners_of_the_guide_hear_their_owners_after_a_quick_rollout() {
         let heard = Arc::new(Mutex::new(Vec::new()));
         let mut rooms = Vec::from_iter((0..30).map(|room| room.to_string()));
         for room in rooms.clone() {
-            let node = nodes[0].clone();
             let heard = heard.clone();
-            let show = move |line: &str| heard.lock().expect("no panic").push(line.to_owned());
-            nodes[0].spawn(async move { follow(&node, &room, show).await });
+            follow(&nodes[0], room, move |line| {
+                heard.lock().expect("no panic").extend(line.ok().map(|line| line.to_string()));
+            });
         }
 
         for (host, node) in (1..).zip(&nodes[1..]) {

@@ -1,6 +1,6 @@
 //! The subscription of `docs/rpc.md`.
 
-use chinwag_tokio::{Outgoing, Status, chinwag::Node, service};
+use chinwag_tokio::{Outgoing, Status, View, chinwag::Node, service};
 use tokio::sync::broadcast;
 
 /// Each line that is said on this node, after its room.
@@ -20,12 +20,21 @@ impl Rooms {
     }
 }
 
-pub(crate) async fn follow(node: &Node, room: &str, show: impl Fn(&str)) {
-    let owner = RoomsClient(node.balanced().by_key(room));
-    while !node.is_leaving() {
-        let Ok(mut lines) = owner.listen(room.into()).await else { continue };
-        while let Some(Ok(line)) = lines.next().await {
-            show(&line);
+/// A line, or the reason why lines may be missed.
+pub(crate) type Line = Result<View<String>, Status>;
+
+pub(crate) fn follow(node: &Node, room: String, show: impl Fn(Line) + Send + 'static) {
+    let owner = RoomsClient(node.balanced().by_key(&room));
+    node.spawn(async move {
+        loop {
+            match owner.listen(room.clone()).await {
+                Ok(mut lines) => {
+                    while let Some(line) = lines.next().await {
+                        show(line);
+                    }
+                }
+                Err(status) => show(Err(status)),
+            }
         }
-    }
+    });
 }

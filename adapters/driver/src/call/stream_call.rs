@@ -200,24 +200,27 @@ impl<M: Streaming> CallReader<M> {
             None => answer.end().await.into_parts().map_err(|status| deadline.explain(status)),
         };
 
-        let ReplyParts { headers, attachments, body } = match (parts, subscription) {
-            (Err(status), Some(subscription)) => return Err(subscription.delay(status).await),
-            (parts, _) => parts?,
-        };
+        if let Some(subscription) = subscription {
+            // The box keeps the future of other streams small.
+            Box::pin(subscription.delay()).await;
+        }
+
+        let ReplyParts { headers, attachments, body } = parts?;
         Ok(Reply { headers, attachments: attachments.into(), body: receive::<M>(body)? })
     }
 
-    /// Polls for the next chunk. Delays the failure of a subscription that has only just begun.
+    /// Polls for the next chunk. Delays the end of a subscription that has only just begun.
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Chunk<M::Out>, Status>>> {
         loop {
             if let Some(subscription) = &mut self.subscription
-                && let Some(status) = ready!(subscription.poll_failure(cx))
+                && let Some(end) = ready!(subscription.poll_end(cx))
             {
-                return Poll::Ready(Some(Err(status)));
+                return Poll::Ready(end.err().map(Err));
             }
 
             match (ready!(self.poll_with_failover(cx)), &mut self.subscription) {
-                (Some(Err(status)), Some(subscription)) => subscription.hold_failure(status),
+                (Some(Err(status)), Some(subscription)) => subscription.hold_end(Err(status)),
+                (None, Some(subscription)) => subscription.hold_end(Ok(())),
                 (next, _) => return Poll::Ready(next),
             }
         }

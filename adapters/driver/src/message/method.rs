@@ -412,7 +412,7 @@ pub trait Streaming: Method {
     const CHUNK_LEN_MAX: u32 = chinwag_core::rpc::config::CHUNK_LEN_DEFAULT;
 
     /// Whether the call is a *subscription*: a stream that has no end of its own, and that its
-    /// caller opens again whenever it fails. Default `false`. The macros set it for the argument
+    /// caller opens again whenever it ends. Default `false`. The macros set it for the argument
     /// `subscription`. It changes no fingerprint.
     ///
     /// The node's default timeout does not apply to a subscription, but a timeout or deadline of
@@ -427,8 +427,12 @@ pub trait Streaming: Method {
     ///   members each second.
     ///
     /// Chunks in flight can be lost then, and none is sent until the next subscription begins. A
-    /// failure is reported no sooner than 100 ms after the opening, so a loop that opens the
-    /// subscription again needs no pause of its own.
+    /// member that passes those checks but refuses the call, for example in an interceptor, makes
+    /// the subscription end up to once a second.
+    ///
+    /// While the caller's node runs, it reports any end no sooner than 100 ms after the opening. So
+    /// a loop in [`Node::spawn`](crate::Node::spawn) that opens the subscription again needs no
+    /// pause. While no member has the service, each turn of that loop asks all members.
     ///
     /// If only the caller declares a subscription, these rules still hold. If only the handler's
     /// node does, the stream ends only for that node's leave, and has the default timeout.

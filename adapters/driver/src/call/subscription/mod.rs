@@ -1,9 +1,8 @@
 //! The caller's side of a subscription (`docs/protocol.md` §5.17): its opening, and the delay of
-//! its failure. The [`monitor`] ends it.
+//! its end. The [`monitor`] ends it at a leave, or when its key moves.
 
 mod monitor;
 
-use std::future::poll_fn;
 use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -19,19 +18,21 @@ use crate::life::owned_task::OwnedTask;
 use crate::link::subscriptions::OpenSubscription;
 use crate::serve::shared::SharedRef;
 
-/// The least time from the opening of a subscription to the report of its failure. Callers open
+/// The least time from the opening of a subscription to the report of its end. Callers open
 /// subscriptions in a loop, which would otherwise keep a core or a peer busy.
-const FAILURE_DELAY: Duration = Duration::from_millis(100);
+const DURATION_MIN: Duration = Duration::from_millis(100);
 
 /// A reader's entry among the open subscriptions of its node. Dropping it removes the entry.
 pub(super) struct Subscription {
     shared: SharedRef,
     number: u64,
-    may_fail_at: Instant,
-    /// A failure that the reader has taken from its stream, but may not report yet. The mutex only
-    /// keeps the reader `Sync`.
-    failure: Mutex<Option<Boxed<'static, Status>>>,
+    may_end_at: Instant,
+    /// The mutex only keeps the reader `Sync`.
+    end: Mutex<Option<HeldEnd>>,
 }
+
+/// The end that a reader has taken from its stream. It is ready when the reader may report it.
+type HeldEnd = Boxed<'static, Result<(), Status>>;
 
 impl Subscription {
     /// Registers the call that `target` has just opened.
@@ -44,30 +45,29 @@ impl Subscription {
             // The monitor may have ended the other subscriptions just before.
             shared.subscriptions.task_waker.wake();
         }
-        Self { shared, number, may_fail_at: may_fail_at(target), failure: Mutex::default() }
+        Self { shared, number, may_end_at: may_end_at(target), end: Mutex::default() }
     }
 
-    /// Returns `status` once the subscription may fail.
-    pub(super) async fn delay(mut self, status: Status) -> Status {
-        self.hold_failure(status);
-        poll_fn(|cx| self.poll_failure(cx)).await.expect("a failure is held")
+    /// Waits until the subscription may report its end.
+    pub(super) async fn delay(self) {
+        delayed(self.shared.clone(), self.may_end_at, ()).await;
     }
 
-    /// Keeps `status` for [`poll_failure`](Self::poll_failure).
-    pub(super) fn hold_failure(&mut self, status: Status) {
-        *self.failure() = Some(delayed(self.shared.clone(), self.may_fail_at, status));
+    /// Keeps the stream's `end` for [`poll_end`](Self::poll_end).
+    pub(super) fn hold_end(&mut self, end: Result<(), Status>) {
+        *self.end() = Some(Box::pin(delayed(self.shared.clone(), self.may_end_at, end)));
     }
 
-    /// Returns the held failure when it is due, or `None` at once if there is none.
-    pub(super) fn poll_failure(&mut self, cx: &mut Context<'_>) -> Poll<Option<Status>> {
-        let Some(failure) = self.failure() else { return Poll::Ready(None) };
-        let status = ready!(failure.as_mut().poll(cx));
-        *self.failure() = None;
-        Poll::Ready(Some(status))
+    /// Returns the held end when it is due, or `None` at once if there is none.
+    pub(super) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<(), Status>>> {
+        let Some(held) = self.end() else { return Poll::Ready(None) };
+        let end = ready!(held.as_mut().poll(cx));
+        *self.end() = None;
+        Poll::Ready(Some(end))
     }
 
-    fn failure(&mut self) -> &mut Option<Boxed<'static, Status>> {
-        self.failure.get_mut().unwrap_or_else(PoisonError::into_inner)
+    fn end(&mut self) -> &mut Option<HeldEnd> {
+        self.end.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -93,7 +93,7 @@ impl Target {
         &self,
         opening: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Status> {
-        let may_fail_at = may_fail_at(self);
+        let may_end_at = may_end_at(self);
         let status = if self.shared.node.life.leave.has_reached(Phase::Announced) {
             Status::unsent(Code::Unavailable, "this node is leaving, and opens no subscription")
         } else {
@@ -102,28 +102,26 @@ impl Target {
                 Err(status) => status,
             }
         };
-        Err(delayed(self.shared.clone(), may_fail_at, status).await)
+        Err(delayed(self.shared.clone(), may_end_at, status).await)
     }
 }
 
-/// Returns the earliest time at which a subscription that `target` opens now reports a failure.
-fn may_fail_at(target: &Target) -> Instant {
+/// Returns the earliest time at which a subscription that `target` opens now reports its end.
+fn may_end_at(target: &Target) -> Instant {
     let now = target.shared.node.runtime.now().mono;
-    let after_delay = now + FAILURE_DELAY;
+    let after_delay = now + DURATION_MIN;
     target.deadline(now).map_or(after_delay, |deadline| deadline.min(after_delay))
 }
 
-/// Returns a future that yields `status` at the time `until`, or when the node has ended.
-fn delayed(shared: SharedRef, until: Instant, status: Status) -> Boxed<'static, Status> {
-    Box::pin(async move {
-        let node = &shared.node;
-        // The runtime of a node that has ended may have no timers any more.
-        if node.life.is_closed() || until <= node.runtime.now().mono {
-            node.life.quick_results.extend().await;
-        } else {
-            let ended = node.life.leave.wait_until(|| node.life.is_closed());
-            Alarm::new(&*node.runtime).race(until, ended).await;
-        }
-        status
-    })
+/// Returns `end` at the time `until`, or when the node has ended.
+async fn delayed<T>(shared: SharedRef, until: Instant, end: T) -> T {
+    let node = &shared.node;
+    // The runtime of a node that has ended may have no timers any more.
+    if node.life.is_closed() || until <= node.runtime.now().mono {
+        node.life.quick_results.extend().await;
+    } else {
+        let ended = node.life.leave.wait_until(|| node.life.is_closed());
+        Alarm::new(&*node.runtime).race(until, ended).await;
+    }
+    end
 }
