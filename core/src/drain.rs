@@ -15,6 +15,11 @@ use crate::time::Instant;
 /// The longest time for which guards delay the announcement. It is one call's default timeout.
 pub const GUARD_WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// The message with which a leaving node refuses a call. Balanced callers recognise a leaver by it,
+/// so it must not change.
+#[doc(hidden)]
+pub const LEAVING: &str = "the called node is leaving";
+
 /// The last part of `drain_timeout`, in which a leave no longer waits for handlers. It is reserved
 /// for tasks that hold a guard in order to act after the handlers. Without it, one stuck handler
 /// would leave no time to send the other handlers' last writes and publications.

@@ -18,6 +18,16 @@ pub const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// `rpc::Config::hello_timeout`, so the dial still has 3 s.
 pub const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
+/// The timeout of a dial that only tests whether a host refuses connections. It allows for one lost
+/// first packet, which is resent after a second.
+#[doc(hidden)]
+pub const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// The default limit on the bytes that all peers together can make a node hold. It is sixteen times
+/// the limit of one peer, and small for a host that serves more peers.
+#[doc(hidden)]
+pub const HELD_MAX_DEFAULT: usize = 1 << 30;
+
 /// The time that a connection without a successful call must last to count as working. The end of a
 /// working connection causes no backoff, because one dial per second is cheap.
 pub const WORKED_AFTER: Duration = Duration::from_secs(1);

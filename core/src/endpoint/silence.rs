@@ -6,7 +6,8 @@
 
 use core::time::Duration;
 
-use crate::time::Instant;
+use crate::rpc::Connection;
+use crate::time::{Instant, Now};
 
 /// How long an answer may take before the connection is pinged. The ping shows whether only the
 /// handler is slow, or the connection has stopped working.
@@ -42,6 +43,18 @@ impl Silence {
     #[inline]
     pub fn expect_answer(&mut self, now: Instant) {
         self.next.get_or_insert_with(|| (now + PING_AFTER, SilenceStep::Ping));
+    }
+
+    /// Runs the timers of `connection`. If they send a keepalive or time a call out, begins to
+    /// expect bytes from the peer: the call's reply may be stuck in the peer's TCP backoff.
+    #[doc(hidden)]
+    pub fn run_timers(&mut self, now: Now, connection: &mut Connection) {
+        let queued = connection.queued_len();
+        let open = connection.calls_open();
+        connection.handle_timeout(now);
+        if connection.queued_len() > queued || connection.calls_open() < open {
+            self.expect_answer(now.mono);
+        }
     }
 
     /// Records that any bytes have arrived.

@@ -119,9 +119,9 @@ pub(crate) const IDLE_TASKS_INTERVAL: Duration = Duration::from_secs(1);
 #[doc(hidden)]
 pub const VALIDATED_IN_PLACE_MAX: usize = 32 * 1024;
 
-/// The default limit on the bytes that all peers together can make a node hold. It is sixteen times
-/// the limit of one peer, and small for a host that serves more peers.
-pub const HELD_MAX_DEFAULT: usize = 1 << 30;
+/// The default limit on the bytes that all peers together can make a node hold: 1 GiB. It is
+/// sixteen times the limit of one peer, and small for a host that serves more peers.
+pub const HELD_MAX_DEFAULT: usize = endpoint::HELD_MAX_DEFAULT;
 
 /// The bytes of the node's memory limit (`held_max`) assumed for each pending handler of a peer's
 /// call. A small request retains at most this much of its receive buffer, plus its headers.
@@ -166,9 +166,9 @@ pub const STRANGER_IDLE_MIN: Duration = endpoint::STRANGER_IDLE_MIN;
 /// its timeout.
 pub const BALANCED_DIAL_WAIT: Duration = Duration::from_secs(1);
 
-/// The timeout of a dial that only tests whether a host refuses connections. It allows for one lost
-/// first packet, which is resent after a second.
-pub const DIAL_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The timeout of a dial that only tests whether a host refuses connections: 1.5 s. It allows for
+/// one lost first packet, which is resent after a second.
+pub const DIAL_TIMEOUT: Duration = endpoint::PROBE_TIMEOUT;
 
 /// The delay before redialling a broken lifeline (an idle connection that detects a member's
 /// crash): [`endpoint::LIFELINE_AGAIN`].

@@ -57,7 +57,7 @@ impl Target {
             ),
             error => error.to_string(),
         };
-        Status::unsent(code_of(error), text)
+        Status::unsent(error.code(), text)
     }
 
     /// Returns the error for a request that was queued before the peer's hello (its first message)
@@ -119,18 +119,4 @@ impl Target {
 
 fn exceeds(len: usize, len_max: u32) -> bool {
     u32::try_from(len).map_or(true, |len| len > len_max)
-}
-
-/// Returns the status code for a request that its connection rejected with `error`.
-const fn code_of(error: RequestError) -> Code {
-    match error {
-        RequestError::Full | RequestError::TooManyMethods => Code::Overloaded,
-        RequestError::TooLarge { .. }
-        | RequestError::HeadersTooLarge { .. }
-        | RequestError::ChunkTooLarge { .. } => Code::TooLarge,
-        RequestError::Name => Code::UnknownMethod,
-        RequestError::GoingAway | RequestError::Closed => Code::Unavailable,
-        // A reason that this version of the driver does not know.
-        _ => Code::Internal,
-    }
 }

@@ -14,7 +14,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chinwag_core::drain::Phase;
+use chinwag_core::drain::{LEAVING, Phase};
 use chinwag_core::endpoint::ConnectionId;
 use chinwag_core::rpc::config::COPY_LEN_MAX;
 use chinwag_core::rpc::{Code, Event, InboundId, PeerHello, Priority, Shape, Status};
@@ -37,10 +37,6 @@ use crate::serve::notices::NOTICE_FINGERPRINT;
 use crate::serve::refused_callers::Recipient;
 use crate::serve::registry::{About, Endpoint, MethodCache, shaped};
 use crate::serve::shared::{Shared, SharedRef};
-
-/// The message with which a leaving node refuses a call. Balanced callers recognise a leaver by it,
-/// so it must not change.
-pub(crate) const LEAVING: &str = "the called node is leaving";
 
 struct InboundCalls {
     shared: SharedRef,

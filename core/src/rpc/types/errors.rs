@@ -3,6 +3,8 @@
 use alloc::string::String;
 use core::fmt;
 
+use super::status::Code;
+
 /// The reason why a connection ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -190,6 +192,22 @@ pub enum RequestError {
     #[deprecated(note = "never returned; see `Full`")]
     #[error("too many calls are open")]
     Overloaded,
+}
+
+impl RequestError {
+    /// Returns the code with which the call fails.
+    #[doc(hidden)]
+    pub const fn code(self) -> Code {
+        match self {
+            #[expect(deprecated, reason = "the match names every variant")]
+            Self::Full | Self::TooManyMethods | Self::Overloaded => Code::Overloaded,
+            Self::TooLarge { .. } | Self::HeadersTooLarge { .. } | Self::ChunkTooLarge { .. } => {
+                Code::TooLarge
+            }
+            Self::Name => Code::UnknownMethod,
+            Self::GoingAway | Self::Closed => Code::Unavailable,
+        }
+    }
 }
 
 /// The reason why a response was not sent as given.

@@ -21,6 +21,7 @@
 use std::mem::replace;
 use std::time::Duration;
 
+use chinwag_core::drain::LEAVING;
 use chinwag_core::endpoint::Reach;
 use chinwag_core::id::NodeId;
 use chinwag_core::rng::Rng;
@@ -34,7 +35,6 @@ use crate::base::limits::{
 };
 use crate::health::refusal::is_start_refusal;
 use crate::message::member_fault;
-use crate::serve::inbound::LEAVING;
 
 /// The number of members that a call may ask without using an attempt, because they are leaving.
 /// Many members may leave at once.

@@ -535,7 +535,8 @@ impl LinkTask {
     fn run_timers(&self, now: Now) -> bool {
         let is_needed = self.links.is_lifeline(&self.link) || self.inbound.awaits_notice();
         let mut state = self.link.state.lock();
-        silence::run_timers(&mut state, now);
+        let State { machine, silence, .. } = &mut *state;
+        silence.run_timers(now, machine);
 
         let is_idle = self.link.idle_at(&state).is_some_and(|at| at <= now.mono);
         if !is_idle {

@@ -6,18 +6,6 @@ use chinwag_core::endpoint::SilenceStep;
 use chinwag_core::time::Now;
 
 use super::LinkTask;
-use crate::link::state::State;
-
-/// Runs the connection's timers. If they send a keepalive or time a call out, begins to expect
-/// bytes from the peer: the call's reply may be stuck in the peer's TCP backoff.
-pub(super) fn run_timers(State { machine, silence, .. }: &mut State, now: Now) {
-    let queued = machine.queued_len();
-    let open = machine.calls_open();
-    machine.handle_timeout(now);
-    if machine.queued_len() > queued || machine.calls_open() < open {
-        silence.expect_answer(now.mono);
-    }
-}
 
 impl LinkTask {
     /// Sends the ping or begins the test dial, if one is due.
