@@ -6,51 +6,67 @@
 //! `chinwag-async-std`, which drive this crate on sockets. Add this crate itself to write a driver
 //! of your own.
 //!
-//! Two nodes that meet, with nothing but this crate:
+//! A [`Stack`](stack::Stack) is a whole node. Here two of them meet on a network in memory. Node 1
+//! calls node 0, which answers and leaves:
 //!
 //! ```
-//! use std::sync::Arc;
-//! use std::time::Duration;
-//! use chinwag_core::clock::SharedHlc;
-//! use chinwag_core::id::{Epoch, NodeId};
-//! use chinwag_core::membership::{Config, Local, Member, Membership, Metadata, StreamPeer};
+//! use std::collections::BTreeMap;
+//! use std::net::SocketAddr;
+//!
+//! use chinwag_core::membership::{Config, Dialed, Event::Joined};
+//! use chinwag_core::rpc::{Fingerprint, Request};
+//! use chinwag_core::stack::{Event, Output, Stack};
 //! use chinwag_core::time::{Instant, Now, WallTime};
 //!
+//! let addrs: [SocketAddr; 2] = ["10.0.0.1:7000".parse()?, "10.0.0.2:7000".parse()?];
 //! let now = Now { mono: Instant::ZERO, wall: WallTime::from_nanos(1_700_000_000_000_000_000) };
-//! let node = |id, addr: &str| {
-//!     let id = NodeId::new(id);
-//!     let epoch = Epoch::at(now.wall);
-//!     let local = Local { id, epoch, addr: addr.parse().unwrap(), metadata: Metadata::new() };
-//!     let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));
-//!     Membership::new(Config::lan(), local, clock, id.get(), now).unwrap()
-//! };
-//! let mut a = node(1, "10.0.0.1:7000");
-//! let mut b = node(2, "10.0.0.2:7000");
+//! let start = |id: u64| Stack::new(id, addrs[id as usize], Config::lan(), id, now);
+//! let mut nodes = [start(0)?, start(1)?];
+//! let mut far_ends = BTreeMap::new();
+//! let mut answer = None;
+//! let mut has_left = false;
 //!
-//! a.join(now);
-//! a.handle_timeout(now);
-//! assert!(a.poll_lookup());
-//! a.handle_seeds(now, &[b.local().addr]);
-//!
-//! // Act as the driver: deliver payloads until neither node has any to send.
-//! let peer = |of: Member| StreamPeer { id: of.id, epoch: of.epoch, addr: of.addr };
-//! let mut buf = Vec::new();
-//! loop {
-//!     while a.poll_transmit(now, &mut buf).is_some() {
-//!         b.handle_stream(now, peer(a.local()), &buf);
+//! // The nodes take turns. A real driver sleeps until there is input, or until `poll_timeout`.
+//! for (at, far) in [(0, 1), (1, 0)].repeat(10) {
+//!     let [node, peer] = nodes.get_disjoint_mut([at, far])?;
+//!     node.handle_timeout(now);
+//!     while let Some(output) = node.poll_output(now) {
+//!         match output {
+//!             Output::LookUp => node.handle_seeds(now, &addrs[..1]),
+//!             Output::Datagram(_, mut data) => peer.handle_datagram(now, addrs[at], &mut data)?,
+//!             Output::Dial(socket, _) => {
+//!                 let accepted = peer.handle_accepted(now, addrs[at])?;
+//!                 far_ends.extend([((at, socket), accepted), ((far, accepted), socket)]);
+//!                 node.handle_dialed(now, socket, Dialed::Connected);
+//!             }
+//!             Output::Write(socket) => {
+//!                 let bytes = node.unsent(socket).unwrap().slices().next().unwrap();
+//!                 peer.handle_received(now, far_ends[&(at, socket)], bytes);
+//!                 node.handle_written(now, socket, bytes.len());
+//!             }
+//!             Output::Shutdown(socket) | Output::Close(socket) => {
+//!                 peer.handle_end_of_stream(now, far_ends[&(at, socket)]);
+//!             }
+//!             Output::Event(Event::Membership(Joined(member))) if at == 1 => {
+//!                 let echo = Request::new("demo", "echo", Fingerprint::new(1), b"hello".into());
+//!                 node.call(now, member.id, echo)?;
+//!             }
+//!             Output::Event(Event::Request(call, request)) => {
+//!                 node.respond(now, call, Ok(request.body.into()))?;
+//!                 node.leave(now);
+//!             }
+//!             Output::Event(Event::Response { result, .. }) => answer = Some(result?),
+//!             Output::Exit => has_left = true,
+//!             Output::Event(_) | Output::Random | Output::Verify(..) => {}
+//!         }
 //!     }
-//!     let mut has_replied = false;
-//!     while b.poll_transmit(now, &mut buf).is_some() {
-//!         a.handle_stream(now, peer(b.local()), &buf);
-//!         has_replied = true;
-//!     }
-//!     if !has_replied { break }
 //! }
-//! assert_eq!(a.snapshot().members()[0].id, NodeId::new(2));
-//! assert_eq!(b.snapshot().members()[0].id, NodeId::new(1));
+//! assert!(answer.is_some_and(|answer| answer == "hello") && has_left);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
 //! ```text
+//!   stack::Stack             an endpoint with all its connections    one a node
 //!   endpoint::Endpoint       membership, seal, and which connection  one a node
 //!   membership::Membership   who is in the cluster, and alive        one a node
 //!   rpc::Connection          calls and gossip over one byte stream   one a stream
@@ -73,10 +89,10 @@
 //! nothing on disk, and decides nothing by majority.
 //!
 //! Guides: [the protocol][protocol], rule by rule, which code and tests cite; [how it is
-//! built][architecture]; `custom_driver`, [a driver on std's sockets][driver]. Features: `std`, on
-//! by default, converts timestamps to and from `SystemTime`, and passes `std` on to `bytes` and
-//! `thiserror`; `serde` reads and writes configurations, and writes members, events and statistics;
-//! `fuzzing` is for chinwag's own fuzz targets.
+//! built][architecture]; `custom_driver`, [a driver on mio, with encryption][driver]. Features:
+//! `std`, on by default, converts timestamps to and from `SystemTime`, and passes `std` on to
+//! `bytes` and `thiserror`; `serde` reads and writes configurations, and writes members, events and
+//! statistics; `fuzzing` is for chinwag's own fuzz targets.
 //!
 //! [protocol]: https://github.com/chinwag-rs/chinwag/blob/main/docs/protocol.md
 //! [architecture]: https://github.com/chinwag-rs/chinwag/blob/main/docs/architecture.md
@@ -108,5 +124,6 @@ pub mod select;
 #[cfg(feature = "serde")]
 mod settings;
 mod slots;
+pub mod stack;
 pub mod time;
 pub mod wire;

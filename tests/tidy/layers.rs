@@ -35,11 +35,27 @@ const LINK: &[&str] = &[
     "task",
 ];
 const RPC: &[&str] = &["types", "wire", "flow", "send", "recv", "stream", "connection", "channel"];
+const STACK: &[&str] = &[
+    "ids",
+    "output",
+    "socket",
+    "admission",
+    "requests",
+    "link",
+    "links",
+    "test_dials",
+    "calls",
+    "inbox",
+    "leave",
+    "router",
+    "machine",
+];
 
 /// The sources of a crate, the module of it that has layers (`None` for the whole crate), and those
 /// layers, lowest first. A file imports its own layer and those before it.
 pub(crate) const LAYERED: &[(&str, Option<&str>, &[&str])] = &[
     ("core/src", Some("rpc"), RPC),
+    ("core/src", Some("stack"), STACK),
     ("adapters/driver/src", None, DRIVER),
     ("adapters/driver/src", Some("link"), LINK),
     ("extensions/store/src", None, STORE),

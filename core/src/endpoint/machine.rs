@@ -22,18 +22,30 @@ use crate::rpc::{self, CloseReason, Hello, PeerHello};
 use crate::seal::{Cryptography, KEY_ID_KEY, OVERHEAD, Refusal, Seal};
 use crate::time::{Instant, Now};
 
-/// One node without its I/O. See the [module](super) for the loop that drives it.
+/// One node without its I/O and its connections. A [`Stack`](crate::stack::Stack) adds the
+/// connections, and does the duties below. The [module](super) has an example without one.
 ///
-/// A driver needs only a few methods:
+/// # The duties of a driver
 ///
-/// - Pass in [`handle_datagram`](Self::handle_datagram) and
-///   [`handle_timeout`](Self::handle_timeout).
-/// - Report connections with [`handle_accepted`](Self::handle_accepted),
-///   [`handle_connection`](Self::handle_connection),
-///   [`handle_end_of_stream`](Self::handle_end_of_stream) and
-///   [`handle_report`](Self::handle_report).
-/// - Act on [`poll_output`](Self::poll_output), [`poll_event`](Self::poll_event),
-///   [`poll_lookup`](Self::poll_lookup) and [`poll_timeout`](Self::poll_timeout).
+/// Each connection has [duties of its own](rpc::Connection#the-duties-of-a-driver). Beyond those:
+///
+/// - **Input.** Pass in [`handle_datagram`](Self::handle_datagram) and all bytes of streams before
+///   [`handle_timeout`](Self::handle_timeout). Wake at [`poll_timeout`](Self::poll_timeout).
+/// - **Output.** Take [`poll_lookup`](Self::poll_lookup), [`poll_event`](Self::poll_event) and
+///   [`poll_output`](Self::poll_output) in that order, after every input and command. Start with
+///   [`Membership::join`].
+/// - **Connections.** Report each with [`handle_accepted`](Self::handle_accepted), all its events
+///   with [`handle_connection`](Self::handle_connection), and an orderly end with
+///   [`handle_end_of_stream`](Self::handle_end_of_stream). Call [`Table::handle_retired`] when this
+///   side goes away.
+/// - **Dials.** Wait for `not_before`, and [report](Self::handle_report) a refusal. Report each
+///   [`Output::Probe`] in time, and gossip that a connection does not take.
+/// - **Certificates.** Call [`Membership::set_certified`]. Check the id in each hello before you
+///   pass on any event of its connection.
+/// - **Idle connections.** Close them, unless [`Table::is_lifeline`].
+/// - **Silent connections.** Run a [`Silence`](super::Silence) for each connection.
+/// - **The leave.** [`Event::LeaveCompleted`] says only that the members know. Run a
+///   [`Drain`](crate::drain::Drain), also after [`Event::Evicted`], and stop at its last phase.
 ///
 /// `C` is the cipher. `S` and `T` are the seal and the table themselves, unless a driver shares
 /// them with other threads: see [`Endpoint::with_parts`].

@@ -10,8 +10,9 @@
 //! [`ConnectionId`], so a driver may run each on a task of its own, and calls do not pass through
 //! the endpoint. It does not retry calls, look up names, or encrypt streams.
 //!
-//! This is a whole driver, with two nodes on a network in memory. The second joins the first and
-//! calls it.
+//! A driver that needs no such tasks should use a [`Stack`](crate::stack::Stack), which does all
+//! [duties](Endpoint#the-duties-of-a-driver) of one. This driver does only those without which two
+//! nodes in memory could not join and call.
 //!
 //! ```
 //! use std::collections::BTreeMap;

@@ -61,6 +61,7 @@ pub use types::status::{Code, Status};
 pub use types::trash::Trash;
 pub use wire::app_error::AppError;
 pub use wire::hello::{Hello, MAGIC, PeerHello, archive_format};
+pub(crate) use wire::methods::Method;
 pub use wire::methods::MethodName;
 pub use wire::transmit::{SLICES_MAX, Transmit};
 

@@ -88,10 +88,11 @@ const DEATHS_SHARE: usize = 20;
 /// answers pings.
 const UNREACHABLE_QUIET: Duration = Duration::from_secs(600);
 
-/// The outcome of a dial that [`poll_dial`](crate::membership::Membership::poll_dial) requested.
+/// The outcome of a dial that a [`Stack`](crate::stack::Stack) or
+/// [`poll_dial`](crate::membership::Membership::poll_dial) requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialed {
-    /// The connection was established. Drop it, because only the outcome matters.
+    /// The connection was established.
     Connected,
     /// The host refused the connection with ECONNREFUSED. No other error counts as this.
     Refused,

@@ -40,7 +40,7 @@ use crate::membership::types::local::is_reachable;
 use crate::membership::types::member::Rank;
 use crate::membership::types::since::{Since, jitter};
 use crate::membership::{
-    Config, ConfigError, GoneMember, Local, Member, Sizes, Snapshot, State, Stats,
+    Certified, Config, ConfigError, GoneMember, Local, Member, Sizes, Snapshot, State, Stats,
 };
 use crate::rng::Rng;
 use crate::rpc::{self, Connection, Hello, Receiver, Side};
@@ -290,14 +290,19 @@ impl Membership {
         &self.config
     }
 
-    pub(super) fn local_id(&self) -> NodeId {
+    pub(crate) fn local_id(&self) -> NodeId {
         self.claims.table().local().id
+    }
+
+    /// Returns whether this node proves its identity with a certificate.
+    pub(crate) fn is_certified(&self) -> bool {
+        self.out.certified != Certified::Nobody
     }
 
     /// Returns whether the node's leave is complete, or it was evicted. It then answers only the
     /// Leave messages of other nodes.
     #[inline]
-    pub(super) fn is_done(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         self.has_left() && !self.leave.is_running()
     }
 

@@ -93,15 +93,31 @@ pub enum Side {
 /// The state machine for one byte stream, which carries calls, one-way messages and gossip in both
 /// directions.
 ///
-/// A driver needs only a few methods:
+/// # The duties of a driver
 ///
-/// - Pass in [`handle_received`](Self::handle_received), [`handle_closed`](Self::handle_closed) and
-///   [`handle_timeout`](Self::handle_timeout).
-/// - Act on [`poll_event`](Self::poll_event), [`poll_transmit`](Self::poll_transmit) and
-///   [`poll_timeout`](Self::poll_timeout).
-/// - Free memory with [`release`](Self::release) and [`take_trash`](Self::take_trash).
+/// A [`Stack`](crate::stack::Stack) does all of these, and those towards the
+/// [`Endpoint`](crate::endpoint::Endpoint#the-duties-of-a-driver).
 ///
-/// Its methods form four families. `handle_*` take input, and `poll_*` return output. The verbs
+/// - **Input.** Pass in [`handle_received`](Self::handle_received) and
+///   [`handle_closed`](Self::handle_closed) before [`handle_timeout`](Self::handle_timeout). Wake
+///   at [`poll_timeout`](Self::poll_timeout).
+/// - **Output.** Take [`poll_event`](Self::poll_event) after each read, verb and transmit, up to
+///   `Closed`. Write every byte of [`poll_transmit`](Self::poll_transmit), and answer every
+///   request.
+/// - **Memory.** [`release`](Self::release) each response and chunk, and drop
+///   [`take_trash`](Self::take_trash). [`draw_on`](Self::draw_on) limits all connections together.
+/// - **Idleness.** [`give_way`](Self::give_way) at [`idle_at`](Self::idle_at). Otherwise a node
+///   ends up connected to every member.
+/// - **The leave.** [`go_away`](Self::go_away), and drive the connection until it has closed.
+/// - **The close.** Keep the socket for as long as [`poll_closing`](Self::poll_closing) says.
+///   Otherwise a reset can destroy the last answers.
+/// - **Options.** [`keep_unsent`](Self::keep_unsent), [`report_room`](Self::report_room),
+///   [`offer_channels`](Self::offer_channels) and [`hand_over_charges`](Self::hand_over_charges)
+///   each add a duty, which they describe.
+///
+/// # The loop
+///
+/// The methods form four families. `handle_*` take input, and `poll_*` return output. The verbs
 /// ([`request`](Self::request), [`respond`](Self::respond), [`cancel`](Self::cancel), …) are the
 /// user's commands. The rest are getters.
 ///

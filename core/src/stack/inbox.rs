@@ -1,0 +1,162 @@
+//! [`Inbox`]: turns the events of connections into those of the user, and keeps them until they are
+//! polled. Only then does the peer get its credit back (`docs/protocol.md` §5.12).
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use super::calls::Calls;
+use super::ids::{Call, Place};
+use super::link::Link;
+use super::links::Links;
+use super::output::{Event, Incoming};
+use crate::endpoint::ConnectionId;
+use crate::membership::EVENTS_MAX;
+use crate::rpc::{self, Headers, Held, Shape, Status};
+use crate::time::Now;
+
+/// The capacity, in events, that an empty inbox keeps after a burst.
+const KEPT_MAX: usize = 256;
+
+#[derive(Debug, Default)]
+pub(super) struct Inbox {
+    queue: VecDeque<(Event, Credit)>,
+}
+
+/// The capacity that an event uses until the user takes it.
+#[derive(Debug)]
+enum Credit {
+    None,
+    /// The memory of a chunk or a response.
+    Held(ConnectionId, Held),
+    /// A place in the window of one-way messages.
+    OneWay(ConnectionId),
+}
+
+impl Inbox {
+    /// Returns whether no more events should be taken from the connections or from membership. Each
+    /// of those then applies its own limit.
+    pub(super) fn is_full(&self) -> bool {
+        self.queue.len() >= EVENTS_MAX
+    }
+
+    pub(super) fn push(&mut self, event: Event) {
+        self.queue.push_back((event, Credit::None));
+    }
+
+    /// Ends a call of this node with `status`.
+    pub(super) fn push_failure(&mut self, call: Call, status: Status) {
+        let headers = Headers::new();
+        self.push(Event::Response { call, result: Err(status), headers, attachments: Vec::new() });
+    }
+
+    /// Queues the user's part of an `event` of the connection `id`, if it has one.
+    #[inline]
+    pub(super) fn handle_event(
+        &mut self,
+        id: ConnectionId,
+        link: &mut Link,
+        calls: &mut Calls,
+        event: rpc::Event,
+    ) {
+        let call_of = |stream| calls.handle_of(Place { link: id, stream });
+        match event {
+            rpc::Event::Request { id: inbound, .. } => {
+                let Some(request) = incoming(link, event) else { return };
+                link.requests.open(inbound);
+                self.push(Event::Request(Call(Place::inbound(id, inbound)), request));
+            }
+            rpc::Event::OneWay { .. } => {
+                let Some(message) = incoming(link, event) else { return };
+                self.queue.push_back((Event::OneWay(message), Credit::OneWay(id)));
+            }
+            rpc::Event::Response { call, headers, mut result, attachments, held } => {
+                if let Err(status) = &mut result {
+                    link.explain(status);
+                }
+                let call = calls.end(Place::outbound(id, call));
+                let credit = if held.is_nothing() { Credit::None } else { Credit::Held(id, held) };
+                let response = Event::Response { call, result, headers, attachments };
+                self.queue.push_back((response, credit));
+            }
+            rpc::Event::Chunk { stream, body, attachments, held } => {
+                let chunk = Event::Chunk { call: call_of(stream), body, attachments };
+                self.queue.push_back((chunk, Credit::Held(id, held)));
+            }
+            rpc::Event::Finished(stream) => self.push(Event::Finished(call_of(stream))),
+            rpc::Event::Sendable(stream) => self.push(Event::Sendable(call_of(stream))),
+            rpc::Event::Cancelled(inbound) if link.requests.end(inbound) => {
+                self.push(Event::Cancelled(Call(Place::inbound(id, inbound))));
+            }
+            rpc::Event::Closed(_) => {
+                for inbound in link.requests.end_all() {
+                    self.push(Event::Cancelled(Call(Place::inbound(id, inbound))));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the oldest event, and gives its credit back to its connection.
+    #[inline]
+    pub(super) fn pop(&mut self, now: Now, links: &mut Links, calls: &mut Calls) -> Option<Event> {
+        let Some((event, credit)) = self.queue.pop_front() else {
+            self.queue.shrink_to(KEPT_MAX);
+            return None;
+        };
+
+        match credit {
+            Credit::None => {}
+            Credit::Held(id, held) => {
+                if let Some(link) = links.get_mut(id) {
+                    link.connection.release(now, held);
+                }
+            }
+            Credit::OneWay(id) => {
+                if let Some(link) = links.get_mut(id) {
+                    link.connection.settle_one_ways(now, 1, 0);
+                }
+            }
+        }
+        if let Event::Chunk { call, .. } = event {
+            calls.handle_read(now.mono, call);
+        }
+        Some(event)
+    }
+
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
+        self.queue.len()
+    }
+}
+
+/// Adds the sender and the method's names to a request or a one-way message. Both are known,
+/// because a connection emits neither event before the hello and the method's definition.
+#[inline]
+fn incoming(link: &mut Link, event: rpc::Event) -> Option<Incoming> {
+    let shape = match event {
+        rpc::Event::Request { shape, .. } => shape,
+        _ => Shape::UNARY,
+    };
+    let (rpc::Event::Request {
+        method_id, headers, deadline, stamp, body, attachments, depth, ..
+    }
+    | rpc::Event::OneWay { method_id, headers, deadline, stamp, body, attachments, depth }) = event
+    else {
+        return None;
+    };
+
+    let method = link.requests.method(&link.connection, method_id)?;
+    let peer = link.peer()?;
+    Some(Incoming {
+        from: peer.id,
+        is_guest: peer.is_guest,
+        headers,
+        body,
+        attachments,
+        deadline,
+        stamp,
+        shape,
+        depth,
+        method,
+    })
+}

@@ -1,0 +1,299 @@
+//! [`Link`]: one connection with its socket, and the timers for idleness and silence
+//! (`docs/protocol.md` §5.8.3, §5.9.3).
+
+use alloc::format;
+use alloc::string::{String, ToString};
+
+use super::admission::Admission;
+use super::output::Output;
+use super::requests::Requests;
+use super::socket::Socket;
+use crate::endpoint::{Close, Silence, SilenceStep};
+use crate::id::NodeId;
+use crate::membership::{Destination, Dialed};
+use crate::rpc::{CallId, Connection, Event, PeerHello, Receiver, Request, RequestError, Status};
+use crate::time::{Instant, Now};
+
+#[derive(Debug)]
+pub(super) struct Link {
+    pub(super) connection: Connection,
+    pub(super) socket: Socket,
+    pub(super) silence: Silence,
+    pub(super) requests: Requests,
+    /// The destination that was dialled, or `None` for an accepted stream.
+    pub(super) target: Option<Destination>,
+    receiver: Receiver,
+    admission: Admission,
+    /// When the link was created, or last carried a call or gossip.
+    used_at: Instant,
+    /// The end of the stream, until the events before it have been taken.
+    end: Option<StreamEnd>,
+    /// The text with which calls fail if the dial does.
+    trouble: Option<String>,
+}
+
+/// The way in which a stream has ended (`docs/protocol.md` §4.15.10).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StreamEnd {
+    Orderly,
+    Failed,
+}
+
+impl Link {
+    pub(super) fn new(
+        now: Now,
+        (connection, receiver): (Connection, Receiver),
+        socket: Socket,
+        target: Option<Destination>,
+    ) -> Self {
+        Self {
+            connection,
+            socket,
+            silence: Silence::default(),
+            requests: Requests::default(),
+            target,
+            receiver,
+            admission: Admission::default(),
+            used_at: now.mono,
+            end: None,
+            trouble: None,
+        }
+    }
+
+    // ---- input ----
+
+    /// Handles the outcome of the dial. Returns `false` if no outcome was awaited.
+    pub(super) fn handle_dialed(&mut self, dialed: Dialed) -> bool {
+        if !self.socket.is_dialing() {
+            return false;
+        }
+
+        match dialed {
+            Dialed::Connected => self.socket.handle_connected(),
+            Dialed::Refused => self.fail_dial("its host refused the connection"),
+            Dialed::Failed => self.fail_dial("the dial failed"),
+        }
+        true
+    }
+
+    fn fail_dial(&mut self, why: &str) {
+        self.note_trouble(why);
+        self.handle_end(StreamEnd::Failed);
+    }
+
+    /// Passes as many of `bytes` to the connection as its buffer takes, and returns the rest.
+    pub(super) fn handle_received<'a>(&mut self, now: Now, bytes: &'a [u8]) -> &'a [u8] {
+        if !self.socket.handle_received() || self.connection.is_closed() {
+            return &[];
+        }
+
+        let buffer = self.receiver.buffer();
+        let (taken, rest) = bytes.split_at(bytes.len().min(buffer.len()));
+        buffer[..taken.len()].copy_from_slice(taken);
+        self.connection.handle_received(now, &mut self.receiver, taken.len());
+        self.silence.handle_received();
+        rest
+    }
+
+    pub(super) fn handle_end(&mut self, end: StreamEnd) {
+        if self.socket.handle_end() {
+            self.end = Some(end);
+        }
+    }
+
+    pub(super) fn handle_verified(&mut self, now: Now, is_genuine: bool) {
+        if is_genuine {
+            self.admission.handle_verified();
+        } else if self.admission.is_unverified() {
+            self.note_trouble("its certificate is not that of the node in its hello");
+            self.refuse_peer(now);
+        }
+    }
+
+    /// Runs the timers that are due. A lifeline stays open while it is idle. Returns whether the
+    /// connection is silent, so that a test dial is due.
+    pub(super) fn handle_timeout(&mut self, now: Now, is_lifeline: bool) -> bool {
+        if self.admission.poll_timeout().is_some_and(|at| at <= now.mono) {
+            self.note_trouble("the driver did not verify its certificate in time");
+            self.refuse_peer(now);
+        }
+
+        let step = self.silence.poll_step(now.mono);
+        let step = if self.peer().is_some() && self.takes_calls() { step } else { None };
+        if step == Some(SilenceStep::Ping) {
+            self.connection.ping();
+        }
+        self.silence.run_timers(now, &mut self.connection);
+
+        if self.idle_at().is_some_and(|at| at <= now.mono) {
+            self.used_at = now.mono;
+            if !is_lifeline {
+                self.connection.give_way(now);
+            }
+        }
+        step == Some(SilenceStep::TestDial)
+    }
+
+    // ---- commands ----
+
+    #[inline]
+    pub(super) fn call(&mut self, now: Now, request: Request<'_>) -> Result<CallId, RequestError> {
+        let id = self.connection.request(now, request)?;
+        self.used_at = now.mono;
+        self.silence.expect_answer(now.mono);
+        Ok(id)
+    }
+
+    /// Restarts the time after which the connection counts as idle.
+    pub(super) const fn note_use(&mut self, now: Now) {
+        self.used_at = now.mono;
+    }
+
+    /// Closes the connection as the endpoint has asked.
+    pub(super) fn close(&mut self, now: Now, how: Close) {
+        how.apply(now, &mut self.connection);
+        if let Close::WrongPeer(wrong) = how
+            && self.connection.is_closed()
+        {
+            self.trouble = Some(wrong.to_string());
+            self.admission.refuse();
+        }
+    }
+
+    /// Ends the connection and its lingering at once, because the node has left.
+    pub(super) fn abort(&mut self, now: Now) {
+        self.note_trouble("this node has left");
+        if self.admission.is_unverified() {
+            self.admission.refuse();
+        }
+        self.connection.handle_closed(now);
+    }
+
+    fn refuse_peer(&mut self, now: Now) {
+        self.admission.refuse();
+        self.connection.handle_wrong_peer(now);
+    }
+
+    /// Keeps the first reason why the dial has failed.
+    fn note_trouble(&mut self, why: &str) {
+        let Some(Destination { id: Some(id), addr, .. }) = self.target else { return };
+        self.trouble.get_or_insert_with(|| format!("cannot connect to node {id} at {addr}: {why}"));
+    }
+
+    // ---- output ----
+
+    /// Returns the next event of the connection, as [`Admission::poll_event`] does.
+    #[inline]
+    pub(super) fn poll_event(&mut self, now: Now, is_certified: bool) -> Option<Event> {
+        let event = self.admission.poll_event(now.mono, &mut self.connection, is_certified)?;
+        self.used_at = now.mono;
+        Some(event)
+    }
+
+    /// Returns the end of the stream once no event precedes it, and closes the connection then. An
+    /// earlier `GoAway` decides whether that end is a sign of a crash.
+    pub(super) fn poll_end(&mut self, now: Now) -> Option<StreamEnd> {
+        if self.admission.is_unverified() || self.admission.has_events(&self.connection) {
+            return None;
+        }
+
+        let end = self.end.take()?;
+        self.connection.handle_closed(now);
+        Some(end)
+    }
+
+    /// Returns the next instruction for the driver. Nothing is written while events wait, because
+    /// the queued calls may be meant for another node than the one in the hello.
+    pub(super) fn poll_output(&mut self, now: Now) -> Option<Output> {
+        if self.admission.is_unverified() {
+            return Some(Output::Verify(self.socket.id(), self.admission.poll_question()?));
+        }
+        if self.has_news() {
+            return None;
+        }
+
+        let output = self.socket.poll_output(now, &mut self.connection);
+        drop(self.connection.take_trash());
+        output
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        let silence = if self.connection.is_closed() { None } else { self.silence.poll_timeout() };
+        let timeouts = [
+            self.connection.poll_timeout(),
+            self.socket.poll_timeout(),
+            self.admission.poll_timeout(),
+            self.idle_at(),
+            silence,
+        ];
+        timeouts.into_iter().flatten().min()
+    }
+
+    fn idle_at(&self) -> Option<Instant> {
+        // `Close::apply` ends a retired connection at once, so none waits here.
+        self.connection.idle_at(self.used_at, false)
+    }
+
+    // ---- getters ----
+
+    /// Returns whether an event, the end of the stream or unsent calls are waiting to be taken.
+    pub(super) fn has_news(&self) -> bool {
+        if self.admission.is_unverified() {
+            return false;
+        }
+        let has_events = self.admission.has_events(&self.connection);
+        has_events || self.end.is_some() || self.connection.has_unsent()
+    }
+
+    /// Returns the hello of the peer once it is admitted, also after the connection's end.
+    pub(super) fn peer(&self) -> Option<&PeerHello> {
+        self.admission.peer()
+    }
+
+    /// Returns the member that was dialled, or else the one that has dialled.
+    pub(super) fn member(&self) -> Option<NodeId> {
+        let dialled = self.target.and_then(|target| target.id);
+        dialled.or_else(|| self.peer().filter(|peer| !peer.is_guest).map(|peer| peer.id))
+    }
+
+    pub(super) fn takes_calls(&self) -> bool {
+        !self.connection.is_closed() && !self.connection.is_going_away()
+    }
+
+    /// Returns whether the link has an open call, unwritten output, or a close in progress.
+    pub(super) fn is_busy(&self) -> bool {
+        let connection = &self.connection;
+        let has_queued = connection.peer().is_some() && connection.queued_len() > 0;
+        connection.open() > 0
+            || has_queued
+            || self.socket.unsent().is_some()
+            || connection.is_closing()
+    }
+
+    /// Returns when the link last carried a call or gossip, or `None` while it is busy.
+    pub(super) fn idle_since(&self) -> Option<Instant> {
+        (!self.is_busy()).then_some(self.used_at)
+    }
+
+    /// Returns when the stream was accepted, if its peer has sent no hello.
+    pub(super) fn awaits_hello_since(&self) -> Option<Instant> {
+        (self.target.is_none() && !self.connection.was_established()).then_some(self.used_at)
+    }
+
+    pub(super) fn has_partial_message(&self) -> bool {
+        self.receiver.has_partial_message()
+    }
+
+    /// Names the member and the cause in the `status` of a call whose dial has failed.
+    #[cold]
+    pub(super) fn explain(&mut self, status: &mut Status) {
+        if self.peer().is_some() || !self.connection.is_closed() {
+            return;
+        }
+
+        self.note_trouble(&status.message);
+        if let Some(trouble) = &self.trouble {
+            status.message.clone_from(trouble);
+        }
+    }
+}

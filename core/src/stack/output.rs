@@ -1,0 +1,129 @@
+//! The output of a stack: instructions for its driver, and events for its user.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use bytes::Bytes;
+
+use super::ids::{Call, SocketId};
+use crate::clock::Timestamp;
+use crate::id::NodeId;
+use crate::membership;
+use crate::rpc::{Headers, Method, MethodName, Shape, Status};
+use crate::time::Instant;
+
+/// An instruction from a [`Stack`](super::Stack) to its driver. A driver must follow each, so this
+/// list never grows.
+#[derive(Debug)]
+pub enum Output {
+    /// Send these bytes as one datagram. A failure counts as packet loss, so ignore it.
+    Datagram(SocketAddr, Vec<u8>),
+    /// Open a TCP stream to this address now, and report to
+    /// [`Stack::handle_dialed`](super::Stack::handle_dialed). The dial needs no timer: if it takes
+    /// too long, [`Close`](Self::Close) follows.
+    Dial(SocketId, SocketAddr),
+    /// Write [`Stack::unsent`](super::Stack::unsent) to the socket once, and report to
+    /// [`Stack::handle_written`](super::Stack::handle_written). If the socket takes nothing, try
+    /// again when it is ready. `Write` is repeated only after progress.
+    Write(SocketId),
+    /// Close the sending half of the socket, and go on reading. With TLS, close and flush the
+    /// session first.
+    Shutdown(SocketId),
+    /// Drop the socket, or give up its dial. This ends every socket, also one that has failed.
+    Close(SocketId),
+    /// Resolve the seeds, and pass their addresses to
+    /// [`Stack::handle_seeds`](super::Stack::handle_seeds).
+    LookUp,
+    /// Pass secret random bytes to [`Stack::handle_random`](super::Stack::handle_random). Only a
+    /// node with a [`Seal`](crate::seal::Seal) asks for them.
+    Random,
+    /// Check that the peer's certificate names this node, and report to
+    /// [`Stack::handle_verified`](super::Stack::handle_verified). Only a
+    /// [certified](membership::Membership::set_certified) node asks for that.
+    Verify(SocketId, NodeId),
+    /// Pass this event to the user.
+    Event(Event),
+    /// The node has left, so the process may exit. Every call has ended, every socket is closed,
+    /// and no output follows.
+    Exit,
+}
+
+/// An event for the user of a [`Stack`](super::Stack).
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Event {
+    /// A change of the view, or other news of the cluster.
+    Membership(membership::Event),
+    /// A peer has made a call. [Answer](super::Stack::respond) each, with
+    /// [`UnknownService`](crate::rpc::Code::UnknownService) if the method is not yours.
+    Request(Call, Incoming),
+    /// A peer has sent a one-way message, which gets no answer.
+    OneWay(Incoming),
+    /// A peer's call has ended unanswered: it was cancelled, its deadline has passed, or its
+    /// connection has ended.
+    Cancelled(Call),
+    /// A call of this node has ended. Each gets exactly one, unless it is
+    /// [cancelled](super::Stack::cancel).
+    #[non_exhaustive]
+    Response {
+        /// The handle that [`Stack::call`](super::Stack::call) has returned.
+        call: Call,
+        /// The body of the answer, or the status with which the call failed.
+        result: Result<Bytes, Status>,
+        /// The headers of the response, also of a failed one.
+        headers: Headers,
+        /// The byte strings attached to the body.
+        attachments: Vec<Bytes>,
+    },
+    /// A chunk of a streaming call has arrived. Taking this event lets the peer send more.
+    #[non_exhaustive]
+    Chunk {
+        /// The call that the chunk belongs to.
+        call: Call,
+        /// The body of the chunk.
+        body: Bytes,
+        /// The byte strings attached to the body.
+        attachments: Vec<Bytes>,
+    },
+    /// The peer has sent its last chunk of this call.
+    Finished(Call),
+    /// A [`send`](super::Stack::send) that was blocked may be tried again.
+    Sendable(Call),
+}
+
+/// A call or a one-way message from a peer.
+#[derive(Debug)]
+pub struct Incoming {
+    /// The id of the sender.
+    pub from: NodeId,
+    /// Whether the sender is a guest, which calls members without being one. Its id may equal a
+    /// member's.
+    pub is_guest: bool,
+    /// The headers of the request.
+    pub headers: Headers,
+    /// The body, at a 16-byte aligned address. One over 8 KiB counts against the sender's
+    /// [`request_budget`](crate::rpc::Config::request_budget) until it is dropped, so copy the
+    /// bytes that you keep for long.
+    pub body: Bytes,
+    /// The byte strings attached to the body.
+    pub attachments: Vec<Bytes>,
+    /// The time at which the sender stops waiting.
+    pub deadline: Option<Instant>,
+    /// The sender's timestamp. The local clock has already observed it.
+    pub stamp: Timestamp,
+    /// The directions in which the call carries chunks.
+    pub shape: Shape,
+    /// The number of calls within which this one is nested. Give a call that you make for it one
+    /// more, as its [`depth`](crate::rpc::Request::depth).
+    pub depth: u8,
+    pub(super) method: Arc<Method>,
+}
+
+impl Incoming {
+    /// Returns the names of the called method, and its fingerprint with the hashes of its layouts.
+    pub fn method(&self) -> MethodName<'_> {
+        let Method { service, method, fingerprint } = &*self.method;
+        MethodName { service, method, fingerprint: *fingerprint }
+    }
+}

@@ -1,0 +1,17 @@
+//! Stacks on a network in memory, and single stacks with careless drivers.
+
+mod calls;
+mod careless;
+mod leaving;
+mod net;
+mod seeded;
+
+use core::time::Duration;
+
+const fn secs(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+const fn millis(count: u64) -> Duration {
+    Duration::from_millis(count)
+}
