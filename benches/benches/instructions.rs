@@ -14,6 +14,7 @@ use std::{env, fs};
 
 use chinwag_benches::args::Common;
 use chinwag_benches::machines::rpc::{NOW, Pair, body, receive, request};
+use chinwag_benches::machines::stack::Stacks;
 use chinwag_benches::membership::{Make, UPDATES};
 use chinwag_benches::rpc::{Choosing, Kind, remote_calls};
 use chinwag_benches::table::{Better, Role, Table};
@@ -123,8 +124,8 @@ const COMPARED: &str = "What a machine that knows 1,000 members executes, counte
     nanoseconds above.";
 
 const CORE: &str = "Counted by callgrind. A frame is counted without its socket, a call with both \
-    machines in batches of 64, a chunk in batches of 32, a selection from 1,000 members in ten \
-    data centres, a stamp with the time given.";
+    machines or stacks in batches of 64, a chunk in batches of 32, a selection from 1,000 members \
+    in ten data centres, a stamp with the time given.";
 
 const REMOTE: &str = "An echo of 32 bytes over loopback TCP: both sides and tokio on one thread, \
     without the kernel. The rows are those of the tables of calls above. The nodes' clock is \
@@ -198,6 +199,11 @@ fn cases() -> Vec<Case> {
     cases.push(alone("call, both machines", 64, |count| {
         let (mut pair, body) = (Pair::open(), body(32));
         (0..count).for_each(|_| pair.calls(64, &body));
+    }));
+    cases.push(alone("call, both stacks", 64, |count| {
+        let mut stacks = Stacks::join();
+        let body = body(32);
+        (0..count).for_each(|_| stacks.calls(64, &body));
     }));
     // A batch stays below 8 KiB. glibc copies more with an instruction that callgrind counts once
     // for each byte.

@@ -9,6 +9,7 @@
 //!   channel             one-way messages over connections that stall, overlap and break
 //!   drain               a leave whose work, guards and peers come and go at any time
 //!   endpoint            a connection table under any inputs; three endpoints on a bad network
+//!   stack               three whole nodes, whose drivers and users do anything in any order
 //!   schedule            the input as every random choice of the simulator
 //!   seal                two nodes that seal datagrams, and a network that repeats and changes them
 //!   tls_stream          both ends of an encrypted stream, and an attacker between them
@@ -47,6 +48,7 @@ pub mod model;
 pub mod packet;
 pub mod schedule;
 pub mod seal;
+pub mod stack;
 pub mod store_lies;
 pub mod store_merge;
 pub mod stream;
@@ -67,7 +69,7 @@ static ALLOCATED: PeakAlloc = PeakAlloc;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// The list of all fuzz targets.
-pub const TARGETS: [Target; 17] = [
+pub const TARGETS: [Target; 18] = [
     ("channel", |data| _ = channel::run(data)),
     ("connection_bytes", |data| connection_bytes::run(data, allocated)),
     ("connection_ops", connection_ops::run),
@@ -80,6 +82,7 @@ pub const TARGETS: [Target; 17] = [
     ("membership_ops", |data| _ = membership_ops::run(data)),
     ("schedule", |data| _ = schedule::run(data)),
     ("seal", seal::run),
+    ("stack", |data| _ = stack::run(data)),
     ("store_lies", store_lies::run),
     ("store_merge", store_merge::run),
     ("tls_stream", |data| _ = tls_stream::run(data, allocated)),

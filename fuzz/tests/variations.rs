@@ -45,6 +45,7 @@ tests! {
     membership_ops: 1_000,
     schedule: 100,
     seal: 10_000,
+    stack: 100,
     store_lies: 20,
     store_merge: 300,
     tls_stream: 100,

@@ -5,6 +5,7 @@ mod endpoint;
 mod leases;
 mod own_service;
 mod replay;
+mod stack;
 mod tls_stream;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
