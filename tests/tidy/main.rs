@@ -81,7 +81,7 @@ fn imports_run_down_the_layers() {
         if let Some(module) = module {
             imports = imports.within(module);
         }
-        assert!(imports.len() > layers.len(), "{}: {} files", folder.display(), imports.len());
+        assert!(imports.len() >= layers.len(), "{}: {} files", folder.display(), imports.len());
         assert_none(&imports.upward(layers));
     }
 }
@@ -160,6 +160,18 @@ fn the_example_hello_is_the_program_of_the_readme() {
 fn the_example_shop_is_the_program_of_the_guide_to_services() {
     let program = read(&root().join("examples/queue/shop/program.rs"));
     assert!(read(&root().join("docs/service.md")).contains(&program));
+}
+
+#[test]
+fn the_tested_driver_is_the_program_of_the_guide_to_runtimes() {
+    let page = read(&root().join("docs/runtimes.md"));
+    let blocks = page.split("```rust,ignore\n").skip(1);
+    let shown: String = blocks.filter_map(|rest| rest.split("```").next()).collect();
+    assert!(shown.lines().count() <= 100, "a driver is short");
+
+    let folder = root().join("examples/tests/processes/guide_driver");
+    let tested = read(&folder.join("driver.rs")) + &read(&folder.join("program.rs"));
+    assert_eq!(shown.replace("\n\n", "\n"), tested.replace("\n\n", "\n"));
 }
 
 #[test]

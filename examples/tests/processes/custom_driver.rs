@@ -5,6 +5,7 @@ use std::time::Duration;
 use chinwag::{Code, NodeId, Secret, Status, View, message, service};
 use chinwag_agent::process::{Agent, Program};
 use chinwag_tokio::Node;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -148,6 +149,31 @@ async fn it_joins_an_encrypted_cluster_and_calls_and_answers() {
     custom.hang_up();
     for agent in cluster.iter_mut() {
         within("the leave is reported", agent.reports("left", 3, custom.epoch())).await;
+    }
+    assert!(within("it ends by itself", custom.ends()).await.success());
+}
+
+#[tokio::test]
+async fn its_leave_loses_no_encrypted_answer() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let secret = Secret::generate().expect("random");
+    let path = folder.path().join("cluster.key");
+    secret.write_new(&path).expect("written");
+    let builder = Node::builder(1, ANY_PORT.parse().expect("an address")).secret(secret);
+    let node = builder.start().await.expect("it starts");
+    let seed = node.local_addr().to_string();
+    let mut custom = start(2, &[&seed, "--secret", path.to_str().expect("UTF-8")]).await;
+    node.wait_for(|view| view.live() == 2, PATIENCE).await.expect("it joins");
+
+    // The leave begins after the first answer, while the others are on their way.
+    let greeter = GreeterClient(node.client(2).timeout(PATIENCE));
+    let hello = Hello { name: "a".repeat(256 * 1024) };
+    let mut calls: FuturesUnordered<_> = (0..16).map(|_| greeter.hello(&hello)).collect();
+    calls.next().await.expect("a call").expect("it answers");
+    custom.hang_up();
+    while let Some(answer) = calls.next().await {
+        let lost = answer.err().filter(Status::may_have_run);
+        assert_eq!(lost, None);
     }
     assert!(within("it ends by itself", custom.ends()).await.success());
 }

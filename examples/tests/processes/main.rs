@@ -10,6 +10,7 @@ mod crash;
 mod custom_driver;
 mod deploy;
 mod examples;
+mod guide_driver;
 #[cfg(target_os = "linux")]
 mod hosts;
 mod kv;

@@ -214,10 +214,15 @@ pub trait Timer: Send {
     fn reset(&mut self, deadline: Instant);
 
     /// Returns `Ready` once [`Runtime::now`] has reached the deadline, and on every further call
-    /// until the next reset. A timer may fire late, but never early by the clock of `now`.
+    /// until the next reset. While its runtime runs, a timer may fire late, but never early by the
+    /// clock of `now`.
     ///
     /// After `Pending`, the waker must be woken at the deadline. An earlier wake, as when a runtime
     /// makes the task yield, does not replace that: the timer may not be polled again meanwhile.
+    ///
+    /// Once its runtime has ended, a timer may stay `Pending`, or fire before its deadline. But it
+    /// must not panic, and must return `Pending` before each early `Ready`, even across a reset.
+    /// Otherwise a task that sleeps in a loop never yields, and the runtime cannot drop it.
     fn poll_expired(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 }
 
