@@ -385,7 +385,7 @@ impl<C: Cryptography> Stack<C> {
                     return Some(Output::Datagram(to, take(&mut buf)));
                 }
                 endpoint::Output::Gossip(id, to) => self.router.send_gossip(now, id, to, &buf),
-                endpoint::Output::Action(action) => self.router.apply(now, action),
+                endpoint::Output::Action(action) => self.router.apply(now, &action),
                 endpoint::Output::Probe(to) => self.test_dials.begin(now.mono, to, Purpose::Crash),
                 endpoint::Output::Random => {
                     self.awaits_random = true;

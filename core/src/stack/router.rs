@@ -82,8 +82,8 @@ impl<C: Cryptography> Router<C> {
 
     // ---- from the endpoint to the links ----
 
-    pub(super) fn apply(&mut self, now: Now, action: Action) {
-        match action {
+    pub(super) fn apply(&mut self, now: Now, action: &Action) {
+        match *action {
             Action::Dial { id, to, not_before, .. } => {
                 let socket = Socket::to_dial(SocketId::of(Owner::Link(id)), to.addr, not_before);
                 self.add_link(now, id, socket, Some(to));
@@ -101,7 +101,7 @@ impl<C: Cryptography> Router<C> {
     /// Applies all actions that the table has queued.
     fn apply_actions(&mut self, now: Now) {
         while let Some(action) = self.endpoint.table(Table::poll_action) {
-            self.apply(now, action);
+            self.apply(now, &action);
         }
     }
 
