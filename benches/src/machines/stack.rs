@@ -55,7 +55,7 @@ impl Stacks {
                     own.respond(NOW, call, Ok(request.body.into())).expect("the call is open");
                 }
                 Output::Event(Event::Response { result, .. }) => {
-                    answers += u64::from(result.is_ok())
+                    answers += u64::from(result.is_ok());
                 }
                 Output::Write(socket) => {
                     let ends = self.streams.iter().find(|ends| ends[node] == socket);
@@ -71,7 +71,7 @@ impl Stacks {
                     own.handle_dialed(NOW, socket, Dialed::Connected);
                 }
                 Output::Datagram(_, mut bytes) => {
-                    _ = other.handle_datagram(NOW, addr(node), &mut bytes)
+                    _ = other.handle_datagram(NOW, addr(node), &mut bytes);
                 }
                 Output::LookUp => own.handle_seeds(NOW, &[addr(1)]),
                 _ => {}

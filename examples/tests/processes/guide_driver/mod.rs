@@ -23,6 +23,7 @@ const CALLS: usize = 8;
 const ANSWER: &[u8] = &[7; 64 * 1024];
 
 /// The whole program.
+#[expect(clippy::print_stdout, reason = "the guide shows the answer")]
 mod shown {
     include!("driver.rs");
     include!("program.rs");
