@@ -25,7 +25,7 @@ use crate::rpc::{
 use crate::seal::{Cryptography, Refusal, Seal};
 use crate::time::{Instant, Now};
 
-/// A whole node without its I/O: an [`Endpoint`] and all its connections. The [crate](crate)'s page
+/// A whole node without its I/O: an [`Endpoint`] and all its connections. The [crate]'s page
 /// has an example.
 ///
 /// `handle_*` methods take input, and `poll_*` methods return output. Verbs are the user's

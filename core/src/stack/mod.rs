@@ -8,7 +8,7 @@
 //!
 //! A [`Stack`] does every duty that needs no decision of its user. It carries gossip, detects
 //! crashes, returns credit, replaces silent connections, closes idle ones, and leaves without
-//! losing an answer. The [crate](crate)'s page has an example, and [the guide] a driver on sockets.
+//! losing an answer. The [crate]'s page has an example, and [the guide] a driver on sockets.
 //!
 //! It has no services, retries or balancing, and logs nothing. It seals datagrams, but the driver
 //! wraps the streams in TLS. Guests can call it, but cannot use it as a seed.
