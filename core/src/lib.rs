@@ -33,7 +33,7 @@
 //!     while let Some(output) = node.poll_output(now) {
 //!         match output {
 //!             Output::LookUp => node.handle_seeds(now, &addrs[..1]),
-//!             Output::Datagram(_, mut data) => _ = peer.handle_datagram(now, addrs[at], &mut data),
+//!             Output::Datagram(_, mut buf) => _ = peer.handle_datagram(now, addrs[at], &mut buf),
 //!             Output::Dial(socket, _) => {
 //!                 let accepted = peer.handle_accepted(now, addrs[at])?;
 //!                 far_ends.extend([((at, socket), accepted), ((far, accepted), socket)]);
