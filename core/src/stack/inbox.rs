@@ -8,7 +8,7 @@ use super::calls::Calls;
 use super::ids::{Call, Place};
 use super::link::Link;
 use super::links::Links;
-use super::output::{Event, Incoming};
+use super::output::{Event, PeerRequest};
 use crate::endpoint::ConnectionId;
 use crate::membership::EVENTS_MAX;
 use crate::rpc::{self, Headers, Held, Shape, Status};
@@ -61,12 +61,12 @@ impl Inbox {
         let call_of = |stream| calls.handle_of(Place { link: id, stream });
         match event {
             rpc::Event::Request { id: inbound, .. } => {
-                let Some(request) = incoming(link, event) else { return };
+                let Some(request) = peer_request(link, event) else { return };
                 link.requests.open(inbound);
                 self.push(Event::Request(Call(Place::inbound(id, inbound)), request));
             }
             rpc::Event::OneWay { .. } => {
-                let Some(message) = incoming(link, event) else { return };
+                let Some(message) = peer_request(link, event) else { return };
                 self.queue.push_back((Event::OneWay(message), Credit::OneWay(id)));
             }
             rpc::Event::Response { call, headers, mut result, attachments, held } => {
@@ -132,7 +132,7 @@ impl Inbox {
 /// Adds the sender and the method's names to a request or a one-way message. Both are known,
 /// because a connection emits neither event before the hello and the method's definition.
 #[inline]
-fn incoming(link: &mut Link, event: rpc::Event) -> Option<Incoming> {
+fn peer_request(link: &mut Link, event: rpc::Event) -> Option<PeerRequest> {
     let shape = match event {
         rpc::Event::Request { shape, .. } => shape,
         _ => Shape::UNARY,
@@ -147,7 +147,7 @@ fn incoming(link: &mut Link, event: rpc::Event) -> Option<Incoming> {
 
     let method = link.requests.method(&link.connection, method_id)?;
     let peer = link.peer()?;
-    Some(Incoming {
+    Some(PeerRequest {
         from: peer.id,
         is_guest: peer.is_guest,
         headers,

@@ -255,6 +255,9 @@ impl<C: Cryptography> Stack<C> {
     /// Handles the answer to an [`Output::Verify`]. Until then, the stack acts on nothing that the
     /// peer has sent, and writes nothing to it but its hello. It closes the connection unless
     /// `is_genuine`, or if no answer comes within [`hello_timeout`](rpc::Config::hello_timeout).
+    ///
+    /// The stack asks once for each connection. To end one whose key or certificate you no longer
+    /// trust, call [`handle_error`](Self::handle_error).
     pub fn handle_verified(&mut self, now: Now, socket: SocketId, is_genuine: bool) {
         if let Owner::Link(id) = socket.owner()
             && let Some(link) = self.router.links.get_mut(id)
@@ -479,6 +482,10 @@ impl<C: Cryptography> Stack<C> {
     /// Answers the call of an [`Event::Request`](super::Event::Request), at once or at any later
     /// time.
     ///
+    /// A caller may repeat the call unless the status says that it
+    /// [may have run](Status::may_have_run). So once you have acted on a request, fail it with
+    /// [`Status::having_run`], above all if you pass on the status of another call.
+    ///
     /// # Errors
     /// See [`RespondError`]. None needs an action: the caller has given up, or is told the reason.
     pub fn respond(
@@ -516,11 +523,19 @@ impl<C: Cryptography> Stack<C> {
     ///
     /// # Errors
     /// See [`StreamError`]; nothing was sent. After `Blocked`, wait for
-    /// [`Event::Sendable`](super::Event::Sendable).
+    /// [`Event::Sendable`](super::Event::Sendable), or for the end of the call.
     pub fn send(&mut self, now: Now, call: Call, chunk: Body<'_>) -> Result<(), StreamError> {
         let Place { link, stream } = self.router.calls.place_of(call);
+        let is_upload = self.router.calls.is_upload(call);
         let link = self.change_link(now, link).ok_or(StreamError::Ended)?;
-        link.connection.send(now, stream, chunk, &[])
+
+        match link.connection.send(now, stream, chunk, &[]) {
+            // The call may be set aside for the next connection. `Sendable` follows its move.
+            Err(StreamError::Ended) if is_upload && link.connection.has_unsent() => {
+                Err(StreamError::Blocked)
+            }
+            sent => sent,
+        }
     }
 
     /// Tells the peer that this node has sent its last chunk of `call`.

@@ -48,4 +48,4 @@ mod tests;
 
 pub use ids::{Call, SocketId};
 pub use machine::Stack;
-pub use output::{Event, Incoming, Output};
+pub use output::{Event, Output, PeerRequest};

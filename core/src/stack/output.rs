@@ -56,10 +56,15 @@ pub enum Event {
     /// A change of the view, or other news of the cluster.
     Membership(membership::Event),
     /// A peer has made a call. [Answer](super::Stack::respond) each, with
-    /// [`UnknownService`](crate::rpc::Code::UnknownService) if the method is not yours.
-    Request(Call, Incoming),
-    /// A peer has sent a one-way message, which gets no answer.
-    OneWay(Incoming),
+    /// [`UnknownService`](crate::rpc::Code::UnknownService) if the service is not yours.
+    ///
+    /// Compare the [fingerprint](PeerRequest::method) too. If it differs, run nothing, and answer
+    /// [`SchemaMismatch`](crate::rpc::Code::SchemaMismatch). Nodes send such requests on purpose,
+    /// to ask whether a member has a method (`docs/protocol.md` §5.5.8).
+    Request(Call, PeerRequest),
+    /// A peer has sent a one-way message, which gets no answer. Taking this event confirms it to
+    /// the sender, which does not repeat a message that a broken connection has lost.
+    OneWay(PeerRequest),
     /// A peer's call has ended unanswered: it was cancelled, its deadline has passed, or its
     /// connection has ended.
     Cancelled(Call),
@@ -94,7 +99,7 @@ pub enum Event {
 
 /// A call or a one-way message from a peer.
 #[derive(Debug)]
-pub struct Incoming {
+pub struct PeerRequest {
     /// The id of the sender.
     pub from: NodeId,
     /// Whether the sender is a guest, which calls members without being one. Its id may equal a
@@ -120,7 +125,7 @@ pub struct Incoming {
     pub(super) method: Arc<Method>,
 }
 
-impl Incoming {
+impl PeerRequest {
     /// Returns the names of the called method, and its fingerprint with the hashes of its layouts.
     pub fn method(&self) -> MethodName<'_> {
         let Method { service, method, fingerprint } = &*self.method;

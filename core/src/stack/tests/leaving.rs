@@ -6,7 +6,7 @@ use super::net::{Net, Setup, id, request};
 use super::{millis, secs};
 use crate::drain::LEAVING;
 use crate::membership;
-use crate::rpc::{Code, Request, Shape};
+use crate::rpc::{self, Code, Request, Shape, StreamError};
 use crate::stack::{Call, Event};
 
 const ANSWER: &[u8] = &[7; 64 * 1024];
@@ -135,4 +135,35 @@ fn the_leave_of_membership_is_a_whole_leave_too() {
     net.answer(1);
     assert!(exits_within(&mut net, 1, secs(1)));
     assert!(calls.into_iter().all(|call| net.response(0, call).is_ok()));
+}
+
+#[test]
+fn s5_9_8_an_upload_that_is_about_to_move_has_not_ended() {
+    let rpc = rpc::Config { in_flight_max: 1, ..rpc::Config::default() };
+    let mut net = Net::joined(0, 3, Setup { rpc, ..Setup::default() });
+    net.hosts[1].echoes = false;
+    net.call(0, 1, request(b"first"));
+    let upload = net.call(0, 1, Request { shape: Shape::CLIENT_STREAMING, ..request(b"") });
+    net.run_for(millis(10));
+
+    // The user sends between any two outputs of the leave.
+    leave(&mut net, 0);
+    let stack = &mut net.hosts[0].stack;
+    while stack.poll_output(net.now).is_some() {
+        assert_eq!(stack.send(net.now, upload, b"chunk".into()), Err(StreamError::Blocked));
+    }
+}
+
+#[test]
+fn a_frozen_peer_ends_the_calls_to_it_and_delays_no_exit_for_long() {
+    let (mut net, calls) = with_open_calls(0);
+    net.hosts[1].busy_until = net.now.mono + secs(3_600);
+    for call in calls {
+        assert!(net.response(0, call).unwrap_err().may_have_run());
+    }
+
+    let mut net = Net::joined(0, 3, Setup::default());
+    net.hosts[1].busy_until = net.now.mono + secs(3_600);
+    leave(&mut net, 0);
+    assert!(exits_within(&mut net, 0, secs(10)));
 }

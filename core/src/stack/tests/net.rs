@@ -20,7 +20,7 @@ use crate::rng::Rng;
 use crate::rpc::{self, Body, Fingerprint, Request, Status};
 use crate::seal::Seal;
 use crate::seal::tests::RustCrypto;
-use crate::stack::{Call, Event, Incoming, Output, SocketId, Stack};
+use crate::stack::{Call, Event, Output, PeerRequest, SocketId, Stack};
 use crate::time::{Instant, Now, WallTime};
 
 /// The bytes that a stream buffers in each direction.
@@ -54,7 +54,7 @@ pub(super) struct Host {
     pub(super) echoes: bool,
     /// The id in this host's certificate.
     pub(super) certificate: NodeId,
-    pub(super) requests: Vec<(Call, Incoming)>,
+    pub(super) requests: Vec<(Call, PeerRequest)>,
     pub(super) responses: BTreeMap<Call, Result<Bytes, Status>>,
     pub(super) news: Vec<membership::Event>,
     pub(super) others: Vec<Event>,
