@@ -7,11 +7,10 @@ use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, ToSocketAddrs as _};
 use std::{collections::BTreeMap, error::Error, process::ExitCode, sync::LazyLock};
 
-use chinwag::protocol::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 use chinwag::protocol::membership::{Dialed, Local};
-use chinwag::protocol::stack::{Call, Event, Incoming, Output, SocketId, Stack};
+use chinwag::protocol::stack::{Call, Event, Output, PeerRequest, SocketId, Stack};
 use chinwag::protocol::time::{Instant, Now, WallTime};
-use chinwag::protocol::{endpoint::Endpoint, rpc, seal::Seal};
+use chinwag::protocol::{clock::SharedHlc, endpoint::Endpoint, rpc, seal::Seal};
 use chinwag::secure::{Ring, Session, Tls};
 use chinwag::{Bytes, Code, Config, Epoch, Member, Message, Metadata, NodeId, Secret, Status};
 use chinwag::{Timestamp, View, message, messages::call_fingerprint};
@@ -47,11 +46,13 @@ pub(crate) fn main() -> ExitCode {
 
 #[expect(clippy::disallowed_methods, reason = "mio cannot wait for stdin, so a thread does")]
 fn run(Args { id, addr, seeds, cluster, secret }: Args) -> Result<()> {
-    let cannot_listen = |error| format!("cannot listen on {addr}: {error}");
-    let addr = addr.to_socket_addrs().map_err(cannot_listen)?.next().ok_or("no address")?;
-    let mut listener = TcpListener::bind(addr).map_err(cannot_listen)?;
+    chinwag_examples::warnings::start(&cluster, &seeds);
+    let cannot_listen = |why| format!("cannot listen on {addr}: {why}");
+    let listener = std::net::TcpListener::bind(&addr).map_err(cannot_listen)?;
+    listener.set_nonblocking(true)?;
+    let mut listener = TcpListener::from_std(listener);
     let addr = listener.local_addr()?;
-    let mut udp = UdpSocket::bind(addr).map_err(cannot_listen)?;
+    let mut udp = UdpSocket::bind(addr).map_err(|why| format!("cannot bind UDP {addr}: {why}"))?;
     let mut poll = Poll::new()?;
     let other = Token(usize::MAX); // a stream's token is its `SocketId`
     poll.registry().register(&mut listener, other, Interest::READABLE)?;
@@ -69,7 +70,7 @@ fn run(Args { id, addr, seeds, cluster, secret }: Args) -> Result<()> {
     let seal = secret.map(|key| Seal::new(Ring, &cluster, id, key.bytes(), Timestamp::at(wall)));
     let local = Local { id, epoch: Epoch::at(wall), addr, metadata: Metadata::new() };
     let config = Config { cluster, ..Config::local() };
-    let clock = SharedHlc::new(DRIFT_MAX_DEFAULT).into();
+    let clock = SharedHlc::new(std::time::Duration::from_secs(1)).into(); // how far peers may lead
     let endpoint = Endpoint::new(config, local, seal, clock, wall.as_nanos() ^ id.get(), now())?;
     let mut node = Stack::with_endpoint(endpoint, rpc::Config::default(), now())?;
     say("listening", &node.membership().local())?;
@@ -219,14 +220,11 @@ fn outcome(error: &io::Error) -> Dialed {
 fn greet(now: Now, node: &mut Node, to: NodeId) -> Result<Call> {
     let body = rkyv::to_bytes::<BoxedError>(&Hello { name: "custom driver".into() })?;
     let fingerprint = call_fingerprint::<Hello>();
-    Ok(node.call(
-        now,
-        to,
-        rpc::Request::new("greeter", Hello::NAME, fingerprint, body[..].into()),
-    )?)
+    let request = rpc::Request::new("greeter", Hello::NAME, fingerprint, body[..].into());
+    Ok(node.call(now, to, request)?)
 }
 
-fn serve(request: Incoming) -> Result<rpc::Body<'static>, Status> {
+fn serve(request: PeerRequest) -> Result<rpc::Body<'static>, Status> {
     let rpc::MethodName { service, method, fingerprint: theirs } = request.method();
     if (service, method) != ("greeter", Hello::NAME) {
         return Err(Status::new(Code::UnknownService, "no service here but `greeter`"));

@@ -2,4 +2,5 @@
 #![forbid(unsafe_code)]
 
 pub mod crash;
+pub mod warnings;
 pub mod web;

@@ -1,5 +1,6 @@
 //! Tests that the example `custom_driver` works as a normal member among agents.
 
+use std::process::Stdio;
 use std::time::Duration;
 
 use chinwag::{Code, NodeId, Secret, Status, View, message, service};
@@ -7,6 +8,7 @@ use chinwag_agent::process::{Agent, Program};
 use chinwag_tokio::Node;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use serde_json::Value;
+use tokio::process::Command;
 use tokio::time::timeout;
 
 use crate::common::{ANY_PORT, Cluster, PATIENCE, ask, fold, within};
@@ -86,6 +88,17 @@ async fn it_is_a_seed_too_and_sees_who_leaves_and_leaves() {
         assert!(!cluster[agent].has_reported("died", 1));
     }
     assert!(within("it ends by itself", custom.ends()).await.success());
+}
+
+#[tokio::test]
+async fn it_warns_of_a_mistyped_seed_and_cluster_name() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_chinwag-custom-driver"));
+    command.args(["1", ANY_PORT, "no-port", "--cluster", "demo "]).stdin(Stdio::null());
+    let output = within("it ends", command.kill_on_drop(true).output()).await;
+
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert!(log.contains(r#"cannot resolve the seed "no-port""#), "{log}");
+    assert!(log.contains(r#"the cluster name "demo " has white space"#), "{log}");
 }
 
 #[message(name = "hello", reply = String)]

@@ -2,6 +2,8 @@
 //! text, which `tests/tidy` compares with the guide.
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "it is a driver's job")]
 
+mod member;
+
 use std::error::Error;
 use std::io;
 use std::sync::mpsc;
