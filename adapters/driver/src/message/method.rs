@@ -475,7 +475,8 @@ impl Layouts {
 /// A custom driver sends this, and not [`Method::FINGERPRINT`]. Before it serves a call, it checks
 /// that [`Fingerprint::get`] is equal, and that no layout
 /// [differs](chinwag_core::rpc::LayoutHashes::differing) from the caller's
-/// [`method_layouts`](chinwag_core::rpc::Connection::method_layouts).
+/// [`method_layouts`](chinwag_core::rpc::Connection::method_layouts). The fingerprint of a stack's
+/// request has those already.
 #[inline]
 pub fn call_fingerprint<M: Method>() -> Fingerprint {
     if const { Layouts::in_call::<M>().is_empty() } {
