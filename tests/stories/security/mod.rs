@@ -3,5 +3,6 @@
 mod attacks;
 mod encrypted;
 mod guests;
+mod names;
 mod renewal;
 mod rollout;
