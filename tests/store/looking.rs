@@ -136,3 +136,45 @@ fn a_cursor_outlives_its_key() {
         assert_eq!(seen, want);
     });
 }
+
+#[test]
+fn a_page_is_empty_only_at_the_end() {
+    check(0..1, |world| async move {
+        let stores = Stores::start(&world, 1, |_| MemoryStorage::new(), |it| it).await;
+        let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
+        for first in (0..3_000_u64).step_by(1_000) {
+            keyspace.delete_many(first..first + 1_000, Consistency::None).await.expect("local");
+        }
+        let keys = (3_000..3_010_u64).chain([5]).map(|key| (key, "x"));
+        keyspace.put_many(keys, Consistency::None).await.expect("local");
+
+        let wanted = [5, 3_000, 3_001].map(Key::from);
+        let page = keyspace.keys(.., 3).await.expect("read");
+        assert_eq!((&page.items[..], page.next.as_ref()), (&wanted[..], wanted.last()));
+        let page = keyspace.scan(Key::from(6).., 2).await.expect("read");
+        assert!(page.items.iter().map(|(key, _)| key).eq(&wanted[1..]), "{page:?}");
+        let page = keyspace.keys(Key::from(6)..Key::from(3_000), 1).await.expect("read");
+        assert_eq!((page.items.len(), page.next), (0, None));
+    });
+}
+
+#[test]
+fn the_error_of_a_long_batch_has_its_length() {
+    check(0..1, |world| async move {
+        let stores = Stores::start(&world, 1, |_| MemoryStorage::new(), quick).await;
+        let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
+        let local = Consistency::None;
+        let even = (0..10_000_u64).filter(|key| key % 2 == 0);
+        let errors = [
+            keyspace.put_many((0..5_000_u64).map(|key| (key, "x")), local).await.map(drop),
+            keyspace.delete_many(even, local).await.map(drop),
+        ];
+        for error in errors {
+            let text = error.expect_err("too long").to_string();
+            assert_eq!(text, "a batch has at most 1024 keys, not 5000");
+        }
+
+        let endless = keyspace.get_many(0_u64.., local).await.expect_err("too long");
+        assert_eq!(endless.to_string(), "a batch has at most 1024 keys, not 1000000 or more");
+    });
+}

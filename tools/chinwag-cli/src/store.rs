@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use chinwag_admin::ForgetReplica;
 use chinwag_store::ReplicaState;
 use chinwag_store::operator::{Describe, Operator, PendingHandOvers, Report};
-use chinwag_tokio::{Code, NodeId, Status};
+use chinwag_tokio::{Code, Member, NodeId, Status};
 use clap::Subcommand;
 use serde_json::json;
 
@@ -44,7 +44,7 @@ type Reports = BTreeMap<u64, Result<Report, String>>;
 
 async fn reports(session: &Session) -> Result<Reports, Failure> {
     let view = session.guest.members();
-    let is_replica = |id| view.get(id).is_some_and(|member| member.metadata.get("store").is_some());
+    let is_replica = |id| view.get(id).is_some_and(has_store);
     let describe = |id| async move {
         let client = session.guest.client::<Operator>(id).timeout(session.timeout);
         taken_out::<Report>(&client.call(&Describe).await?)
@@ -61,6 +61,11 @@ async fn reports(session: &Session) -> Result<Reports, Failure> {
         .into_iter()
         .map(|answered| (answered.member.id.get(), answered.result.map_err(why_not)))
         .collect())
+}
+
+/// Returns whether `member` is a replica. Its entry then has one byte, unlike a user's label.
+fn has_store(member: &Member) -> bool {
+    member.metadata.get("store").is_some_and(|value| value.len() == 1)
 }
 
 /// The replicas that are gone without a finished hand-over, or `None` if no replica has said which.

@@ -36,8 +36,9 @@ impl StoreExtension {
 
     /// Sets how long a read or write waits for other replicas, and for a local storage that does
     /// not advance. Default 5 s. Just after the start, or while the voters change, it may first
-    /// wait as long again for enough replicas. It waits only 0.5 s for a replica whose connections
-    /// have been refused or silent for 5 s.
+    /// wait as long again for enough replicas. So may a write for the peers' clocks, if they seem
+    /// to contradict the local one. It waits only 0.5 s for a replica whose connections have been
+    /// refused or silent for 5 s.
     ///
     /// A write waits for its turn for as long as the storage completes earlier ones, so it can take
     /// longer than this. Once the storage has completed no write for this long, all writes fail
@@ -113,10 +114,12 @@ impl StoreExtension {
     /// Sets the minimum number of replicas, this one included. `Quorum` and `All` assume at least
     /// `count` replicas, even if fewer have joined (PROTOCOL.md §6.3.8).
     ///
-    /// Default 1: a replica that starts first and alone is a quorum by itself.
+    /// Default 1: a replica that starts first and alone is a quorum by itself. So is one that
+    /// restarts empty, until it has found the others. A replica therefore warns when it has another
+    /// voter, unless you set this, [`replicas`](Self::replicas) or `may_found(false)`.
     #[must_use]
     pub fn replicas_at_least(mut self, count: usize) -> Self {
-        self.config.replicas_min = count;
+        self.config.replicas_min = Some(count);
         self
     }
 

@@ -14,8 +14,8 @@ use chinwag::{Bytes, Consistency, Status};
 use futures_util::future::BoxFuture;
 
 use crate::model::document::Document;
-use crate::model::key::{IntoKey, Key};
-use crate::model::limits::BATCH_MAX;
+use crate::model::key::{IntoKey, Key, KeyError};
+use crate::model::limits::{BATCH_COUNTED_MAX, BATCH_MAX};
 use crate::replica::error::{LimitError, ReadError, WriteError};
 use crate::sync::shared::Shared;
 
@@ -83,10 +83,8 @@ impl Keyspace {
         values: impl IntoIterator<Item = (K, V)>,
         level: Consistency,
     ) -> Result<Written, WriteError> {
-        let values = values
-            .into_iter()
-            .map(|(key, value)| Ok((key.into_key()?, Some(copy_of(&value.into())))));
-        self.write_boxed(limited(values)?, level).await
+        let put = |(key, value): (K, V)| Ok((key.into_key()?, Some(copy_of(&value.into()))));
+        self.write_boxed(limited(values.into_iter(), put)?, level).await
     }
 
     /// Deletes a key by writing a tombstone. Deleting an absent key is not an error, because
@@ -112,8 +110,8 @@ impl Keyspace {
         keys: impl IntoIterator<Item = K>,
         level: Consistency,
     ) -> Result<Written, WriteError> {
-        let keys = keys.into_iter().map(|key| Ok((key.into_key()?, None)));
-        self.write_boxed(limited(keys)?, level).await
+        let delete = |key: K| Ok((key.into_key()?, None));
+        self.write_boxed(limited(keys.into_iter(), delete)?, level).await
     }
 
     /// Returns the newest value of `key` among the replicas that `level` requires, or `None` if the
@@ -154,7 +152,7 @@ impl Keyspace {
         keys: impl IntoIterator<Item = K>,
         level: Consistency,
     ) -> Result<Vec<Option<Document>>, ReadError> {
-        let keys = limited(keys.into_iter().map(|key| key.into_key().map_err(LimitError::from)))?;
+        let keys = limited(keys.into_iter(), K::into_key)?;
         self.read_boxed(keys, level, self.shared.config.timeout).await
     }
 
@@ -203,9 +201,20 @@ fn refused(why: &str) -> Status {
     Status::new(chinwag::Code::AppError, why)
 }
 
-/// Collects `items` into a batch. Fails on the first error or beyond `BATCH_MAX` items, without
-/// consuming the rest of the iterator.
-fn limited<T>(items: impl Iterator<Item = Result<T, LimitError>>) -> Result<Vec<T>, LimitError> {
-    let items: Vec<T> = items.take(BATCH_MAX + 1).collect::<Result<_, _>>()?;
-    if items.len() > BATCH_MAX { Err(LimitError::Batch(items.len())) } else { Ok(items) }
+/// Converts `items` into a batch. Fails on the first invalid key, or beyond `BATCH_MAX` items.
+fn limited<I, T>(
+    mut items: impl Iterator<Item = I>,
+    convert: impl Fn(I) -> Result<T, KeyError>,
+) -> Result<Vec<T>, LimitError> {
+    let batch: Vec<T> =
+        items.by_ref().take(BATCH_MAX + 1).map(convert).collect::<Result<_, _>>()?;
+    if batch.len() <= BATCH_MAX {
+        return Ok(batch);
+    }
+
+    let rest = match items.size_hint() {
+        (least, Some(most)) if least == most => least,
+        _ => items.take(BATCH_COUNTED_MAX - batch.len()).count(),
+    };
+    Err(LimitError::Batch(batch.len().saturating_add(rest)))
 }

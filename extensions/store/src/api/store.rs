@@ -165,6 +165,9 @@ impl Store {
     /// otherwise after the [`timeout`](crate::StoreExtension::timeout). Set
     /// [`replicas_at_least`](crate::StoreExtension::replicas_at_least) to make it wait for others.
     ///
+    /// While a new replica makes its first copy from a voter, its local reads and watches miss
+    /// keys, and the first of them logs a warning. Calls that need `store` are refused meanwhile.
+    ///
     /// A new replica takes writes before it is ready, once a voter knows of it. It also takes them
     /// while it has met no other replica. The others may not list the writer of such a write in
     /// [`pending_hand_overs`](Self::pending_hand_overs). If the write arrives more than

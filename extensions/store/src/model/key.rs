@@ -4,6 +4,7 @@ use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use chinwag::Bytes;
@@ -51,6 +52,40 @@ impl Key {
             len if len == 0 || len > KEY_LEN_MAX => Err(KeyError { len }),
             _ => Ok(Self(Repr::Long(bytes.into()))),
         }
+    }
+
+    /// Returns the range of the keys that begin with `prefix`, for
+    /// [`Keyspace::keys`](crate::Keyspace::keys) and [`Keyspace::scan`](crate::Keyspace::scan). An
+    /// empty prefix gives all keys.
+    ///
+    /// ```
+    /// # use std::ops::RangeBounds;
+    /// # use chinwag_store::Key;
+    /// let range = Key::prefix_range("users/");
+    /// assert!(range.contains(&Key::new("users/ada")?));
+    /// assert!(!range.contains(&Key::new("users0")?));
+    /// # Ok::<(), chinwag_store::KeyError>(())
+    /// ```
+    pub fn prefix_range(prefix: impl AsRef<[u8]>) -> (Bound<Self>, Bound<Self>) {
+        let prefix = prefix.as_ref();
+        if prefix.is_empty() {
+            return (Bound::Unbounded, Bound::Unbounded);
+        }
+        let Ok(first) = Self::copied(prefix) else {
+            // No key is as long as the prefix, so any empty range will do.
+            return (Bound::Included(Self::from(0)), Bound::Excluded(Self::from(0)));
+        };
+
+        let end = Self::first_after_prefix(prefix).map_or(Bound::Unbounded, Bound::Excluded);
+        (Bound::Included(first), end)
+    }
+
+    /// Returns the least key above all that begin with `prefix`, or `None` if there is none.
+    fn first_after_prefix(prefix: &[u8]) -> Option<Self> {
+        let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
+        let mut bytes = prefix[..=last].to_vec();
+        bytes[last] += 1;
+        Self::copied(&bytes).ok()
     }
 
     /// Returns the bytes of the key.
@@ -126,6 +161,7 @@ macro_rules! into_key {
     };
 }
 
+// `u64` is the only integer type, so that the compiler infers it for a literal.
 into_key! {
     Key: Ok;
     &Key: |key: &Key| Ok(key.clone());
@@ -133,8 +169,17 @@ into_key! {
     &str: Key::try_from;
     &[u8]: Key::try_from;
     String: Key::new;
+    &String: |text: &String| Key::copied(text.as_bytes());
     Vec<u8>: Key::new;
     Bytes: Key::new;
+}
+
+impl<const N: usize> sealed::Sealed for &[u8; N] {}
+
+impl<const N: usize> IntoKey for &[u8; N] {
+    fn into_key(self) -> Result<Key, KeyError> {
+        Key::copied(self)
+    }
 }
 
 impl TryFrom<&[u8]> for Key {
@@ -176,6 +221,8 @@ pub struct KeyError {
 
 #[cfg(test)]
 mod tests {
+    use std::ops::RangeBounds as _;
+
     use super::*;
 
     #[test]
@@ -189,6 +236,31 @@ mod tests {
             let [first, second] = [a, b].map(|it| Key::copied(it).expect("a key"));
             assert_eq!((first.cmp(&second), first == second), (a.cmp(b), a == b), "{a:?} {b:?}");
         }
+    }
+
+    #[test]
+    fn the_range_of_a_prefix_has_exactly_the_keys_that_begin_with_it() {
+        let bytes = [0, 1, 254, 255];
+        let mut all = vec![Vec::new(), vec![255; KEY_LEN_MAX], vec![255; KEY_LEN_MAX + 1]];
+        all.extend(bytes.map(|byte| vec![byte]));
+        all.extend(bytes.iter().flat_map(|first| bytes.map(|second| vec![*first, second])));
+        all.push(0_u64.to_be_bytes().to_vec());
+
+        for prefix in &all {
+            let range = Key::prefix_range(prefix);
+            for key in all.iter().filter_map(|bytes| Key::copied(bytes).ok()) {
+                let begins_with_it = key.as_bytes().starts_with(prefix);
+                assert_eq!(range.contains(&key), begins_with_it, "{prefix:?} {key:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn borrowed_strings_and_arrays_are_keys() {
+        assert_eq!((&String::from("ada")).into_key(), Key::new("ada"));
+        assert_eq!(b"ada".into_key(), Key::new("ada"));
+        assert_eq!(b"".into_key(), Err(KeyError { len: 0 }));
+        assert_eq!(7.into_key(), Ok(Key::from(7)));
     }
 
     /// Otherwise a short key in the index would keep a whole request's buffer in memory.

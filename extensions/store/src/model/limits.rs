@@ -17,6 +17,9 @@ pub const VALUE_LEN_MAX: usize = 1 << 20;
 /// at once.
 pub const BATCH_MAX: usize = 1_024;
 
+/// The number at which the count of a batch that is too long stops. Its iterator may be endless.
+pub(crate) const BATCH_COUNTED_MAX: usize = 1_000_000;
+
 /// The maximum bytes of keys and values in one call or one reply. It is a quarter of the largest
 /// message, which leaves space for the encoding and for one value that crosses the limit.
 pub const BATCH_LEN_MAX: usize = 4 << 20;

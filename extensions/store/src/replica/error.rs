@@ -10,7 +10,7 @@ use chinwag::{Code, NodeId, SelectError, Status};
 use crate::model::document::Version;
 use crate::model::key::KeyError;
 use crate::model::limits::{
-    BATCH_LEN_MAX, BATCH_MAX, KEYSPACE_LEN_MAX, KEYSPACES_MAX, VALUE_LEN_MAX,
+    BATCH_COUNTED_MAX, BATCH_LEN_MAX, BATCH_MAX, KEYSPACE_LEN_MAX, KEYSPACES_MAX, VALUE_LEN_MAX,
 };
 use crate::storage::any::StorageError;
 
@@ -76,9 +76,9 @@ pub enum LimitError {
     /// A value is longer than [`VALUE_LEN_MAX`]. Holds its length in bytes.
     #[error("a value has at most {VALUE_LEN_MAX} bytes, not {0}")]
     Value(usize),
-    /// A batch has more than [`BATCH_MAX`] keys. Holds the number counted, which stops at the first
-    /// key beyond the limit.
-    #[error("a batch has at most {BATCH_MAX} keys, not {0}")]
+    /// A batch has more than [`BATCH_MAX`] keys. Holds their number. If the iterator does not
+    /// know its length, the count stops at a million.
+    #[error(fmt = too_many_keys)]
     Batch(usize),
     /// The keys and values of a batch exceed [`BATCH_LEN_MAX`]. Holds their total length in bytes.
     #[error("a batch has at most {BATCH_LEN_MAX} bytes, not {0}")]
@@ -94,6 +94,12 @@ pub enum LimitError {
     #[deprecated(note = "never returned")]
     #[error("the roster is full of live nodes")]
     Roster,
+}
+
+/// Writes the error of a batch with `count` keys.
+fn too_many_keys(count: &usize, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let or_more = if *count == BATCH_COUNTED_MAX { " or more" } else { "" };
+    write!(f, "a batch has at most {BATCH_MAX} keys, not {count}{or_more}")
 }
 
 impl From<KeyError> for LimitError {

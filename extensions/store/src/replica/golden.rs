@@ -27,7 +27,7 @@ fn receipts_are_read_whole_and_written_alike() {
     let turn = ReadTurn { epoch: 1 << 45, count: 9 };
     let reply = View::<Option<ReceiptsReply>>::new(recorded.clone()).expect("it is valid");
     let reply = reply.as_ref().expect("the keeper is known");
-    assert_eq!((&reply.are_held[..], reply.turn.of_answer()), (&[true, false][..], turn));
+    assert_eq!((&reply.are_held[..], reply.turn.of_sender()), (&[true, false][..], turn));
 
     let reply = Some(ReceiptsReply { are_held: vec![true, false], turn: turn.into() });
     assert_eq!(body::encode(&reply).expect("encoded"), recorded);

@@ -1,7 +1,7 @@
 //! Finds the cluster members that are replicas, by their metadata (PROTOCOL.md §6.1.1).
 //!
 //! The value of the entry `store` says whether the replica is joining. Old replicas have other
-//! values.
+//! values. Every release writes one byte, so any other value is a label of the user's.
 //!
 //! The [glossary](crate::glossary) defines the terms.
 
@@ -29,10 +29,15 @@ fn is_old(value_of_entry: &str) -> bool {
     matches!(value_of_entry, "1" | "j" | "f")
 }
 
+/// Returns the value of that entry, or `None` if `member` is not a replica.
+pub(crate) fn entry(member: &Member) -> Option<&str> {
+    member.metadata.get(KEY).filter(|value| value.len() == 1)
+}
+
 /// Builds a `Peer` from a member's metadata and the status that its current process has reported in
 /// `heard`. Returns `None` if the member is not a replica.
 pub(crate) fn peer<'a>(member: &'a Member, heard: &'a BTreeMap<NodeId, Heard>) -> Option<Peer<'a>> {
-    let entry = member.metadata.get(KEY)?;
+    let entry = entry(member)?;
     Some(Peer {
         id: member.id,
         data_center: member.data_center(),
@@ -43,7 +48,7 @@ pub(crate) fn peer<'a>(member: &'a Member, heard: &'a BTreeMap<NodeId, Heard>) -
 }
 
 pub(crate) fn is_replica(member: &Member) -> bool {
-    member.metadata.get(KEY).is_some()
+    entry(member).is_some()
 }
 
 /// Returns whether `caller` is a live replica.
@@ -78,7 +83,7 @@ pub(crate) fn replicas(node: &Node) -> Vec<NodeId> {
 pub(crate) fn failed(node: &Node) -> BTreeSet<NodeId> {
     let view = node.members();
     let all = view.members().iter().chain([view.local()]);
-    let failed = all.filter(|member| member.metadata.get(KEY) == Some(FAILED));
+    let failed = all.filter(|member| entry(member) == Some(FAILED));
     failed.map(|member| member.id).collect()
 }
 
@@ -88,5 +93,5 @@ pub(crate) fn leavers(node: &Node) -> Vec<(NodeId, bool)> {
     let members = node.members();
     let gone = members.gone().iter().map(|gone| &gone.member);
     let left = gone.filter(|member| member.state == State::Left);
-    left.map(|member| (member.id, member.metadata.get(KEY).is_some_and(is_old))).collect()
+    left.map(|member| (member.id, entry(member).is_some_and(is_old))).collect()
 }

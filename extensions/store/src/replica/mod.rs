@@ -23,16 +23,18 @@
 //!    memory from the documents, and only then the standing's `saving` or the documents' `gate`.
 //! 2. No task holds both `gate` and `saving`. Either may be held while a mutex of any part is
 //!    taken.
-//! 3. No other lock is taken while `counters` is held.
+//! 3. No other lock is taken while `counters` or `overflow` is held.
 
 mod amending;
 pub(crate) mod condition;
 pub(crate) mod disk;
 pub(crate) mod documents;
 pub(crate) mod error;
+mod first_copy;
 #[cfg(test)]
 mod golden;
 pub(crate) mod members;
+mod overflow;
 mod purging;
 mod reading;
 pub(crate) mod repair;
@@ -54,6 +56,8 @@ use crate::storage::any::AnyStorage;
 use disk::Disk;
 use documents::Documents;
 pub(crate) use error::{Failure, OpenError};
+use first_copy::FirstCopy;
+use overflow::Overflow;
 use standing::GroupStanding;
 
 /// The local copy of the store. Tasks and handlers share it. It does not keep its node alive.
@@ -67,6 +71,8 @@ pub(crate) struct Replica {
     counters: Arc<Mutex<Stats>>,
     /// The condition in the node's readiness, once the store is added.
     condition: OnceLock<Condition>,
+    first_copy: FirstCopy,
+    overflow: Mutex<Overflow>,
 }
 
 impl Replica {
@@ -91,8 +97,19 @@ impl Replica {
         let latest_write = documents.load(keyspaces).await.map_err(OpenError::Storage)?;
         standing.begin_term(node, latest_write).await.map_err(OpenError::Storage)?;
 
-        let condition = OnceLock::new();
-        Ok(Self { me: node.id(), config, disk, documents, standing, counters, condition })
+        let me = node.id();
+        let (condition, first_copy, overflow) = Default::default();
+        Ok(Self {
+            me,
+            config,
+            disk,
+            documents,
+            standing,
+            counters,
+            condition,
+            first_copy,
+            overflow,
+        })
     }
 
     /// Releases the storage, calls `wake` to wake the caller's waiting tasks, and waits until all

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use chinwag::{Bytes, Epoch, NodeId, message};
+use chinwag::{Bytes, NodeId, message};
 use rkyv::Archived;
 
 use crate::model::document::{Document, Version};
@@ -354,11 +354,10 @@ impl From<Freshness> for FreshnessClaim {
 }
 
 impl ArchivedFreshnessClaim {
-    /// Validates the sender information of a request. `epoch` is the epoch with which the sender
-    /// opened its connection.
-    pub(crate) fn check(&self, epoch: Epoch) -> Result<Freshness, Invalid> {
+    /// Validates the sender information of a request.
+    pub(crate) fn check(&self) -> Result<Freshness, Invalid> {
         Ok(Freshness {
-            turn: self.turn.check_own(epoch)?,
+            turn: self.turn.of_sender(),
             cleansed: self.cleansed.check("the generation that the sender is cleansed of")?,
             ticket: self.ticket.check(),
         })
@@ -367,11 +366,7 @@ impl ArchivedFreshnessClaim {
     /// Validates the sender information of a reply. `asked` is the local ticket (purge counter)
     /// from when the request was sent. It applies to the reply, whose documents were read later.
     pub(crate) fn check_answer(&self, asked: Ticket) -> Result<Freshness, Invalid> {
-        Ok(Freshness {
-            turn: self.turn.of_answer(),
-            cleansed: self.cleansed.check("the generation that the sender is cleansed of")?,
-            ticket: asked,
-        })
+        Ok(Freshness { ticket: asked, ..self.check()? })
     }
 }
 

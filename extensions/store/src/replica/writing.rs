@@ -35,6 +35,14 @@ pub(crate) struct Kept {
     pub(crate) cancelled: Vec<usize>,
 }
 
+/// The outcome of a local write that has met no error.
+pub(crate) enum Attempt<T> {
+    Stored(T),
+    /// The local clock seems wrong, so the batch has got no versions. The readings of the peers'
+    /// clocks may be outdated instead.
+    WrongClock(Batch),
+}
+
 /// The replica that sent some documents, with its status from before it read them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sender {
@@ -53,15 +61,18 @@ impl Replica {
         batch: Batch,
         caller: &mut Caller<'_>,
         on_stored: impl FnOnce(&[(Key, Document)]) -> T + Send + 'static,
-    ) -> Result<(Kept, T), WriteError> {
+    ) -> Result<Attempt<(Kept, T)>, WriteError> {
         let len = room_for(batch.values.iter().map(|(key, value)| (key, value.as_ref())));
         let replica = self.clone();
         let keyspace = name.to_owned();
         let write = move |batch: Batch, mut permit: Permit| async move {
-            let kept = replica.version_and_store(&keyspace, batch, &mut permit).await?;
+            let kept = match replica.version_and_store(&keyspace, batch, &mut permit).await? {
+                Attempt::Stored(kept) => kept,
+                Attempt::WrongClock(batch) => return Ok(Attempt::WrongClock(batch)),
+            };
             permit.finish();
             let result = on_stored(&kept.documents);
-            Ok((kept, result))
+            Ok(Attempt::Stored((kept, result)))
         };
 
         // Passed by value, this future would take its size three times in each waiting write.
@@ -90,7 +101,7 @@ impl Replica {
         keyspace: &str,
         batch: Batch,
         permit: &mut Permit,
-    ) -> Result<Kept, WriteError> {
+    ) -> Result<Attempt<Kept>, WriteError> {
         // This replica may be the only one with the write, so purges must wait for it from now on.
         self.become_keeper().await?;
 
@@ -99,7 +110,7 @@ impl Replica {
         let origin = (self.standing.freshness(None)?, self.standing.badge());
         let wall = self.node()?.now().wall;
         if self.standing.is_clock_wrong()? {
-            return Err(WriteError::Clock);
+            return Ok(Attempt::WrongClock(batch));
         }
         if !storing.ensure_keyspace() {
             return Err(LimitError::Keyspaces.into());
@@ -121,7 +132,7 @@ impl Replica {
         stored?;
 
         self.counters().written += documents.len() as u64;
-        Ok(Kept { origin, documents, cancelled })
+        Ok(Attempt::Stored(Kept { origin, documents, cancelled }))
     }
 
     /// Stores documents from another replica, unless they are stale or could revive purged keys,

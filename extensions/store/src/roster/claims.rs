@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use chinwag::protocol::time::{WallTime, nanos};
-use chinwag::{Epoch, Status, Timestamp, message};
+use chinwag::{Status, Timestamp, message};
 
 use crate::model::limits::{CLOCK_APART_MAX, GENERATION_MAX, STAMP_AHEAD_MAX};
 
@@ -138,17 +138,12 @@ impl From<ReadTurn> for TurnClaim {
 }
 
 impl ArchivedTurnClaim {
-    /// Validates the sender's own turn: its epoch must not be below `epoch`, with which the sender
-    /// opened the connection. A later epoch is allowed: a node whose clock is behind raises its
-    /// epoch when it hears of its previous one, and keeps its connections.
-    pub(crate) fn check_own(&self, epoch: Epoch) -> Result<ReadTurn, Invalid> {
-        let turn = self.of_answer();
-        if turn.epoch >= epoch.get() { Ok(turn) } else { Err(Invalid("the epoch of the turn")) }
-    }
-
-    /// Returns the turn in a reply without validation. It is only compared with other turns of the
-    /// same peer.
-    pub(crate) fn of_answer(&self) -> ReadTurn {
+    /// Returns the sender's own turn without validation. It is only compared with other turns of
+    /// the same peer, and one that is too low can only make the message stale.
+    ///
+    /// Its epoch can differ from that of the connection either way, because a node whose clock is
+    /// behind raises its epoch when it hears of its previous run.
+    pub(crate) fn of_sender(&self) -> ReadTurn {
         ReadTurn { epoch: self.epoch.to_native(), count: self.count.to_native() }
     }
 
@@ -156,7 +151,7 @@ impl ArchivedTurnClaim {
     /// turn is harmless: the third node overrides it by retrying with a ticket (PROTOCOL.md
     /// §6.5.2).
     pub(crate) fn of_third(&self) -> ReadTurn {
-        self.of_answer()
+        self.of_sender()
     }
 }
 

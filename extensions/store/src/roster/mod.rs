@@ -25,6 +25,7 @@ pub(crate) mod keeping;
 pub(crate) mod ledger;
 pub(crate) mod receipts;
 mod release;
+mod remedies;
 mod removal;
 pub(crate) mod state;
 pub(crate) mod vetting;

@@ -108,7 +108,7 @@ fn with<T>(state: &State, others: &[Other], least: usize, ask: impl FnOnce(&Cens
             },
         ));
     }
-    let config = Config { replicas_min: least, ..Config::default() };
+    let config = Config { replicas_min: Some(least), ..Config::default() };
     let peers = || {
         let peers = live.iter().map(|(number, heard)| Peer {
             id: id(*number),

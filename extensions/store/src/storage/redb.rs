@@ -15,6 +15,7 @@ mod error;
 mod file;
 mod layout;
 mod lease;
+mod open_files;
 mod pacing;
 mod reads;
 mod recent;
@@ -46,6 +47,7 @@ use crate::storage::Storage;
 pub use error::RedbError;
 use file::StoreFile;
 use lease::Lease;
+use open_files::OpenFile;
 use pacing::Pacing;
 use recent::Database;
 use writer::{Job, Write};
@@ -109,11 +111,16 @@ pub struct RedbStorage {
     /// A channel that closes when the last `Lease` is dropped, and so the file is closed. `drop`
     /// waits on it.
     closed: Receiver<Infallible>,
+    /// The entry of a real file in the list of this process. It is dropped after that wait.
+    listed: Option<OpenFile>,
     path: PathBuf,
 }
 
 impl RedbStorage {
     /// Opens the file at `path`, and creates it if it does not exist. Its directory must exist.
+    ///
+    /// If this process still has the file open, it waits up to 1 s for it to close, because a node
+    /// closes its storage only a moment after it was dropped. Await `Node::shutdown` to be sure.
     ///
     /// # Errors
     /// See [`RedbError`]. A file that is refused is not modified. A simulated program always gets
@@ -158,8 +165,22 @@ impl RedbStorage {
             } else {
                 create(&path, head)?;
             }
-            Self::start(Medium::file(&path)?, cache_len, path, Pacing::by_real_time())
+
+            match Self::start_on_file(&path, cache_len) {
+                Err(RedbError::InUse) => {
+                    OpenFile::wait_until_closed(&path);
+                    Self::start_on_file(&path, cache_len)
+                }
+                opened => opened,
+            }
         })
+    }
+
+    fn start_on_file(path: &Path, cache_len: usize) -> Result<Self, RedbError> {
+        let pacing = Pacing::by_real_time();
+        let mut storage = Self::start(Medium::file(path)?, cache_len, path.to_owned(), pacing)?;
+        storage.listed = Some(OpenFile::list(path));
+        Ok(storage)
     }
 
     /// Opens the storage, and starts its writer thread.
@@ -198,6 +219,7 @@ impl RedbStorage {
             reads: Arc::new(Semaphore::new(READS_MAX)),
             lease: Some(lease),
             closed,
+            listed: None,
             path,
         })
     }

@@ -29,7 +29,7 @@ use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
 
 pub(crate) use transfer::is_unfinished;
-use transfer::{EMPTIED, Transfer};
+use transfer::{EMPTIED, NO_ROOM, Transfer};
 
 /// The number of `Compare` requests after which pending differences are transferred even if they do
 /// not fill a message. An interrupted exchange resumes from the last such checkpoint.
@@ -91,6 +91,8 @@ pub(crate) struct Walk {
     last: u64,
     /// The first error for which an earlier keyspace was skipped. It is returned at the end.
     refusal: Option<Status>,
+    /// The skipped keyspaces for which one side had no room.
+    overflow: BTreeSet<String>,
 }
 
 /// The pending work of an exchange in one keyspace: ranges to compare, and differences to transfer.
@@ -161,6 +163,7 @@ impl<'a> Exchange<'a> {
         let begun = exchange.keyspaces(&roots).await?;
         if is_voter && !is_handing_over {
             shared.readiness.evidence().note_compared(state.roster().id(), peer, begun);
+            replica.note_copied();
             replica.standing.stir();
         }
         Ok(begun)
@@ -231,6 +234,7 @@ impl<'a> Exchange<'a> {
             keyspace: String::new(),
             last: u64::MAX,
             refusal: None,
+            overflow: BTreeSet::new(),
         });
         let mut names: BTreeSet<&String> = own.iter().chain(roots.keys()).collect();
         names.retain(|name| **name >= walk.keyspace);
@@ -242,6 +246,9 @@ impl<'a> Exchange<'a> {
             match self.keyspace(name, roots.get(name).copied().unwrap_or(0), &mut walk.last).await {
                 Ok(()) => {}
                 Err(status) if status.code == Code::AppError && !is_unfinished(&status) => {
+                    if status.message == NO_ROOM {
+                        walk.overflow.insert(name.clone());
+                    }
                     walk.refusal.get_or_insert(status);
                 }
                 Err(status) => {
@@ -252,6 +259,7 @@ impl<'a> Exchange<'a> {
                 }
             }
         }
+        self.replica.note_overflow(self.peer, walk.overflow);
         walk.refusal.map_or(Ok(walk.begun), Err)
     }
 

@@ -1,14 +1,14 @@
 //! [`Exchanger`]: decides when, and with which peer, a replica runs an anti-entropy exchange
 //! (PROTOCOL.md §6.4.3).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_channel::Receiver;
 use chinwag::protocol::rng::Rng;
 use chinwag::protocol::time::{Instant, nanos};
-use chinwag::{Event, NodeId, Watch};
+use chinwag::{Event, Member, NodeId, Watch};
 use futures_lite::future::or;
 
 use super::exchange::{Exchange, Purpose, is_unfinished};
@@ -32,6 +32,23 @@ pub(crate) struct Exchanger {
     /// The time of the next periodic exchange with a random peer. Requested exchanges do not
     /// postpone it, because a failing peer is requested again and again.
     regular_at: Instant,
+    /// The latest advertisement of each live replica.
+    advertised: BTreeMap<NodeId, Advertisement>,
+}
+
+/// The part of a replica's metadata that concerns the store.
+#[derive(PartialEq, Eq)]
+struct Advertisement {
+    entry: String,
+    data_center: String,
+}
+
+impl Advertisement {
+    /// Returns `None` if `member` is not a replica.
+    fn of(member: &Member) -> Option<Self> {
+        let entry = members::entry(member)?.to_owned();
+        Some(Self { entry, data_center: member.data_center().to_owned() })
+    }
 }
 
 enum Wake {
@@ -42,8 +59,8 @@ enum Wake {
 
 impl Exchanger {
     pub(crate) fn new(shared: Arc<Shared>, rng: Rng, watch: Watch, wakeups: Receiver<()>) -> Self {
-        let running = Arc::default();
-        Self { shared, rng, watch, wakeups, running, regular_at: Instant::FAR_FUTURE }
+        let (running, advertised) = Default::default();
+        Self { shared, rng, watch, wakeups, running, regular_at: Instant::FAR_FUTURE, advertised }
     }
 
     pub(crate) async fn run(mut self) {
@@ -59,9 +76,13 @@ impl Exchanger {
 
     /// Requests an exchange with every live replica. Called at the start and after membership
     /// events were lost, when the local replica may have missed any write.
-    fn request_all_exchanges(&self) {
-        for peer in self.shared.replica.standing.peers() {
-            self.shared.spread.request_exchange(peer);
+    fn request_all_exchanges(&mut self) {
+        let Ok(node) = self.shared.replica.node() else { return };
+        self.advertised.clear();
+        for member in node.members().members() {
+            if self.note_advertisement(member) {
+                self.shared.spread.request_exchange(member.id);
+            }
         }
     }
 
@@ -174,27 +195,51 @@ impl Exchanger {
         drawn.or_else(|| self.shared.spread.next_due(&held))
     }
 
-    /// Handles a membership event: may request an exchange with a replica that has joined, changed
-    /// or recovered, and wakes waiting tasks. Fails if the node has ended or the store is closed.
+    /// Handles a membership event: may request an exchange with a replica that has joined,
+    /// recovered or changed its advertisement, and wakes waiting tasks. Fails if the node has ended
+    /// or the store is closed.
     fn hear(&mut self, event: &Event) -> Result<(), Failure> {
-        let replica = &self.shared.replica;
         match event {
-            Event::Joined(member) | Event::Updated(member) | Event::Recovered(member)
-                if members::is_replica(member) =>
-            {
-                // Among the ready replicas, about two start an exchange, whatever the cluster's
-                // size, so that a returning peer is not sent the same documents by all of them.
-                let others = replica.standing.peers().len().max(1);
-                if !replica.standing.is_ready() || self.rng.index(others) < 2 {
-                    self.shared.spread.request_exchange(member.id);
+            Event::Joined(member) | Event::Recovered(member) => {
+                self.note_advertisement(member);
+                if members::is_replica(member) {
+                    self.maybe_request_exchange(member.id);
                 }
             }
+            // Other metadata is no sign of a missed write, and an exchange would copy the documents
+            // that are still on the link a second time.
+            Event::Updated(member) if self.note_advertisement(member) => {
+                self.maybe_request_exchange(member.id);
+            }
+            Event::Died(member) | Event::Left(member) => _ = self.advertised.remove(&member.id),
             Event::Lost(_) => self.request_all_exchanges(),
-            Event::Message { .. } | Event::Broadcast { .. } => return replica.node().map(drop),
+            Event::Message { .. } | Event::Broadcast { .. } => {
+                return self.shared.replica.node().map(drop);
+            }
             _ => {}
         }
-        replica.standing.stir();
-        replica.node().map(drop)
+        self.shared.replica.standing.stir();
+        self.shared.replica.node().map(drop)
+    }
+
+    /// Records the advertisement of `member`. Returns whether it is a replica's, and new.
+    fn note_advertisement(&mut self, member: &Member) -> bool {
+        let before = self.advertised.remove(&member.id);
+        let Some(now) = Advertisement::of(member) else { return false };
+
+        let is_new = before.as_ref() != Some(&now);
+        self.advertised.insert(member.id, now);
+        is_new
+    }
+
+    /// Requests an exchange with `peer` on about two of the ready replicas, whatever the cluster's
+    /// size, so that a returning peer is not sent the same documents by all of them.
+    fn maybe_request_exchange(&mut self, peer: NodeId) {
+        let standing = &self.shared.replica.standing;
+        let others = standing.peers().len().max(1);
+        if !standing.is_ready() || self.rng.index(others) < 2 {
+            self.shared.spread.request_exchange(peer);
+        }
     }
 
     fn draw(&mut self, running: &BTreeSet<NodeId>) -> Option<NodeId> {

@@ -187,7 +187,7 @@ impl Janitor {
         }
         let badge = Badge::of(&reply.headers).ok()?;
         let counts = badge.holder.is_some() && badge.votes_in(state.roster(), node);
-        (counts && reply.body.is_held).then(|| reply.body.origin.turn.of_answer())
+        (counts && reply.body.is_held).then(|| reply.body.origin.turn.of_sender())
     }
 
     /// Tells the voters `others` to remove the `tombstones`, and then removes them locally.

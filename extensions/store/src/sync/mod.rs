@@ -4,6 +4,7 @@
 //! The [glossary](crate::glossary) defines the terms.
 
 mod acceptor;
+mod clock_refresh;
 pub(crate) mod collector;
 mod cuts;
 pub(crate) mod departure;

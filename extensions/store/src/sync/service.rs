@@ -75,6 +75,7 @@ impl StoreService {
         // A guest (a caller that is not a member) can claim a member's id.
         if caller.is_guest || !is_replica(&node.members(), &caller) {
             self.replica.counters().strangers += 1;
+            self.shared.survey.note_call_of(caller.id);
             return Err(Status::new(Code::AppError, NOT_A_REPLICA));
         }
         Ok(Bounds::at(node.now().wall))
@@ -107,7 +108,7 @@ impl StoreService {
     }
 
     fn sender(&self, cx: &Context, origin: &ArchivedFreshnessClaim) -> Result<Sender, Status> {
-        let origin = self.replica.checked(origin.check(cx.caller().epoch))?;
+        let origin = self.replica.checked(origin.check())?;
         let badge = self.replica.checked(Badge::of(cx.headers()))?;
         Ok(Sender { id: cx.caller().id, origin, badge })
     }

@@ -10,6 +10,7 @@ use chinwag::{Consistency, Node, NodeId, SelectError};
 use futures_lite::future::or;
 use tokio::sync::futures::Notified;
 
+use super::clock_refresh::ClockRefresh;
 use super::cuts::Cuts;
 use super::exchange::Walk;
 use super::gather::Patience;
@@ -48,6 +49,7 @@ pub(crate) struct Shared {
     /// The lock that limits the replica to one transferring exchange at a time while it catches up.
     pub(crate) catching_up: tokio::sync::Mutex<()>,
     pub(crate) survey: Arc<Survey>,
+    pub(crate) clock_refresh: Arc<ClockRefresh>,
     intent: Mutex<Intent>,
     /// The number of the user's commands that can change the roster.
     commands: AtomicU64,
@@ -66,6 +68,7 @@ impl Shared {
         let survey = Arc::new(Survey::new(replica.clone(), started + config.timeout));
         Self {
             readiness: Readiness::new(replica.clone(), survey.clone()),
+            clock_refresh: Arc::new(ClockRefresh::new(replica.clone())),
             replica,
             spread,
             config,
@@ -138,14 +141,18 @@ impl Shared {
         &self,
         node: &Node,
         (level, access): (Consistency, Access),
-        until: Instant,
+        mut until: Instant,
     ) -> Result<Plan, SelectError> {
         let replica = &self.replica;
         let counts = Counted::of(level) != Counted::Copies;
         // The waits are boxed: they are rare, and would enlarge the future of every read and write.
         let is_unsure = counts && self.is_starting(node.now().mono) && self.is_unsure(level);
         if is_unsure {
-            let _closed_or_stalled = Box::pin(replica.disk.unless_stalled(self.survey.ask())).await;
+            let surveyed = Box::pin(replica.disk.unless_stalled(self.survey.ask())).await;
+            // The survey may have used up the time in which a lone replica founds its store.
+            if surveyed.is_ok() && access == Access::Write && self.is_alone() {
+                until = node.now().mono + self.config.timeout;
+            }
         }
         loop {
             let stirred = replica.standing.stirred();
@@ -173,6 +180,10 @@ impl Shared {
             }
             let _closed = Box::pin(self.pause(stirred, until)).await;
         }
+    }
+
+    fn is_alone(&self) -> bool {
+        self.replica.standing.census(|census| census.is_alone()).unwrap_or(false)
     }
 
     /// Returns whether `level` depends on replicas that this one may not have discovered yet: for

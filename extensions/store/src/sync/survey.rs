@@ -1,15 +1,17 @@
 //! [`Survey`]: a newly started replica asks every member whether it runs a store, because gossip
 //! may not have delivered that metadata yet (PROTOCOL.md §6.3.8).
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
-use chinwag::{Code, NodeId, Status};
+use chinwag::{Code, Member, NodeId, Status};
 use futures_util::future::join_all;
 
 use super::peers;
+use crate::model::lock;
 use crate::replica::{Failure, Replica, members};
 
 /// The polling interval at which a newly started replica checks whether it knows enough members.
@@ -29,12 +31,20 @@ pub(crate) struct Survey {
     /// The lock held during a survey round. All callers that wait for it share the next round.
     turn: tokio::sync::Mutex<()>,
     has_asked: AtomicBool,
+    /// The members that have answered that they have no store, as they were known when asked. No
+    /// other lock is taken while this one is held.
+    without_store: Mutex<BTreeMap<NodeId, Member>>,
 }
 
 impl Survey {
     pub(crate) fn new(replica: Arc<Replica>, until: Instant) -> Self {
-        let (rounds, turn, has_asked) = Default::default();
-        Self { replica, until, rounds, turn, has_asked }
+        let (rounds, turn, has_asked, without_store) = Default::default();
+        Self { replica, until, rounds, turn, has_asked, without_store }
+    }
+
+    /// Records that `member` has called as a replica, so its new metadata is on the way.
+    pub(crate) fn note_call_of(&self, member: NodeId) {
+        lock(&self.without_store).remove(&member);
     }
 
     /// Waits until the node has found the cluster, and then queries every member that has not yet
@@ -86,20 +96,24 @@ impl Survey {
         let _turn = self.turn.lock().await;
         if self.rounds.load(Ordering::Acquire) == before {
             self.rounds.store(before + 1, Ordering::Release);
-            join_all(self.unheard()?.into_iter().map(|member| self.hail(member))).await;
+            join_all(self.unheard()?.iter().map(|member| self.hail(member))).await;
         }
         Ok(())
     }
 
     /// Queries `member`. If it answers as a replica, waits until its gossiped metadata says so too,
     /// its store has closed, or the startup period ends.
-    async fn hail(&self, member: NodeId) -> Result<(), Status> {
-        // A member without a store answers with an error.
-        peers::hail(&self.replica, member, self.until).await?;
+    async fn hail(&self, member: &Member) -> Result<(), Status> {
+        let answer = peers::hail(&self.replica, member.id, self.until).await;
+        if answer.as_ref().is_err_and(|status| status.code == Code::UnknownService) {
+            lock(&self.without_store).insert(member.id, member.clone());
+        }
+        answer?;
+
         let mut ask_again = self.replica.node()?.now().mono + ASK_AGAIN;
         loop {
             let node = self.replica.node()?;
-            let is_known = node.members().get(member).is_none_or(members::is_replica);
+            let is_known = node.members().get(member.id).is_none_or(members::is_replica);
             let now = node.now().mono;
             if is_known || now >= self.until {
                 return Ok(());
@@ -108,7 +122,7 @@ impl Survey {
             drop(node);
             sleep.await;
             if now >= ask_again {
-                let answer = peers::hail(&self.replica, member, self.until).await;
+                let answer = peers::hail(&self.replica, member.id, self.until).await;
                 if answer.is_err_and(|status| status.code == Code::UnknownService) {
                     return Ok(());
                 }
@@ -117,12 +131,26 @@ impl Survey {
         }
     }
 
-    fn unheard(&self) -> Result<Vec<NodeId>, Failure> {
+    /// Returns the members that may run a store, but have not reported as replicas.
+    fn unheard(&self) -> Result<Vec<Member>, Failure> {
         let view = self.replica.node()?.members();
-        self.replica.standing.census(|census| {
-            let is_heard =
-                |id: &NodeId| census.peer(*id).is_some_and(|peer| peer.statement().is_some());
-            view.members().iter().map(|member| member.id).filter(|id| !is_heard(id)).collect()
-        })
+        let mut unheard: Vec<Member> = self.replica.standing.census(|census| {
+            let is_heard = |id| census.peer(id).is_some_and(|peer| peer.statement().is_some());
+            view.members().iter().filter(|member| !is_heard(member.id)).cloned().collect()
+        })?;
+
+        // A replica without a roster could found a second store, so it trusts no earlier answer.
+        if self.replica.standing.state().roster().exists() {
+            unheard.retain(|member| !self.lacks_store(member));
+        }
+        Ok(unheard)
+    }
+
+    /// Returns whether this run of `member` has answered that it has no store, and its metadata has
+    /// not changed since.
+    fn lacks_store(&self, member: &Member) -> bool {
+        let is_same =
+            |asked: &Member| asked.epoch == member.epoch && asked.metadata == member.metadata;
+        lock(&self.without_store).get(&member.id).is_some_and(is_same)
     }
 }

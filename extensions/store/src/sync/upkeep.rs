@@ -11,7 +11,7 @@ use chinwag::{NodeId, Timestamp};
 use super::peers;
 use super::shared::{Shared, UPKEEP_EVERY};
 use crate::model::lock;
-use crate::replica::Failure;
+use crate::replica::{Failure, Replica};
 use crate::roster::state::State;
 
 /// The first delay before retrying to exchange rosters with a peer. It doubles up to
@@ -23,9 +23,15 @@ const PAUSE_FIRST: Duration = Duration::from_millis(50);
 pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
     let replica = &shared.replica;
     let greeting = Arc::new(Mutex::new(BTreeSet::new()));
+    let mut must_warn = shared.config.founds_alone_by_default();
     loop {
         let stirred = replica.standing.stirred();
         replica.standing.keep_advertised();
+        replica.report_first_copy();
+        if must_warn && replica.standing.state().roster().ids().any(|id| id != replica.me) {
+            must_warn = false;
+            warn_of_missing_minimum(replica);
+        }
         for peer in replica.standing.census(|census| census.out_of_touch())? {
             if lock(&greeting).insert(peer) {
                 let shared = shared.clone();
@@ -55,6 +61,15 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         let now = replica.node()?.now().mono;
         shared.pause(stirred, now + UPKEEP_EVERY).await?;
     }
+}
+
+fn warn_of_missing_minimum(replica: &Replica) {
+    tracing::warn!(
+        target: "chinwag::store",
+        local = %replica.me,
+        "the store has several voters, but `replicas_at_least` is not set: if this replica \
+         restarts empty, it is a quorum by itself until it finds the others, and reads miss keys",
+    );
 }
 
 /// Samples the connections to the other replicas until the store is closed. Unlike [`run`], it

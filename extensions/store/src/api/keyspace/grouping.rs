@@ -96,6 +96,7 @@ impl Keyspace {
         }
         // A local read needs no plan, and boxes no future if the cache has the key.
         let _node = self.shared.replica.node_for_user().await?;
+        self.shared.replica.note_local_read();
         Ok(self.read_local(vec![key], timeout).await?.pop().flatten())
     }
 

@@ -2,6 +2,7 @@
 
 use std::ops::{Bound, RangeBounds};
 
+use futures_lite::future::yield_now;
 use futures_util::future::BoxFuture;
 
 use super::Keyspace;
@@ -13,7 +14,7 @@ use crate::replica::error::ReadError;
 /// One page of a listing of a keyspace, in key order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page<T> {
-    /// The items of this page. It can be empty even if more pages follow.
+    /// The items of this page. Only the last page can be empty.
     pub items: Vec<T>,
     /// The key after which the next page begins, or `None` on the last page. Request the next page
     /// with the range `(Bound::Excluded(next), end of the range)`.
@@ -23,6 +24,7 @@ pub struct Page<T> {
 impl Keyspace {
     /// Returns the number of keys that have a document in the local replica.
     pub fn len(&self) -> usize {
+        self.shared.replica.note_local_read();
         self.shared.replica.documents.index(&self.name, |index| index.documents())
     }
 
@@ -33,7 +35,7 @@ impl Keyspace {
 
     /// Returns the keys in `range` that have a value in the local replica, in ascending order. A
     /// page has at most `max` keys, with `max` clamped between 1 and [`BATCH_MAX`]. [`Page::next`]
-    /// is the cursor for the rest.
+    /// is the cursor for the rest. [`Key::prefix_range`] gives the range of a prefix.
     ///
     /// ```
     /// # use std::ops::Bound;
@@ -68,12 +70,7 @@ impl Keyspace {
         end: Bound<Key>,
         max: usize,
     ) -> BoxFuture<'_, Result<Page<Key>, ReadError>> {
-        Box::pin(async move {
-            let mut found = self.entries(start, &end, max).await?;
-            found.items.retain(|entry| !entry.is_tombstone);
-            let items = found.items.into_iter().map(|entry| entry.key).collect();
-            Ok(Page { items, next: found.next })
-        })
+        Box::pin(async move { self.live_keys(start, &end, max).await })
     }
 
     /// Returns the local replica's documents in `range`, in key order, without deleted keys. A page
@@ -95,37 +92,78 @@ impl Keyspace {
     #[inline(never)]
     fn scan_boxed(
         &self,
-        start: Bound<Key>,
+        mut start: Bound<Key>,
         end: Bound<Key>,
         max: usize,
     ) -> BoxFuture<'_, Result<Page<(Key, Document)>, ReadError>> {
         Box::pin(async move {
-            let Page { items, mut next } = self.entries(start, &end, max).await?;
-            let keys: Vec<Key> = items.into_iter().map(|entry| entry.key).collect();
-            let replica = &self.shared.replica;
-            let got = replica
-                .disk
-                .read_within(replica.config.timeout, replica.get_some(&self.name, &keys))
-                .await?;
-            if got.len() < keys.len() {
-                next = got.last().map(|(key, _)| key.clone());
+            loop {
+                let keys = self.live_keys(start, &end, max).await?;
+                let page = self.documents_of(keys).await?;
+                // All keys of the page may have been deleted since they were listed.
+                match page.next {
+                    Some(next) if page.items.is_empty() => start = Bound::Excluded(next),
+                    _ => return Ok(page),
+                }
             }
-            let document = |(key, document): (Key, Option<Document>)| Some((key, document?));
-            let held = got.into_iter().filter_map(document);
-            let items = held.filter(|(_, document)| !document.is_tombstone()).collect();
-            Ok(Page { items, next })
         })
     }
 
+    /// Reads the documents of as many `keys` as fit into a page, and leaves out deleted ones.
+    async fn documents_of(&self, keys: Page<Key>) -> Result<Page<(Key, Document)>, ReadError> {
+        let Page { items: keys, mut next } = keys;
+        let replica = &self.shared.replica;
+        let reading = replica.get_some(&self.name, &keys);
+        let got = replica.disk.read_within(replica.config.timeout, reading).await?;
+        if got.len() < keys.len() {
+            next = got.last().map(|(key, _)| key.clone());
+        }
+
+        let document = |(key, document): (Key, Option<Document>)| Some((key, document?));
+        let held = got.into_iter().filter_map(document);
+        let items = held.filter(|(_, document)| !document.is_tombstone()).collect();
+        Ok(Page { items, next })
+    }
+
+    /// Returns the first `max` keys between `start` and `end` that have a value, with `max` clamped
+    /// between 1 and `BATCH_MAX`. Passes tombstones in steps, between which other tasks can run.
+    async fn live_keys(
+        &self,
+        mut start: Bound<Key>,
+        end: &Bound<Key>,
+        max: usize,
+    ) -> Result<Page<Key>, ReadError> {
+        self.shared.replica.note_local_read();
+        let max = max.clamp(1, BATCH_MAX);
+        let mut keys = Vec::new();
+        let mut step = max;
+        loop {
+            let Page { items, next } = self.entries(start, end, step).await?;
+            let live = items.into_iter().filter(|entry| !entry.is_tombstone);
+            keys.extend(live.map(|entry| entry.key));
+
+            let is_full = keys.len() >= max;
+            match next {
+                None if keys.len() <= max => return Ok(Page { items: keys, next: None }),
+                Some(next) if !is_full => start = Bound::Excluded(next),
+                _ => break,
+            }
+            step = BATCH_MAX.min(2 * step);
+            yield_now().await;
+        }
+
+        keys.truncate(max);
+        Ok(Page { next: keys.last().cloned(), items: keys })
+    }
+
     /// Returns one page of the local entries (keys and versions) between `start` and `end`,
-    /// including those of deleted keys. `max` is the page size, clamped between 1 and `BATCH_MAX`.
+    /// including those of deleted keys. `max` is the page size, from 1 to `BATCH_MAX`.
     async fn entries(
         &self,
         start: Bound<Key>,
         end: &Bound<Key>,
         max: usize,
     ) -> Result<Page<Entry>, ReadError> {
-        let max = max.clamp(1, BATCH_MAX);
         let replica = &self.shared.replica;
         let timeout = replica.config.timeout;
         drop(replica.node_for_user().await?);

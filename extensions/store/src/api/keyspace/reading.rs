@@ -59,6 +59,10 @@ impl Keyspace {
     ) -> Result<Vec<Option<Document>>, ReadError> {
         let shared = &self.shared;
         let node = shared.replica.node_for_user().await?;
+        if level == Consistency::None {
+            shared.replica.note_local_read();
+        }
+
         let plan_by = |until| shared.plan(&node, (level, Access::Read), until);
         let mut plan = plan_by(node.now().mono + timeout).await.map_err(ReadError::Select)?;
         let until = node.now().mono + timeout;

@@ -70,6 +70,7 @@ impl Keyspace {
     /// # }
     /// ```
     pub fn watch(&self, prefix: impl AsRef<[u8]>) -> Watcher {
+        self.shared.replica.note_local_read();
         let interest = self.shared.replica.documents.watch(self.name.clone(), prefix.as_ref());
         Watcher { keyspace: self.clone(), interest, delivery: None, step: Mutex::default() }
     }

@@ -16,7 +16,7 @@ use crate::replica::disk::queue::Caller;
 use crate::replica::documents::batch::{Batch, Callers};
 use crate::replica::error::{LimitError, TooFew, WriteError};
 use crate::replica::wire::{ArchivedReplicateReply, Doc, FreshnessClaim, Replicate, Ticket};
-use crate::replica::writing::Kept;
+use crate::replica::writing::{Attempt, Kept};
 use crate::roster::badge::Badge;
 use crate::roster::census::Census;
 use crate::roster::count::Counted;
@@ -202,13 +202,18 @@ impl Keyspace {
     async fn store(
         &self,
         node: Node,
-        batch: Batch,
+        mut batch: Batch,
         caller: &mut Caller<'_>,
     ) -> Result<(Stored, Rest), WriteError> {
-        let keyspace = self.clone();
-        let kept = move |documents: &[_]| Rest::new(keyspace, documents);
-        let (Kept { origin, documents, cancelled }, rest) =
-            self.shared.replica.write(&self.name, batch, caller, kept).await?;
+        let (Kept { origin, documents, cancelled }, rest) = loop {
+            let keyspace = self.clone();
+            let kept = move |documents: &[_]| Rest::new(keyspace, documents);
+            match self.shared.replica.write(&self.name, batch, caller, kept).await? {
+                Attempt::Stored(stored) => break stored,
+                Attempt::WrongClock(unwritten) => batch = unwritten,
+            }
+            Box::pin(self.shared.clock_refresh.check()).await?;
+        };
         let until = node.now().mono + self.shared.config.timeout;
         Ok((Stored { node, until, origin, documents, cancelled }, rest))
     }

@@ -193,12 +193,23 @@ impl GroupStanding {
         *lock(&self.awaited) = voters;
     }
 
-    /// Returns the text that tells an operator why the replica is not ready.
+    /// Returns the text that tells an operator why the replica is not ready, and what to do.
     pub(super) fn reason_to_wait(&self) -> String {
         if !self.config.may_found && !self.state().roster().exists() {
-            return "it has not found the store, and `may_found` is off".to_owned();
+            let reason = "it has not found the store, and `may_found` is off";
+            return format!("{reason}; start a replica that has the data, or one that may found");
         }
 
+        let mut reason = self.describe_awaited();
+        for remedy in self.census(|census| census.remedies()).unwrap_or_default() {
+            reason += "; ";
+            reason += remedy;
+        }
+        reason
+    }
+
+    /// Returns the text that names the voters with which the replica has yet to catch up.
+    fn describe_awaited(&self) -> String {
         let reason = "it has not caught up with a majority of the replicas";
         let awaited = Vec::from_iter(lock(&self.awaited).iter().map(NodeId::to_string));
         if awaited.is_empty() {
@@ -379,20 +390,31 @@ impl GroupStanding {
         lock(&self.clocks).retain(&peers);
     }
 
-    /// Returns whether the local wall clock is wrong: past `CLOCK_LAST`, or far from the clocks of
-    /// most other replicas (PROTOCOL.md §6.2.5). Logs a warning when it becomes wrong.
-    pub(super) fn is_clock_wrong(&self) -> Result<bool, Failure> {
+    /// Returns the peers whose readings contradict the local wall clock, if they are a majority.
+    pub(crate) fn clock_witnesses(&self) -> Result<Vec<NodeId>, Failure> {
+        let now = self.disk.node()?.now();
+        Ok(lock(&self.clocks).contradicting(now.mono, now.wall))
+    }
+
+    /// Returns whether the local wall clock is wrong: past `CLOCK_LAST`, or far from the readings
+    /// of most other replicas (PROTOCOL.md §6.2.5).
+    pub(crate) fn is_clock_wrong(&self) -> Result<bool, Failure> {
         let now = self.disk.node()?.now();
         let witnesses = lock(&self.clocks).contradicting(now.mono, now.wall);
         let is_wrong = now.wall > CLOCK_LAST || self.is_outvoted_by(&witnesses);
 
         if !is_wrong {
             self.is_clock_reported.clear();
-        } else if self.is_clock_reported.raise() {
+        }
+        Ok(is_wrong)
+    }
+
+    /// Logs that the local wall clock is wrong, once until it has been right again.
+    pub(crate) fn report_wrong_clock(&self) {
+        if self.is_clock_reported.raise() {
             let local = self.me;
             tracing::warn!(target: "chinwag::store", %local, "{}", WriteError::Clock);
         }
-        Ok(is_wrong)
     }
 
     /// Returns whether `witnesses`, the peers whose clocks contradict the local one, are believed.

@@ -122,7 +122,10 @@ from_redb! { CommitError StorageError TableError TransactionError }
 impl fmt::Display for RedbError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::InUse => f.write_str("the file is in use"),
+            Self::InUse => f.write_str(
+                "the file is in use: each replica needs a file of its own; to open one again in \
+                 the same process, first await `Node::shutdown` or `Store::close`",
+            ),
             Self::NotAStore => f.write_str("the file is not a store's"),
             Self::Format { found, known } => {
                 write!(f, "the file has format {found}, and this program knows format {known}")

@@ -32,6 +32,9 @@ const IDLE: &str = "not allowed: an exchange that moves nothing";
 /// The error message for an exchange whose peer has stopped voting or has replaced its storage.
 pub(super) const EMPTIED: &str = "the peer has lost its storage or its vote during the exchange";
 
+/// The error message for a keyspace that one side has no room for.
+pub(super) const NO_ROOM: &str = "a replica has no room for another keyspace";
+
 /// Returns whether an exchange that failed with `status` should be retried without waiting for the
 /// regular interval.
 pub(crate) fn is_unfinished(status: &Status) -> bool {
@@ -101,13 +104,13 @@ impl<'a> Transfer<'a> {
     }
 
     /// Stores documents from a reply of the peer. Resets the count of idle requests if any document
-    /// is newer than the local one.
+    /// is newer than the local one. Fails if the local replica has no room for the keyspace.
     pub(super) async fn take(
         &self,
         name: &str,
         origin: Freshness,
         documents: Vec<(Key, Document)>,
-    ) -> Result<ReplicateReply, Failure> {
+    ) -> Result<ReplicateReply, Status> {
         let is_newer = |(key, document): &(Key, Document)| {
             self.replica.documents.index(name, |index| index.version(key)) < Some(document.version)
         };
@@ -115,7 +118,10 @@ impl<'a> Transfer<'a> {
             self.idle.store(0, Relaxed);
         }
         let sender = Sender { id: self.client.peer(), origin, badge: self.badge };
-        self.replica.store_from_peer(sender, name, documents).await
+        match self.replica.store_from_peer(sender, name, documents).await? {
+            ReplicateReply::Full => Err(Status::new(Code::AppError, NO_ROOM)),
+            reply => Ok(reply),
+        }
     }
 
     /// Sends the current documents of `keys` to the peer.
@@ -145,6 +151,7 @@ impl<'a> Transfer<'a> {
                     is_again = true;
                     ticket = Some(given.check());
                 }
+                ArchivedReplicateReply::Full => return Err(Status::new(Code::AppError, NO_ROOM)),
                 _ => return Err(not_allowed("it did not take what it was given")),
             }
         }

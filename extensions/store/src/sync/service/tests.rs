@@ -272,24 +272,33 @@ fn a_ticket_ends_with_the_store_that_gave_it() {
     });
 }
 
-/// PROTOCOL.md §6.6.2: the epoch in a message's turn must not precede that of its connection. A
-/// later one is allowed, because a node that restarts with its clock behind raises its epoch.
+/// PROTOCOL.md §6.5.2: a turn from before the epoch of its connection is stale only after a purge.
+/// The gate then refuses it whatever its count is, so it revives no key.
 #[test]
-fn the_turn_of_an_earlier_run_is_refused() {
+fn the_turn_of_an_earlier_epoch_is_stale_only_after_a_purge() {
     check(0..1, |world| async move {
         let (store, stranger) = store_and_stranger(&world).await;
-        let message = |epoch| {
-            let turn = ReadTurn { epoch, count: 1 }.into();
+        let epoch = stranger.epoch.get();
+        let is_kept = async |epoch| {
+            let turn = ReadTurn { epoch, count: u64::MAX }.into();
             let origin = FreshnessClaim { turn, ..stranger.origin(1, Ticket::default()) };
-            Replicate { origin, keyspace: "k".into(), documents: vec![doc(b"a", 5, b"old")] }
+            let documents = vec![doc(b"a", 5, b"old")];
+            let message = Replicate { origin, keyspace: "k".into(), documents };
+            let reply = stranger.call(&message).await.expect("an answer");
+            matches!(*reply, ArchivedReplicateReply::Kept { .. })
         };
-        for epoch in [0, stranger.epoch.get() - 1] {
-            let refused = stranger.call(&message(epoch)).await.expect_err("of an earlier run");
-            assert!(refused.message.contains("the epoch of the turn"), "{refused}");
-        }
-        assert_eq!((store.stats().refused, store.stats().documents), (2, 0));
-        let taken = stranger.call(&message(stranger.epoch.get() + 1)).await.expect("it has moved");
-        assert!(matches!(*taken, ArchivedReplicateReply::Kept { .. }));
+        assert!(is_kept(epoch - 1).await);
+
+        let tombstone = Doc { key: b"a".to_vec(), stamp: 6.into(), node: 9, value: None };
+        stranger.call(&replicate(&stranger, "k", vec![tombstone])).await.expect("taken");
+        let turns = vec![(2, ReadTurn { epoch, count: 1 }.into())];
+        let purge = Purge { keyspace: "k".into(), tombstones: vec![named(b"a", 6)], turns };
+        stranger.call(&purge).await.expect("purged");
+
+        assert!(!is_kept(0).await && !is_kept(epoch - 1).await);
+        let stats = store.stats();
+        assert_eq!((stats.purged, stats.documents, stats.stale, stats.refused), (1, 0, 2, 0));
+        assert!(is_kept(epoch + 1).await, "the sender has raised its epoch since the purge");
     });
 }
 

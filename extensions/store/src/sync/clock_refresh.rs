@@ -1,0 +1,83 @@
+//! [`ClockRefresh`]: asks the peers for their clocks again, before their readings refuse a write
+//! (PROTOCOL.md §6.2.5).
+//!
+//! A reading advances by the monotonic clock. So it is wrong once the peer's wall clock has jumped,
+//! or the local host has slept.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use chinwag::NodeId;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+
+use super::peers;
+use crate::replica::error::WriteError;
+use crate::replica::{Failure, Replica};
+
+pub(crate) struct ClockRefresh {
+    replica: Arc<Replica>,
+    /// The number of refreshes that have ended.
+    ended: AtomicU64,
+    /// The lock held during a refresh. All writes that wait for it share that refresh.
+    turn: tokio::sync::Mutex<()>,
+}
+
+impl ClockRefresh {
+    pub(crate) fn new(replica: Arc<Replica>) -> Self {
+        Self { replica, ended: AtomicU64::new(0), turn: tokio::sync::Mutex::default() }
+    }
+
+    /// Refreshes the readings that contradict the local clock, for at most `timeout`. Fails with
+    /// [`WriteError::Clock`] if that clock is still wrong then.
+    pub(crate) async fn check(self: &Arc<Self>) -> Result<(), WriteError> {
+        let refresh = self.clone();
+        let ended_before = self.ended.load(Ordering::Acquire);
+        // Run in a node task: the refresh holds a lock, and the user may stop polling this future.
+        self.replica.to_the_end(async move { refresh.share_or_run(ended_before).await }).await??;
+
+        let standing = &self.replica.standing;
+        if standing.is_clock_wrong()? {
+            standing.report_wrong_clock();
+            return Err(WriteError::Clock);
+        }
+        Ok(())
+    }
+
+    /// Runs a refresh, unless another one has ended since `ended_before` was read.
+    async fn share_or_run(&self, ended_before: u64) -> Result<(), Failure> {
+        let _turn = self.turn.lock().await;
+        if self.ended.load(Ordering::Acquire) != ended_before {
+            return Ok(());
+        }
+
+        // The limit also covers the saving of a peer's ledger, which waits while the disk hangs.
+        let runtime = self.replica.runtime();
+        let asked = runtime.timeout(self.replica.config.timeout, self.ask_witnesses()).await;
+        self.ended.fetch_add(1, Ordering::AcqRel);
+        asked.unwrap_or(Ok(()))
+    }
+
+    /// Asks the live peers whose readings contradict the local clock. Returns when all have
+    /// answered or failed, or as soon as the readings no longer outvote that clock.
+    async fn ask_witnesses(&self) -> Result<(), Failure> {
+        let standing = &self.replica.standing;
+        let live = standing.peers();
+        let mut witnesses = standing.clock_witnesses()?;
+        witnesses.retain(|peer| live.contains(peer));
+
+        let mut asking = FuturesUnordered::from_iter(witnesses.iter().map(|peer| self.ask(*peer)));
+        while standing.is_clock_wrong()? && asking.next().await.transpose()?.is_some() {}
+        Ok(())
+    }
+
+    async fn ask(&self, peer: NodeId) -> Result<(), Failure> {
+        let replica = &*self.replica;
+        let until = replica.runtime().now().mono + replica.config.timeout;
+        let client = peers::client(&replica.node()?, peer, until);
+
+        // Any answer has a new reading. Without one, the old reading stands.
+        let _answer = peers::until_admitted(replica, || peers::ask_roots(replica, &client)).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,93 @@
+//! The first moments of a replica: its first write, and its advice on settings and absent voters.
+
+use chinwag::Consistency::{All, EachQuorum, LocalQuorum, Quorum};
+use chinwag::Node;
+use chinwag_sim::{check, millis, secs};
+use chinwag_store::{MemoryStorage, StoreExtension, WriteError};
+use chinwag_tests::log::Log;
+
+use crate::deployment::{Deployment, End, Shape};
+
+fn in_memory() -> StoreExtension {
+    StoreExtension::new(MemoryStorage::new())
+}
+
+/// PROTOCOL.md §6.3.8. A simulated node has itself as a seed.
+#[test]
+fn the_first_write_of_a_lone_replica_with_seeds_succeeds_after_the_wait() {
+    for level in [Quorum, LocalQuorum, EachQuorum, All] {
+        check(0..1, move |world| async move {
+            let deployment = Deployment::with_idle(&world, 1, 0, |extension| extension).await;
+            let keyspace = deployment.add(0).await.keyspace("k").expect("a name");
+            let began = world.now();
+            keyspace.put(1, "x", level).await.expect("it founds the store");
+            let took = world.now() - began;
+            assert!((secs(5)..millis(5_100)).contains(&took), "{level:?}: {took:?}");
+        });
+    }
+}
+
+#[test]
+fn the_first_write_of_a_replica_that_needs_others_fails_after_one_timeout() {
+    check(0..1, |world| async move {
+        let configure = |extension: StoreExtension| extension.replicas_at_least(3);
+        let deployment = Deployment::with_idle(&world, 1, 0, configure).await;
+        let keyspace = deployment.add(0).await.keyspace("k").expect("a name");
+        let began = world.now();
+        let refused = keyspace.put(1, "x", Quorum).await;
+        assert!(matches!(refused, Err(WriteError::Select(_))), "{refused:?}");
+        assert!(world.now() - began < millis(5_100));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_without_a_minimum_warns_once_when_it_has_another_voter() {
+    check(0..1, |world| async move {
+        let log = Log::warnings();
+        let nodes = world.cluster(5, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
+        let warnings = |id| log.of(id, "`replicas_at_least`").len();
+
+        let first = nodes[0].add_extension(in_memory()).await.expect("added");
+        first.keyspace("k").expect("a name").put(1, "x", Quorum).await.expect("it is alone");
+        world.run_for(secs(2)).await;
+        assert_eq!(warnings(1), 0, "it is the only voter");
+
+        let others = [
+            in_memory(),
+            in_memory().replicas_at_least(1),
+            in_memory().replicas(3),
+            in_memory().may_found(false),
+        ];
+        for (node, extension) in nodes[1..].iter().zip(others) {
+            node.add_extension(extension).await.expect("added");
+        }
+        world.run_for(secs(10)).await;
+        assert_eq!([1, 2, 3, 4, 5].map(warnings), [1, 1, 0, 0, 0]);
+    });
+}
+
+#[test]
+fn a_condition_that_waits_for_more_replicas_names_the_setting() {
+    check(0..1, |world| async move {
+        let configure = |extension: StoreExtension| extension.replicas_at_least(3);
+        let deployment = Deployment::with_idle(&world, 1, 0, configure).await;
+        deployment.add(0).await;
+        world.run_for(secs(7)).await;
+        let text = world.node(0).expect("it runs").readiness().to_string();
+        assert!(text.contains("`replicas_at_least`") && !text.contains("forget"), "{text}");
+    });
+}
+
+#[test]
+fn a_condition_that_waits_for_absent_voters_names_forget() {
+    check(0..1, |world| async move {
+        let deployment = Deployment::start(&world, Shape::new(3, 3)).await;
+        deployment.down(0..3, End::Crash).await;
+        deployment.up([0]).await;
+        world.run_for(secs(7)).await;
+        let text = world.node(0).expect("it runs").readiness().to_string();
+        assert!(text.contains("`Store::forget`") && !text.contains("replicas_at_least"), "{text}");
+        assert_eq!(deployment.awaited_by(0), [1, 2]);
+    });
+}
