@@ -24,10 +24,6 @@ const LOSERS_MAX: usize = 2;
 /// The duration of the writes and faults, in seconds.
 const TIME: u64 = 40;
 
-/// The writes that a host can have in flight to one replica: its user's, the rewriter's, and a
-/// batch in the background.
-const IN_FLIGHT_MAX: u64 = 3;
-
 /// Counts of events, which show that the runs have exercised the rules.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Met {
@@ -169,10 +165,7 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
     let starts = Mutex::new(BTreeMap::new());
     let called_back = Arc::new(AtomicU64::new(0));
     let (opened, lost, calls) = (disks.clone(), losers.clone(), called_back.clone());
-    let epochs_at_start = Arc::new(Mutex::new(BTreeMap::new()));
-    let epochs = epochs_at_start.clone();
     let boot = move |node: &Node| {
-        epochs.lock().expect("whole").insert(node.id(), node.epoch());
         let mut starts = starts.lock().expect("whole");
         let count = starts.entry(node.id()).or_insert(0);
         *count += 1;
@@ -224,14 +217,6 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
         called_back: called_back.load(Ordering::Relaxed),
         ..Met::default()
     };
-
-    // A node whose clock is behind raises its epoch. Its writes from just before are refused if
-    // they travel on a later connection (PROTOCOL.md §6.6.2).
-    let epochs_at_start = epochs_at_start.lock().expect("whole");
-    let nodes = hosts.iter().filter_map(|host| world.node(u32::try_from(*host).expect("few")));
-    let raised = nodes.filter(|node| node.epoch() != epochs_at_start[&node.id()]).count();
-    let refused_max = IN_FLIGHT_MAX * raised as u64;
-
     for stats in hosts.iter().filter_map(|host| Some(stores.at(*host)?.stats())) {
         met.purged += stats.purged;
         met.purges_failed += stats.purges_failed;
@@ -240,7 +225,7 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
         met.pushed += stats.pushed;
         met.forgotten += stats.forgotten;
         met.dropped += stats.dropped;
-        assert!(stats.refused <= refused_max, "nobody talks nonsense: {stats:?}");
+        assert_eq!(stats.refused, 0, "nobody talks nonsense: {stats:?}");
         assert!(forgets || stats.dropped == 0, "nobody is forgotten: {stats:?}");
     }
     met

@@ -14,7 +14,7 @@ use chinwag::{Code, Config, Consistency, Node, Raw, Status};
 use chinwag_share::{Item, TopicsExtension};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
-use chinwag_store::{MemoryStorage, StoreExtension};
+use chinwag_store::{MemoryStorage, Store, StoreExtension};
 use chinwag_tests::seeds;
 use futures_util::future::try_join_all;
 
@@ -23,7 +23,7 @@ use self::sink::{Sink, SinkClient};
 use crate::worker::{KIB, MIB, zeros};
 use crate::{FAR, spawn_all};
 
-/// Three nodes, and the service that they share.
+/// Three nodes, and the service that they share. For puts, a fourth one has no store.
 struct Run {
     world: World,
     plan: Plan,
@@ -36,7 +36,8 @@ impl Run {
         let sink = Sink::new(plan);
         let served = sink.clone();
         let boot = move |node: &Node| node.add_service(served.clone());
-        let nodes = world.cluster_with(3, Config::lan(), |builder, _| builder, boot).await;
+        let count = if plan.work == Work::Puts { 4 } else { 3 };
+        let nodes = world.cluster_with(count, Config::lan(), |builder, _| builder, boot).await;
 
         let bandwidth = Some(u32::try_from(plan.rate).expect("1 Gbit/s at most"));
         let delay = plan.round_trip / 2;
@@ -65,6 +66,11 @@ impl Run {
     {
         for burst in 0..self.plan.bursts {
             self.world.run_for(self.plan.gap).await;
+
+            if self.plan.work == Work::Puts {
+                // An entry that is not the store's must not start an exchange.
+                node.set_metadata_entry("burst", &burst.to_string()).expect("it fits");
+            }
 
             let began = self.world.now();
             let callers = (0..self.plan.callers).map(|_| caller(self.sink.clone()));
@@ -183,12 +189,17 @@ impl Run {
     }
 
     async fn puts(&self) {
-        let store = || StoreExtension::new(MemoryStorage::new()).timeout(secs(60));
-        let adding = self.nodes.iter().map(|node| node.add_extension(store()));
+        let interval = if self.plan.has_exchanges { secs(10) } else { secs(3_600) };
+        let store = || {
+            StoreExtension::new(MemoryStorage::new()).timeout(secs(60)).exchange_interval(interval)
+        };
+        let adding = self.nodes[..3].iter().map(|node| node.add_extension(store()));
         let stores = try_join_all(adding).await.expect("added");
         for node in &self.nodes {
             node.ready(FAR).await.expect("the replicas have met");
         }
+        // The exchanges that the founding has made due end in this time.
+        self.world.run_for(secs(5)).await;
 
         let plan = self.plan;
         let callers = std::cell::Cell::new(0);
@@ -206,6 +217,10 @@ impl Run {
             }
         };
         self.bursts(&self.nodes[0], caller).await;
+
+        let copied = stores.iter().map(Store::stats).map(|stats| stats.fetched + stats.pushed);
+        let copied: u64 = copied.sum();
+        assert!(plan.has_exchanges || copied == 0, "{copied} values were copied twice: {plan:?}");
     }
 }
 
@@ -276,6 +291,7 @@ fn check_one_burst(work: Work, len: usize, mbit: usize, round_trip_ms: u64) {
         gap: secs(1),
         bursts: 1,
         priority: Priority::Normal,
+        has_exchanges: false,
     };
     check(0..1, move |world| async move { Run::start(world, plan).await.work().await });
 }

@@ -72,6 +72,8 @@ pub(super) struct Plan {
     pub(super) bursts: u32,
     /// The class of calls and streams. Either class alone must fill the link.
     pub(super) priority: Priority,
+    /// Whether the store's replicas compare their documents while the bursts run.
+    pub(super) has_exchanges: bool,
 }
 
 impl Work {
@@ -117,12 +119,14 @@ impl Plan {
             gap: Duration::from_millis(logarithmic(rng, 10, 20_000) as u64),
             bursts: 3,
             priority: Priority::Normal,
+            has_exchanges: false,
         };
 
         let callers_max = if work.waits_for_answers() { 256 } else { 16 };
         let callers = logarithmic(rng, 1, callers_max).min(plan.burst_len() / len).max(1);
         let priority = if rng.index(3) == 0 { Priority::Background } else { Priority::Normal };
-        Self { callers, priority, ..plan }
+        let has_exchanges = work == Work::Puts && rng.index(4) == 0;
+        Self { callers, priority, has_exchanges, ..plan }
     }
 
     /// Returns the bytes that the link carries in 3 s, or 24 MB if that is less.
@@ -158,7 +162,7 @@ impl Plan {
 
     fn time_on_the_link(&self) -> Duration {
         // The store's exchanges copy the values that a replica lacks, also those queued for it.
-        let may_be_copied_twice = self.work == Work::Puts && self.callers > 1;
+        let may_be_copied_twice = self.has_exchanges && self.callers > 1;
         let copies = if may_be_copied_twice { 2 } else { 1 };
 
         // A relay passes a message on only when it has all of it.
