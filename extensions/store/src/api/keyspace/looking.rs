@@ -136,9 +136,12 @@ impl Keyspace {
         self.shared.replica.note_local_read();
         let max = max.clamp(1, BATCH_MAX);
         let mut keys = Vec::new();
-        let mut step = max;
+        let mut tombstones = 0;
         loop {
+            // A few tombstones cost a few more entries, and a long run of them doubles the step.
+            let step = BATCH_MAX.min(max - keys.len() + tombstones);
             let Page { items, next } = self.entries(start, end, step).await?;
+            tombstones += items.iter().filter(|entry| entry.is_tombstone).count();
             let live = items.into_iter().filter(|entry| !entry.is_tombstone);
             keys.extend(live.map(|entry| entry.key));
 
@@ -148,7 +151,6 @@ impl Keyspace {
                 Some(next) if !is_full => start = Bound::Excluded(next),
                 _ => break,
             }
-            step = BATCH_MAX.min(2 * step);
             yield_now().await;
         }
 
