@@ -31,8 +31,8 @@ impl Overflow {
         let names = Vec::from_iter(names.iter().take(NAMED_MAX).map(|name| format!("{name:?}")));
         Some(format!(
             "the replicas together have more than {KEYSPACES_MAX} keyspaces, so they cannot copy \
-             {}: empty another keyspace, and wait for the purge of its tombstones, which is held \
-             back while a replica is joining",
+             {}: empty another keyspace, and wait for the purge of its tombstones; no purge runs \
+             while a replica is joining, so for that case see the troubleshooting guide",
             names.join(", "),
         ))
     }
