@@ -4,7 +4,7 @@ use chinwag::Consistency::{All, None as Local};
 use chinwag::{Code, Node, Status, service};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
-use chinwag_store::{Keyspace, OpenError, Store, StoreExtension};
+use chinwag_store::{Keyspace, MemoryStorage, OpenError, Store, StoreExtension};
 use chinwag_tests::log::Log;
 use chinwag_tests::wait::until;
 
@@ -121,6 +121,19 @@ fn the_first_local_read_before_the_end_of_the_first_copy_warns() {
             assert_eq!(log.take("`Store::ready`").len(), usize::from(read != "none"), "{read}");
         });
     }
+}
+
+#[test]
+fn an_empty_replica_that_may_not_found_refuses_calls_before_it_meets_a_voter() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(1, |_| Ok::<(), std::convert::Infallible>(())).await;
+        let extension = StoreExtension::new(MemoryStorage::new()).may_found(false);
+        let store = nodes[0].add_extension(extension).await.expect("it opens");
+        nodes[0].add_service(Lookup(store.keyspace("k").expect("a name"))).expect("added");
+
+        let status = has_last_key(&nodes[0]).await.expect_err("it lacks the documents");
+        assert!(status.code == Code::Unavailable && !status.may_have_run(), "{status}");
+    });
 }
 
 /// Founders have nothing to copy, so their calls wait for the founding.

@@ -167,6 +167,8 @@ impl Store {
     ///
     /// While a new replica makes its first copy from a voter, its local reads and watches miss
     /// keys, and the first of them logs a warning. Calls that need `store` are refused meanwhile.
+    /// They do run before it has met another replica, unless it has
+    /// [`may_found(false)`](crate::StoreExtension::may_found).
     ///
     /// A new replica takes writes before it is ready, once a voter knows of it. It also takes them
     /// while it has met no other replica. The others may not list the writer of such a write in
