@@ -158,17 +158,21 @@ impl Disk {
 
         impl Drop for Unblocked<'_> {
             fn drop(&mut self) {
-                self.0.world.state().host_state(self.0.host).disk.unblocked -= 1;
+                self.0.world.state().disks.of(self.0.host).unblocked -= 1;
             }
         }
 
-        self.world.state().host_state(self.host).disk.unblocked += 1;
+        self.world.state().disks.of(self.host).unblocked += 1;
         let done = {
             let _unblocked = Unblocked(self);
             system::as_blocking_job(work)
         };
+
         let mut timer = VirtualTimer::new(&self.world, None);
-        let end = self.world.state().end_of_job(self.host, timer.id());
+        let end = {
+            let state = &mut *self.world.state();
+            state.disks.of(self.host).end_of_job(state.env.now, timer.id())
+        };
         timer.reset(end);
         timer.await;
         done
@@ -198,6 +202,7 @@ impl Disk {
         if !host_state.has_crashed_at_point {
             return;
         }
+
         host_state.errors_since_crash += 1;
         let is_looping = host_state.errors_since_crash > ERRORS_AFTER_CRASH_MAX;
         drop(state);
@@ -318,10 +323,10 @@ impl Seek for File {
 impl Drop for File {
     fn drop(&mut self) {
         let mut state = self.disk.world.state();
-        let host = state.host_state(self.disk.host);
+        let host = self.disk.host;
         // If the process has crashed, the crash has already closed the file.
-        if host.process == self.disk.process {
-            host.disk.files.close(self.id, self.has_lock);
+        if state.host_state(host).process == self.disk.process {
+            state.disks.of(host).files.close(self.id, self.has_lock);
         }
     }
 }

@@ -145,16 +145,16 @@ impl TcpStream {
     /// Lets only the first read or write that fails report a reset, as Linux does. After it, reads
     /// find the end of the stream, and writes a broken pipe.
     fn report_reset_once(&self, result: io::Result<usize>) -> io::Result<usize> {
-        match &result {
-            Err(error) if self.socket.get().is_ok_and(VirtualStream::is_reset) => {
-                match (self.has_reported_reset.swap(true, Relaxed), error.kind()) {
-                    (false, _) => Err(ErrorKind::ConnectionReset.into()),
-                    (true, ErrorKind::ConnectionReset) => Ok(0),
-                    (true, _) => result,
-                }
-            }
-            _ => result,
+        let Err(error) = &result else { return result };
+        if !self.socket.get().is_ok_and(VirtualStream::is_reset) {
+            return result;
         }
+
+        let was_reported = self.has_reported_reset.swap(true, Relaxed);
+        if !was_reported {
+            return Err(ErrorKind::ConnectionReset.into());
+        }
+        if error.kind() == ErrorKind::ConnectionReset { Ok(0) } else { result }
     }
 
     /// Returns two halves that can read and write at the same time.
@@ -195,9 +195,8 @@ impl TcpStream {
     /// # Errors
     /// `WouldBlock` if no bytes have arrived, and otherwise as a read.
     pub fn try_read(&self, buf: &mut [u8]) -> io::Result<usize> {
-        or_would_block(
-            self.socket.get()?.read(None, buf).map(|result| self.report_reset_once(result)),
-        )
+        let read = self.socket.get()?.read(None, buf);
+        or_would_block(read.map(|result| self.report_reset_once(result)))
     }
 
     /// Waits until [`try_write`](Self::try_write) would not block.
@@ -274,8 +273,11 @@ impl<S> Socket<S> {
             );
         };
         process.share();
-        let name =
-            name.strip_prefix("localhost:").map(|port| format!("127.0.0.1:{port}")).unwrap_or(name);
+
+        let name = match name.strip_prefix("localhost:") {
+            Some(port) => format!("127.0.0.1:{port}"),
+            None => name,
+        };
         let addrs = process.lookup(&name).await.map_err(|error| {
             let text = format!(
                 "cannot resolve {name:?}, which should be like \"node0:80\", or have a name \
@@ -283,6 +285,7 @@ impl<S> Socket<S> {
             );
             io::Error::new(error.kind(), text)
         })?;
+
         let mut last_error = ErrorKind::NotFound.into();
         for addr in addrs {
             match open(&process, addr).await {

@@ -192,12 +192,17 @@ impl Choices for Seeded {
         if odds.per_million == 0 || odds.most == 0 {
             return 0;
         }
+
         let pair = u64::from(key.who) << 32 | u64::from(key.whom);
         let place = u64::from(key.nth) << 8 | key.site as u64;
         let hash = mix(mix(self.seeds[key.site.domain() as usize] ^ place).wrapping_add(pair));
-        if ((hash >> 32) * 1_000_000) >> 32 >= u64::from(odds.per_million) {
+
+        // A multiplication and a shift scale the upper 32 bits of a hash to the wanted range.
+        let millionths = ((hash >> 32) * 1_000_000) >> 32;
+        if millionths >= u64::from(odds.per_million) {
             return 0;
         }
+
         let value = ((mix(hash) >> 32) * u64::from(odds.most)) >> 32;
         1 + u32::try_from(value).expect("a product of 32 bits by 32 bits, shifted by 32")
     }
@@ -231,10 +236,12 @@ impl Choices for Bytes {
         if odds.per_million == 0 || odds.most == 0 {
             return 0;
         }
+
         match (self.next(), odds.most) {
             (0, _) => 0,
             (byte, most @ 1..=255) => 1 + (byte - 1) % most,
             (byte, most) => {
+                // The first byte is not 0, so `fine` is at most 0xfeff.
                 let fine = u64::from((byte - 1) << 8 | self.next());
                 1 + u32::try_from(fine * u64::from(most - 1) / 0xfeff).expect("at most `most - 1`")
             }
@@ -296,19 +303,19 @@ impl FromStr for Tape {
     fn from_str(text: &str) -> Result<Self, TapeError> {
         let mut chosen = BTreeMap::new();
         for (at, line) in text.lines().enumerate() {
-            let numbers: Result<Vec<u32>, _> = line.split_whitespace().map(str::parse).collect();
-            let parsed = match numbers.as_deref() {
-                Ok(&[site, who, whom, nth, value]) => {
-                    let site = Site::ALL.iter().find(|&&known| known as u32 == site);
-                    site.map(|&site| (Key { site, who, whom, nth }, value))
-                }
-                _ => None,
-            };
-            let (key, value) = parsed.ok_or(TapeError { line: at + 1 })?;
+            let (key, value) = parse_choice(line).ok_or(TapeError { line: at + 1 })?;
             chosen.insert(key, value);
         }
         Ok(Self { chosen })
     }
+}
+
+/// Parses one line of [`Tape::to_text`] into a key and its answer.
+fn parse_choice(line: &str) -> Option<(Key, u32)> {
+    let numbers: Result<Vec<u32>, _> = line.split_whitespace().map(str::parse).collect();
+    let Ok(&[site, who, whom, nth, value]) = numbers.as_deref() else { return None };
+    let site = Site::ALL.into_iter().find(|&known| known as u32 == site)?;
+    Some((Key { site, who, whom, nth }, value))
 }
 
 /// A source of choices that forwards to another source, and records its answers on a tape.

@@ -40,8 +40,12 @@ impl HostClock {
     /// Returns the readings of both clocks at the true (simulator) time `at`, in nanoseconds.
     pub fn read(&self, at: u64) -> Now {
         let mono = self.mono(at);
-        let slept = self.stopped.filter(|(_, wall_stops)| !wall_stops);
-        let slept = slept.map_or(0, |(stopped_at, _)| at.saturating_sub(stopped_at));
+        let slept = match self.stopped {
+            // The wall clock has kept running, so it also shows the time of the suspension.
+            Some((stopped_at, wall_stops)) if !wall_stops => at.saturating_sub(stopped_at),
+            _ => 0,
+        };
+
         let wall = (WALL_START.as_nanos() + slept)
             .saturating_add(mono)
             .saturating_add_signed(self.wall_offset);
@@ -58,6 +62,7 @@ impl HostClock {
         if self.drift_ppm == 0 {
             return ahead.saturating_add(self.since);
         }
+
         let span = (u128::from(ahead) * MILLION).div_ceil(self.rate());
         u64::try_from(span).unwrap_or(u64::MAX).saturating_add(self.since)
     }
@@ -112,11 +117,13 @@ impl HostClock {
         if self.stopped.is_some() {
             return self.read_then;
         }
+
         // Most clocks do not drift, and a 128-bit division would be a large part of an event's
         // cost.
         if self.drift_ppm == 0 {
             return self.read_then.saturating_add(at.saturating_sub(self.since));
         }
+
         let span = u128::from(at.saturating_sub(self.since)) * self.rate() / MILLION;
         self.read_then.saturating_add(u64::try_from(span).unwrap_or(u64::MAX))
     }

@@ -73,8 +73,11 @@ impl<W: Write> TimeLimit<W> {
     pub(crate) fn allows<S: Parts>(&mut self, best: &Minimised<S, S::Outcome>) -> bool {
         let elapsed = (self.elapsed)();
         let is_over = self.is_over();
-        if self.line_at.is_some_and(|at| at <= elapsed || is_over) {
-            self.line_at = (!is_over).then_some(elapsed + LINE_EVERY);
+
+        let is_line_due = self.line_at.is_some_and(|at| at <= elapsed || is_over);
+        if is_line_due {
+            self.line_at = if is_over { None } else { Some(elapsed + LINE_EVERY) };
+
             let state = if is_over { "stops with its best run" } else { "goes on" };
             let seconds = elapsed.as_secs();
             let runs = best.runs;
@@ -113,6 +116,7 @@ pub(crate) fn minimise_while<S: Parts>(
             is_smaller |= drop_parts(&mut best, group, &mut may_run, &mut fails);
         }
         is_smaller |= simplify(&mut best, &mut may_run, &mut fails);
+
         if !is_smaller {
             return best;
         }
@@ -138,6 +142,8 @@ fn drop_parts<S: Parts>(
                 at += chunk;
                 continue;
             };
+
+            // After a drop the next parts move up to `at`, so `at` stays.
             if take(best, fewer, fails) {
                 was_dropped = true;
             } else {
@@ -149,6 +155,8 @@ fn drop_parts<S: Parts>(
     was_dropped
 }
 
+/// Takes the first simpler variant that still fails, until there is none. Returns whether it took
+/// any.
 fn simplify<S: Parts>(
     best: &mut Minimised<S, S::Outcome>,
     may_run: &mut impl FnMut(&Minimised<S, S::Outcome>) -> bool,
@@ -168,12 +176,14 @@ fn simplify<S: Parts>(
                 break;
             }
         }
+
         if !was_taken {
             return was_simplified;
         }
     }
 }
 
+/// Runs `candidate`, and makes it the best scenario if it still fails. Returns whether it does.
 fn take<S: Parts>(
     best: &mut Minimised<S, S::Outcome>,
     candidate: S,

@@ -81,7 +81,11 @@ pub(crate) fn message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     let text = text.unwrap_or("a panic without words");
-    remedy(text).map_or_else(|| text.into(), |remedy| format!("{text}\n  {remedy}"))
+
+    match remedy(text) {
+        Some(remedy) => format!("{text}\n  {remedy}"),
+        None => text.into(),
+    }
 }
 
 fn remedy(message: &str) -> Option<&'static str> {
@@ -109,6 +113,7 @@ pub(crate) fn take_hidden() -> Option<String> {
     HIDDEN.take()
 }
 
+/// Installs the panic hook that records each panic for its thread, unless it is installed.
 #[expect(
     clippy::disallowed_methods,
     reason = "the hook is set once, looks at its own thread alone, and shows the rest as before"
@@ -124,6 +129,7 @@ fn watch() {
                 MISUSE.set(Some(last.clone()));
             }
             let before = LAST.replace(Some(last));
+
             // Always show a second panic. If the first is still unwinding, the process aborts, and
             // this message is the only output.
             if !IS_QUIET.get() || before.is_some() {

@@ -14,25 +14,34 @@ pub(crate) fn for_each<I: Iterator + Send>(
     work: impl Fn(I::Item) -> ControlFlow<()> + Sync,
 ) {
     let left = Mutex::new(Some(items));
+    // The lock is released before `work` runs, so that the threads work at the same time.
+    let next_item = || lock(&left).as_mut()?.next();
     let worker = || {
-        if std::iter::from_fn(|| lock(&left).as_mut()?.next()).try_for_each(&work).is_break() {
-            *lock(&left) = None;
+        while let Some(item) = next_item() {
+            if work(item).is_break() {
+                *lock(&left) = None;
+                return;
+            }
         }
     };
+
     std::thread::scope(|scope| {
-        (0..jobs.max(1)).for_each(|_| drop(scope.spawn(with_subscriber(worker))));
+        for _ in 0..jobs.max(1) {
+            drop(scope.spawn(with_subscriber(worker)));
+        }
     });
 }
 
 /// Runs `work` on a new thread, outside any async runtime, and returns its result.
 pub(crate) fn isolated<T: Send>(work: impl FnOnce() -> T + Send) -> T {
-    std::thread::scope(|scope| scope.spawn(with_subscriber(work)).join())
-        .unwrap_or_else(|panic| resume_unwind(panic))
+    let joined = std::thread::scope(|scope| scope.spawn(with_subscriber(work)).join());
+    joined.unwrap_or_else(|panic| resume_unwind(panic))
 }
 
 /// Wraps `work` so that it uses this thread's `tracing` subscriber when another thread runs it.
 fn with_subscriber<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     let subscriber = tracing::dispatcher::get_default(tracing::Dispatch::clone);
+
     // If this thread has no subscriber, set none, so that a test can still install a global one.
     let is_set = !subscriber.is::<NoSubscriber>();
     if is_set {
@@ -42,8 +51,10 @@ fn with_subscriber<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
         static SECOND: OnceLock<tracing::Dispatch> = OnceLock::new();
         SECOND.get_or_init(|| tracing::Dispatch::new(NoSubscriber::default()));
     }
+
     move || {
-        let _guard = is_set.then(|| tracing::dispatcher::set_default(&subscriber));
+        let _guard =
+            if is_set { Some(tracing::dispatcher::set_default(&subscriber)) } else { None };
         work()
     }
 }

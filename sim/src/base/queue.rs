@@ -54,7 +54,11 @@ impl<T> Queue<T> {
 
     /// Removes and returns the next event with its time, unless it is later than `until`.
     pub fn pop(&mut self, until: u64) -> Option<(u64, T)> {
-        let &Reverse((at, _, slot)) = self.heap.peek().filter(|next| next.0.0 <= until)?;
+        let &Reverse((at, _, slot)) = self.heap.peek()?;
+        if at > until {
+            return None;
+        }
+
         self.heap.pop();
         self.free.push(slot);
         let event = self.slots[slot as usize].take().expect("a slot in the heap is filled");

@@ -18,6 +18,7 @@ pub(crate) fn causes() -> String {
              also inside of a library, as in the `date` header of hyper, axum and tonic; ",
         ),
     };
+
     format!(
         "Something outside of the seed changes the run. {advice}Look for: {of_system}\
          the order of a map with ahash or foldhash, such as hashbrown's; \
@@ -56,14 +57,8 @@ pub(crate) fn difference(one: &[Record], other: &[Record]) -> Option<String> {
     if shared == one.len() && shared == other.len() {
         return None;
     }
-    let line = |record: Option<&Record>| {
-        record.map_or_else(
-            || "nothing: the run is over".into(),
-            |record| serde_json::to_string(record).unwrap_or_else(|error| error.to_string()),
-        )
-    };
-    let last = shared.checked_sub(1).and_then(|last| one.get(last));
-    let last = last.map_or_else(|| "their beginning".into(), |last| line(Some(last)));
+
+    let last = if shared == 0 { "their beginning".to_owned() } else { line(one.get(shared - 1)) };
     let one = line(one.get(shared));
     let other = line(other.get(shared));
     Some(format!(
@@ -72,12 +67,18 @@ pub(crate) fn difference(one: &[Record], other: &[Record]) -> Option<String> {
     ))
 }
 
+/// Returns `record` as JSON, or says that the trace has ended.
+fn line(record: Option<&Record>) -> String {
+    let Some(record) = record else { return "nothing: the run is over".to_owned() };
+    serde_json::to_string(record).unwrap_or_else(|error| error.to_string())
+}
+
 /// Parses a range of seeds such as `0..100`. Returns `None` if the text is no range, or the range
 /// is empty.
 pub fn parse_seeds(text: &str) -> Option<Range<u64>> {
     let (first, end) = text.split_once("..")?;
     let seeds = first.parse().ok()?..end.parse().ok()?;
-    (!seeds.is_empty()).then_some(seeds)
+    if seeds.is_empty() { None } else { Some(seeds) }
 }
 
 #[cfg(test)]

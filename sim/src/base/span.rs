@@ -10,6 +10,7 @@ pub fn span(text: &str) -> Result<Duration, String> {
     let wrong = || format!("`{text}` is not a span of time such as 120s, 250ms or 2m");
     let at = text.find(|letter: char| letter.is_ascii_alphabetic()).ok_or_else(wrong)?;
     let (number, unit) = text.split_at(at);
+
     let unit = match unit {
         "ns" => 1e-9,
         "us" => 1e-6,
@@ -19,6 +20,7 @@ pub fn span(text: &str) -> Result<Duration, String> {
         "h" => 3_600.0,
         _ => return Err(wrong()),
     };
+
     let number: f64 = number.parse().map_err(|_| wrong())?;
     Duration::try_from_secs_f64(number * unit).map_err(|_| wrong())
 }

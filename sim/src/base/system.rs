@@ -104,10 +104,16 @@ impl System {
         if !IS_SIMULATED.get() {
             return None;
         }
+
         // Switch the simulation off meanwhile: the lock and the allocator may call libc, which
         // would enter this function again.
         unsimulated(|| {
-            SYSTEM.try_with(|system| Some(act(&mut lock(system.borrow().as_ref()?)))).ok()?
+            let result = SYSTEM.try_with(|system| {
+                let system = system.borrow();
+                let mut system = lock(system.as_ref()?);
+                Some(act(&mut system))
+            });
+            result.ok()?
         })
     }
 
@@ -146,7 +152,8 @@ impl System {
         let host = self.host();
         for chunk in bytes.chunks_mut(8) {
             host.draws += 1;
-            chunk.copy_from_slice(&mix(stream ^ mix(host.draws)).to_le_bytes()[..chunk.len()]);
+            let word = mix(stream ^ mix(host.draws)).to_le_bytes();
+            chunk.copy_from_slice(&word[..chunk.len()]);
         }
     }
 

@@ -59,15 +59,19 @@ pub fn digest(bytes: &[u8]) -> u64 {
     const fn add(hash: u64, word: &[u8; 8]) -> u64 {
         (hash ^ u64::from_le_bytes(*word)).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29)
     }
+
     let (words, rest) = bytes.as_chunks::<8>();
     let (rows, words) = words.as_chunks::<4>();
+
     // Four independent lanes let the CPU overlap the multiplications.
     let mut lanes = [1, 2, 3, 4];
     for row in rows {
         lanes = core::array::from_fn(|at| add(lanes[at], &row[at]));
     }
+
     let hash = lanes.iter().fold(mix(bytes.len() as u64), |hash, lane| mix(hash ^ lane));
     let hash = words.iter().fold(hash, add);
+
     let mut last = [0; 8];
     last[..rest.len()].copy_from_slice(rest);
     mix(hash ^ u64::from_le_bytes(last))
@@ -149,11 +153,13 @@ impl Story {
 
         let lines_max = if topic == Topic::Cluster { self.lines_max } else { ACTIVITY_LINES_MAX };
         let is_about_topic = |line: &Line| line.topic == topic;
-        let is_full = self.lines.iter().filter(|line| is_about_topic(line)).count() > lines_max;
-        if is_full
-            && !self.drop_repeat(is_about_topic)
-            && let Some(oldest) = self.lines.iter().position(is_about_topic)
-        {
+        let count = self.lines.iter().filter(|line| is_about_topic(line)).count();
+        if count <= lines_max {
+            return;
+        }
+
+        let has_dropped_repeat = self.drop_repeat(is_about_topic);
+        if !has_dropped_repeat && let Some(oldest) = self.lines.iter().position(is_about_topic) {
             self.lines.remove(oldest);
         }
     }
@@ -175,6 +181,7 @@ impl Story {
         for (position, line) in self.lines.iter().enumerate().filter(|(_, line)| may_drop(line)) {
             positions.entry(line.message()).or_default().push(position);
         }
+
         let Some(equal) = positions.into_values().find(|equal| equal.len() > REPEATS_KEPT) else {
             return false;
         };

@@ -11,7 +11,7 @@ impl World {
     /// # Panics
     /// Before [`World::cluster`].
     pub fn capture(&self) -> Vec<Captured> {
-        self.engine().state().wiretap.replace(Vec::new()).unwrap_or_default()
+        self.engine().state().udp.wiretap.replace(Vec::new()).unwrap_or_default()
     }
 
     /// Delivers `datagram` after 10 µs, regardless of network faults. The oracles (invariant
@@ -20,6 +20,6 @@ impl World {
     /// # Panics
     /// Before [`World::cluster`].
     pub fn inject(&self, datagram: Captured) {
-        self.engine().state().inject(datagram);
+        datagram.inject(&mut self.engine().state().env);
     }
 }

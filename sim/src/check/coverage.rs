@@ -44,13 +44,16 @@ impl Coverage {
         self.is_strict |= outcome.is_strict;
         self.has_spawned |= outcome.has_spawned;
         self.partitions.merge(outcome.partitions);
+
         for (&kind, &faults) in &outcome.begun {
             self.kinds.entry(kind).or_default().add_seed(faults);
         }
+
         for (&name, &times) in &outcome.points {
             self.points.entry(name).or_default().add_seed(times);
         }
         self.demanded_points.extend(outcome.demanded_points.iter().cloned());
+
         for (host, terminations) in outcome.terminations.iter().enumerate() {
             *self.terminations.entry(host).or_default() += *terminations;
         }
@@ -89,17 +92,19 @@ impl Coverage {
                 Some(Count { times, seeds }) => write!(f, "{times:>8}{seeds:>8}")?,
             }
         }
+
         let mut all = Terminations::default();
-        self.terminations.values().for_each(|of_host| all += *of_host);
+        for of_host in self.terminations.values() {
+            all += *of_host;
+        }
         write!(f, "\n  programs asked to terminate: {}", describe(&all))
     }
 
     fn write_points(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let missed = self.missed_points();
         let names = self.points.keys().chain(&missed);
-        let Some(width) = names.map(|name| name.chars().count().max(14) + 2).max() else {
-            return Ok(());
-        };
+        let Some(longest) = names.map(|name| name.chars().count()).max() else { return Ok(()) };
+        let width = longest.max(14) + 2;
 
         write!(f, "\n  {:<width$}{:>8}{:>8}", "point", "times", "seeds")?;
         for (name, Count { times, seeds }) in &self.points {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use chinwag::{Epoch, Node, WeakNode};
 
-use super::world::World;
+use super::world::{IfRunning, World};
 use crate::base::pool::lock;
 use crate::node::Hook;
 
@@ -47,7 +47,8 @@ struct Process {
 
 impl Process {
     fn is(&self, other: &Node) -> bool {
-        self.node.upgrade().map_or(self.epoch, |node| node.epoch()) == other.epoch()
+        let epoch = self.node.upgrade().map_or(self.epoch, |node| node.epoch());
+        epoch == other.epoch()
     }
 }
 
@@ -64,8 +65,8 @@ impl<T> Handles<T> {
 
     pub(super) fn put(&self, host: u32, node: &Node, handle: T) {
         let process = Process { node: node.downgrade(), epoch: node.epoch() };
-        let old =
-            lock(&self.by_host).insert(host, Entry { process: Some(process), value: Some(handle) });
+        let entry = Entry { process: Some(process), value: Some(handle) };
+        let old = lock(&self.by_host).insert(host, entry);
         // Dropping the old value runs user code, so do it after releasing the lock.
         drop(old);
     }
@@ -97,7 +98,7 @@ impl<T> Handles<T> {
     /// If there is no such host, or it is lost. The test fails after a wait of five minutes, unless
     /// a fault explains it as for [`World::processes`].
     pub async fn start(&self, host: u32) {
-        self.world.start_process(host, false).await;
+        self.world.start_process(host, IfRunning::Keep).await;
         self.wait_for(host).await;
     }
 
@@ -106,13 +107,14 @@ impl<T> Handles<T> {
     /// # Panics
     /// As [`Handles::start`].
     pub async fn restart(&self, host: u32) {
-        self.world.start_process(host, true).await;
+        self.world.start_process(host, IfRunning::Restart).await;
         self.wait_for(host).await;
     }
 
     /// Waits until the process on `host` has returned its value.
     async fn wait_for(&self, host: u32) {
-        self.world.wait_for_start(host, || self.with_value(host, |_| Some(())).is_some()).await;
+        let has_returned = || self.with_value(host, |_| Some(())).is_some();
+        self.world.wait_for_start(host, has_returned).await;
     }
 
     /// Calls `act` on the value of `host`, if the current process has returned one.
@@ -120,10 +122,15 @@ impl<T> Handles<T> {
         let node = self.world.node(host);
         let mut by_host = lock(&self.by_host);
         let entry = by_host.get_mut(&host)?;
-        match &entry.process {
-            Some(process) if !process.is(node.as_ref()?) => None,
-            _ => act(&mut entry.value),
+
+        // A value that `boot` has returned is valid only while the same node runs on the host.
+        if let Some(process) = &entry.process {
+            let node = node.as_ref()?;
+            if !process.is(node) {
+                return None;
+            }
         }
+        act(&mut entry.value)
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use chinwag::Node;
 
 use super::at::At;
-use super::world::{Orders, World, millis};
+use super::world::{IfRunning, Orders, World, millis};
 use crate::disk::Disk;
 use crate::fault::{DiskFault, HostFault};
 use crate::network::Regions;
@@ -54,6 +54,7 @@ impl World {
     #[track_caller]
     pub fn regions(&self, regions: &[(&str, &[u32])], round_trips: &[(&str, &str, Duration)]) {
         assert!(!self.has_cluster(), "`World::regions` comes before `World::cluster`");
+
         let earlier = match Regions::new(regions, round_trips) {
             Ok(regions) => self.orders(|orders| orders.regions.replace(regions)),
             Err(error) => panic!("`World::regions`: {error}"),
@@ -82,7 +83,7 @@ impl World {
     /// # Panics
     /// Before [`World::cluster`], and if there is no such host.
     pub async fn start(&self, index: u32) -> Node {
-        self.start_process(index, false).await;
+        self.start_process(index, IfRunning::Keep).await;
         self.wait_for_node(index).await
     }
 
@@ -92,7 +93,7 @@ impl World {
     /// # Panics
     /// As [`World::start`].
     pub async fn restart(&self, index: u32) -> Node {
-        self.start_process(index, true).await;
+        self.start_process(index, IfRunning::Restart).await;
         self.wait_for_node(index).await
     }
 
@@ -113,8 +114,9 @@ impl World {
     /// If `node` does not listen on the address of a host of this world.
     pub fn disk_of(&self, node: &Node) -> Disk {
         let addrs = [node.local_addr(), node.advertised_addr()];
-        let owner = |addr| self.engine().state().network.addresses.owner(addr);
-        self.disk(addrs.into_iter().find_map(owner).expect("the node runs in this world"))
+        let owner = |addr| self.engine().state().env.network.addresses.owner(addr);
+        let host = addrs.into_iter().find_map(owner).expect("the node runs in this world");
+        self.disk(host)
     }
 
     /// Calls `hook` with the index of each host whose process crashes, before its tasks and
@@ -124,13 +126,18 @@ impl World {
         self.orders(|orders| orders.on_crash.push(Arc::new(hook)));
     }
 
-    pub(super) async fn start_process(&self, index: u32, restarts: bool) {
+    pub(super) async fn start_process(&self, index: u32, if_running: IfRunning) {
         self.require_host(index);
+
         // Let 1 ms pass, so that earlier requests take effect first and the new process gets a new
         // epoch.
         self.run_for(millis(1)).await;
-        self.orders(|orders| orders.starts.push((index, restarts)));
-        self.wait_until(|orders| (!orders.starts.contains(&(index, restarts))).then_some(())).await;
+
+        // The simulator's loop removes the entry when it carries out the start.
+        let start = (index, if_running);
+        self.orders(|orders| orders.starts.push(start));
+        self.wait_until(|orders| if orders.starts.contains(&start) { None } else { Some(()) })
+            .await;
     }
 
     async fn wait_for_node(&self, index: u32) -> Node {
@@ -152,7 +159,7 @@ impl World {
     }
 
     pub(super) fn require_host(&self, index: u32) {
-        let hosts = self.engine().state().host_states.len();
+        let hosts = self.engine().state().env.hosts.len();
         assert!((index as usize) < hosts, "{}", no_host(index, hosts));
     }
 }

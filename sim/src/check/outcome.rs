@@ -61,7 +61,10 @@ impl fmt::Display for Failed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let at = std::time::Duration::from_nanos(self.at).as_secs_f64();
         write!(f, "{}\n  at {at:.6} s of virtual time", self.violation)?;
-        self.place.iter().try_for_each(|place| write!(f, ", {place}"))
+        if let Some(place) = &self.place {
+            write!(f, ", {place}")?;
+        }
+        Ok(())
     }
 }
 

@@ -69,9 +69,12 @@ impl World {
             let disk = world.disk(host);
             let guard = own_handles.guard(host);
             let running = main(Process { handles: own_handles.clone(), host, number, disk });
+
             Box::pin(async move {
+                // The end of the process drops this task, and with it the program's value.
                 let _guard = guard;
                 let result = running.await.map_err(|error| format!("{error:#}"));
+
                 // A slow disk blocks a process only from its next await, so add one.
                 if world.engine().state().is_in_disk(host) {
                     world.run_for(Duration::from_nanos(1)).await;
@@ -79,10 +82,12 @@ impl World {
                 result
             })
         });
+
         let returned = handles.clone();
         let has_returned = Arc::new(move |host| returned.has(host));
         let startup = Startup::Program { program, has_returned, supervisor: Some(supervisor) };
         self.create_hosts(ClusterOrder { count, config: Config::lan(), startup }).await;
+
         let was_ready = |host| self.engine().state().host_state(host).last_ready_process.is_some();
         self.wait_for_first_starts(count, was_ready).await;
         handles
@@ -119,8 +124,10 @@ impl<T> Process<T> {
     /// process ends. A second call replaces the value.
     pub fn ready(&self, value: T) {
         let mut state = self.handles.world.engine().state();
-        let now = state.now;
+        let now = state.env.now;
         let host_state = state.host_state(self.host);
+
+        // A handle can outlive its process, and must not report the start of a later one.
         if host_state.process == self.number {
             host_state.last_ready_process = Some(self.number);
             host_state.first_ready_at.get_or_insert(now);

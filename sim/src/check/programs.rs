@@ -60,10 +60,12 @@ impl World {
                 pending().await
             })
         });
+
         let returned = handles.clone();
         let has_returned = Arc::new(move |host| returned.has(host));
         let startup = Startup::Program { program: process, has_returned, supervisor: None };
         self.create_hosts(ClusterOrder { count, config: Config::lan(), startup }).await;
+
         self.wait_for_first_starts(count, |host| handles.has(host)).await;
         handles
     }
@@ -82,10 +84,13 @@ impl World {
             name.chars().all(is_allowed) && name.contains(char::is_alphabetic),
             "`World::name` takes a host name without a port, such as \"db\", and not {name:?}"
         );
+
         let hosts = Vec::from_iter(hosts);
         if self.has_cluster() {
-            hosts.iter().for_each(|host| self.require_host(*host));
-            self.engine().state().aliases.insert(name.to_owned(), hosts);
+            for &host in &hosts {
+                self.require_host(host);
+            }
+            self.engine().state().names.set_alias(name, hosts);
         } else {
             self.orders(|orders| orders.names.insert(name.to_owned(), hosts));
         }

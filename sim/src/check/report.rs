@@ -20,7 +20,7 @@ use crate::base::pool::lock;
 use crate::base::repeat::{causes, difference};
 use crate::base::trace::timeline::Heading;
 use crate::base::trace::{TraceHash, short_digest, write_timeline, write_trace};
-use crate::fault::Concern;
+use crate::fault::{Concern, Scheduled};
 
 const TAKES_ALL: &str = "strings take all";
 
@@ -45,13 +45,15 @@ impl Test {
         let thread = std::thread::current();
         let name = thread.name().filter(|name| *name != "main").unwrap_or("story");
         let program = std::env::current_exe().unwrap_or_default();
+        let is_example = is_in(&program, "examples") && thread.name() == Some("main");
+
         // The executable is two folders below `target`, unless this is a doctest.
         let is_built_by_cargo = is_in(&program, "deps") || is_in(&program, "examples");
-        let is_example = is_in(&program, "examples") && thread.name() == Some("main");
         let target = if is_built_by_cargo { program.ancestors().nth(3) } else { None };
         let target = target.unwrap_or(Path::new("target"));
         // Tests in two binaries may have the same name, so each binary gets its own folder.
         let folder = target.join("chinwag-sim").join(name_of(&program));
+
         let hashes = variable("SIM_HASHES");
         Self {
             name: name.to_owned(),
@@ -68,6 +70,7 @@ impl Test {
     pub(super) fn log_hash(&self, seed: u64, hash: TraceHash) {
         let Some(path) = &self.hashes else { return };
         let program = self.folder.file_name().unwrap_or_default().display();
+
         // A single write keeps the lines of concurrent tests apart.
         let line = format!("{program} {} {seed} {hash}\n", self.name);
         let file = std::fs::File::options().create(true).append(true).open(path);
@@ -159,14 +162,16 @@ impl Test {
         failed: &Failed,
         shrunk: Option<&Shrunk>,
     ) {
-        let mut text = format!("seed {} fails: {failed}\n", input.token.seed);
+        let seed = input.token.seed;
+        let mut text = format!("seed {seed} fails: {failed}\n");
         lines_of(&mut text, outcome);
         causes_of(&mut text, &input.token, outcome, shrunk.map(|shrunk| &shrunk.needed));
+
         let token = outcome.with_lowest_version(&input.token);
         // `--nocapture` shows the message of a replay that passes, which the harness would hide.
         let replay = self.command(&format!("SIM_REPLAY={}", token.text()), "--nocapture");
         writeln!(text, "  repeat it with: {replay}").expect(TAKES_ALL);
-        let seed = input.token.seed;
+
         let note = match shrunk {
             Some(Shrunk { may_prove_nothing: true, original, .. }) => format!(
                 "\n  This simplified run lacks or weakens faults that the test schedules. If the \
@@ -194,34 +199,24 @@ impl Test {
         fails_alike: impl Fn(&StoryOutcome) -> bool,
     ) {
         let mut text = format!("seed {seed} fails: {first}\n");
-        let repeated = again.iter().filter(|outcome| fails_alike(outcome)).count();
-        let of = again.len();
-        match repeated {
-            _ if first.is_of_two_runs() => Ok(()),
-            0 => writeln!(text, "  It failed once and not again ({of} more runs of the seed)."),
-            _ => writeln!(text, "  It failed again in {repeated} of {of} more runs of the seed."),
+        if !first.is_of_two_runs() {
+            let repeated = again.iter().filter(|outcome| fails_alike(outcome)).count();
+            repeats_of(&mut text, repeated, again.len());
         }
-        .expect(TAKES_ALL);
         writeln!(text, "  {}", causes()).expect(TAKES_ALL);
-        let mut others = again.iter().skip(1);
-        let parted = others.find_map(|outcome| difference(&again.first()?.trace, &outcome.trace));
-        if let Some(parted) = parted {
-            writeln!(text, "  Two runs of the seed parted:").expect(TAKES_ALL);
-            parted.lines().for_each(|line| writeln!(text, "    {line}").expect(TAKES_ALL));
-        }
-        let last = again.iter().rposition(fails_alike).or(of.checked_sub(1));
+        difference_of(&mut text, again);
+
+        // The report shows the last rerun that has failed alike, or else the last of all.
+        let last = again.iter().rposition(fails_alike).or(again.len().checked_sub(1));
         let seeds = format!("SIM_SEEDS={seed}..{} SIM_TWICE=all", seed + 1);
         let replay = self.command(&seeds, "");
         writeln!(text, "  run the seed again with: {replay}").expect(TAKES_ALL);
-        match last {
-            Some(index) => {
-                let outcome = &again[index];
-                writeln!(text, "  The events of rerun {}:", index + 1).expect(TAKES_ALL);
-                lines_of(&mut text, outcome);
-                self.leave_and_fail(text, outcome, first, (replay, ""), seed);
-            }
-            None => fail(text),
-        }
+
+        let Some(index) = last else { return fail(text) };
+        let outcome = &again[index];
+        writeln!(text, "  The events of rerun {}:", index + 1).expect(TAKES_ALL);
+        lines_of(&mut text, outcome);
+        self.leave_and_fail(text, outcome, first, (replay, ""), seed);
     }
 
     fn leave_and_fail(
@@ -253,6 +248,7 @@ impl Test {
             nodes: outcome.lanes.clone(),
             replay,
         };
+
         let timeline = folder.join("timeline.html");
         let write = || {
             std::fs::create_dir_all(&folder)?;
@@ -274,12 +270,15 @@ impl Test {
             let arguments = arguments.join(" ".as_ref());
             return format!("{variables} cargo run{} -- {}", self.target, arguments.display());
         }
+
         let name =
             if self.name == "story" { String::new() } else { format!(" --exact {}", self.name) };
+
         // Without this flag, the command would skip a test that has `#[ignore]`.
         let runs_ignored = std::env::args_os()
             .any(|argument| argument == "--ignored" || argument == "--include-ignored");
         let ignored = if runs_ignored { " --include-ignored" } else { "" };
+
         let harness = format!("{ignored}{name} {option}");
         let dashes = if harness.trim().is_empty() { "" } else { " --" };
         format!("{variables} cargo test{}{dashes}{}", self.target, harness.trim_end())
@@ -292,25 +291,45 @@ fn lines_of(text: &mut String, outcome: &StoryOutcome) {
     }
 }
 
+/// Adds the line that says how many reruns have `repeated` the failure. `of` counts all reruns.
+fn repeats_of(text: &mut String, repeated: usize, of: usize) {
+    let written = if repeated == 0 {
+        writeln!(text, "  It failed once and not again ({of} more runs of the seed).")
+    } else {
+        writeln!(text, "  It failed again in {repeated} of {of} more runs of the seed.")
+    };
+    written.expect(TAKES_ALL);
+}
+
+/// Adds the first difference between the trace of the first of `runs` and that of a later one.
+fn difference_of(text: &mut String, runs: &[StoryOutcome]) {
+    let Some((first, others)) = runs.split_first() else { return };
+    let parted = others.iter().find_map(|other| difference(&first.trace, &other.trace));
+    let Some(parted) = parted else { return };
+
+    writeln!(text, "  Two runs of the seed parted:").expect(TAKES_ALL);
+    for line in parted.lines() {
+        writeln!(text, "    {line}").expect(TAKES_ALL);
+    }
+}
+
 /// Lists the faults of a run by their start, and its sources of randomness. It says "needs" only of
 /// those that shrinking has found to be `needed`.
 fn causes_of(text: &mut String, token: &Token, outcome: &StoryOutcome, needed: Option<&Needed>) {
     let verb = |is_needed| if is_needed { "needs" } else { "has" };
+
     let mut faults = Vec::from_iter(&outcome.faults);
+    // A fault whose trigger has never fired is left out.
     faults.retain(|(number, fault)| fault.trigger().is_none() || !outcome.unused.contains(number));
     faults.sort_by_key(|(_, fault)| fault.timed.at);
+
     let mut is_minimal = true;
     for (number, fault) in faults {
         let is_needed = needed.is_some_and(|needed| needed.faults.contains(number));
         is_minimal &= is_needed;
-        let at = Duration::from_nanos(fault.timed.at);
-        let time = match fault.timed.until {
-            u64::MAX => format!("{at:?} to the calm"),
-            until => format!("{at:?} to {:?}", Duration::from_nanos(until)),
-        };
-        let kind = fault.of_chaos.map(|mark| format!(" ({:?})", mark.kind)).unwrap_or_default();
-        writeln!(text, "  it {}: {time}: {fault}{kind}", verb(is_needed)).expect(TAKES_ALL);
+        writeln!(text, "  it {}: {}", verb(is_needed), describe_fault(fault)).expect(TAKES_ALL);
     }
+
     let chance = Vec::from_iter(Chance::ALL.into_iter().filter(|kind| !token.calm.contains(kind)));
     if !chance.is_empty() {
         let is_needed =
@@ -319,9 +338,21 @@ fn causes_of(text: &mut String, token: &Token, outcome: &StoryOutcome, needed: O
         let names = Vec::from_iter(chance.into_iter().map(Chance::name)).join(", ");
         writeln!(text, "  by chance it {}: {names}", verb(is_needed)).expect(TAKES_ALL);
     }
+
     if needed.is_some() && !is_minimal {
         text.push_str("  shrinking has reached its limit, so it may not need all that it has\n");
     }
+}
+
+/// Describes `fault` with its times, and with its kind if a chaos has drawn it.
+fn describe_fault(fault: &Scheduled) -> String {
+    let at = Duration::from_nanos(fault.timed.at);
+    let time = match fault.timed.until {
+        u64::MAX => format!("{at:?} to the calm"),
+        until => format!("{at:?} to {:?}", Duration::from_nanos(until)),
+    };
+    let kind = fault.of_chaos.map(|mark| format!(" ({:?})", mark.kind)).unwrap_or_default();
+    format!("{time}: {fault}{kind}")
 }
 
 /// Prints `text` to standard error, with the prefix `chinwag-sim:`.
@@ -351,6 +382,7 @@ fn replace(path: &Path, write: impl FnOnce(&Path) -> std::io::Result<()>) -> std
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let number = COUNT.fetch_add(1, Ordering::Relaxed);
     let new = path.with_extension(format!("{}.{number}.new", std::process::id()));
+
     let written = write(&new).and_then(|()| std::fs::rename(&new, path));
     if written.is_err() {
         // Ignore an error of the cleanup, and report the original one.
@@ -364,6 +396,7 @@ fn replace(path: &Path, write: impl FnOnce(&Path) -> std::io::Result<()>) -> std
 fn target_of(program: &Path) -> String {
     let Some(package) = variable("CARGO_PKG_NAME") else { return String::new() };
     let mut arguments = format!(" -p {package}");
+
     let name = name_of(program);
     let manifest = PathBuf::from(variable("CARGO_MANIFEST_DIR").unwrap_or_default());
     let tests = manifest.join("tests");
@@ -376,6 +409,7 @@ fn target_of(program: &Path) -> String {
     } else if name == package.replace('-', "_") {
         arguments.push_str(" --lib");
     }
+
     if program.components().any(|part| part.as_os_str() == "release") {
         arguments.push_str(" --release");
     }
@@ -389,10 +423,9 @@ fn is_in(program: &Path, folder: &str) -> bool {
 /// Returns the name of a test binary without the hash that Cargo appends.
 fn name_of(program: &Path) -> &str {
     let stem = program.file_stem().and_then(|stem| stem.to_str()).unwrap_or("tests");
+    let is_hash = |text: &str| text.len() == 16 && text.bytes().all(|b| b.is_ascii_hexdigit());
     match stem.rsplit_once('-') {
-        Some((name, hash)) if hash.len() == 16 && hash.bytes().all(|b| b.is_ascii_hexdigit()) => {
-            name
-        }
+        Some((name, hash)) if is_hash(hash) => name,
         _ => stem,
     }
 }

@@ -22,6 +22,7 @@ use crate::base::pool::{self, isolated, lock};
 use crate::base::progress::Progress;
 use crate::base::repeat::{Twice, parse_seeds};
 use crate::base::system::overrides;
+use crate::base::trace::TraceHash;
 
 /// The number of reruns of a failing seed that must give the same trace and the same failure before
 /// the seed is shrunk.
@@ -73,29 +74,46 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
         test.notify(&format!("SIM_REPLAY replaces the seeds {seeds:?} with one run"));
         return replay(&test, &RunInput { token, traces: true }, story);
     }
+
     let named = seeds.clone();
-    let seeds = variable("SIM_SEEDS").map_or(seeds, |text| {
-        parse_seeds(&text).unwrap_or_else(|| panic!("SIM_SEEDS={text} are no seeds: 0..100"))
-    });
+    let seeds = seeds_from_environment().unwrap_or(seeds);
     assert!(!seeds.is_empty(), "`check` was given no seeds: {seeds:?}");
     let are_fewer = count(&seeds) < count(&named);
     if are_fewer {
         test.notify(&format!("SIM_SEEDS replaces the seeds {named:?} with only {seeds:?}"));
     }
-    let available = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let jobs = variable("SIM_JOBS").map_or_else(available, |text| {
-        text.parse().unwrap_or_else(|_| panic!("SIM_JOBS={text} is no number of threads"))
-    });
-    let twice = variable("SIM_TWICE").map_or(Twice::Some, |text| match text.as_str() {
-        "all" => Twice::All,
-        _ => panic!("SIM_TWICE={text} is not known: all"),
-    });
+
+    let jobs = jobs_from_environment();
+    let twice = twice_from_environment();
     match run_seeds(&test, &seeds, jobs, twice, story) {
         Ok(coverage) => check_coverage(&test, &seeds, &coverage, are_fewer),
         Err((token, first)) => {
             test.announce(&token, &first);
             examine(&test, &token, &first, story);
         }
+    }
+}
+
+/// Returns the seeds that `SIM_SEEDS` names, if it is set.
+fn seeds_from_environment() -> Option<Range<u64>> {
+    let text = variable("SIM_SEEDS")?;
+    Some(parse_seeds(&text).unwrap_or_else(|| panic!("SIM_SEEDS={text} are no seeds: 0..100")))
+}
+
+/// Returns the number of threads that `SIM_JOBS` names, or else that of the processors.
+fn jobs_from_environment() -> usize {
+    let Some(text) = variable("SIM_JOBS") else {
+        return std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    };
+    text.parse().unwrap_or_else(|_| panic!("SIM_JOBS={text} is no number of threads"))
+}
+
+/// Returns the seeds that run twice, according to `SIM_TWICE`.
+fn twice_from_environment() -> Twice {
+    match variable("SIM_TWICE").as_deref() {
+        None => Twice::Some,
+        Some("all") => Twice::All,
+        Some(text) => panic!("SIM_TWICE={text} is not known: all"),
     }
 }
 
@@ -150,16 +168,20 @@ fn replay(test: &Test, input: &RunInput, story: &BoxedStory<'_>) {
     // The first run in a process initialises lazy statics, which can change the order of hash maps
     // (see `run_seeds`). The token came from a later run, so do a silent run first.
     let silent = || with_default(NoSubscriber::new(), || quietly(|| run_story_here(input, story)));
-    let first = overrides::are_linked().then(|| isolated(silent));
+    let first = if overrides::are_linked() { Some(isolated(silent)) } else { None };
+
     say(REPORTED_RUN_BEGINS);
     let outcome = isolated(|| run_story(input, story));
     test.warn(input.token.seed, &outcome);
     let lacks_faults = outcome.is_strict && input.token.version < Version::V4;
+
+    // The silent run is reported too, if only it has failed.
     for outcome in [Some(outcome), first].iter().flatten() {
         if let Some(failed) = &outcome.failed {
             test.report(input, outcome, failed, None);
         }
     }
+
     if lacks_faults {
         test.notify("only a token that ends in `.v4` draws all faults of a strict world");
     }
@@ -173,14 +195,15 @@ fn replay(test: &Test, input: &RunInput, story: &BoxedStory<'_>) {
 /// Reruns a failed seed, shrinks it if it is deterministic, and panics with the report. The
 /// original failure `first` is reported even if the reruns pass.
 fn examine(test: &Test, token: &Token, first: &Failed, story: &BoxedStory<'_>) {
+    if first.is_slow_to_repeat() {
+        return test.report_without_trace(token, first);
+    }
+
     let seed = token.seed;
     let traced = |input: &RunInput| {
         let input = RunInput { traces: true, ..input.clone() };
         isolated(|| quietly(|| run_story(&input, story)))
     };
-    if first.is_slow_to_repeat() {
-        return test.report_without_trace(token, first);
-    }
     let what = first.clone().what();
     let fails_alike =
         |outcome: &StoryOutcome| outcome.failed.clone().map(Failed::what).as_ref() == Some(&what);
@@ -188,17 +211,19 @@ fn examine(test: &Test, token: &Token, first: &Failed, story: &BoxedStory<'_>) {
         say(&format!("rerun {number} of seed {seed} begins here"));
         traced(&RunInput::of(seed))
     };
+
     let mut again: Vec<StoryOutcome> = (1..=REPEATS).map(rerun).collect();
-    let has_parted =
-        |again: &[StoryOutcome]| again.iter().any(|outcome| outcome.hash != again[0].hash);
     if has_parted(&again) || !again.iter().all(fails_alike) {
+        // The report can show where two runs differ only if it has two such runs.
         while !has_parted(&again) && again.len() < REPEATS_MAX {
             again.push(rerun(again.len() + 1));
         }
         return test.report_once(seed, first, &again, fails_alike);
     }
+
     say("shrinking begins here");
     let small = isolated(|| quietly(|| shrink(&RunInput::of(seed), story)));
+
     say(REPORTED_RUN_BEGINS);
     let outcome = traced(&small.input);
     match &outcome.failed {
@@ -211,6 +236,11 @@ fn examine(test: &Test, token: &Token, first: &Failed, story: &BoxedStory<'_>) {
             test.report_once(seed, first, &again, fails_alike);
         }
     }
+}
+
+/// Returns whether the traces of `runs` are not all equal.
+fn has_parted(runs: &[StoryOutcome]) -> bool {
+    runs.iter().any(|outcome| outcome.hash != runs[0].hash)
 }
 
 /// Runs the test function `story` once, and reads every random choice from `bytes`
@@ -252,11 +282,13 @@ where
 
 fn check_input<S: Future<Output = ()>>(test: &Test, bytes: &[u8], story: impl FnOnce(World) -> S) {
     let input = RunInput { traces: true, ..RunInput::of(seed_of(bytes)) };
+
     // A fuzzer aborts at the first panic that it sees, so hide panics until the timeline is
     // written.
     take_hidden();
     let outcome = quietly(|| run_story_with(&input, Box::new(Bytes::new(bytes)), story));
     test.warn_of_input(&outcome);
+
     let fail = |what: &str, text: &dyn std::fmt::Display| {
         let left = test.leave_input(bytes, &outcome, what);
         panic!("{text}\n    {}\n  {left}", outcome.lines.join("\n    "));
@@ -292,27 +324,23 @@ fn run_seeds(
     let coverage = Mutex::new(Coverage::default());
     let done = AtomicU64::new(0);
     let progress = Progress::new(count(seeds));
+
     pool::for_each(seeds.clone(), jobs, |seed| {
         let run = || quietly(|| run_story(&RunInput::of(seed), story));
         let outcome = run();
         test.log_hash(seed, outcome.hash);
         test.warn(seed, &outcome);
         lock(&coverage).add(&outcome);
+
         let token = outcome.with_lowest_version(&Token::of(seed));
-        let failed = outcome.failed.or_else(|| {
-            let mut hash = outcome.hash;
-            let mut again = twice.holds(seed - seeds.start).then(run)?;
-            // Each new `HashMap` increments its thread's hash key. A run that initialises a lazy
-            // static with a map therefore has a different order in all its later maps. To rule that
-            // out, compare the second run with a third.
-            if again.hash != hash && again.failed.is_none() && overrides::are_linked() {
-                hash = again.hash;
-                again = run();
+        let failed = match outcome.failed {
+            None if twice.holds(seed - seeds.start) => {
+                run_again(outcome.hash, outcome.ended_at, run)
             }
-            let has_parted = again.hash != hash;
-            again.failed.or_else(|| has_parted.then(|| Failed::of_two_runs(outcome.ended_at)))
-        });
+            failed => failed,
+        };
         progress.done(done.fetch_add(1, Ordering::Relaxed) + 1);
+
         let Some(failed) = failed else { return ControlFlow::Continue(()) };
         lock(&failing).push((token, failed));
         ControlFlow::Break(())
@@ -323,6 +351,25 @@ fn run_seeds(
     match lowest {
         Some(failure) => Err(failure),
         None => Ok(std::mem::take(&mut lock(&coverage))),
+    }
+}
+
+/// Repeats a run that has passed with the trace `hash`, at the virtual time `ended_at`. Returns a
+/// failure if the repetition fails or differs.
+fn run_again(mut hash: TraceHash, ended_at: u64, run: impl Fn() -> StoryOutcome) -> Option<Failed> {
+    let mut again = run();
+
+    // Each new `HashMap` increments its thread's hash key. A run that initialises a lazy static
+    // with a map therefore has a different order in all its later maps. To rule that out, compare
+    // the second run with a third.
+    if again.hash != hash && again.failed.is_none() && overrides::are_linked() {
+        hash = again.hash;
+        again = run();
+    }
+
+    match again.failed {
+        None if again.hash != hash => Some(Failed::of_two_runs(ended_at)),
+        failed => failed,
     }
 }
 

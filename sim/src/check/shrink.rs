@@ -49,6 +49,8 @@ impl Needed {
         if dropped.len() == 1 {
             self.faults.extend(dropped);
         }
+
+        // Shrinking only appends to `calm`, so the new entries are at its end.
         if let [switched_off] = passing.calm[failing.calm.len()..] {
             self.chance.push(switched_off);
         }
@@ -61,12 +63,14 @@ pub(super) fn shrink(input: &RunInput, story: &BoxedStory<'_>) -> Shrunk {
     let mut limit = TimeLimit::start();
     let outcome = run_story(input, story);
     let original = outcome.with_lowest_version(&input.token);
+
     // A candidate counts only if it fails at the same assertion or oracle.
     let what = outcome.failed.map(Failed::what);
-    let kept = outcome.faults.keys().map(|&number| KeptFault::all_of(number)).collect();
+    let kept = keep_all(&outcome.faults);
     let all =
         RunInput { token: Token { kept: Some(kept), ..input.token.clone() }, ..input.clone() };
     let control = Control::find(input.token.seed, what.as_ref(), story, || limit.is_over());
+
     let mut needed = Needed::default();
     let mut smallest = all.token.clone();
     let mut fails = |input: &RunInput| {
@@ -80,15 +84,25 @@ pub(super) fn shrink(input: &RunInput, story: &BoxedStory<'_>) -> Shrunk {
         smallest = input.token.clone();
         Some(outcome.faults)
     };
+
     // One run can drop all faults that have not begun.
     let mut used = all.clone();
     used.token.kept.get_or_insert_default().retain(|kept| !outcome.unused.contains(&kept.number));
     let of_used = if outcome.unused.is_empty() { None } else { fails(&used) };
-    let (first, faults) = of_used.map_or((all.clone(), outcome.faults), |faults| (used, faults));
+    let (first, faults) = match of_used {
+        Some(faults) => (used, faults),
+        None => (all.clone(), outcome.faults),
+    };
+
     let may_run = |best: &Minimised<RunInput, _>| best.runs < RUNS_MAX && limit.allows(best);
     let small = minimise_while(first, faults, may_run, fails).scenario;
     let may_prove_nothing = control.is_none() && named(&small.token) != named(&all.token);
     Shrunk { input: small, original, may_prove_nothing, needed }
+}
+
+/// Returns the entries of a token that keep each of `faults` unchanged.
+fn keep_all(faults: &BTreeMap<usize, Scheduled>) -> Vec<KeptFault> {
+    faults.keys().map(|&number| KeptFault::all_of(number)).collect()
 }
 
 /// Returns the kept faults of `token` that the test schedules itself, without those of a swarm.
@@ -118,13 +132,19 @@ impl<'a, 's> Control<'a, 's> {
     ) -> Option<Self> {
         let before = (seed.saturating_sub(NEIGHBOURS)..seed).rev();
         let after = (1..=NEIGHBOURS).filter_map(|more| seed.checked_add(more));
-        before.chain(after).take_while(|_| !is_late()).find_map(|seed| {
+
+        for seed in before.chain(after) {
+            if is_late() {
+                break;
+            }
+
             let outcome = run_story(&RunInput::of(seed), story);
-            let kept =
-                Some(outcome.faults.keys().map(|&number| KeptFault::all_of(number)).collect());
-            let token = Token { kept, ..Token::of(seed) };
-            outcome.failed.is_none().then(|| Self { token, story, what, tried: RefCell::default() })
-        })
+            if outcome.failed.is_none() {
+                let token = Token { kept: Some(keep_all(&outcome.faults)), ..Token::of(seed) };
+                return Some(Self { token, story, what, tried: RefCell::default() });
+            }
+        }
+        None
     }
 
     /// Returns whether the control seed avoids the failure when it is shrunk like `of`: with the
@@ -137,13 +157,15 @@ impl<'a, 's> Control<'a, 's> {
         if token == self.token {
             return true;
         }
-        let known = self.tried.borrow().iter().find(|(tried, _)| *tried == token).map(|of| of.1);
-        known.unwrap_or_else(|| {
-            let outcome = run_story(&RunInput { token: token.clone(), traces: false }, self.story);
-            let passes = outcome.failed.map(Failed::what).as_ref() != self.what;
-            self.tried.borrow_mut().push((token, passes));
-            passes
-        })
+
+        if let Some((_, passes)) = self.tried.borrow().iter().find(|(tried, _)| *tried == token) {
+            return *passes;
+        }
+
+        let outcome = run_story(&RunInput { token: token.clone(), traces: false }, self.story);
+        let passes = outcome.failed.map(Failed::what).as_ref() != self.what;
+        self.tried.borrow_mut().push((token, passes));
+        passes
     }
 }
 
@@ -177,6 +199,7 @@ impl Parts for RunInput {
             // The run failed before this fault was scheduled, so it can be dropped but not
             // weakened.
             let Some(applied) = faults.get(&kept.number) else { continue };
+
             for less in kept.less(applied) {
                 let mut simple = self.clone();
                 if let Some(kept) = simple.token.kept.as_mut().and_then(|kept| kept.get_mut(at)) {

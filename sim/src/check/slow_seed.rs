@@ -24,10 +24,12 @@ fn watch_with(
 ) -> mpsc::Sender<()> {
     let shared = Arc::downgrade(&world.shared);
     let (running, ended) = mpsc::channel();
+
     std::thread::spawn(move || {
         let mut waited = Duration::ZERO;
         loop {
             let wait = waited.max(first_after);
+            // Nothing is ever sent. The drop of the sender ends this wait early.
             if ended.recv_timeout(wait) != Err(mpsc::RecvTimeoutError::Timeout) {
                 return;
             }

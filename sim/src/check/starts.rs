@@ -30,6 +30,7 @@ impl World {
     pub(super) async fn wait_for_start(&self, host: u32, is_done: impl Fn() -> bool) {
         let began = self.now();
         let mut deadline = began + STARTS_WITHIN;
+
         while !is_done() {
             let now = self.now();
             match self.obstacle(host) {
@@ -38,6 +39,8 @@ impl World {
                 Some(Obstacle::Stopped | Obstacle::Endless) => return,
                 None => self.orders(|orders| orders.stuck_start = Some(host)),
             }
+
+            // The checks become rarer as the wait grows, so that a long wait takes few steps.
             self.run_for(millis(1) + (now - began) / 32).await;
         }
     }
@@ -46,6 +49,7 @@ impl World {
     pub(super) async fn wait_for_boots(&self, count: usize, has_booted: impl Fn(u32) -> bool) {
         let is_done = |host| has_booted(host) || self.obstacle(host) == Some(Obstacle::Stopped);
         let mut deadline = self.now() + secs(60);
+
         while let Some(host) = (0..).take(count).find(|&host| !is_done(host)) {
             match self.obstacle(host) {
                 Some(Obstacle::Temporary) => deadline = self.now() + secs(60),

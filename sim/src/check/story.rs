@@ -9,15 +9,17 @@ use std::io::Write;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 
+use self::chaos::FirstStarts;
 use super::hosts::no_host;
 use super::outcome::{Failed, Partitions, SWARM_FIRST, StoryOutcome};
 use super::slow_seed;
 use super::starts::STARTS_WITHIN;
 use super::token::{Token, Version, Without};
-use super::world::{ClusterOrder, Look, WAIT_MAX, World};
+use super::world::{ClusterOrder, IfRunning, Look, Orders, Swarm, WAIT_MAX, World};
 use crate::base::choices::{Choices, Seeded};
 use crate::base::clock::nanos;
 use crate::base::exits::NoExit;
@@ -65,6 +67,7 @@ pub(super) fn run_story<F: Future<Output = ()>>(
     if !overrides::are_linked() {
         return run_story_here(input, story);
     }
+
     // Use a new thread: `HashMap` and `rand` seed themselves only once per thread, and must do so
     // from this run's seed.
     let set_quietness = inherit_quietness();
@@ -101,6 +104,7 @@ fn run_in<F: Future<Output = ()>>(
     choices: Box<dyn Choices>,
     story: impl FnOnce(World) -> F,
 ) -> StoryOutcome {
+    // The first poll sets these values, and they must outlive it.
     let mut _no_exit = None;
     let mut _ended_runtime = None;
     let mut tokio = None;
@@ -108,14 +112,18 @@ fn run_in<F: Future<Output = ()>>(
         let mut story: Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(story(world.clone()));
         // The call above is still the test's own code. Simulated code begins with the first poll.
         _no_exit = Some(NoExit::begin(input.token.seed));
+
         let mut poll = || story.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         let mut polled = poll();
+        // `World::use_tokio` has yielded, so that the story goes on inside its own runtime.
         if polled.is_pending() && world.orders(|orders| orders.wants_tokio) {
             _ended_runtime = Some(enter_ended_runtime());
-            polled = tokio.insert(EventLoop::new(input.token.seed)).tick(Instant::ZERO, 0, poll);
+            let event_loop = tokio.insert(EventLoop::new(input.token.seed));
+            polled = event_loop.tick(Instant::ZERO, 0, poll);
         }
         (story, polled)
     });
+
     let (mut story, order) = match begun {
         Err(panic) => return failed_before(panic_of(&panic), panic.place),
         Ok((_, Poll::Ready(()))) => return passed_before(&world, tokio.as_ref()),
@@ -126,32 +134,30 @@ fn run_in<F: Future<Output = ()>>(
                       first, and no timer or task runs before it";
         return failed_before(Violation { oracle: "test", detail: detail.into() }, None);
     };
+
     let mut story_run = StoryRun::new(input, &world, order, choices);
     let started = story_run.schedule_first_starts();
     if let Some(tokio) = tokio {
         story_run.cluster.engine.use_tokio(tokio);
     }
+
     let ended = started.and_then(|()| story_run.run_to_its_end(story.as_mut()));
     let ended = ended.map_err(|violation| story_run.with_unknown_names(violation));
     let place = story_run.place.take();
     let at = story_run.cluster.engine.now();
     let failed = ended.err().map(|violation| Failed { violation, place, at });
+
     // Drop the test's `Node` handles before the nodes themselves.
-    let ended = caught(|| drop(story));
+    let story_dropped = caught(|| drop(story));
     let tasks = story_run.cluster.engine.tasks_of_users();
     let mut outcome = story_run.outcome(failed);
-    // Drop each value separately: a second panic while the first unwinds would abort the process.
-    let mut ended = ended.and(caught(|| drop(story_run)));
-    let mut orders = world.orders(std::mem::take);
-    for (_, node) in std::mem::take(&mut orders.nodes) {
-        ended = ended.and(caught(|| drop(node)));
-    }
-    ended = ended.and(caught(|| drop(orders)));
-    if let Err(panic) = ended {
+    let world_dropped = drop_world(&world, story_run);
+    if let Err(panic) = story_dropped.and(world_dropped) {
         let failed =
             Failed { violation: panic_of(&panic), place: panic.place, at: outcome.ended_at };
         outcome.failed.get_or_insert(failed);
     }
+
     // The whole world has been dropped, so any remaining waker of a task is held outside the
     // simulation.
     if outcome.failed.is_none()
@@ -161,6 +167,18 @@ fn run_in<F: Future<Output = ()>>(
         outcome.failed = Some(Failed { violation, place: None, at: outcome.ended_at });
     }
     outcome
+}
+
+/// Drops the cluster, and all that the story has left in `world`. Returns the first panic.
+fn drop_world(world: &World, story_run: StoryRun<'_>) -> Result<(), Panic> {
+    // Drop each value separately: a second panic while the first unwinds would abort the process.
+    let mut dropped = caught(|| drop(story_run));
+
+    let mut orders = world.orders(std::mem::take);
+    for (_, node) in std::mem::take(&mut orders.nodes) {
+        dropped = dropped.and(caught(|| drop(node)));
+    }
+    dropped.and(caught(|| drop(orders)))
 }
 
 fn rules(world: &World, version: Version) -> Rules {
@@ -191,13 +209,45 @@ fn panic_of(panic: &Panic) -> Violation {
     Violation { oracle: "test", detail: panic.message.clone() }
 }
 
+/// The source of a fault.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// The story has scheduled the fault itself.
+    Story,
+    /// A swarm or a chaos has drawn the fault.
+    Drawn,
+}
+
+/// The requests that [`StoryRun::obey`] takes from [`Orders`] before it carries out any of them.
+struct Requests {
+    faults: Vec<Scheduled>,
+    swarm: Option<(Duration, Swarm)>,
+    is_calm: bool,
+    look_waiters: Vec<Waker>,
+    shut_down: Vec<u32>,
+}
+
+impl Requests {
+    fn take(orders: &mut Orders) -> Self {
+        Self {
+            faults: std::mem::take(&mut orders.faults),
+            swarm: orders.swarm.take(),
+            is_calm: std::mem::take(&mut orders.calm),
+            look_waiters: std::mem::take(&mut orders.look_waiters),
+            shut_down: std::mem::take(&mut orders.shut_down),
+        }
+    }
+}
+
 struct StoryRun<'a> {
     input: &'a RunInput,
     world: &'a World,
     cluster: Cluster,
-    /// The next fault number for the test's own faults, and for those of its swarms. Faults that
-    /// the replay token omits use up a number too.
-    asked: [usize; 2],
+    /// The number of the test's next own fault. Faults that the replay token omits use up a number
+    /// too.
+    next_own_number: usize,
+    /// The same for the faults that a swarm or a chaos draws.
+    next_drawn_number: usize,
     faults: BTreeMap<usize, Scheduled>,
     /// The number of the story's calls of `World::chaos` that have been drawn.
     chaos_calls: u32,
@@ -233,21 +283,24 @@ impl<'a> StoryRun<'a> {
             mutant: None,
             absent: Vec::new(),
         };
+
         let mut cluster = Cluster::new(setup, Plan::default(), choices);
         let regions = world.orders(|orders| orders.regions.take()).unwrap_or_default();
         cluster.engine.with(|state| {
-            state.network.regions = regions;
-            state.rules = rules(world, input.token.version);
-            state.story_yields.take_time = input.token.version < Version::V4;
+            state.env.network.regions = regions;
+            state.env.rules = rules(world, input.token.version);
+            state.scheduler.story_yields.take_time = input.token.version < Version::V4;
         });
-        cluster.spare_hosts = spare_hosts;
+        cluster.processes.spare_hosts = spare_hosts;
         cluster.oracles.views.allow_users();
+
         world.is_made(Arc::clone(cluster.engine.inner()));
         Self {
             input,
             world,
             cluster,
-            asked: [0, SWARM_FIRST],
+            next_own_number: 0,
+            next_drawn_number: SWARM_FIRST,
             faults: BTreeMap::new(),
             chaos_calls: 0,
             held_faults: Vec::new(),
@@ -260,9 +313,10 @@ impl<'a> StoryRun<'a> {
     }
 
     fn schedule_first_starts(&mut self) -> Check {
-        self.draw_chaos(true)?;
-        let count = self.cluster.setup.nodes - self.cluster.spare_hosts;
-        for host in (0..).take(count).filter(|host| !self.cluster.is_kept_down(*host)) {
+        self.draw_chaos(FirstStarts::Open)?;
+
+        let count = self.cluster.setup.nodes - self.cluster.processes.spare_hosts;
+        for host in (0..).take(count).filter(|host| !self.cluster.processes.is_kept_down(*host)) {
             self.cluster.start_at(u64::from(host) * START_EVERY, host);
         }
         Ok(())
@@ -270,7 +324,7 @@ impl<'a> StoryRun<'a> {
 
     /// Adds the DNS names that do not exist to `violation`. A misspelt one may be its cause.
     fn with_unknown_names(&self, mut violation: Violation) -> Violation {
-        if let Some(names) = self.cluster.engine.inner().state().describe_unknown_names() {
+        if let Some(names) = self.cluster.engine.inner().state().names.describe_unknown() {
             violation.detail += &format!("\n  note: {names}");
         }
         violation
@@ -282,20 +336,26 @@ impl<'a> StoryRun<'a> {
     ) -> Result<(), Violation> {
         self.cluster.engine.begin_story();
         let mut may_warn = self.cluster.engine.uses_tokio();
+
         loop {
-            if may_warn && self.cluster.engine.inner().state().polls_at_once > POLLS_TO_WARN {
+            if may_warn
+                && self.cluster.engine.inner().state().scheduler.polls_at_once > POLLS_TO_WARN
+            {
                 may_warn = false;
                 self.warn_of_busy_loop();
             }
+
             if self.cluster.engine.is_story_woken() {
                 self.stuck_at = self.cluster.engine.now() + nanos(WAIT_MAX);
                 self.is_stuck_postponed = false;
             }
+
             // User code can panic in the test function, in a node's `boot`, and when a node is
             // dropped.
             let turned = caught(|| self.turn(story.as_mut()));
             self.check_tokio(matches!(turned, Ok(Ok(_))))?;
             self.check_caught_panic()?;
+
             match turned {
                 Ok(Ok(false)) => {}
                 Ok(ended) => {
@@ -316,7 +376,7 @@ impl<'a> StoryRun<'a> {
     /// Prints a warning that a busy loop makes the test seem to hang. The warning bypasses the
     /// harness's capture of output.
     fn warn_of_busy_loop(&self) {
-        let host = self.cluster.engine.inner().state().polled_last;
+        let host = self.cluster.engine.inner().state().scheduler.polled_last;
         _ = writeln!(
             std::io::stderr(),
             "chinwag-sim: seed {} at {:?}: tasks have run {POLLS_TO_WARN} times without a pause, \
@@ -329,9 +389,14 @@ impl<'a> StoryRun<'a> {
     }
 
     fn check_caught_panic(&mut self) -> Check {
-        let caught = self.cluster.engine.inner().state().caught_panic.take();
+        let caught = self.cluster.engine.inner().state().diagnostics.caught_panic.take();
         let Some((host, panic)) = caught else { return Ok(()) };
-        self.cluster.check_caught_panic(host, &panic).inspect_err(|_| self.place = panic.place)
+
+        let checked = self.cluster.check_caught_panic(host, &panic);
+        if checked.is_err() {
+            self.place = panic.place;
+        }
+        checked
     }
 
     /// Fails if a tokio task has panicked, or a blocking job has not ended. If the last step found
@@ -358,6 +423,7 @@ impl<'a> StoryRun<'a> {
                 _ => return Ok(()),
             },
         };
+
         self.place = place;
         Err(Violation { oracle, detail })
     }
@@ -366,13 +432,15 @@ impl<'a> StoryRun<'a> {
     /// simulation. Returns whether the test has finished.
     fn turn(&mut self, story: Pin<&mut (dyn Future<Output = ()> + '_)>) -> Result<bool, Violation> {
         if self.cluster.engine.poll_story(story).is_some() {
-            self.cluster.check_starts()?;
-            self.cluster.check_crash_loops()?;
+            self.cluster.judge().check_starts()?;
+            self.cluster.judge().check_crash_loops()?;
             return self.cluster.engine.check_outside().map(|()| true);
         }
-        self.cluster.check_spinning()?;
+
+        self.cluster.judge().check_spinning()?;
         self.cluster.take_steps()?;
         self.obey()?;
+
         let is_idle = !self.cluster.step(self.stuck_at)? && !self.cluster.engine.is_anybody_woken();
         if is_idle && !self.wait_for_long_sleeps() {
             return Err(self.stuck(
@@ -380,6 +448,7 @@ impl<'a> StoryRun<'a> {
                  longer sleep, use `run_for`)",
             ));
         }
+
         self.show_nodes();
         Ok(false)
     }
@@ -391,7 +460,7 @@ impl<'a> StoryRun<'a> {
             return false;
         }
 
-        let end = self.cluster.engine.inner().state().end_of_long_sleeps();
+        let end = self.cluster.engine.inner().state().timers.end_of_long_sleeps();
         let Some(end) = end else { return false };
         self.stuck_at = end + nanos(WAIT_MAX);
         true
@@ -408,88 +477,67 @@ impl<'a> StoryRun<'a> {
     /// convergence checks.
     fn obey(&mut self) -> Check {
         if let Some(host) = self.world.orders(|orders| orders.stuck_start.take()) {
-            return Err(self.stuck(&self.cluster.describe_stuck_start(host, STARTS_WITHIN)));
+            return Err(
+                self.stuck(&self.cluster.survey().describe_stuck_start(host, STARTS_WITHIN))
+            );
         }
-        let (faults, swarm, is_calm, looks, shut_down) = self.world.orders(|orders| {
-            self.cluster.on_crash.append(&mut orders.on_crash);
-            let looks = std::mem::take(&mut orders.look_waiters);
-            (
-                std::mem::take(&mut orders.faults),
-                orders.swarm.take(),
-                std::mem::take(&mut orders.calm),
-                looks,
-                std::mem::take(&mut orders.shut_down),
-            )
-        });
-        shut_down.into_iter().try_for_each(|host| self.cluster.shut_down(host))?;
+
+        let Requests { faults, swarm, is_calm, look_waiters, shut_down } =
+            self.world.orders(|orders| {
+                self.cluster.on_crash.append(&mut orders.on_crash);
+                Requests::take(orders)
+            });
+
+        for host in shut_down {
+            self.cluster.shut_down(host)?;
+        }
         for fault in faults {
-            let hosts = self.cluster.setup.nodes;
-            if let Some(host) = self.find_missing_host(&fault.timed.fault) {
-                return Err(Violation { oracle: "test", detail: no_host(host, hosts) });
-            }
-            self.partitions.add(&fault.timed.fault);
-            let past = (fault.timed.at < self.cluster.engine.now()).then_some(Mistake::InThePast);
-            if let Some(mistake) = Mistake::of(&fault.timed.fault, hosts).or(past) {
-                self.world.warn(mistake, &fault, fault.timed.at);
-            }
-            self.add(fault, false);
+            self.add_own_fault(fault)?;
         }
-        for (host, restarts) in self.world.orders(|orders| std::mem::take(&mut orders.starts)) {
-            ensure(!self.cluster.is_lost(host), "test", || {
-                format!("the story starts a host that `FaultKind::LostHost` has destroyed: {host}")
-            })?;
-            self.cluster.start_now(host, restarts);
-            self.cluster.has_new_nodes = true;
-            self.show_nodes();
-        }
-        if let Some((span, is_odd)) = swarm {
-            let now = self.cluster.engine.now();
-            let nodes = self.cluster.setup.nodes;
-            let draw = if is_odd { swarm::odd } else { swarm::plan };
-            let plan =
-                self.cluster.engine.with(|state| draw(&mut *state.choices, nodes, nanos(span)));
-            for timed in plan.faults {
-                let fault = &timed.fault;
-                // Skip `Ipv6`, which must be set before the simulation starts. Skip `Twin`, which
-                // would share the state that users keep per node id, such as a disk.
-                if !fault.is_operation() && !matches!(fault, Fault::Ipv6(_) | Fault::Twin { .. }) {
-                    self.add(Scheduled::from(timed).delayed_by(now), true);
-                }
-            }
+        self.start_hosts()?;
+
+        if let Some((span, sort)) = swarm {
+            self.draw_swarm(span, sort);
         }
         let earlier_calls = self.chaos_calls;
         self.release_faults();
-        self.draw_chaos(false)?;
-        if is_calm && self.chaos_calls > earlier_calls {
-            let warning = "a chaos never begins, because `calm` ends it first: await \
-                           `World::run_for` between them";
-            self.world
-                .orders(|orders| orders.warnings.push((Concern::CalmedChaos, warning.into())));
-        }
-        if is_calm && swarm.is_some() {
-            let warning = "a swarm never begins, because `calm` ends it first: await \
-                           `World::run_for` between them";
-            self.world
-                .orders(|orders| orders.warnings.push((Concern::CalmedSwarm, warning.into())));
-        }
+        self.draw_chaos(FirstStarts::Fixed)?;
+
+        // The calm comes after the faults, so it also ends those of the same poll of the story.
         if is_calm {
-            self.held_faults.clear();
-            self.warn_of_future_faults(Mistake::AfterTheCalm);
-            self.cluster.end_faults();
+            if self.chaos_calls > earlier_calls {
+                self.warn_of_calmed(Concern::CalmedChaos, "chaos");
+            }
+            if swarm.is_some() {
+                self.warn_of_calmed(Concern::CalmedSwarm, "swarm");
+            }
+            self.calm();
         }
-        for host in self.world.orders(|orders| std::mem::take(&mut orders.awaited_starts)) {
-            let obstacle = self.cluster.obstacle(host);
-            self.world.orders(|orders| orders.obstacles.insert(host, obstacle));
+
+        self.update_obstacles();
+        if !look_waiters.is_empty() {
+            self.update_look();
+            look_waiters.into_iter().for_each(Waker::wake);
         }
-        if !looks.is_empty() {
-            let look = match self.cluster.unconverged() {
-                Some(reason) => Look::Wrong(reason),
-                None if self.is_strict() && self.cluster.may_be_in_crash_loop() => Look::Unproven,
-                None => Look::Converged,
-            };
-            self.world.orders(|orders| orders.look = Some(look));
-            looks.into_iter().for_each(Waker::wake);
+        Ok(())
+    }
+
+    /// Checks a fault that the story has scheduled itself, and adds it.
+    fn add_own_fault(&mut self, fault: Scheduled) -> Check {
+        let hosts = self.cluster.setup.nodes;
+        if let Some(host) = self.find_missing_host(&fault.timed.fault) {
+            return Err(Violation { oracle: "test", detail: no_host(host, hosts) });
         }
+
+        let is_past = fault.timed.at < self.cluster.engine.now();
+        if let Some(mistake) = Mistake::of(&fault.timed.fault, hosts) {
+            self.world.warn(mistake, &fault, fault.timed.at);
+        } else if is_past {
+            self.world.warn(Mistake::InThePast, &fault, fault.timed.at);
+        }
+
+        self.partitions.add(&fault.timed.fault);
+        self.add(fault, Origin::Story);
         Ok(())
     }
 
@@ -497,6 +545,7 @@ impl<'a> StoryRun<'a> {
     fn find_missing_host(&self, fault: &Fault) -> Option<u32> {
         let (from, to) = fault.sides();
         let is_missing = |host: &u32| *host as usize >= self.cluster.setup.nodes;
+
         if !fault.is_between_nodes() {
             return from.into_iter().chain(to).filter(is_missing).max();
         }
@@ -508,12 +557,87 @@ impl<'a> StoryRun<'a> {
         [from, to].into_iter().find_map(|side| side.into_iter().min().filter(is_missing))
     }
 
+    /// Carries out the starts and restarts that the story has asked for.
+    fn start_hosts(&mut self) -> Check {
+        for (host, if_running) in self.world.orders(|orders| std::mem::take(&mut orders.starts)) {
+            ensure(!self.cluster.processes.is_lost(host), "test", || {
+                format!("the story starts a host that `FaultKind::LostHost` has destroyed: {host}")
+            })?;
+
+            let restarts = if_running == IfRunning::Restart;
+            self.cluster.start_now(host, restarts);
+            // The story waits among the `node_waiters`, even if no node has changed.
+            self.cluster.processes.has_new_nodes = true;
+            self.show_nodes();
+        }
+        Ok(())
+    }
+
+    /// Draws the faults of a swarm that begins now and lasts for `span`, and adds them.
+    fn draw_swarm(&mut self, span: Duration, sort: Swarm) {
+        let now = self.cluster.engine.now();
+        let nodes = self.cluster.setup.nodes;
+        let draw = match sort {
+            Swarm::Usual => swarm::plan,
+            Swarm::Odd => swarm::odd,
+        };
+        let plan = self
+            .cluster
+            .engine
+            .with(|state| draw(&mut *state.env.random.choices, nodes, nanos(span)));
+
+        for timed in plan.faults {
+            let fault = &timed.fault;
+            // Skip `Ipv6`, which must be set before the simulation starts. Skip `Twin`, which would
+            // share the state that users keep per node id, such as a disk.
+            if !fault.is_operation() && !matches!(fault, Fault::Ipv6(_) | Fault::Twin { .. }) {
+                self.add(Scheduled::from(timed).delayed_by(now), Origin::Drawn);
+            }
+        }
+    }
+
+    /// Warns that the story has called `calm` right after `method`, which is `chaos` or `swarm`.
+    fn warn_of_calmed(&self, concern: Concern, method: &str) {
+        let warning = format!(
+            "a {method} never begins, because `calm` ends it first: await `World::run_for` between \
+             them"
+        );
+        self.world.orders(|orders| orders.warnings.push((concern, warning)));
+    }
+
+    /// Ends all faults, including those that have not begun.
+    fn calm(&mut self) {
+        self.held_faults.clear();
+        self.warn_of_future_faults(Mistake::AfterTheCalm);
+        self.cluster.end_faults();
+    }
+
+    /// Looks again for the obstacles of the starts for which the story waits.
+    fn update_obstacles(&mut self) {
+        for host in self.world.orders(|orders| std::mem::take(&mut orders.awaited_starts)) {
+            let obstacle = self.cluster.survey().obstacle(host);
+            self.world.orders(|orders| orders.obstacles.insert(host, obstacle));
+        }
+    }
+
+    /// Checks whether the cluster has converged, and leaves the result for the story.
+    fn update_look(&mut self) {
+        let look = match self.cluster.survey().unconverged() {
+            Some(reason) => Look::Wrong(reason),
+            None if self.is_strict() && self.cluster.judge().may_be_in_crash_loop() => {
+                Look::Unproven
+            }
+            None => Look::Converged,
+        };
+        self.world.orders(|orders| orders.look = Some(look));
+    }
+
     fn is_strict(&self) -> bool {
         self.world.orders(|orders| orders.is_strict)
     }
 
     fn rules(&self) -> Rules {
-        self.cluster.engine.inner().state().rules
+        self.cluster.engine.inner().state().env.rules
     }
 
     /// Warns of the test's own faults that have not begun.
@@ -525,41 +649,50 @@ impl<'a> StoryRun<'a> {
         }
     }
 
-    fn add(&mut self, mut timed: Scheduled, is_of_swarm: bool) {
-        if self.cluster.runs_programs() {
+    /// Numbers a fault, and schedules as much of it as the replay token keeps.
+    fn add(&mut self, mut timed: Scheduled, origin: Origin) {
+        if self.cluster.processes.are_programs() {
             let possible = without_builder(&timed.timed.fault);
-            if !is_of_swarm && possible.as_ref() != Some(&timed.timed.fault) {
+            if origin == Origin::Story && possible.as_ref() != Some(&timed.timed.fault) {
                 self.world.warn(Mistake::NeedsBuilder, &timed, timed.timed.at);
             }
             let Some(possible) = possible else { return };
             timed.timed.fault = possible;
         }
-        let asked = &mut self.asked[usize::from(is_of_swarm)];
-        let number = *asked;
-        *asked += 1;
-        let kept = match &self.input.token.kept {
-            None => Some(timed),
-            Some(kept) => {
-                kept.iter().find(|kept| kept.number == number).map(|kept| kept.applied(timed))
+
+        let number = self.take_number(origin);
+        if let Some(kept) = &self.input.token.kept {
+            let Some(kept) = kept.iter().find(|kept| kept.number == number) else { return };
+            timed = kept.applied(timed);
+        }
+
+        self.faults.insert(number, timed.clone());
+        self.numbers_in_cluster.insert(number, self.cluster.faults.next_number());
+        match origin {
+            Origin::Drawn => self.cluster.schedule_drawn(timed),
+            Origin::Story if self.input.token.version >= Version::V2 => {
+                self.cluster.schedule_with_exact_loss(timed);
             }
-        };
-        if let Some(timed) = kept {
-            self.faults.insert(number, timed.clone());
-            self.numbers_in_cluster.insert(number, self.cluster.plan.faults.len());
-            match is_of_swarm {
-                true => self.cluster.schedule_drawn(timed),
-                false if self.input.token.version >= Version::V2 => {
-                    self.cluster.schedule_with_exact_loss(timed);
-                }
-                false => self.cluster.schedule(timed),
-            }
+            Origin::Story => self.cluster.schedule(timed),
         }
     }
 
+    fn take_number(&mut self, origin: Origin) -> usize {
+        let next = match origin {
+            Origin::Story => &mut self.next_own_number,
+            Origin::Drawn => &mut self.next_drawn_number,
+        };
+        let number = *next;
+        *next += 1;
+        number
+    }
+
+    /// Gives the story the nodes that run now, if they may have changed, and wakes its waiters.
     fn show_nodes(&mut self) {
-        if !std::mem::take(&mut self.cluster.has_new_nodes) {
+        if !std::mem::take(&mut self.cluster.processes.has_new_nodes) {
             return;
         }
+
         let nodes = (0..self.cluster.hosts())
             .filter_map(|host| Some((host, self.cluster.node(host)?.clone())));
         let nodes: BTreeMap<u32, chinwag::Node> = nodes.collect();
@@ -567,50 +700,58 @@ impl<'a> StoryRun<'a> {
             let old = std::mem::replace(&mut orders.nodes, nodes);
             (old, std::mem::take(&mut orders.node_waiters), orders.on_end.clone())
         });
+
         for host in old.into_keys() {
             if self.cluster.node(host).is_none() {
-                on_end
-                    .iter()
-                    .for_each(|hook| self.cluster.engine.enter_dead(Some(host), || hook(host)));
+                if let Some(hook) = &on_end {
+                    self.cluster.engine.enter_dead(Some(host), || hook(host));
+                }
                 self.cluster.exit_if_ordered(host);
             }
         }
+
         waiters.into_iter().for_each(Waker::wake);
     }
 
     fn outcome(&mut self, failed: Option<Failed>) -> StoryOutcome {
         self.cluster.log_activity();
-        failed.iter().for_each(|failed| self.cluster.trace(None, || failed.violation.record()));
-        if failed.is_none() {
+        if let Some(failed) = &failed {
+            self.cluster.engine.trace(None, || failed.violation.record());
+        } else {
             self.warn_of_future_faults(Mistake::AfterTheEnd);
             warnings::warn_of_late_calls(self.world);
         }
+
         // A report shows the faults as they happened. Shrinking needs them as they were planned.
         if self.input.traces {
             for (&number, &in_cluster) in &self.numbers_in_cluster {
-                self.faults.insert(number, self.cluster.scheduled(in_cluster));
+                self.faults.insert(number, self.cluster.faults.scheduled(in_cluster));
             }
         }
-        let trace = self.cluster.engine.with(|state| std::mem::take(&mut state.trace));
+
+        let trace = self.cluster.engine.with(|state| std::mem::take(&mut state.env.recorder.trace));
         let warnings = self.take_warnings();
         let drawn = self.numbers_in_cluster.range(SWARM_FIRST..);
-        let unused = drawn.filter(|(_, in_cluster)| !self.cluster.has_begun(**in_cluster));
+        let unused = drawn.filter(|(_, in_cluster)| !self.cluster.faults.has_begun(**in_cluster));
         StoryOutcome {
             failed,
             is_strict: self.is_strict(),
             has_spawned: self.cluster.engine.has_spawned(),
             partitions: self.partitions,
-            has_free_yield: self.cluster.engine.with(|state| state.story_yields.have_held_time),
+            has_free_yield: self
+                .cluster
+                .engine
+                .with(|state| state.scheduler.story_yields.have_held_time),
             unused: unused.map(|(number, _)| *number).collect(),
             hash: self.cluster.engine.hash(),
             faults: std::mem::take(&mut self.faults),
             trace: trace.into_records(),
             lines: std::mem::take(&mut self.cluster.oracles.story).into_lines(),
-            lanes: self.cluster.lanes(),
+            lanes: self.cluster.processes.lanes(),
             ended_at: self.cluster.engine.now(),
             warnings,
-            terminations: self.cluster.terminations(),
-            begun: std::mem::take(&mut self.cluster.chaos.begun),
+            terminations: self.cluster.processes.terminations(),
+            begun: std::mem::take(&mut self.cluster.faults.begun),
             points: self.cluster.engine.with(|state| std::mem::take(&mut state.points.reached)),
             demanded_points: self.world.orders(|orders| orders.demanded_points.clone()),
         }

@@ -31,6 +31,7 @@ impl KeptFault {
             let lasts = timed.until.saturating_sub(timed.at);
             timed.until = timed.at + lasts.checked_shr(self.halvings).unwrap_or(0);
         }
+
         for &which in &self.weaker {
             if let Some(weaker) = weaker(&timed.fault).into_iter().nth(which) {
                 timed.fault = weaker;
@@ -44,10 +45,12 @@ impl KeptFault {
     pub(super) fn less(&self, applied: &Scheduled) -> Vec<Self> {
         let applied = &applied.timed;
         let mut less = Vec::new();
+
         let lasts = applied.until.saturating_sub(applied.at);
         if applied.until != u64::MAX && lasts > SHORTEST {
             less.push(Self { halvings: self.halvings + 1, ..self.clone() });
         }
+
         for (which, fault) in weaker(&applied.fault).into_iter().enumerate() {
             if fault != applied.fault {
                 let mut weaker = self.clone();
@@ -63,7 +66,9 @@ impl KeptFault {
         if self.halvings > 0 {
             text += &format!("h{}", self.halvings);
         }
-        self.weaker.iter().for_each(|which| text += &format!("w{which}"));
+        for which in &self.weaker {
+            text += &format!("w{which}");
+        }
         text
     }
 
@@ -172,17 +177,23 @@ impl Token {
         let mut text = self.seed.to_string();
         let kept =
             self.kept.as_ref().map(|kept| kept.iter().map(KeptFault::text).collect::<Vec<_>>());
+
         match kept {
+            // A bare seed is read as version 2.
             None if self.calm.is_empty() && self.version < Version::V3 => return text,
             None if self.calm.is_empty() => {}
             None => text += ".all",
             Some(kept) if kept.is_empty() => text += ".none",
             Some(kept) => text += &format!(".{}", kept.join("-")),
         }
+
         if !self.calm.is_empty() {
             text += ".calm";
-            self.calm.iter().for_each(|kind| text += &format!("-{}", kind.name()));
+            for kind in &self.calm {
+                text += &format!("-{}", kind.name());
+            }
         }
+
         text + match self.version {
             Version::V1 => "",
             Version::V2 => ".v2",
@@ -199,6 +210,7 @@ impl Token {
             Some((rest, "v4")) => (rest, Version::V4),
             Some(_) => (text, Version::V1),
         };
+
         let mut parts = text.split('.');
         let seed = parts.next()?.parse().ok()?;
         let kept = match parts.next() {
@@ -206,6 +218,7 @@ impl Token {
             Some("none") => Some(Vec::new()),
             Some(list) => Some(list.split('-').map(KeptFault::parse).collect::<Option<_>>()?),
         };
+
         let named = |name| Chance::ALL.into_iter().find(|kind| kind.name() == name);
         let calm = match parts.next() {
             None => Vec::new(),
@@ -213,7 +226,11 @@ impl Token {
                 list.strip_prefix("calm-")?.split('-').map(named).collect::<Option<_>>()?
             }
         };
-        parts.next().is_none().then_some(Self { seed, kept, calm, version })
+
+        if parts.next().is_some() {
+            return None;
+        }
+        Some(Self { seed, kept, calm, version })
     }
 }
 

@@ -83,8 +83,8 @@ pub(super) struct Shared {
 pub(super) struct Orders {
     pub(super) cluster: Option<ClusterOrder>,
     pub(super) faults: Vec<Scheduled>,
-    /// The duration of a requested swarm (random fault plan), and whether it draws the rare faults.
-    pub(super) swarm: Option<(Duration, bool)>,
+    /// The duration and the sort of a requested swarm (random fault plan).
+    pub(super) swarm: Option<(Duration, Swarm)>,
     pub(super) chaos: Vec<Chaos>,
     /// Whether the test waits for the nodes that the world builds. Chaos waits meanwhile.
     pub(super) is_forming: bool,
@@ -114,12 +114,28 @@ pub(super) struct Orders {
     pub(super) node_waiters: Vec<Waker>,
     pub(super) spare_hosts: usize,
     pub(super) regions: Option<Regions>,
-    /// The hosts to start, each with a flag that says whether to kill a running process first.
-    pub(super) starts: Vec<(u32, bool)>,
+    /// The hosts to start, each with the treatment of a process that already runs there.
+    pub(super) starts: Vec<(u32, IfRunning)>,
     /// The crash hooks that the test has registered and the cluster has not yet installed.
     pub(super) on_crash: Vec<Hook>,
     /// The hook that is called with a host's index when its process ends, for any reason.
     pub(super) on_end: Option<Hook>,
+}
+
+/// The fault families from which a swarm draws.
+#[derive(Clone, Copy)]
+pub(super) enum Swarm {
+    /// Those of [`World::swarm`].
+    Usual,
+    /// The rare ones of [`World::odd_swarm`].
+    Odd,
+}
+
+/// The effect of a start on a process that already runs on the host.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IfRunning {
+    Keep,
+    Restart,
 }
 
 /// A test's request to start a cluster: the number of nodes, their configuration, and the code that
@@ -147,7 +163,8 @@ impl World {
 
     pub(super) fn is_made(&self, engine: Arc<Inner>) {
         let preempts_tasks = self.orders(|orders| orders.preempts_tasks);
-        engine.state().preempts_tasks = preempts_tasks;
+        engine.state().scheduler.preempts_tasks = preempts_tasks;
+
         let was_new = self.shared.engine.set(engine);
         debug_assert!(was_new.is_ok(), "a world is made once");
     }
@@ -184,6 +201,7 @@ impl World {
     #[cfg(feature = "tokio")]
     pub async fn use_tokio(&self) {
         assert!(!self.has_cluster(), "`World::use_tokio` comes before `World::cluster`");
+
         // The simulator polls the test again at once, inside the test's new tokio runtime.
         poll_fn(|cx| {
             if self.orders(|orders| std::mem::replace(&mut orders.wants_tokio, true)) {
@@ -210,8 +228,9 @@ impl World {
     pub fn preempt_tasks(&self) {
         let has_tokio = self.orders(|orders| orders.wants_tokio);
         assert!(has_tokio, "`world.use_tokio().await` comes before `World::preempt_tasks`");
+
         match self.shared.engine.get() {
-            Some(engine) => engine.state().preempts_tasks = true,
+            Some(engine) => engine.state().scheduler.preempts_tasks = true,
             None => self.orders(|orders| orders.preempts_tasks = true),
         }
     }
@@ -315,6 +334,7 @@ impl World {
     ) -> (Vec<Node>, Handles<T>) {
         let handles = Handles::new(self.clone());
         self.orders(|orders| orders.on_end = Some(handles.remover()));
+
         let booted = handles.clone();
         let spawn = move |node: &Node, host| {
             let booting = boot(node.clone());
@@ -328,9 +348,11 @@ impl World {
             });
             Ok(())
         };
+
         let startup = Startup::Node { configure, boot: Arc::new(spawn) };
         let order = ClusterOrder { count, config, startup };
         let nodes = self.start_cluster(order).await;
+
         self.wait_for_boots(count, |host| handles.has(host)).await;
         self.orders(|orders| orders.is_forming = false);
         (nodes, handles)
@@ -371,12 +393,11 @@ impl World {
     pub(super) async fn create_hosts(&self, order: ClusterOrder) {
         assert!(!self.has_cluster(), "a world has one cluster");
         self.check_regions(order.count);
+
         self.orders(|orders| orders.cluster = Some(order));
         // The simulator's loop creates the cluster after this poll returns.
-        poll_fn(
-            |_| if self.shared.engine.get().is_some() { Poll::Ready(()) } else { Poll::Pending },
-        )
-        .await;
+        poll_fn(|_| if self.has_cluster() { Poll::Ready(()) } else { Poll::Pending }).await;
+
         for (name, hosts) in self.orders(|orders| std::mem::take(&mut orders.names)) {
             self.name(&name, hosts);
         }
@@ -388,10 +409,12 @@ impl World {
             let count = order.count;
             self.orders(|orders| orders.is_forming = true);
             self.create_hosts(order).await;
+
             while self.orders(|orders| orders.nodes.len()) < count {
                 self.run_for(LOOK_EVERY).await;
             }
             self.converges_within(secs(60), "the cluster to form").await;
+
             self.orders(|orders| orders.nodes.values().cloned().collect())
         })
     }
@@ -437,7 +460,7 @@ impl World {
     /// # Panics
     /// Before [`World::cluster`].
     pub fn now(&self) -> Duration {
-        Duration::from_nanos(self.engine().state().now)
+        Duration::from_nanos(self.engine().state().env.now)
     }
 
     /// Advances virtual time by `time`. The test fails if an invariant is violated at any step.
@@ -458,8 +481,12 @@ impl World {
     /// # Panics
     /// If the world has no cluster yet.
     pub fn choose(&self, count: u32) -> u32 {
-        let odds = Odds::up_to(count.saturating_sub(1));
-        if count < 2 { 0 } else { self.engine().state().choose(Site::Call, STORY, 0, odds) }
+        if count < 2 {
+            return 0;
+        }
+
+        let odds = Odds::up_to(count - 1);
+        self.engine().state().env.choose(Site::Call, STORY, 0, odds)
     }
 
     /// Returns a builder for a fault that begins at `time` after the start of the world. The fault
@@ -484,18 +511,19 @@ impl World {
     /// no disk fails. Each call of a run draws the same faults, and their number does not grow with
     /// `time`. A second swarm before the next await replaces the first, with a warning.
     pub fn swarm(&self, time: Duration) {
-        self.order_swarm(time, false);
+        self.order_swarm(time, Swarm::Usual);
     }
 
     /// Injects random faults like [`World::swarm`], but rare ones: of DNS, addresses, connections
     /// and identity, mixed with crashes.
     pub fn odd_swarm(&self, time: Duration) {
-        self.order_swarm(time, true);
+        self.order_swarm(time, Swarm::Odd);
     }
 
-    fn order_swarm(&self, time: Duration, is_odd: bool) {
+    fn order_swarm(&self, time: Duration, swarm: Swarm) {
         self.orders(|orders| {
-            if orders.swarm.replace((time, is_odd)).is_some() {
+            let replaced = orders.swarm.replace((time, swarm));
+            if replaced.is_some() {
                 let warning = "a swarm never begins, because a second one replaces it: await \
                                `World::run_for` between them, or use `World::chaos`";
                 orders.warnings.push((Concern::ReplacedSwarm, warning.into()));
@@ -529,6 +557,7 @@ impl World {
     /// program, has opened a socket of the module `net`, or was passed to [`World::runtime`].
     pub async fn shut_down(&self, index: u32) {
         self.orders(|orders| orders.shut_down.push(index));
+
         let until = self.now() + ENDS_WITHIN;
         while self.node(index).is_some() || self.is_program_ending(index) {
             assert!(self.now() < until, "host {index} has not ended within {ENDS_WITHIN:?}");
@@ -537,7 +566,7 @@ impl World {
     }
 
     fn is_program_ending(&self, index: u32) -> bool {
-        let runs_programs = self.engine().state().runs_programs;
+        let runs_programs = self.engine().state().programs.are_used;
         runs_programs && self.orders(|orders| orders.shut_down.contains(&index))
     }
 
@@ -563,7 +592,9 @@ impl World {
     async fn converges_within(&self, time: Duration, what: &str) {
         let until = self.now() + time;
         let watched_until = until.min(self.now() + CRASH_LOOP_WATCHED_FOR);
+
         loop {
+            // The last result may be stale, so the simulator's loop is asked for a new one.
             self.orders(|orders| orders.look = None);
             let look = poll_fn(|cx| {
                 self.orders(|orders| {
@@ -574,6 +605,7 @@ impl World {
                     Poll::Ready(look)
                 })
             });
+
             match look.await {
                 Look::Converged => return,
                 Look::Unproven if self.now() >= watched_until => return,

@@ -55,12 +55,14 @@ impl Oracles {
             let others = well.len() - 1;
             return Some(format!("host {node} sees {sees} of {others} others"));
         }
+
         for &(subject, of) in well {
             let truth = of.own();
             if !truth.state.is_live() {
                 // The node is running, so views that agree that it is dead have not converged.
                 return Some(format!("host {subject} is in quarantine"));
             }
+
             for &(observer, view) in well.iter().filter(|(observer, _)| *observer != subject) {
                 let Some(mut seen) = view.member(truth.id) else {
                     return Some(format!("host {observer} does not see host {subject}"));
@@ -70,14 +72,19 @@ impl Oracles {
                 if !is_same || rank(&seen) != rank(&truth) {
                     return Some(format!("host {observer} holds {seen:?}, which is {truth:?}"));
                 }
+
                 // The events must be up to date too, because a user may rely on events alone.
-                if self.are_on
-                    && self.views.of(observer, self.views.subject_on(subject)) != Some(rank(&truth))
-                {
+                if self.are_on && !self.has_reported(observer, subject, &truth) {
                     return Some(format!("host {observer} has not reported {truth:?}"));
                 }
             }
         }
         None
+    }
+
+    /// Returns whether the last event of `observer` about `subject` has the rank of `truth`.
+    fn has_reported(&self, observer: u32, subject: u32, truth: &Member) -> bool {
+        let reported = self.views.of(observer, self.views.subject_on(subject));
+        reported == Some(rank(truth))
     }
 }

@@ -49,7 +49,9 @@ pub(crate) trait Simulation {
     fn converge(&mut self, span: u64, converged: &mut Option<u64>) -> Check {
         while converged.is_none() && self.now() < span {
             self.run_until((self.now() + LOOK_EVERY).min(span))?;
-            *converged = self.unconverged().is_none().then(|| self.now());
+            if self.unconverged().is_none() {
+                *converged = Some(self.now());
+            }
         }
         self.run_until(span)
     }
@@ -62,6 +64,7 @@ pub(crate) trait Simulation {
         if well.len() < 2 || plan.disturbs_for_ever() {
             return None;
         }
+
         let (node, _) = well.iter().find(|(_, view)| view.own().has("chinwag.udp", "blocked"))?;
         Some(format!("host {node} still says that its datagrams are blocked"))
     }
@@ -77,21 +80,9 @@ pub(crate) trait Simulation {
     /// converge and stay correct. Returns the nanoseconds that they took to converge.
     fn calm(&mut self, config: &Config, nodes: usize, plan: &Plan) -> Result<u64, Violation> {
         let began = self.now();
-        let usual = converges_within(config, nodes);
-        let mut within = nanos(usual);
-        // Payloads that a fault delayed arrive now, perhaps from a process that has since died.
-        // Agreement counts only after they have arrived.
-        self.run_until(began + LOOK_EVERY)?;
-        while let Some(reason) = self.unconverged().or_else(|| self.still_blocked(plan)) {
-            if self.is_survivor_in_quarantine() {
-                within = nanos(usual + config.probe_interval * SILENT_QUARANTINE_MAX);
-            }
-            if self.now() - began > within {
-                return Err(convergence_violation(&reason, &self.well_views(), within));
-            }
-            self.run_until(self.now() + LOOK_EVERY)?;
-        }
+        self.run_until_agreement(config, nodes, plan)?;
         let agreed = self.now();
+
         // Once the probe rounds in progress have ended, no healthy node may be suspected. A round's
         // length grows with the awareness score at its start, which may still rise by one.
         let score = (self.awareness_max() + 1).min(config.awareness_max);
@@ -102,10 +93,33 @@ pub(crate) trait Simulation {
         }
         self.run_until(agreed + Self::STAYS_FOR)?;
         self.oracles().rests = false;
+
         let Some(reason) = self.unconverged() else { return Ok(agreed - began) };
         let stayed = seconds(Self::STAYS_FOR);
         let detail = format!("{reason}, although all had agreed {stayed} s before");
         Err(Violation { oracle: "convergence", detail })
+    }
+
+    /// Runs until all views are correct. Fails if that takes longer than `config` allows.
+    fn run_until_agreement(&mut self, config: &Config, nodes: usize, plan: &Plan) -> Check {
+        let began = self.now();
+        let usual = converges_within(config, nodes);
+        let mut within = nanos(usual);
+
+        // Payloads that a fault delayed arrive now, perhaps from a process that has since died.
+        // Agreement counts only after they have arrived.
+        self.run_until(began + LOOK_EVERY)?;
+
+        while let Some(reason) = self.unconverged().or_else(|| self.still_blocked(plan)) {
+            if self.is_survivor_in_quarantine() {
+                within = nanos(usual + config.probe_interval * SILENT_QUARANTINE_MAX);
+            }
+            if self.now() - began > within {
+                return Err(convergence_violation(&reason, &self.well_views(), within));
+            }
+            self.run_until(self.now() + LOOK_EVERY)?;
+        }
+        Ok(())
     }
 }
 
@@ -113,10 +127,13 @@ pub(crate) trait Simulation {
 /// the last fault: `one_cluster` if they form separate groups, else `convergence`.
 fn convergence_violation(reason: &str, well: &[(u32, &impl HostView)], within: u64) -> Violation {
     let after = format!("{:.0} s after the last fault", seconds(within));
+
     let views: BTreeMap<_, _> = well.iter().copied().collect();
     let sees =
         |a, b| views[&a].member(id(b)).is_some_and(|seen| seen.epoch == views[&b].own().epoch);
-    let groups = groups(&views.keys().copied().collect::<Vec<_>>(), sees);
+    let hosts: Vec<u32> = views.keys().copied().collect();
+    let groups = groups(&hosts, sees);
+
     if groups.len() > 1 {
         let detail = format!("{after} there are several clusters: {groups:?}");
         return Violation { oracle: "one_cluster", detail };

@@ -83,18 +83,22 @@ impl Clocks {
     /// refused a valid timestamp, or its clock is too far ahead of the wall clock.
     pub fn received(&mut self, node: u32, receipt: &Receipt) -> Check {
         let Receipt { stamp, wall, after, was_refused, was_dropped } = *receipt;
+
         let is_far = stamp.micros() > wall.as_micros() + self.drift_max_micros;
         ensure(!was_refused || is_far, "hlc_bound", || {
             format!("host {node} refused {stamp} at {wall:?}, which is near enough")
         })?;
+
         ensure(was_refused || was_dropped || stamp <= after, "hlc_causality", || {
             format!("host {node} received {stamp} and stands at {after}")
         })?;
+
         self.is_near(node, wall, after)
     }
 
     fn is_near(&mut self, node: u32, wall: WallTime, stamp: Timestamp) -> Check {
         self.shows(node, wall);
+
         let max = self.wall_max[node as usize];
         let window = if self.is_resumed[node as usize] { self.drift_max_micros / 2 } else { 0 };
         let most = max + self.drift_max_micros + window + SLACK_MICROS;

@@ -109,37 +109,48 @@ impl Deaths {
         let fault = &timed.fault;
         let during = timed.at..timed.until.saturating_add(LINGERS);
         self.has_faulted |= !fault.is_operation();
+
         if let Fault::Link { to, quality, .. } = fault
             && quality.opens_refused
         {
-            for (node, rejected) in (0..).zip(&mut self.rejected) {
-                if to.is_empty() || to.contains(&node) {
-                    rejected.push(during.clone());
-                }
-            }
+            self.reject_connections(to, &during);
         }
         if is_of_mild_plan || !fault.excuses_deaths() {
             return;
         }
+
         let family = fault.family();
-        let nodes = self.truth.len();
-        let all = || (0..u32::try_from(nodes).unwrap_or(u32::MAX)).collect::<Vec<_>>();
-        let touched = match fault {
-            Fault::Cut { from, to, .. } | Fault::Flap { from, to, .. } => {
-                match (&from[..], &to[..]) {
-                    (&[one], &[other]) => {
-                        self.links.push(([one, other], family, during));
-                        return self.judge_links();
-                    }
-                    (from, to) => [from, to].concat(),
-                }
-            }
-            Fault::Link { from, to, .. } if from.is_empty() || to.is_empty() => all(),
-            Fault::Link { from, to, .. } => [&from[..], to].concat(),
-            other => other.node().into_iter().collect(),
-        };
-        self.touch(touched, family, &during);
+        if let Some(ends) = ends_of_single_cut(fault) {
+            // `judge_links` decides whether this cut excuses its ends.
+            self.links.push((ends, family, during));
+        } else {
+            let affected = self.affected_by(fault);
+            self.touch(affected, family, &during);
+        }
         self.judge_links();
+    }
+
+    /// Records that a firewall rejects connections to the nodes `to`. An empty list means all.
+    fn reject_connections(&mut self, to: &[u32], during: &Range<u64>) {
+        for (node, rejected) in (0..).zip(&mut self.rejected) {
+            if to.is_empty() || to.contains(&node) {
+                rejected.push(during.clone());
+            }
+        }
+    }
+
+    /// Returns the nodes that `fault` affects.
+    fn affected_by(&self, fault: &Fault) -> Vec<u32> {
+        match fault {
+            // An empty side of a link means all nodes.
+            Fault::Link { from, to, .. } if from.is_empty() || to.is_empty() => {
+                (0..u32::try_from(self.truth.len()).unwrap_or(u32::MAX)).collect()
+            }
+            Fault::Link { from, to, .. }
+            | Fault::Cut { from, to, .. }
+            | Fault::Flap { from, to, .. } => [&from[..], &to[..]].concat(),
+            other => other.node().into_iter().collect(),
+        }
     }
 
     /// Records that a host starts late. It is no member before that, so this alone excuses nothing.
@@ -159,10 +170,12 @@ impl Deaths {
         if self.links.is_empty() {
             return;
         }
-        let are_enough = self.truth.iter().filter(|&&truth| truth == Truth::Up).count() >= 4;
+
+        let are_enough = self.up_count() >= 4;
         let links = self.links.iter().cloned();
         let (harmless, harmful) =
             links.partition(|(ends, _, during)| are_enough && self.has_relay(*ends, during));
+
         self.links = harmless;
         for (ends, family, during) in harmful {
             self.touch(ends, family, &during);
@@ -173,17 +186,22 @@ impl Deaths {
     /// is not silenced, and is cut off from neither end. Without a relay, indirect probes and
     /// refutations may be lost (`docs/protocol.md` §4.3.4, §4.5).
     fn has_relay(&self, ends: [u32; 2], during: &Range<u64>) -> bool {
-        let overlaps = |other: &Range<u64>| other.start < during.end && during.start < other.end;
+        let overlaps = |other: &Range<u64>| overlap(other, during);
         let is_cut = |one, other| {
-            self.links
-                .iter()
-                .any(|(cut, _, time)| cut.contains(&one) && cut.contains(&other) && overlaps(time))
+            let mut links = self.links.iter();
+            links.any(|(cut, _, time)| cut.contains(&one) && cut.contains(&other) && overlaps(time))
         };
-        (0..).zip(self.truth.iter().zip(&self.silenced)).any(|(node, (&truth, silenced))| {
-            truth == Truth::Up
-                && !silenced.iter().any(overlaps)
-                && ends.iter().all(|&end| end != node && !is_cut(node, end))
+
+        let mut nodes = (0..).zip(self.truth.iter().zip(&self.silenced));
+        nodes.any(|(node, (&truth, silenced))| {
+            let is_well = truth == Truth::Up && !silenced.iter().any(overlaps);
+            is_well && ends.iter().all(|&end| end != node && !is_cut(node, end))
         })
+    }
+
+    /// Returns the number of running processes.
+    fn up_count(&self) -> usize {
+        self.truth.iter().filter(|&&truth| truth == Truth::Up).count()
     }
 
     fn touch(
@@ -197,6 +215,7 @@ impl Deaths {
             let Some(silenced) = self.silenced.get_mut(node as usize) else { continue };
             silenced.push(during.clone());
             self.has_lost_address[node as usize] |= matches!(family, "take_over" | "host_moves");
+
             let touched = &mut self.touched[node as usize];
             self.touched_count += usize::from(touched.is_none());
             touched.get_or_insert(family);
@@ -280,13 +299,13 @@ impl Deaths {
             Truth::Up | Truth::Left if is_run => {}
             _ => return Ok(()),
         }
-        let of_itself = self.touched[subject as usize].or(self.touched[observer as usize]);
-        let of_others = (self.touched_count > 1).then_some("two others were touched");
-        let excuse = of_itself.or(of_others);
+
+        let excuse = self.excuse(observer, subject);
         if self.truth[subject as usize] == Truth::Up {
             self.false_deaths += 1;
             *self.excused.entry(excuse.unwrap_or("nothing")).or_default() += 1;
         }
+
         ensure(excuse.is_some(), "accuracy", || {
             format!(
                 "host {observer} declares host {subject} dead, which is {:?}; \
@@ -294,6 +313,14 @@ impl Deaths {
                 self.truth[subject as usize], self.touched_count
             )
         })
+    }
+
+    /// Returns the fault that explains why `observer` declares `subject` dead, if there is one.
+    fn excuse(&self, observer: u32, subject: u32) -> Option<&'static str> {
+        if let Some(family) = self.touched[subject as usize].or(self.touched[observer as usize]) {
+            return Some(family);
+        }
+        if self.touched_count > 1 { Some("two others were touched") } else { None }
     }
 
     /// Checks that `observer` may declare the run `epoch` of `subject` dead on the grounds that its
@@ -317,14 +344,19 @@ impl Deaths {
             || self.epochs[subject as usize] != epoch
             || self.has_lost_address[subject as usize]
             || (truth == Truth::Left && may_miss_leave);
-        let up = self.truth.iter().filter(|&&truth| truth == Truth::Up).count();
-        let looks_gone = self.rejected[subject as usize].iter().any(|rejected| {
-            let ends = [subject, observer].map(|node| &self.silenced[node as usize]);
-            let mut silenced = ends.into_iter().flatten();
-            silenced.any(|silent| silent.start < rejected.end && rejected.start < silent.end)
-        });
-        ensure(is_gone || looks_gone || up <= 2, "refusal", || {
+
+        let looks_gone = self.is_silent_behind_firewall(observer, subject);
+        ensure(is_gone || looks_gone || self.up_count() <= 2, "refusal", || {
             format!("host {observer} takes host {subject} for ended, which is {truth:?}")
+        })
+    }
+
+    /// Returns whether a firewall has rejected connections to `subject` while a fault has silenced
+    /// it or `observer`.
+    fn is_silent_behind_firewall(&self, observer: u32, subject: u32) -> bool {
+        self.rejected[subject as usize].iter().any(|rejected| {
+            let ends = [subject, observer].map(|node| &self.silenced[node as usize]);
+            ends.into_iter().flatten().any(|silent| overlap(silent, rejected))
         })
     }
 
@@ -333,13 +365,22 @@ impl Deaths {
         self.detections.iter().map(|&(_, detection)| detection)
     }
 
+    /// Returns the detection times of the last crash of `subject`.
     fn detection(&mut self, subject: u32) -> Option<&mut Detection> {
-        self.detections
-            .iter_mut()
-            .rev()
-            .find(|(node, _)| *node == subject)
-            .map(|(_, detection)| detection)
+        let (_, detection) = self.detections.iter_mut().rev().find(|(node, _)| *node == subject)?;
+        Some(detection)
     }
+}
+
+/// Returns the two ends of `fault`, if it is a cut between two single nodes.
+fn ends_of_single_cut(fault: &Fault) -> Option<[u32; 2]> {
+    let (Fault::Cut { from, to, .. } | Fault::Flap { from, to, .. }) = fault else { return None };
+    let (&[one], &[other]) = (&from[..], &to[..]) else { return None };
+    Some([one, other])
+}
+
+const fn overlap(one: &Range<u64>, other: &Range<u64>) -> bool {
+    one.start < other.end && other.start < one.end
 }
 
 /// The answered probes that a node needs to leave its second quarantine. No node reaches a third
@@ -361,12 +402,14 @@ const QUARANTINE_PROBES: u32 = 60;
 pub fn converges_within(config: &Config, nodes: usize) -> Duration {
     let count = u32::try_from(nodes).unwrap_or(u32::MAX);
     let awareness = u32::from(config.awareness_max);
+
     let worst_rounds = config.probe_interval * ((awareness + 1) * (awareness + 2) / 2);
     let ring = config.probe_interval * (2 * count.min(64) - 1);
     let suspicion = config.suspicion_min() * config.suspicion_max_mult;
     let reconnect = config.reconnect_interval * 3 * count.min(64);
     let seeds = config.seed_interval * 2 + config.join_retry_max * 2;
     let quarantine_probes = if config.quarantine { QUARANTINE_PROBES } else { 0 };
+
     worst_rounds
         + ring
         + suspicion

@@ -6,6 +6,7 @@ pub fn groups(nodes: &[u32], joins: impl Fn(u32, u32) -> bool) -> Vec<Vec<u32>> 
     let mut groups = Vec::new();
     let mut apart = nodes.to_vec();
     while !apart.is_empty() {
+        // The group is also the queue of a breadth-first search, whose head is at `at`.
         let mut group = vec![apart.remove(0)];
         let mut at = 0;
         while let Some(&node) = group.get(at) {

@@ -56,6 +56,7 @@ impl Machines {
         gauge.wakes += 1;
         let fired = gauge.fired;
         let wakes = gauge.wakes;
+
         let is_past = next.is_some_and(|next| next <= now);
         ensure(!is_past || fired <= FIRED_AT_ONCE_MAX, "poll_contract", || {
             format!("host {node} has fired {fired} times at {now:?} and wants {next:?}")
@@ -105,9 +106,11 @@ impl Machines {
         ensure(len <= len_max, "mtu", || {
             format!("host {node} sends {len} bytes as one {plane:?}")
         })?;
+
         let gauge = self.gauge(node, now);
         gauge.sent += 1;
         let Gauge { sent, received, .. } = *gauge;
+
         ensure(sent <= SENT_PER_SECOND_MAX + 2 * received, "resources", || {
             format!(
                 "host {node} sent {sent} payloads in the second of {now:?}, having received \
@@ -142,6 +145,7 @@ impl Machines {
         })
     }
 
+    /// Returns the gauge of `node`. Its rates start from 0 in each new second.
     fn gauge(&mut self, node: u32, now: Instant) -> &mut Gauge {
         let gauge = &mut self.gauges[node as usize];
         let second = now.as_nanos() / 1_000_000_000;

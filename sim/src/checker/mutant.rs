@@ -129,28 +129,26 @@ impl Mutation {
 
     pub(crate) fn defect(&self, node: u32, now: u64) -> Option<Defect> {
         let Mutant { defect, node: mutant, since } = self.mutant?;
-        (now >= since && mutant.is_none_or(|mutant| mutant == node)).then_some(defect)
+        let is_active = now >= since && mutant.is_none_or(|mutant| mutant == node);
+        if is_active { Some(defect) } else { None }
     }
 
     /// Returns the events that a defective `node` emits instead of `event`, or `None` if the event
     /// is unchanged.
     pub(crate) fn event(&mut self, node: u32, now: u64, event: &Event) -> Option<Vec<Event>> {
         let defect = self.defect(node, now)?;
+
         if let (Defect::NeverForgives, Event::Died(member)) = (defect, event) {
             self.shunned.insert(member.id.get());
         }
         if let Some(member) = event.member() {
             self.known.insert(member.id.get(), member.clone());
         }
+
         let events = match (defect, event) {
             (Defect::TrustsTwins, Event::Conflict { id: of, .. }) if *of != id(node) => {
-                let death = Some(Arc::new(Death::new(Cause::Superseded, [])));
                 let member = self.known.get(&of.get())?;
-                let dead = with(member, |m| {
-                    m.state = State::Dead;
-                    m.death = death;
-                });
-                vec![event.clone(), Event::Died(dead)]
+                vec![event.clone(), died(member, Cause::Superseded)]
             }
             (Defect::MixesClusters, Event::ForeignCluster { from, .. }) => {
                 let member = self.known.values().find(|member| member.addr.ip() == from.ip())?;
@@ -180,12 +178,7 @@ impl Mutation {
                 vec![event.clone(), Event::Died(with(member, |m| m.state = State::Dead))]
             }
             (Defect::TrustsRefusals, Event::Suspected(member)) => {
-                let death = Some(Arc::new(Death::new(Cause::Refused, [])));
-                let dead = with(member, |m| {
-                    m.state = State::Dead;
-                    m.death = death;
-                });
-                vec![event.clone(), Event::Died(dead)]
+                vec![event.clone(), died(member, Cause::Refused)]
             }
             (Defect::RepeatsBroadcasts, Event::Broadcast { .. }) => vec![event.clone(); 2],
             _ => return None,
@@ -221,6 +214,14 @@ impl Mutation {
             local.incarnation = after(local);
         }
     }
+}
+
+/// Returns the event that reports `member` as dead of `cause`.
+fn died(member: &Member, cause: Cause) -> Event {
+    let mut dead = member.clone();
+    dead.state = State::Dead;
+    dead.death = Some(Arc::new(Death::new(cause, [])));
+    Event::Died(dead)
 }
 
 /// Returns a copy of `member` with `change` applied.

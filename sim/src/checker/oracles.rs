@@ -91,10 +91,9 @@ impl Oracles {
     /// is about no node of this cluster.
     pub(crate) fn subject<'a>(&self, event: &'a Event) -> Option<(u32, &'a Member)> {
         let member = event.member()?;
-        let host = match &self.views.identities {
-            chosen if chosen.is_empty() => index(member.id, self.nodes),
-            chosen => chosen.host_of(member),
-        };
+        let chosen = &self.views.identities;
+        let host =
+            if chosen.is_empty() { index(member.id, self.nodes) } else { chosen.host_of(member) };
         Some((host?, member))
     }
 
@@ -102,17 +101,41 @@ impl Oracles {
     /// are healthy.
     pub(crate) fn event(&mut self, now: u64, node: u32, event: &Event, are_well: bool) -> Check {
         self.views.event(node, event)?;
+
         let Some((subject, member)) = self.subject(event) else { return Ok(()) };
-        let ids = &self.views.identities;
-        let has_twin =
-            ids.is_duplicate(member.id) || ids.newest(node).is_some_and(|id| ids.is_duplicate(id));
-        if ids.is_replaced(subject, member) || has_twin || self.views.is_users_eviction(event) {
+        if self.is_caused_by_program(node, subject, member, event) {
             return Ok(());
         }
-        ensure(!(self.rests && are_well) || matches!(event, Event::Updated(_)), "rests", || {
+
+        let must_rest = self.rests && are_well;
+        ensure(!must_rest || matches!(event, Event::Updated(_)), "rests", || {
             format!("all had agreed, no fault is left, and host {node} emits {event:?}")
         })?;
+
         self.deaths.event(now, node, event, (subject, member.epoch.get()), self.views.forges())
+    }
+
+    /// Returns whether the programs' own acts explain an `event` of `node` about `member`, which
+    /// has run on the host `subject`.
+    fn is_caused_by_program(
+        &self,
+        node: u32,
+        subject: u32,
+        member: &Member,
+        event: &Event,
+    ) -> bool {
+        let ids = &self.views.identities;
+
+        // If two programs have one id, events about that id and from its nodes prove nothing.
+        if ids.is_duplicate(member.id) || ids.newest(node).is_some_and(|id| ids.is_duplicate(id)) {
+            return true;
+        }
+
+        // The real state of a host describes only its newest node, and not one that was replaced.
+        if ids.is_replaced(subject, member) {
+            return true;
+        }
+        self.views.is_users_eviction(event)
     }
 }
 

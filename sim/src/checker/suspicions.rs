@@ -51,35 +51,9 @@ impl Suspicions {
             }
             Event::Died(member) => {
                 let since = self.since.remove(&of(member));
-                // `docs/protocol.md` §4.14: no suspicion is needed if the member's next run has
-                // replaced it, or its host refuses connections.
-                let cause = member.death.as_ref().map(|death| death.cause);
-                // §4.16: none is needed either if the member announces its own quarantine, or the
-                // observer is in quarantine.
-                let is_own_word = member.death.as_ref().is_some_and(|death| {
-                    death.cause.is_quarantine() && death.observers == [member.id]
-                });
-                if self.quarantined.contains(&observer)
-                    || (is_own_word && self.may_quarantine)
-                    || matches!(cause, Some(Cause::Superseded | Cause::Refused))
-                {
-                    return Ok(());
+                if !self.needs_no_suspicion(observer, member) {
+                    return self.check_length(observer, now, member, since);
                 }
-                let lasted = since
-                    .filter(|since| since.0 == member.epoch.get())
-                    .map(|(_, since)| now.since(since));
-                let least = self.least;
-                return ensure(
-                    self.forges || lasted.is_some_and(|lasted| lasted >= least),
-                    "suspicion_time",
-                    || {
-                        format!(
-                            "host {observer} declares {} dead after a suspicion of {lasted:?}; the \
-                                least is {least:?}",
-                            member.id
-                        )
-                    },
-                );
             }
             Event::Quarantined { cause } => {
                 self.quarantined.insert(observer);
@@ -91,6 +65,49 @@ impl Suspicions {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Returns whether `observer` may declare `member` dead without suspecting it first.
+    fn needs_no_suspicion(&self, observer: u32, member: &Member) -> bool {
+        // `docs/protocol.md` §4.16: a node in quarantine accepts reported deaths.
+        if self.quarantined.contains(&observer) {
+            return true;
+        }
+        let Some(death) = &member.death else { return false };
+
+        // §4.16: the member has announced its own quarantine.
+        let is_own_word = death.cause.is_quarantine() && death.observers == [member.id];
+        if is_own_word && self.may_quarantine {
+            return true;
+        }
+
+        // §4.14: the member's next run has replaced it, or its host refuses connections.
+        matches!(death.cause, Cause::Superseded | Cause::Refused)
+    }
+
+    /// Checks that `observer` has suspected the dead `member` for long enough. `since` is the epoch
+    /// and the start of its suspicion, if it had one.
+    fn check_length(
+        &self,
+        observer: u32,
+        now: Instant,
+        member: &Member,
+        since: Option<(u64, Instant)>,
+    ) -> Check {
+        let lasted = match since {
+            Some((epoch, since)) if epoch == member.epoch.get() => Some(now.since(since)),
+            _ => None,
+        };
+
+        let least = self.least;
+        let is_long_enough = lasted.is_some_and(|lasted| lasted >= least);
+        ensure(self.forges || is_long_enough, "suspicion_time", || {
+            format!(
+                "host {observer} declares {} dead after a suspicion of {lasted:?}; the least is \
+                 {least:?}",
+                member.id
+            )
+        })
     }
 
     /// Records that `node` has started a new process, and clears its suspicions and its quarantine.

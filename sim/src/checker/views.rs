@@ -33,6 +33,27 @@ impl Word {
     }
 }
 
+/// The change that one event makes to its observer's view of a member.
+struct Transition<'a> {
+    observer: u32,
+    /// The index of the member's id.
+    subject: u32,
+    /// The host on which the member runs.
+    host: u32,
+    event: &'a Event,
+    member: &'a Member,
+    /// The rank in the observer's previous event about the member, if there was one.
+    before: Option<Rank>,
+    now: Rank,
+}
+
+impl Transition<'_> {
+    fn describe(&self) -> String {
+        let Self { observer, host, before, event, .. } = self;
+        format!("host {observer} of host {host}: {before:?}, then {event:?}")
+    }
+}
+
 /// Returns the epoch, incarnation and state of `member`, by which claims are ordered.
 pub fn rank(member: &Member) -> Rank {
     (member.epoch.get(), member.incarnation.get(), member.state)
@@ -150,7 +171,9 @@ impl Views {
     /// Records that the program on `node` has chosen `id`.
     pub(crate) fn set_id(&mut self, node: u32, id: NodeId) {
         let subjects = self.identities.start(node, id);
-        self.seen.iter_mut().for_each(|row| row.resize(subjects, None));
+        for row in &mut self.seen {
+            row.resize(subjects, None);
+        }
         self.issued.resize(subjects, BTreeMap::new());
         self.details.resize(subjects, Vec::new());
     }
@@ -165,7 +188,6 @@ impl Views {
     /// # Errors
     /// `self_is_alive` if the record has the wrong state, or ranks below the previous one.
     pub fn local(&mut self, node: u32, local: &Member, has_left: bool) -> Check {
-        let now = rank(local);
         // §4.16: a quarantined node's own record is dead, with a cause that marks the quarantine.
         let is_out = local.death.as_ref().is_some_and(|death| death.cause.is_quarantine());
         let expected = match (has_left, is_out) {
@@ -176,14 +198,22 @@ impl Views {
         ensure(local.state == expected, "self_is_alive", || {
             format!("host {node} holds itself {}, expected {expected}", local.state)
         })?;
+
+        let now = rank(local);
         let before = self.own[node as usize].replace(now);
         ensure(before.is_none_or(|before| before <= now), "self_is_alive", || {
             format!("host {node} went back from {before:?} to {now:?}")
         })?;
+
         let subject = self.subject_on(node);
-        let highest = self.issued[subject as usize].entry(now.0).or_insert(0);
-        *highest = now.1.max(*highest);
+        self.issue(subject, local);
         Ok(())
+    }
+
+    /// Records that `subject` has reached the epoch and the incarnation of `own`.
+    fn issue(&mut self, subject: u32, own: &Member) {
+        let highest = self.issued[subject as usize].entry(own.epoch.get()).or_insert(0);
+        *highest = own.incarnation.get().max(*highest);
     }
 
     /// Checks that `node` changes its epoch or incarnation only for a reason: a refutation, a new
@@ -198,6 +228,7 @@ impl Views {
         let Some((before, then)) = self.word[at].replace((local.clone(), word)) else {
             return Ok(());
         };
+
         let is_same = before.epoch == local.epoch && before.incarnation == local.incarnation;
         // §4.16: a node's own record is dead only during quarantine.
         let is_out = |own: &Member| own.state == State::Dead;
@@ -206,6 +237,7 @@ impl Views {
             || before.metadata != local.metadata
             || before.addr != local.addr
             || is_out(&before) != is_out(local);
+
         ensure(is_same || (has_cause && !then.has_left), "own_life", || {
             format!("host {node} went from {before:?} to {local:?}, {then:?} to {word:?}")
         })
@@ -214,23 +246,24 @@ impl Views {
     /// Records `own`, the member record of a twin: a second live process with the id of `node`.
     /// Other nodes may report this record from now on.
     pub fn twin(&mut self, node: u32, own: &Member) {
-        let epoch = own.epoch.get();
-        let highest = self.issued[node as usize].entry(epoch).or_insert(0);
-        *highest = own.incarnation.get().max(*highest);
-        self.twins.insert((node, epoch));
+        self.issue(node, own);
+        self.twins.insert((node, own.epoch.get()));
         self.says(node, own);
     }
 
     /// Adds the epoch, address and metadata of `own` to those that `subject` is known to have had.
     fn says(&mut self, subject: u32, own: &Member) {
-        let details = &mut self.details[subject as usize];
-        let epoch = own.epoch.get();
-        let is_known = details.iter().any(|(of, addr, metadata)| {
-            *of == epoch && *addr == own.addr && *metadata == own.metadata
-        });
-        if !is_known {
-            details.push((epoch, own.addr, own.metadata.clone()));
+        if !self.has_had(subject, own) {
+            let details = (own.epoch.get(), own.addr, own.metadata.clone());
+            self.details[subject as usize].push(details);
         }
+    }
+
+    /// Returns whether `subject` has had the epoch, address and metadata of `member` together.
+    fn has_had(&self, subject: u32, member: &Member) -> bool {
+        self.details[subject as usize].iter().any(|(epoch, addr, metadata)| {
+            *epoch == member.epoch.get() && *addr == member.addr && *metadata == member.metadata
+        })
     }
 
     /// Records that some node has broadcast `payload`, so that other nodes may deliver it.
@@ -268,52 +301,77 @@ impl Views {
             }
             _ => return Ok(()),
         };
+
         let Some(subject) = self.index(member.id) else {
             return ensure(self.forges, "no_forged_incarnation", || {
                 format!("host {observer} emits an event about {}, whom nobody started", member.id)
             });
         };
-        let now = rank(member);
-        let before = self.of(observer, subject);
-        let host = self.identities.host_of(member).unwrap_or(subject);
-        let describe = || format!("host {observer} of host {host}: {before:?}, then {event:?}");
         ensure(self.subject_on(observer) != subject, "event_order", || {
             format!("host {observer} emits an event about itself: {event:?}")
         })?;
-        // Of two live nodes with one id, the earlier member keeps its place, whatever their epochs.
-        // So ranks are not compared between a twin's run and another run.
-        let is_duplicate = self.identities.is_duplicate(member.id);
-        let is_twin = |rank: Rank| is_duplicate || self.twins.contains(&(subject, rank.0));
-        let of_both = |before: &Rank| before.0 != now.0 && (is_twin(*before) || is_twin(now));
-        if let Some(before) = before.filter(|before| !of_both(before)) {
-            let is_risen =
-                !before.2.is_live() && now.2.is_live() && (now.0, now.1) <= (before.0, before.1);
-            ensure(!is_risen, "no_resurrection", describe)?;
-            let is_lower = now < before || (now == before && !matches!(event, Event::Updated(_)));
-            ensure(!is_lower, "incarnation_lattice", describe)?;
-        }
-        ensure(is_in_order(before, event, now), "event_order", describe)?;
-        let begun = self.issued[subject as usize].get(&now.0).copied();
-        ensure(
-            self.forges
-                || begun.is_some_and(|begun| now.1 <= begun || self.is_users_eviction(event)),
-            "no_forged_incarnation",
-            || format!("{}; it has begun {begun:?} of that epoch", describe()),
-        )?;
-        // Address and metadata are not checked for a member that is dead or has left.
-        let is_owners = !now.2.is_live()
-            || self.details[subject as usize].iter().any(|(epoch, addr, metadata)| {
-                *epoch == now.0 && *addr == member.addr && *metadata == member.metadata
-            });
-        ensure(self.forges || is_owners, "owners_word", || {
-            format!("{}; it has had {:?}", describe(), self.details[subject as usize])
-        })?;
+
+        let now = rank(member);
+        let before = self.of(observer, subject);
+        let host = self.identities.host_of(member).unwrap_or(subject);
+        let transition = Transition { observer, subject, host, event, member, before, now };
+        self.check_ranks(&transition)?;
+        ensure(is_in_order(before, event, now), "event_order", || transition.describe())?;
+        self.check_incarnation(&transition)?;
+        self.check_details(&transition)?;
+
         let was_live = before.is_some_and(|before| before.2.is_live());
         let is_live = now.2.is_live();
         self.seen[observer as usize][subject as usize] = Some(now);
         self.live[observer as usize] += usize::from(is_live);
         self.live[observer as usize] -= usize::from(was_live);
         Ok(())
+    }
+
+    /// Checks that the member's rank does not fall, and that it returns only in a later life.
+    fn check_ranks(&self, transition: &Transition<'_>) -> Check {
+        let Transition { subject, event, member, before, now, .. } = *transition;
+        let Some(before) = before else { return Ok(()) };
+        let (old_epoch, old_incarnation, old_state) = before;
+        let (epoch, incarnation, state) = now;
+
+        // Of two live nodes with one id, the earlier member keeps its place, whatever their epochs.
+        // So ranks are not compared between a twin's run and another run.
+        let is_duplicate = self.identities.is_duplicate(member.id);
+        let is_twin = |epoch: u64| is_duplicate || self.twins.contains(&(subject, epoch));
+        if old_epoch != epoch && (is_twin(old_epoch) || is_twin(epoch)) {
+            return Ok(());
+        }
+
+        let has_returned = !old_state.is_live() && state.is_live();
+        let is_later_life = (epoch, incarnation) > (old_epoch, old_incarnation);
+        ensure(!has_returned || is_later_life, "no_resurrection", || transition.describe())?;
+
+        let is_lower = now < before || (now == before && !matches!(event, Event::Updated(_)));
+        ensure(!is_lower, "incarnation_lattice", || transition.describe())
+    }
+
+    /// Checks that the member has begun the life that the event reports.
+    fn check_incarnation(&self, transition: &Transition<'_>) -> Check {
+        let (epoch, incarnation, _) = transition.now;
+        let begun = self.issued[transition.subject as usize].get(&epoch).copied();
+        let is_genuine = begun
+            .is_some_and(|begun| incarnation <= begun || self.is_users_eviction(transition.event));
+
+        ensure(self.forges || is_genuine, "no_forged_incarnation", || {
+            format!("{}; it has begun {begun:?} of that epoch", transition.describe())
+        })
+    }
+
+    /// Checks that the member has had the address and the metadata that the event reports.
+    fn check_details(&self, transition: &Transition<'_>) -> Check {
+        let Transition { subject, member, .. } = *transition;
+        // Address and metadata are not checked for a member that is dead or has left.
+        let is_owners = !member.state.is_live() || self.has_had(subject, member);
+
+        ensure(self.forges || is_owners, "owners_word", || {
+            format!("{}; it has had {:?}", transition.describe(), self.details[subject as usize])
+        })
     }
 
     /// Checks `got`, the result of `Membership::get` for `subject` on `observer`, against the
@@ -327,6 +385,7 @@ impl Views {
         let got = got.map(rank);
         let describe =
             || format!("host {observer} of host {subject}: events say {seen:?}, get says {got:?}");
+
         match (seen, got) {
             (Some(seen), got) if seen.2.is_live() => {
                 ensure(got == Some(seen), "events_fold", describe)
@@ -351,6 +410,7 @@ impl Views {
             && known.clone().count() == self.live_count(observer)
             && known.clone().all(|(at, rank)| rank.2.is_live() && row[at as usize] == Some(rank));
         let is_counted = members.len() == live_count;
+
         ensure(is_equal && is_counted, "events_fold", || {
             format!(
                 "host {observer}: events give {row:?}, the snapshot {members:?}, counted as \
@@ -376,19 +436,20 @@ impl Views {
 /// Returns whether `event` may follow the member's previous rank `before` (§4.13). `now` is the
 /// rank in the event.
 fn is_in_order(before: Option<Rank>, event: &Event, now: Rank) -> bool {
-    let live = before.filter(|before| before.2.is_live());
-    let same_run = live.filter(|live| live.0 == now.0);
+    let (epoch, _, state) = now;
+    let was_live = before.is_some_and(|(_, _, old_state)| old_state.is_live());
+    let live_state_of_run = match before {
+        Some((old_epoch, _, old_state)) if was_live && old_epoch == epoch => Some(old_state),
+        _ => None,
+    };
+
     match event {
-        Event::Joined(_) => now.2.is_live() && same_run.is_none(),
-        Event::Suspected(_) => {
-            now.2 == State::Suspect && same_run.is_some_and(|was| was.2 == State::Alive)
-        }
-        Event::Recovered(_) => {
-            now.2 == State::Alive && same_run.is_some_and(|was| was.2 == State::Suspect)
-        }
-        Event::Updated(_) => same_run.is_some_and(|was| was.2 == now.2),
-        Event::Died(_) => now.2 == State::Dead && live.is_some(),
-        Event::Left(_) => now.2 == State::Left && live.is_some(),
+        Event::Joined(_) => state.is_live() && live_state_of_run.is_none(),
+        Event::Suspected(_) => state == State::Suspect && live_state_of_run == Some(State::Alive),
+        Event::Recovered(_) => state == State::Alive && live_state_of_run == Some(State::Suspect),
+        Event::Updated(_) => live_state_of_run == Some(state),
+        Event::Died(_) => state == State::Dead && was_live,
+        Event::Left(_) => state == State::Left && was_live,
         _ => true,
     }
 }

@@ -16,6 +16,7 @@ pub(super) fn rule(text: &str) -> Result<Defect, String> {
     // `CreditByFragment` is an alias: both names concern the credit for answers, which one rule
     // grants permanently.
     let text = if text == "CreditByFragment" { "UntakenStays" } else { text };
+
     let name = |defect: &Defect| format!("{defect:?}");
     let found = Defect::ALL.into_iter().find(|defect| name(defect) == text);
     found.ok_or_else(|| format!("the rules are {:?}", Defect::ALL))
@@ -24,20 +25,24 @@ pub(super) fn rule(text: &str) -> Result<Defect, String> {
 /// Searches the selected stories (scenarios of calls), and returns whether no state is stuck. An
 /// incomplete search is reported, but does not fail.
 pub(super) fn command(args: &ExhaustiveArgs) -> bool {
+    // The script that builds the patched copy sets this variable, so that the copy searches.
     if let Some(rule) = args.without
         && std::env::var_os("CHINWAG_PLANTED").is_none()
     {
         return command_without(rule);
     }
+
     let &ExhaustiveArgs { hurries, drops, states_max, .. } = args;
     let wanted = Search { hurries, drops, states_max, stops_when_stuck: args.without.is_some() };
     let is_needed = |story: &Story| args.without.is_none_or(|rule| story.needs == Some(rule));
+
     let mut all = Vec::new();
     let mut holds = true;
     for (nth, story) in stories().iter().enumerate() {
         if args.story.is_some_and(|asked| asked != nth) || !is_needed(story) {
             continue;
         }
+
         let (found, wall_s) = timed(|| search(story, &wanted));
         holds &= found.stuck == 0;
         if args.json {
@@ -46,6 +51,7 @@ pub(super) fn command(args: &ExhaustiveArgs) -> bool {
             show(nth, story, &found, wall_s);
         }
     }
+
     if args.json {
         println!("{}", json!({ "hurries": hurries, "drops": drops, "stories": all }));
     }
@@ -67,7 +73,9 @@ fn command_without(rule: Defect) -> bool {
         "--features",
         "chinwag-sim/cli",
     ]);
-    match command.arg("--").args(std::env::args_os().skip(1)).status() {
+    command.arg("--").args(std::env::args_os().skip(1));
+
+    match command.status() {
         Ok(status) if matches!(status.code(), Some(0 | 1)) => return status.success(),
         Ok(status) => eprintln!("chinwag-sim: {script} failed: {status}"),
         Err(error) => eprintln!("chinwag-sim: `--without` needs the repository: {script}: {error}"),

@@ -30,19 +30,22 @@ pub(super) struct DetectionArgs {
 
 /// Measures failure detection, and prints one table row for each selected preset.
 pub(super) fn command(args: &DetectionArgs) -> Result<bool, String> {
-    let sizes: Vec<usize> = args.members.iter().map(|&members| members as usize).collect();
     if args.members.iter().any(|members| args.at_once > members / 4) {
         return Err("--at-once is at most a quarter of --members".into());
     }
+
+    let sizes: Vec<usize> = args.members.iter().map(|&members| members as usize).collect();
     let ends = Ends {
         members: args.hosts as usize,
         at_once: args.at_once as usize,
         are_killed: args.killed,
         known_to_all: args.all,
     };
+
     let heads: Vec<String> = sizes.iter().map(|size| format!("{size} members")).collect();
     println!("| preset | forgives a pause of | {} | B/s |", heads.join(" | "));
     println!("|---|---|{}---|", "---|".repeat(sizes.len()));
+
     let is_wanted = |name: &str| args.preset.as_deref().is_none_or(|wanted| wanted == name);
     for (name, config) in detection::presets().iter().filter(|(name, _)| is_wanted(name)) {
         println!("{}", detection::row(name, config, &sizes, ends));

@@ -64,6 +64,7 @@ pub(super) fn command(args: &ExhaustiveArgs) -> bool {
     if args.connections {
         return connections::command(args);
     }
+
     let wanted = Search {
         nodes: args.nodes.into(),
         depth: args.depth.into(),
@@ -76,16 +77,9 @@ pub(super) fn command(args: &ExhaustiveArgs) -> bool {
         ..Search::default()
     };
     if !args.order.is_empty() {
-        let (lines, played) = replay(&wanted, &args.order);
-        let violation = played.err().map(|violation| violation.to_string());
-        if args.json {
-            println!("{}", json!({ "order": args.order, "violation": violation, "lines": lines }));
-        } else {
-            lines.iter().for_each(|line| println!("{line}"));
-            println!("{}", violation.as_deref().unwrap_or("it holds"));
-        }
-        return violation.is_none();
+        return play_order(args, &wanted);
     }
+
     let (found, wall_s) = timed(|| search(&wanted));
     if args.json {
         println!("{}", found.report(&wanted, wall_s));
@@ -93,6 +87,22 @@ pub(super) fn command(args: &ExhaustiveArgs) -> bool {
         show(&wanted, &found, wall_s);
     }
     found.failure.is_none() && found.is_complete
+}
+
+/// Plays the order of events that `--order` names, prints it, and returns whether it holds.
+fn play_order(args: &ExhaustiveArgs, wanted: &Search) -> bool {
+    let (lines, played) = replay(wanted, &args.order);
+    let violation = played.err().map(|violation| violation.to_string());
+
+    if args.json {
+        println!("{}", json!({ "order": args.order, "violation": violation, "lines": lines }));
+    } else {
+        for line in &lines {
+            println!("{line}");
+        }
+        println!("{}", violation.as_deref().unwrap_or("it holds"));
+    }
+    violation.is_none()
 }
 
 fn show(wanted: &Search, found: &ClusterFindings, wall_s: f64) {
@@ -103,6 +113,7 @@ fn show(wanted: &Search, found: &ClusterFindings, wall_s: f64) {
     for (name, count) in &found.emitted {
         println!("  {name}: emitted {count} times");
     }
+
     match &found.failure {
         None => {
             println!("  held in every state: {}", INVARIANTS.join(", "));
@@ -118,6 +129,7 @@ fn show(wanted: &Search, found: &ClusterFindings, wall_s: f64) {
             );
         }
     }
+
     if !found.is_complete {
         eprintln!("  not all was searched");
     }

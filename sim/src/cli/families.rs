@@ -32,36 +32,55 @@ pub(super) struct FamiliesArgs {
 /// Runs the ordinary and the odd swarm at both levels, and prints the table of fault families.
 /// Prints each failing seed, and returns whether all seeds passed.
 pub(super) fn command(args: &FamiliesArgs) -> bool {
-    let mut applied: BTreeMap<(bool, &str), u64> = BTreeMap::new();
-    let mut has_failed = false;
-    for level in [Level::Protocol, Level::Node] {
-        for (name, faults) in [("swarm", Faults::Swarm(None)), ("odd", Faults::Odd(None))] {
-            let is_node = level == Level::Node;
-            let seeds = if is_node { args.node_seeds } else { args.seeds };
-            let (found, wall_s) = timed(|| explore(args, level, faults, seeds));
-            let level = if is_node { "node" } else { "protocol" };
-            eprintln!("{level} level, {name}: {} seeds in {wall_s:.1} s", found.seeds);
-            for (seed, outcome) in &found.failures {
-                has_failed = true;
-                let what = outcome.failure.as_ref().map(ToString::to_string).unwrap_or_default();
-                eprintln!("seed {seed} FAILED: {what}");
-            }
-            for (family, count) in found.applied_seeds {
-                if ODD_FAMILIES.contains(&family) == (name == "odd") {
-                    applied.insert((is_node, family), count);
-                }
-            }
-        }
-    }
+    let protocol = explore_level(args, Level::Protocol);
+    let node = explore_level(args, Level::Node);
+
     println!("| fault | protocol level | node level | watched by |");
     println!("|---|---|---|---|");
     for family in FAMILIES.into_iter().chain(ODD_FAMILIES) {
-        let of = |is_node| applied.get(&(is_node, family)).copied().unwrap_or(0);
+        let of = |level: &Findings| level.applied_seeds.get(family).copied().unwrap_or(0);
         let oracles: Vec<String> =
             watched_by(family).iter().map(|oracle| format!("`{oracle}`")).collect();
-        println!("| `{family}` | {} | {} | {} |", of(false), of(true), oracles.join(", "));
+        println!("| `{family}` | {} | {} | {} |", of(&protocol), of(&node), oracles.join(", "));
     }
-    !has_failed
+    !protocol.has_failed && !node.has_failed
+}
+
+/// The results of both swarms at one level.
+#[derive(Default)]
+struct Findings {
+    /// The number of seeds in which each fault family took effect.
+    applied_seeds: BTreeMap<&'static str, u64>,
+    has_failed: bool,
+}
+
+/// Runs the ordinary and the odd swarm at `level`, and prints each failing seed.
+fn explore_level(args: &FamiliesArgs, level: Level) -> Findings {
+    let (level_name, seeds) = match level {
+        Level::Protocol => ("protocol", args.seeds),
+        Level::Node => ("node", args.node_seeds),
+    };
+
+    let mut findings = Findings::default();
+    for (name, faults) in [("swarm", Faults::Swarm(None)), ("odd", Faults::Odd(None))] {
+        let is_odd = matches!(faults, Faults::Odd(_));
+        let (found, wall_s) = timed(|| explore(args, level, faults, seeds));
+        eprintln!("{level_name} level, {name}: {} seeds in {wall_s:.1} s", found.seeds);
+
+        for (seed, outcome) in &found.failures {
+            findings.has_failed = true;
+            let what = outcome.failure.as_ref().map(ToString::to_string).unwrap_or_default();
+            eprintln!("seed {seed} FAILED: {what}");
+        }
+
+        // The odd swarm also draws some ordinary families, which count only in their own swarm.
+        for (family, count) in found.applied_seeds {
+            if ODD_FAMILIES.contains(&family) == is_odd {
+                findings.applied_seeds.insert(family, count);
+            }
+        }
+    }
+    findings
 }
 
 fn explore(args: &FamiliesArgs, level: Level, faults: Faults, seeds: u64) -> Search {

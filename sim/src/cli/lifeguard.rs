@@ -46,24 +46,36 @@ pub(super) struct LifeguardArgs {
 /// Runs the Lifeguard experiment, and prints its results. Returns whether the configurations rank
 /// as in the paper, or true with `--pause` or `--only`.
 pub(super) fn command(args: &LifeguardArgs) -> bool {
-    let slowness = if args.pause { Slowness::FullPause } else { Slowness::IoBlock };
-    let mut grid = if args.quick { Grid::quick(slowness) } else { Grid::full(slowness) };
-    if !args.slow.is_empty() {
-        grid.slow = args.slow.iter().map(|&slow| slow as usize).collect();
-    }
-    let given = |of: &[u64], else_: Vec<u64>| if of.is_empty() { else_ } else { of.to_vec() };
-    grid.spans = given(&args.spans, grid.spans);
-    grid.gaps = given(&args.gaps, grid.gaps);
-    grid.seeds = args.seeds.unwrap_or(grid.seeds);
+    let grid = grid_of(args);
     let mut configurations = lifeguard::configurations();
     configurations.retain(|(name, _)| args.only.as_deref().is_none_or(|only| only == *name));
+
     let (rows, wall_s) = timed(|| lifeguard::compare(&configurations, &grid, args.jobs));
-    let swim = rows.first().map(|(_, row)| row.clone()).unwrap_or_default();
     if args.json {
+        let swim = rows.first().map(|(_, row)| row.clone()).unwrap_or_default();
         let reports: Vec<_> = rows.iter().map(|(name, row)| row.report(name, &swim)).collect();
         println!("{}", json!({ "members": lifeguard::MEMBERS, "wall_s": wall_s, "rows": reports }));
     } else {
         println!("{}", lifeguard::table(&rows));
     }
+
     args.pause || args.only.is_some() || lifeguard::is_published_order(&rows)
+}
+
+/// Returns the quick or the full grid, with the values that the command line replaces.
+fn grid_of(args: &LifeguardArgs) -> Grid {
+    let slowness = if args.pause { Slowness::FullPause } else { Slowness::IoBlock };
+    let mut grid = if args.quick { Grid::quick(slowness) } else { Grid::full(slowness) };
+
+    if !args.slow.is_empty() {
+        grid.slow = args.slow.iter().map(|&slow| slow as usize).collect();
+    }
+    if !args.spans.is_empty() {
+        grid.spans.clone_from(&args.spans);
+    }
+    if !args.gaps.is_empty() {
+        grid.gaps.clone_from(&args.gaps);
+    }
+    grid.seeds = args.seeds.unwrap_or(grid.seeds);
+    grid
 }

@@ -232,6 +232,7 @@ fn main() -> ExitCode {
         Command::Quarantine(args) => Ok(quarantine::command(&args)),
         Command::Families(args) => Ok(families::command(&args)),
     };
+
     match result {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
@@ -244,16 +245,18 @@ fn main() -> ExitCode {
 
 fn run_command(args: &RunArgs) -> Result<bool, String> {
     let nodes = args.nodes as usize;
+    let faults = Faults::These(plan_of(args, nodes)?);
     let mut scenario = Scenario {
         calms: false,
         checks: !args.unchecked,
         traces: args.keep.is_wanted(),
-        ..args.cluster.scenario(nodes, args.seed, Faults::These(plan_of(args, nodes)?))
+        ..args.cluster.scenario(nodes, args.seed, faults)
     };
     if let Detector::Swim = args.detector {
         scenario.config = scenario.config.without_lifeguard();
     }
     warn_of_plan(&scenario);
+
     let (outcome, wall_s) = timed(|| run(&scenario));
     args.keep.keep(&scenario, &outcome)?;
     show(&scenario, &outcome, wall_s, args.json);
@@ -262,8 +265,9 @@ fn run_command(args: &RunArgs) -> Result<bool, String> {
 
 fn warn_of_plan(scenario: &Scenario) {
     if let Faults::These(plan) = &scenario.faults {
-        plan.warnings(scenario.nodes, scenario.span)
-            .for_each(|warning| eprintln!("warning: {warning}"));
+        for warning in plan.warnings(scenario.nodes, scenario.span) {
+            eprintln!("warning: {warning}");
+        }
     }
 }
 
@@ -272,6 +276,7 @@ fn plan_of(args: &RunArgs, nodes: usize) -> Result<Plan, String> {
         Some(path) => read_plan(path, nodes)?.faults,
         None => Vec::new(),
     };
+
     for text in &args.crash {
         let crash = |node| Fault::Crash { node, moves: false, keeps_clock: false };
         faults.extend(args::stops(text, nodes, crash)?);
@@ -282,6 +287,7 @@ fn plan_of(args: &RunArgs, nodes: usize) -> Result<Plan, String> {
     for text in &args.partition {
         faults.push(args::partition(text, nodes)?);
     }
+
     if !(0.0..=1.0).contains(&args.loss) {
         return Err("--loss is a share, 0 to 1".into());
     }
@@ -300,10 +306,11 @@ fn presets() -> impl TypedValueParser<Value = String> {
 
 /// Reads the text of a plan or tape file. Fails if the file is empty or larger than 128 MiB.
 fn read(path: &Path) -> Result<String, String> {
-    match chinwag::text::read(path, 128 << 20).map_err(|error| file_error(path, &error))? {
-        text if text.trim().is_empty() => Err(format!("{}: the file is empty", path.display())),
-        text => Ok(text),
+    let text = chinwag::text::read(path, 128 << 20).map_err(|error| file_error(path, &error))?;
+    if text.trim().is_empty() {
+        return Err(format!("{}: the file is empty", path.display()));
     }
+    Ok(text)
 }
 
 fn read_plan(path: &Path, nodes: usize) -> Result<Plan, String> {
@@ -323,6 +330,7 @@ fn explore_command(args: &ExploreArgs) -> Result<bool, String> {
     scenario.config.quarantine = args.quarantine;
     scenario.is_encrypted = scenario.level == Level::Node && !args.plain;
     warn_of_plan(&scenario);
+
     let twice = if args.twice.is_some() { Twice::All } else { Twice::Some };
     let progress = Progress::new(args.seeds.end - args.seeds.start);
     let on_progress = |done| progress.done(done);
@@ -330,12 +338,14 @@ fn explore_command(args: &ExploreArgs) -> Result<bool, String> {
         search(&scenario, args.seeds.clone(), args.jobs, twice, args.failures, &on_progress)
     });
     progress.end();
+
     let unreached = found.unreached_of(&scenario.faults);
     let mut failures = Vec::new();
     for (seed, outcome) in &found.failures {
         let failing = Scenario { seed: *seed, ..scenario.clone() };
         failures.push(shrink(&failing, outcome, args)?);
     }
+
     show_search(&found, wall_s, &unreached, &failures, args.json);
     Ok(found.failures.is_empty() && unreached.is_empty())
 }
@@ -350,11 +360,13 @@ fn shrink(scenario: &Scenario, outcome: &RunOutcome, args: &ExploreArgs) -> Resu
             "seed {seed}: two runs of it are not the same, so what follows may not come again"
         );
     }
+
     let small = case::shrink_failure(scenario, outcome);
     let level = if scenario.level == Level::Node { "node-" } else { "" };
     let folder = args.out.join(format!("{level}{preset}-{}-{seed}", scenario.nodes));
     let files = case::leave(&small.scenario, preset, &folder)
         .map_err(|error| file_error(&folder, &error))?;
+
     let of = |outcome: &RunOutcome| outcome.failure.as_ref().map(ToString::to_string);
     let what = of(outcome);
     let left = of(&small.outcome);
@@ -362,6 +374,7 @@ fn shrink(scenario: &Scenario, outcome: &RunOutcome, args: &ExploreArgs) -> Resu
     let present = small.scenario.scenario.nodes - small.scenario.scenario.absent.len();
     let span_s = seconds(small.scenario.scenario.span);
     let choices = small.scenario.tape.as_ref().map(chinwag_sim::choices::Tape::len);
+
     eprintln!("seed {seed} FAILED: {}", what.as_deref().unwrap_or_default());
     eprintln!("made small in {} runs: {}", small.runs, left.unwrap_or_default());
     eprintln!(
@@ -371,16 +384,10 @@ fn shrink(scenario: &Scenario, outcome: &RunOutcome, args: &ExploreArgs) -> Resu
         scenario.nodes,
         choices.map_or_else(|| "the seed's".into(), |count| count.to_string()),
     );
-    for timed in &plan.faults {
-        let at = seconds(timed.at);
-        let until = match timed.until {
-            u64::MAX => "the end".into(),
-            until => format!("{} s", seconds(until)),
-        };
-        eprintln!("  {at} s to {until}: {}, {}", timed.fault.family(), timed.fault);
-    }
+    show_plan(plan);
     eprintln!("  trace: {}, timeline: {}", files.trace.display(), files.timeline.display());
     eprintln!("  replay: {}", files.replay);
+
     Ok(json!({
         "seed": seed, "what": what, "faults": plan.faults.len(), "nodes": present,
         "virtual_s": span_s, "choices": choices,
@@ -390,9 +397,21 @@ fn shrink(scenario: &Scenario, outcome: &RunOutcome, args: &ExploreArgs) -> Resu
     }))
 }
 
+fn show_plan(plan: &Plan) {
+    for timed in &plan.faults {
+        let at = seconds(timed.at);
+        let until = match timed.until {
+            u64::MAX => "the end".into(),
+            until => format!("{} s", seconds(until)),
+        };
+        eprintln!("  {at} s to {until}: {}, {}", timed.fault.family(), timed.fault);
+    }
+}
+
 fn show_search(found: &Search, wall_s: f64, unreached: &[&str], failures: &[Value], as_json: bool) {
     let Search { seeds, events, hash, healed_max, healed_sum, false_deaths, excused, .. } = found;
     let healed_mean = seconds(healed_sum / (*seeds).max(1));
+
     if as_json {
         let report = json!({
             "seeds": seeds, "events": events, "wall_s": wall_s,
@@ -406,6 +425,7 @@ fn show_search(found: &Search, wall_s: f64, unreached: &[&str], failures: &[Valu
         println!("{report}");
         return;
     }
+
     println!("{seeds} seeds, {events} events in {wall_s:.1} s; trace {hash:016x}");
     println!(
         "healed in {healed_mean:.1} s, at most {:.1} s; {false_deaths} deaths of the living",
@@ -420,25 +440,37 @@ fn show_search(found: &Search, wall_s: f64, unreached: &[&str], failures: &[Valu
 }
 
 fn replay_command(args: &ReplayArgs) -> Result<bool, String> {
-    let mut case = if args::is_token(&args.what) && !Path::new(&args.what).exists() {
-        Case::new(&args::parse_token(&args.what)?.0)
-    } else {
-        let path = Path::new(&args.what);
-        let tape = read(path)?;
-        if let Some(warning) = case::release_warning(&tape) {
-            eprintln!("warning: {}: {warning}", path.display());
-        }
-        Case::parse(&tape).map_err(|wrong| format!("{}: {wrong}", path.display()))?.0
-    };
+    let mut case = case_of(&args.what)?;
     case.scenario.story_lines = args.lines;
     case.scenario.traces = args.keep.is_wanted();
+
     let (outcome, wall_s) = timed(|| case.run());
     args.keep.keep(&case.scenario, &outcome)?;
+
     if !args.json {
-        outcome.story.iter().for_each(|line| println!("{line}"));
+        for line in &outcome.story {
+            println!("{line}");
+        }
     }
     show(&case.scenario, &outcome, wall_s, args.json);
     Ok(outcome.failure.is_none())
+}
+
+/// Returns the case that `what` names: a replay token, or the path of a tape. An existing file
+/// counts as a tape, even if its name looks like a token.
+fn case_of(what: &str) -> Result<Case, String> {
+    let path = Path::new(what);
+    if args::is_token(what) && !path.exists() {
+        let (scenario, _) = args::parse_token(what)?;
+        return Ok(Case::new(&scenario));
+    }
+
+    let tape = read(path)?;
+    if let Some(warning) = case::release_warning(&tape) {
+        eprintln!("warning: {}: {warning}", path.display());
+    }
+    let (case, _) = Case::parse(&tape).map_err(|wrong| format!("{}: {wrong}", path.display()))?;
+    Ok(case)
 }
 
 fn show(scenario: &Scenario, outcome: &RunOutcome, wall_s: f64, as_json: bool) {
@@ -447,6 +479,7 @@ fn show(scenario: &Scenario, outcome: &RunOutcome, wall_s: f64, as_json: bool) {
         println!("{report}");
         return;
     }
+
     if let Some(fields) = report.as_object() {
         for (name, value) in fields {
             println!("{name:>22}  {value}");

@@ -43,6 +43,7 @@ pub(super) fn command(args: &QuarantineArgs) -> bool {
     if args.runs == 0 {
         return is_well;
     }
+
     println!();
     troubles(args, &config) && is_well
 }
@@ -51,6 +52,7 @@ fn bad_links(args: &QuarantineArgs, config: &Config) -> bool {
     let bad = args.bad.unwrap_or(args.members / 100).clamp(1, args.members - 1);
     println!("| link | out | after at most | returns | back | after at most | well members dead |");
     println!("|---|---|---|---|---|---|---|");
+
     let last = |times: &[u64]| match times.last() {
         Some(&last) => format!("{:.1} s", Duration::from_nanos(last).as_secs_f64()),
         None => "-".to_owned(),
@@ -59,6 +61,7 @@ fn bad_links(args: &QuarantineArgs, config: &Config) -> bool {
     for (name, link) in quarantine::LINKS {
         let members = (args.members, bad);
         let report = quarantine::measure(config, members, link, args.span, args.seed);
+
         let out = report.out.len();
         let back = report.back.len();
         println!(
@@ -77,6 +80,7 @@ fn troubles(args: &QuarantineArgs, config: &Config) -> bool {
     let heads = WELL_MEMBERS.map(|members| format!("{members} members")).join(" | ");
     println!("| what all members have; who was in quarantine | {heads} |");
     println!("|---|{}", "---|".repeat(WELL_MEMBERS.len()));
+
     let mut is_well = true;
     for (name, trouble) in quarantine::TROUBLES {
         let out = WELL_MEMBERS.map(|members| {

@@ -30,14 +30,19 @@ pub(super) fn command(args: &SplitArgs) -> Result<bool, String> {
     if args.few.iter().any(|&few| few > args.members / 2) {
         return Err("--few is at most half of --members".into());
     }
+
     println!("| split off | all views right after | datagrams of one node | in one second |");
     println!("|---|---|---|---|");
+
     for &few in &args.few {
         let run = |seed| measure(&config, args.members as usize, few as usize, seed);
         let splits: Vec<Split> = (1..=args.seeds).map(run).collect();
+
+        // If the views of one run never become right, the row says so.
         let times: Option<Vec<_>> = splits.iter().map(|split| split.right_after).collect();
         let time = times.and_then(|times| times.into_iter().max());
         let time = time.map_or("never".into(), |time| format!("{:.1} s", time.as_secs_f64()));
+
         let most = |of: fn(&Split) -> u64| splits.iter().map(of).max().unwrap_or(0);
         let sent = most(|split| split.datagrams_max);
         let rate = most(|split| split.rate_max);

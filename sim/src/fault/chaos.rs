@@ -40,6 +40,7 @@ impl Chaos {
             (Duration::from_secs(1)..=TIME_MAX).contains(&time),
             "`Chaos::lasting` takes a time from a second to a day, and not {time:?}"
         );
+
         let all = Self {
             time,
             kinds: FaultKind::all().collect(),

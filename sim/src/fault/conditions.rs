@@ -31,6 +31,7 @@ impl Conditions {
         if let Some(count) = self.count_of(fault) {
             *count += 1;
         }
+
         match *fault {
             Fault::SlowReader { every, .. } => self.read_intervals.push(nanos(every)),
             Fault::Names { answers, .. } => self.answers.push(answers),
@@ -49,6 +50,7 @@ impl Conditions {
         if let Some(count) = self.count_of(fault) {
             *count -= 1;
         }
+
         match *fault {
             Fault::SlowReader { every, .. } => remove_one(&mut self.read_intervals, &nanos(every)),
             Fault::Names { answers, .. } => remove_one(&mut self.answers, &answers),

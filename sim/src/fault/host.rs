@@ -104,6 +104,7 @@ impl Scheduled {
     pub(crate) fn delayed_by(mut self, time: u64) -> Self {
         self.timed.at = self.timed.at.saturating_add(time);
         self.timed.until = self.timed.until.saturating_add(time);
+
         if let Some(OfChaos { action: Action::RestartInTurn { before }, .. }) = &mut self.of_chaos {
             *before += time;
         }
@@ -115,6 +116,7 @@ impl Scheduled {
 
     fn describe_effect(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(node) = self.timed.fault.node() else { return write!(f, "{}", self.timed.fault) };
+
         match (self.action(), self.of_host) {
             (Action::LateStart, _) => write!(f, "host {node} starts late"),
             (Action::RestartInTurn { .. }, _) => {
@@ -148,6 +150,9 @@ impl From<Timed> for Scheduled {
 impl fmt::Display for Scheduled {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.describe_effect(f)?;
-        self.trigger().map_or(Ok(()), |trigger| write!(f, " {trigger}"))
+        if let Some(trigger) = self.trigger() {
+            write!(f, " {trigger}")?;
+        }
+        Ok(())
     }
 }

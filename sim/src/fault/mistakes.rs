@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use super::{Fault, Plan};
+use super::{Fault, Plan, Quality};
 
 /// The subject of a warning. A test prints one warning for each, however many seeds cause it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,20 +49,15 @@ impl Mistake {
     /// Returns the mistake in `fault` itself, whatever its time, in a world of `hosts` hosts.
     pub(crate) fn of(fault: &Fault, hosts: usize) -> Option<Self> {
         let (from, to) = fault.sides();
+        if from.iter().chain(&to).any(|host| *host as usize >= hosts) {
+            return Some(Self::UnknownHost);
+        }
+
         match fault {
-            _ if from.iter().chain(&to).any(|host| *host as usize >= hosts) => {
-                Some(Self::UnknownHost)
+            Fault::Cut { .. } | Fault::Flap { .. } if from.iter().any(|host| to.contains(host)) => {
+                Some(Self::OnBothSides)
             }
-            Fault::Cut { .. } | Fault::Flap { .. } => {
-                from.iter().any(|host| to.contains(host)).then_some(Self::OnBothSides)
-            }
-            Fault::Link { quality: it, .. } => {
-                [it.loss, it.duplicate, it.reorder, it.corrupt, it.truncate, it.half_open, it.reset]
-                    .into_iter()
-                    .chain(it.burst.into_iter().flatten())
-                    .any(|millionths| millionths > 1_000_000)
-                    .then_some(Self::Probability)
-            }
+            Fault::Link { quality, .. } if has_impossible_odds(quality) => Some(Self::Probability),
             _ => None,
         }
     }
@@ -84,14 +79,26 @@ impl Mistake {
     }
 }
 
+/// Returns whether a probability in `quality` is more than 1.
+fn has_impossible_odds(quality: &Quality) -> bool {
+    let Quality { loss, duplicate, reorder, corrupt, truncate, half_open, reset, .. } = *quality;
+    let of_payloads = [loss, duplicate, reorder, corrupt, truncate, half_open, reset];
+    let of_bursts = quality.burst.into_iter().flatten();
+    of_payloads.into_iter().chain(of_bursts).any(|millionths| millionths > 1_000_000)
+}
+
 impl Plan {
     /// Returns a warning for each fault that cannot happen as it is written, in a run of `hosts`
     /// hosts that lasts for `span` nanoseconds.
     #[doc(hidden)]
     pub fn warnings(&self, hosts: usize, span: u64) -> impl Iterator<Item = String> {
         self.faults.iter().filter_map(move |timed| {
-            let late = (timed.at >= span).then_some(Mistake::AfterTheEnd);
-            Some(Mistake::of(&timed.fault, hosts).or(late)?.warning(&timed.fault, timed.at))
+            let mistake = match Mistake::of(&timed.fault, hosts) {
+                Some(mistake) => mistake,
+                None if timed.at >= span => Mistake::AfterTheEnd,
+                None => return None,
+            };
+            Some(mistake.warning(&timed.fault, timed.at))
         })
     }
 }

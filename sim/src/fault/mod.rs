@@ -376,9 +376,11 @@ impl Fault {
         {
             return None;
         }
+
         let mut fault = self.clone();
         match &mut fault {
             Self::Link { from, to, .. } => {
+                // An empty side means all nodes, so a side must not become empty here.
                 for side in [from, to].into_iter().filter(|side| !side.is_empty()) {
                     side.retain(|&node| stays(node));
                     if side.is_empty() {

@@ -142,9 +142,8 @@ impl Fault {
     /// running process, rather than when it affects a payload or a lookup.
     pub(crate) fn applies_at_once(&self) -> bool {
         let stops = matches!(self, Self::FullPause(_) | Self::IoBlock(_) | Self::Suspend { .. });
-        stops
-            || self.comes_back().is_some()
-            || matches!(self, Self::Clock { .. } | Self::NoDescriptors(_))
+        let kills = self.comes_back().is_some();
+        stops || kills || matches!(self, Self::Clock { .. } | Self::NoDescriptors(_))
     }
 
     /// Returns how the node restarts when this fault ends, or `None` if the fault kills no process.

@@ -105,41 +105,53 @@ impl Plan {
     #[doc(hidden)]
     pub fn settle(&mut self, nodes: usize) -> Result<(), String> {
         for (number, timed) in self.faults.iter_mut().enumerate() {
-            let family = timed.fault.family();
-            let wrong = |what: &str| format!("fault {number}, {family}: {what}");
-            let (from, to) = timed.fault.sides();
-            if let Some(node) = from.iter().chain(&to).find(|&&node| node as usize >= nodes) {
-                return Err(wrong(&format!(
-                    "there is no node {node} among {nodes}, counted from 0"
-                )));
+            if let Err(reason) = timed.fault.validate(nodes) {
+                let family = timed.fault.family();
+                return Err(format!("fault {number}, {family}: {reason}"));
             }
-            if let Some(what) = timed.fault.wrong() {
-                return Err(wrong(what));
-            }
-            let is_cut = matches!(timed.fault, Fault::Cut { .. } | Fault::Flap { .. });
-            if is_cut && (from.is_empty() || to.is_empty()) {
-                return Err(wrong("a cut needs nodes on both sides"));
-            }
-            let least = Duration::from_millis(1);
-            match timed.fault {
-                Fault::Flap { every, .. } if every < least => {
-                    return Err(wrong("`every` is less than 1ms"));
-                }
-                Fault::Link { quality: Quality { bandwidth: Some(0), .. }, .. } => {
-                    return Err(wrong("a bandwidth of 0 is a cut"));
-                }
-                _ => {}
-            }
-            if let Fault::Link { from, to, .. }
-            | Fault::Cut { from, to, .. }
-            | Fault::Flap { from, to, .. } = &mut timed.fault
-            {
-                for side in [from, to] {
-                    side.sort_unstable();
-                    side.dedup();
-                }
-            }
+            timed.fault.sort_sides();
         }
         Ok(())
+    }
+}
+
+impl Fault {
+    /// Checks that the fault can happen in a cluster of `nodes` nodes. The error is the reason why
+    /// it cannot.
+    fn validate(&self, nodes: usize) -> Result<(), String> {
+        let (from, to) = self.sides();
+        if let Some(node) = from.iter().chain(&to).find(|&&node| node as usize >= nodes) {
+            return Err(format!("there is no node {node} among {nodes}, counted from 0"));
+        }
+        if let Some(reason) = self.wrong() {
+            return Err(reason.into());
+        }
+
+        let reason = match *self {
+            Self::Cut { .. } | Self::Flap { .. } if from.is_empty() || to.is_empty() => {
+                "a cut needs nodes on both sides"
+            }
+            Self::Flap { every, .. } if every < Duration::from_millis(1) => {
+                "`every` is less than 1ms"
+            }
+            Self::Link { quality: Quality { bandwidth: Some(0), .. }, .. } => {
+                "a bandwidth of 0 is a cut"
+            }
+            _ => return Ok(()),
+        };
+        Err(reason.into())
+    }
+
+    /// Sorts and deduplicates both sides of a fault between nodes.
+    fn sort_sides(&mut self) {
+        if let Self::Link { from, to, .. }
+        | Self::Cut { from, to, .. }
+        | Self::Flap { from, to, .. } = self
+        {
+            for side in [from, to] {
+                side.sort_unstable();
+                side.dedup();
+            }
+        }
     }
 }

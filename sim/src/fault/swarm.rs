@@ -78,6 +78,7 @@ impl<'a> Draw<'a> {
     fn number(&mut self, least: u64, most: u64) -> u64 {
         self.nth += 1;
         let key = Key { site: Site::Plan, who: self.family, whom: self.call, nth: self.nth };
+
         // A small range is drawn exactly, and a large one on a grid of 2^20 steps.
         let grid = (most - least).min(1 << 20);
         let step = self.choices.choose(key, Odds::up_to(u32::try_from(grid).unwrap_or(1 << 20)));
@@ -134,6 +135,7 @@ impl<'a> Draw<'a> {
     fn push(&mut self, shortest: u64, longest: u64, fault: Fault) {
         let at = self.number(QUIET_START, self.span * 8 / 10);
         let lasts = self.scale(shortest, longest);
+
         // A third of the faults last until the calm (recovery phase), so that it has damage to
         // repair.
         let until =
@@ -147,6 +149,7 @@ impl<'a> Draw<'a> {
         if self.gone.contains(&node) || self.nodes - self.gone.len() <= STAYING_MIN {
             return;
         }
+
         self.gone.push(node);
         let at = self.number(QUIET_START, self.span * 8 / 10);
         self.faults.push(Timed { at, until: u64::MAX, fault });
@@ -169,6 +172,7 @@ impl<'a> Draw<'a> {
         for _ in 0..self.family(per_million, most) {
             let mut quality = Quality::default();
             spoil(self, &mut quality);
+
             let is_everywhere = self.one_in(2);
             let (from, to) =
                 if is_everywhere { (Vec::new(), Vec::new()) } else { (self.some(), self.some()) };
@@ -210,6 +214,7 @@ impl<'a> Draw<'a> {
         for _ in 0..self.family(500_000, 2) {
             self.clock(60_000, 500);
         }
+
         for _ in 0..self.family(700_000, 1) {
             let node = self.node();
             let at = self.number(QUIET_START, self.span * 8 / 10);
@@ -225,6 +230,7 @@ impl<'a> Draw<'a> {
             let to = self.others(&from);
             self.push(200 * MILLI, self.span, Fault::Cut { from, to, one_way: false });
         }
+
         for _ in 0..self.family(350_000, 3) {
             let (from, to) = if self.one_in(2) {
                 let from = self.some();
@@ -258,6 +264,7 @@ impl<'a> Draw<'a> {
             let moves = self.one_in(4);
             let keeps_clock = self.one_in(2);
             let fault = Fault::Crash { node, moves, keeps_clock };
+
             if self.one_in(4) {
                 self.push_for_ever(node, fault);
             } else {
@@ -284,11 +291,13 @@ impl<'a> Draw<'a> {
             let node = self.node();
             self.push_for_ever(node, Fault::Leave(node));
         }
+
         for _ in 0..self.family(500_000, 12) {
             let node = self.node();
             let fault = if self.one_in(2) { Fault::Metadata(node) } else { Fault::Broadcast(node) };
             self.push(MILLI, SECOND, fault);
         }
+
         for _ in 0..self.family(300_000, 3) {
             let node = self.node();
             self.push(SECOND, self.span, Fault::EarlyTimers(node));
@@ -301,6 +310,7 @@ impl<'a> Draw<'a> {
         self.link(200_000, 1, |draw, link| link.bandwidth = Some(draw.parts(2_000, 200_000)));
         self.link(200_000, 1, |draw, link| link.half_open = draw.parts(10_000, 500_000));
         self.link(200_000, 1, |draw, link| link.reset = draw.parts(10_000, 800_000));
+
         for _ in 0..self.family(200_000, 2) {
             let from = self.some();
             let to = self.others(&from);
@@ -308,6 +318,7 @@ impl<'a> Draw<'a> {
             let one_way = self.one_in(3);
             self.push(SECOND, self.span, Fault::Flap { from, to, one_way, every });
         }
+
         for _ in 0..self.family(200_000, 2) {
             let node = self.node();
             let every = self.time(MILLI, 1_000 * MILLI);
@@ -321,6 +332,7 @@ impl<'a> Draw<'a> {
             let ms = self.signed(3_600_000);
             self.faults.push(Timed { at: 0, until: u64::MAX, fault: Fault::Offset { node, ms } });
         }
+
         for _ in 0..self.family(250_000, 3) {
             let node = self.node();
             self.push_maybe_early(Fault::LookupFails(node));

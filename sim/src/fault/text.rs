@@ -39,11 +39,8 @@ impl From<TimedText> for Timed {
 impl From<Timed> for TimedText {
     fn from(Timed { at, until, fault }: Timed) -> Self {
         let span = |nanos| Span(Duration::from_nanos(nanos));
-        Self {
-            at: span(at),
-            lasts: (until != u64::MAX).then(|| span(until.saturating_sub(at))),
-            fault,
-        }
+        let lasts = if until == u64::MAX { None } else { Some(span(until.saturating_sub(at))) };
+        Self { at: span(at), lasts, fault }
     }
 }
 
@@ -97,6 +94,7 @@ pub(crate) mod shares {
     pub(crate) fn deserialize<'a, D: Deserializer<'a>>(
         from: D,
     ) -> Result<Option<[u32; 3]>, D::Error> {
-        Ok(Option::<[super::Share; 3]>::deserialize(from)?.map(|three| three.map(|one| one.0)))
+        let burst = Option::<[super::Share; 3]>::deserialize(from)?;
+        Ok(burst.map(|three| three.map(|share| share.0)))
     }
 }

@@ -5,23 +5,13 @@ use std::time::Duration;
 use super::{Addresses, Answers, Fault, Quality};
 
 /// Returns weaker variants of `fault`, such as with less loss, a smaller clock step or fewer nodes.
-/// Some may equal `fault`.
+/// Some may equal `fault`. Replay tokens name a variant by its index, so the order must not change.
 pub(crate) fn weaker(fault: &Fault) -> Vec<Fault> {
     let mut weaker = Vec::new();
     match fault {
         Fault::Link { from, to, quality } => {
             let with = |quality| Fault::Link { from: from.clone(), to: to.clone(), quality };
-            let half = |of: u32| if of > 2_000 { of / 2 } else { of };
-            let half_span = |of: Duration| if of > Duration::from_millis(2) { of / 2 } else { of };
-            let mut rarer = *quality;
-            let Quality { loss, duplicate, reorder, corrupt, truncate, half_open, reset, .. } =
-                &mut rarer;
-            for chance in [loss, duplicate, reorder, corrupt, truncate, half_open, reset] {
-                *chance = half(*chance);
-            }
-            weaker.push(with(rarer));
-            weaker.push(with(Quality { delay: half_span(quality.delay), ..*quality }));
-            weaker.push(with(Quality { jitter: half_span(quality.jitter), ..*quality }));
+            weaker.extend(better_qualities(quality).map(with));
         }
         Fault::Clock { node, step_ms, drift_ppm } => {
             let of = |step_ms, drift_ppm| Fault::Clock { node: *node, step_ms, drift_ppm };
@@ -49,17 +39,33 @@ pub(crate) fn weaker(fault: &Fault) -> Vec<Fault> {
         }
         other => weaker.extend(plainer_restarts(other)),
     }
+
     // Also try the fault without each of its nodes.
     let (from, to) = fault.sides();
     if from.len() + to.len() > 1 {
-        weaker.extend(from.iter().filter_map(|&gone| fault.among(|node| node != gone)));
-        weaker.extend(
-            to.iter()
-                .filter(|gone| !from.contains(gone))
-                .filter_map(|&gone| fault.among(|node| node != gone)),
-        );
+        let only_in_to = to.iter().filter(|node| !from.contains(node));
+        for &gone in from.iter().chain(only_in_to) {
+            weaker.extend(fault.among(|node| node != gone));
+        }
     }
     weaker
+}
+
+/// Returns `quality` with half its probabilities, with half its delay, and with half its jitter.
+/// Values that are already tiny stay.
+fn better_qualities(quality: &Quality) -> [Quality; 3] {
+    let mut rarer = *quality;
+    let Quality { loss, duplicate, reorder, corrupt, truncate, half_open, reset, .. } = &mut rarer;
+    for chance in [loss, duplicate, reorder, corrupt, truncate, half_open, reset] {
+        if *chance > 2_000 {
+            *chance /= 2;
+        }
+    }
+
+    let half = |span: Duration| if span > Duration::from_millis(2) { span / 2 } else { span };
+    let faster = Quality { delay: half(quality.delay), ..*quality };
+    let steadier = Quality { jitter: half(quality.jitter), ..*quality };
+    [rarer, faster, steadier]
 }
 
 /// Returns weaker variants of a restart with a clock set back, or of an impostor fault: a plain

@@ -19,24 +19,25 @@ fn side(nodes: &Nodes) -> String {
     if text.is_empty() { "all".into() } else { text }
 }
 
+/// Formats the fields of `quality` that are set, such as `loss 0.1, delay 20ms`.
+fn effects(quality: &Quality) -> Result<String, fmt::Error> {
+    let delay = rounded(quality.delay);
+    let jitter = rounded(quality.jitter);
+    let short = Quality { delay, jitter, ..*quality };
+
+    // The JSON form omits the fields that have their default.
+    let json = serde_json::to_string(&short).map_err(|_| fmt::Error)?;
+    let fields = json.replace(['{', '}', '"'], "");
+    Ok(fields.replace(',', ", ").replace(':', " "))
+}
+
 /// Formats the fault as a short description, such as `host 3 paused`.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let arrow = |one_way: &bool| if *one_way { "→" } else { "|" };
         match self {
             Self::Link { from, to, quality } => {
-                let delay = rounded(quality.delay);
-                let jitter = rounded(quality.jitter);
-                let ills = serde_json::to_string(&Quality { delay, jitter, ..*quality })
-                    .map_err(|_| fmt::Error)?
-                    .replace(['{', '}', '"'], "");
-                write!(
-                    f,
-                    "{} → {}: {}",
-                    side(from),
-                    side(to),
-                    ills.replace(',', ", ").replace(':', " ")
-                )
+                write!(f, "{} → {}: {}", side(from), side(to), effects(quality)?)
             }
             Self::Cut { from, to, one_way } => {
                 write!(f, "{} {} {}", side(from), arrow(one_way), side(to))
@@ -52,11 +53,8 @@ impl fmt::Display for Fault {
             }
             Self::Crash { node, moves, keeps_clock } => {
                 let moves = if *moves { ", back elsewhere" } else { "" };
-                write!(
-                    f,
-                    "host {node} crashed{moves}{}",
-                    if *keeps_clock { ", clock kept" } else { "" }
-                )
+                let clock = if *keeps_clock { ", clock kept" } else { "" };
+                write!(f, "host {node} crashed{moves}{clock}")
             }
             Self::RestartBehind { node, behind } => {
                 let behind = span_text(rounded(*behind));

@@ -16,17 +16,20 @@ type Tried<S> = hashbrown::HashSet<(Vec<u64>, S), BuildHasherDefault<DefaultHash
 
 pub(super) fn check<M: Model>(operations: &[Operation<M>]) -> Result<(), NotLinearizable> {
     let mut parts: BTreeMap<u64, Vec<&Operation<M>>> = BTreeMap::new();
-    for operation in
-        operations.iter().filter(|operation| !matches!(operation.outcome, Completion::Fail))
-    {
-        parts.entry(M::part(&operation.op)).or_default().push(operation);
+    for operation in operations {
+        // A failed operation had no effect, so the order need not explain it.
+        if !matches!(operation.outcome, Completion::Fail) {
+            parts.entry(M::part(&operation.op)).or_default().push(operation);
+        }
     }
-    parts.into_values().try_for_each(|mut part| {
+
+    for mut part in parts.into_values() {
         // Try operations with an unknown outcome last. Most of them never took effect, and trying
         // them first would try every subset of them.
         part.sort_by_key(|operation| (operation.ended.is_none(), operation.called));
-        check_part(&part)
-    })
+        check_part(&part)?;
+    }
+    Ok(())
 }
 
 /// An entry of the backtracking stack: the index of a placed operation, and the state before it.
@@ -37,6 +40,7 @@ struct Step<S> {
 
 fn check_part<M: Model>(operations: &[&Operation<M>]) -> Result<(), NotLinearizable> {
     let count = operations.len();
+    // The order must contain every operation that has ended. It may leave out the others.
     let must: usize = operations.iter().filter(|operation| operation.ended.is_some()).count();
     let mut placed = vec![0_u64; count.div_ceil(64)];
     let mut state = M::State::default();
@@ -45,11 +49,13 @@ fn check_part<M: Model>(operations: &[&Operation<M>]) -> Result<(), NotLineariza
     let mut done = 0;
     let mut best = 0;
     let mut from = 0;
+
     loop {
         best = best.max(done);
         if done == must {
             return Ok(());
         }
+
         match next(operations, &placed, from, &state, &tried) {
             Some((at, after)) => {
                 placed[at / 64] |= 1 << (at % 64);
@@ -59,10 +65,13 @@ fn check_part<M: Model>(operations: &[&Operation<M>]) -> Result<(), NotLineariza
                 from = 0;
             }
             None => {
+                // No operation fits here, so the search undoes its last step and tries the
+                // operations after that one.
                 let Some(Step { operation, before }) = steps.pop() else {
                     let operations = operations.iter().map(|operation| line(operation)).collect();
                     return Err(NotLinearizable { operations, explained: best });
                 };
+
                 placed[operation / 64] &= !(1 << (operation % 64));
                 done -= usize::from(operations[operation].ended.is_some());
                 state = before;
@@ -84,10 +93,13 @@ fn next<M: Model>(
     let is_placed = |at: usize| placed[at / 64] >> (at % 64) & 1 == 1;
     let left = || operations.iter().enumerate().filter(|(at, _)| !is_placed(*at));
     let first_end = left().filter_map(|(_, operation)| operation.ended).min().unwrap_or(usize::MAX);
+
     for (at, operation) in left().skip_while(|(at, _)| *at < from) {
+        // An operation cannot come before one that had ended when it began.
         if operation.called > first_end {
             continue;
         }
+
         let mut after = state.clone();
         let answer = M::apply(&mut after, &operation.op);
         let is_right = match &operation.outcome {
@@ -98,6 +110,7 @@ fn next<M: Model>(
         if !is_right {
             continue;
         }
+
         let mut then = placed.to_vec();
         then[at / 64] |= 1 << (at % 64);
         let pair = (then, after);

@@ -69,6 +69,7 @@ pub fn known_after(config: &Config, members: usize, ends: Ends, seed: u64) -> Ve
     let mut rng = Rng::new(seed);
     // Stop at most a quarter of each cluster, so that it stays near its nominal size.
     let turns = ((members / 4).clamp(1, 20) / ends.at_once).max(1);
+
     let mut times = Vec::new();
     while times.len() < ends.members {
         let left = (ends.members - times.len()).div_ceil(ends.at_once);
@@ -100,21 +101,25 @@ fn end_in_turn(
             ended.push((node, nanos(at)));
         }
     }
+
     let mut world = world(config, members, plan, rng.next_u64(), !ends.are_killed);
     world.record_deaths();
     let until = SETTLES_FOR + apart * u32::try_from(turns).expect("few") + apart;
     world.run_until(nanos(until)).expect("nothing is checked");
+
     let declared_deaths = world.take_deaths();
-    let known = |(place, &(node, at)): (usize, &(u32, u64))| {
+    let mut times = Vec::new();
+    for (place, &(node, at)) in ended.iter().enumerate() {
         let of_it = declared_deaths.iter().filter(|declared| declared.subject == node);
         let mut known: Vec<u64> = of_it.map(|declared| declared.at.saturating_sub(at)).collect();
         known.sort_unstable();
+
         let left = members - (place / ends.at_once + 1) * ends.at_once;
         let wanted = if ends.known_to_all { left } else { members / 2 };
         // A death that too few members have declared counts as never detected.
-        known.get(wanted - 1).copied().unwrap_or(u64::MAX)
-    };
-    ended.iter().enumerate().map(known).collect()
+        times.push(known.get(wanted - 1).copied().unwrap_or(u64::MAX));
+    }
+    times
 }
 
 /// Pauses `hosts` members for `span`, one after another. Returns how many are declared dead.
@@ -133,10 +138,13 @@ pub fn stand_still(
         let at = SETTLES_FOR + apart * turn + chance;
         plan = plan.with(at, span, Fault::FullPause(node));
     }
+
     let mut world = world(config, members, plan, rng.next_u64(), true);
     world.record_deaths();
     world.run_until(nanos(SETTLES_FOR + apart * (hosts + 1))).expect("nothing is checked");
-    world.take_deaths().iter().map(|declared| declared.subject).collect::<BTreeSet<_>>().len()
+
+    let dead: BTreeSet<_> = world.take_deaths().iter().map(|declared| declared.subject).collect();
+    dead.len()
 }
 
 /// Returns the bytes that one node sends per second, by datagram and stream, in a cluster that has
@@ -148,10 +156,13 @@ pub fn at_rest(config: &Config, members: usize) -> u64 {
 
 /// Runs `world`, and returns the bytes per second that all nodes send from `from` to `from + span`.
 fn bytes_a_second(world: &mut World, from: Duration, span: Duration) -> u64 {
-    let [before, after] = [from, from + span].map(|until| {
+    let mut bytes_until = |until: Duration| {
         world.run_until(nanos(until)).expect("nothing is checked");
         world.tally().datagram_bytes + world.tally().stream_bytes
-    });
+    };
+
+    let before = bytes_until(from);
+    let after = bytes_until(from + span);
     (after - before) / span.as_secs()
 }
 

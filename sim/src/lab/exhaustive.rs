@@ -150,64 +150,113 @@ pub const INVARIANTS: [&str; 13] = [
 
 /// Explores every order of steps breadth first, until the depth, the state limit or a violation.
 pub fn search(search: &Search) -> ClusterFindings {
-    let mut found = ClusterFindings { is_complete: true, ..ClusterFindings::default() };
-    let mut emitted = [0; EVENT_NAMES.len()];
-    let mut known = BTreeSet::new();
-    let mut start = match joined(search, false) {
-        Ok(start) => start,
-        Err(violation) => return found.failed(violation, Vec::new()),
+    let mut explorer = Explorer {
+        search,
+        known: BTreeSet::new(),
+        emitted: [0; EVENT_NAMES.len()],
+        found: ClusterFindings { is_complete: true, ..ClusterFindings::default() },
     };
-    known.insert(start.digest());
-    let mut frontier: Vec<Vec<u32>> = vec![Vec::new()];
-    found.states.push(1);
-    for depth in 1..=search.depth {
-        let mut next = Vec::new();
-        for order in &frontier {
-            let mut choice = 0;
-            let mut choices = 1;
-            while choice < choices {
-                let longer: Vec<u32> = order.iter().copied().chain([choice]).collect();
-                let (mut cluster, count, checked) = match play(search, &longer) {
-                    Ok(played) => played,
-                    Err(violation) => return found.failed(violation, longer),
-                };
-                choices = count;
-                if count == 0 {
+
+    match explorer.explore() {
+        Ok(()) => explorer.found,
+        Err(Counterexample { violation, order }) => explorer.found.failed(violation, order),
+    }
+}
+
+/// A search in progress. It names a state by the choices that lead to it.
+struct Explorer<'a> {
+    search: &'a Search,
+    /// The hashes of the states reached so far.
+    known: BTreeSet<u128>,
+    /// The number of events emitted so far, indexed like [`EVENT_NAMES`].
+    emitted: [u64; EVENT_NAMES.len()],
+    found: ClusterFindings,
+}
+
+impl Explorer<'_> {
+    /// Expands the states of one depth after another.
+    fn explore(&mut self) -> Result<(), Counterexample> {
+        let mut start = match joined(self.search, Log::Off) {
+            Ok(start) => start,
+            Err(violation) => return Err(Counterexample { violation, order: Vec::new() }),
+        };
+        self.known.insert(start.digest());
+        self.found.states.push(1);
+
+        let mut frontier: Vec<Vec<u32>> = vec![Vec::new()];
+        for _ in 0..self.search.depth {
+            let mut next = Vec::new();
+            for order in &frontier {
+                self.expand(order, &mut next)?;
+                if self.known.len() >= self.search.states_max {
+                    self.found.is_complete = false;
                     break;
                 }
-                found.steps += 1;
-                if let Err(violation) = checked {
-                    return found.failed(violation, longer);
-                }
-                emitted.iter_mut().zip(cluster.emitted).for_each(|(sum, emitted)| *sum += emitted);
-                choice += 1;
-                if cluster.suspected() > search.suspicions {
-                    found.cut += 1;
-                } else if !known.insert(cluster.digest()) {
-                    found.merged += 1;
-                } else {
-                    if depth == search.depth && search.heals {
-                        if let Err(violation) = cluster.heals(HEALS_WITHIN) {
-                            return found.failed(violation, longer);
-                        }
-                        found.healed += 1;
-                    }
-                    next.push(longer);
-                }
             }
-            if known.len() >= search.states_max {
-                found.is_complete = false;
+
+            self.found.states.push(next.len());
+            self.found.emitted = EVENT_NAMES.into_iter().zip(self.emitted).collect();
+            frontier = next;
+            if !self.found.is_complete {
                 break;
             }
         }
-        found.states.push(next.len());
-        found.emitted = EVENT_NAMES.into_iter().zip(emitted).collect();
-        frontier = next;
-        if !found.is_complete {
-            break;
-        }
+        Ok(())
     }
-    found
+
+    /// Takes each step that is possible after `order`, and adds the new states to `next`.
+    fn expand(&mut self, order: &[u32], next: &mut Vec<Vec<u32>>) -> Result<(), Counterexample> {
+        // The number of possible steps is known only after the first replay.
+        let mut choices = 1;
+        let mut choice = 0;
+        while choice < choices {
+            let longer: Vec<u32> = order.iter().copied().chain([choice]).collect();
+            let (mut cluster, count, checked) = match play(self.search, &longer) {
+                Ok(played) => played,
+                Err(violation) => return Err(Counterexample { violation, order: longer }),
+            };
+            choices = count;
+            if count == 0 {
+                break;
+            }
+
+            self.found.steps += 1;
+            if let Err(violation) = checked {
+                return Err(Counterexample { violation, order: longer });
+            }
+
+            match self.visit(&mut cluster, longer.len()) {
+                Ok(true) => next.push(longer),
+                Ok(false) => {}
+                Err(violation) => return Err(Counterexample { violation, order: longer }),
+            }
+            choice += 1;
+        }
+        Ok(())
+    }
+
+    /// Counts the state that `cluster` has reached in `depth` steps. Returns whether the state is
+    /// new and within the limit of suspicions.
+    fn visit(&mut self, cluster: &mut Cluster, depth: usize) -> Result<bool, Violation> {
+        for (sum, emitted) in self.emitted.iter_mut().zip(cluster.emitted) {
+            *sum += emitted;
+        }
+
+        if cluster.suspected() > self.search.suspicions {
+            self.found.cut += 1;
+            return Ok(false);
+        }
+        if !self.known.insert(cluster.digest()) {
+            self.found.merged += 1;
+            return Ok(false);
+        }
+
+        if depth == self.search.depth && self.search.heals {
+            cluster.heals(HEALS_WITHIN)?;
+            self.found.healed += 1;
+        }
+        Ok(true)
+    }
 }
 
 impl ClusterFindings {
@@ -255,15 +304,20 @@ impl Choices for Order<'_> {
 /// Replays `order` on a freshly joined cluster. Returns the cluster, the number of options at the
 /// last step, and the oracles' verdict on that step.
 fn play(search: &Search, order: &[u32]) -> Result<(Cluster, u32, Check), Violation> {
-    let mut cluster = joined(search, false)?;
+    let mut cluster = joined(search, Log::Off)?;
     let Some((last, before)) = order.split_last() else { return Ok((cluster, 0, Ok(()))) };
+
     let mut choices = Order(before);
     for nth in 0..before.len() {
         step(&mut cluster, nth, &mut choices)?;
     }
+
     let acts = cluster.acts();
     let count = u32::try_from(acts.len()).expect("a few");
-    let checked = acts.get(*last as usize).map_or(Ok(()), |&act| cluster.act(act));
+    let checked = match acts.get(*last as usize) {
+        Some(&act) => cluster.act(act),
+        None => Ok(()),
+    };
     Ok((cluster, count, checked))
 }
 
@@ -276,15 +330,22 @@ fn step(cluster: &mut Cluster, nth: usize, choices: &mut dyn Choices) -> Check {
     cluster.act(acts[choice as usize])
 }
 
+/// Whether a cluster keeps a line of text for each step.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Log {
+    Off,
+    On,
+}
+
 /// Returns a new cluster in which all nodes see each other and no payload is in flight.
-fn joined(search: &Search, is_tracing: bool) -> Result<Cluster, Violation> {
+fn joined(search: &Search, log: Log) -> Result<Cluster, Violation> {
     let mut cluster = Cluster::new(search.nodes, &search.config, search.mutant)?;
     for nth in 0..JOIN_STEPS_MAX {
         // §4.15.2: an observer examines a lost connection only if the peer has sent a datagram.
         let has_probed = Duration::from_nanos(cluster.latest()) > 4 * search.config.probe_interval;
         if cluster.is_converged() && (has_probed || !search.kills) {
             cluster.kills = search.kills;
-            cluster.release(search.crashes, search.restarts, is_tracing);
+            cluster.release(search.crashes, search.restarts, log == Log::On);
             return Ok(cluster);
         }
         step(&mut cluster, nth, &mut Order(&[]))?;
@@ -300,13 +361,14 @@ fn joined(search: &Search, is_tracing: bool) -> Result<Cluster, Violation> {
 /// # Errors
 /// The first [`Violation`].
 pub fn walk(search: &Search, choices: &mut dyn Choices) -> (Vec<String>, Check) {
-    let mut cluster = match joined(search, true) {
+    let mut cluster = match joined(search, Log::On) {
         Ok(cluster) => cluster,
         Err(violation) => return (Vec::new(), Err(violation)),
     };
+
     let mut walked = (0..search.depth).try_for_each(|nth| step(&mut cluster, nth, choices));
-    if search.heals {
-        walked = walked.and_then(|()| cluster.heals(HEALS_WITHIN));
+    if search.heals && walked.is_ok() {
+        walked = cluster.heals(HEALS_WITHIN);
     }
     (cluster.lines, walked)
 }

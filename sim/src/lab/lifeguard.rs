@@ -78,14 +78,15 @@ impl Grid {
 
     fn cases(&self) -> Vec<Case> {
         let mut cases = Vec::new();
-        for (&slow, seed) in
-            self.slow.iter().flat_map(|slow| (1..=self.seeds).map(move |seed| (slow, seed)))
-        {
-            cases.push(Case { slow, seed, turns: None, slowness: self.slowness });
-            for (&span, &gap) in
-                self.spans.iter().flat_map(|span| self.gaps.iter().map(move |gap| (span, gap)))
-            {
-                cases.push(Case { slow, seed, turns: Some((span, gap)), slowness: self.slowness });
+        let slowness = self.slowness;
+        for &slow in &self.slow {
+            for seed in 1..=self.seeds {
+                cases.push(Case { slow, seed, turns: None, slowness });
+                for &span in &self.spans {
+                    for &gap in &self.gaps {
+                        cases.push(Case { slow, seed, turns: Some((span, gap)), slowness });
+                    }
+                }
             }
         }
         cases
@@ -175,12 +176,15 @@ impl Row {
 
     /// Returns the row as a JSON object. Percentages are relative to the baseline row `swim`.
     pub fn report(&self, name: &str, swim: &Self) -> Value {
-        let share = |count: u64, of: u64| (of > 0).then(|| round(100.0 * real(count) / real(of)));
+        let share = |count: u64, of: u64| {
+            if of > 0 { Some(round(100.0 * real(count) / real(of))) } else { None }
+        };
         let times = |times: &[u64]| {
             json!({
                 "p50": at(times, 50).map(round), "p99": at(times, 99).map(round)
             })
         };
+
         json!({
             "config": name,
             "runs": self.runs,
@@ -214,11 +218,14 @@ pub fn compare(
 ) -> Vec<(&'static str, Row)> {
     let rows = Mutex::new(vec![Row::default(); configurations.len()]);
     let of_all = |case| (0..configurations.len()).map(move |row| (row, case));
-    pool::for_each(grid.cases().into_iter().flat_map(of_all), jobs, |(row, case): (_, Case)| {
+    let runs = grid.cases().into_iter().flat_map(of_all);
+    pool::for_each(runs, jobs, |(row, case): (_, Case)| {
         let result = case.run(&configurations[row].1);
         lock(&rows)[row].add(result);
         ControlFlow::Continue(())
     });
+
+    // The threads add their results in any order, so the times are sorted.
     let mut rows = rows.into_inner().expect("no run panics");
     for row in &mut rows {
         row.first.sort_unstable();
@@ -233,27 +240,32 @@ impl Case {
         let setup = Setup::unchecked(MEMBERS, config.clone());
         let mut world =
             World::new(setup, self.plan(&slow), self.seed, Box::new(Seeded::new(self.seed)));
+
         let begins = SETTLES_FOR * 1_000_000_000;
-        let lasts = if self.turns.is_some() { LASTS } else { THRESHOLD } * 1_000_000_000;
+        let seconds = if self.turns.is_some() { LASTS } else { THRESHOLD };
+        let lasts = seconds * 1_000_000_000;
         world.run_until(begins).expect("nothing is checked");
+
         world.record_deaths();
         let before = world.tally();
         world.run_until(begins + lasts).expect("nothing is checked");
         let declared_deaths = world.take_deaths();
         let after = world.tally();
+
         if self.turns.is_none() {
             return detection(&declared_deaths, &slow, begins);
         }
+
         let healthy = |node: u32| !slow.contains(&node);
         let false_ones: Vec<&DeclaredDeath> =
             declared_deaths.iter().filter(|declared| healthy(declared.subject)).collect();
         let lives: BTreeSet<_> =
             false_ones.iter().map(|declared| (declared.subject, declared.life)).collect();
+        let at_healthy = false_ones.iter().filter(|declared| healthy(declared.observer)).count();
         Row {
             runs: 1,
             false_positives: false_ones.len() as u64,
-            at_healthy: false_ones.iter().filter(|declared| healthy(declared.observer)).count()
-                as u64,
+            at_healthy: at_healthy as u64,
             distinct: lives.len() as u64,
             messages: after.datagrams + after.streams - before.datagrams - before.streams,
             bytes: after.datagram_bytes + after.stream_bytes
@@ -277,6 +289,7 @@ impl Case {
         let mut plan = Plan::default();
         let begins = Duration::from_secs(SETTLES_FOR);
         let ends = Duration::from_secs(SETTLES_FOR + LASTS);
+
         for &node in slow {
             let fault = match self.slowness {
                 Slowness::IoBlock => Fault::IoBlock(node),
@@ -286,6 +299,7 @@ impl Case {
                 plan = plan.with(begins, Duration::from_secs(THRESHOLD + 1), fault);
                 continue;
             };
+
             let mut at = begins;
             while at < ends {
                 plan = plan.with(at, Duration::from_millis(span), fault.clone());
@@ -300,9 +314,8 @@ impl Case {
 /// LHA-Probe, LHA-Suspicion, Lifeguard, and Lifeguard has at most 3 % of those of SWIM.
 pub fn is_published_order(rows: &[(&'static str, Row)]) -> bool {
     let of = |wanted: &str| {
-        rows.iter()
-            .find(|(name, _)| *name == wanted)
-            .map_or(u64::MAX, |(_, row)| row.false_positives)
+        let found = rows.iter().find(|(name, _)| *name == wanted);
+        found.map_or(u64::MAX, |(_, row)| row.false_positives)
     };
     let falling = ["SWIM", "Buddy", "LHA-Probe", "LHA-Suspicion", "Lifeguard"].map(of);
     falling.is_sorted_by(|a, b| a > b) && of("Lifeguard") * 100 <= of("SWIM") * 3
@@ -314,12 +327,14 @@ pub fn table(rows: &[(&'static str, Row)]) -> String {
         "| config | FP | % | FP at healthy | % | first detection s, median/p99 | full \
             dissemination s | messages M | GB |\n|---|---|---|---|---|---|---|---|---|",
     );
+
     let swim = rows.first().map(|(_, row)| row.clone()).unwrap_or_default();
     let percent = |count: u64, of: u64| 100.0 * real(count) / real(of.max(1));
     let pair = |times: &[u64]| match (at(times, 50), at(times, 99)) {
         (Some(p50), Some(p99)) => format!("{p50:.1} / {p99:.1}"),
         _ => "-".to_owned(),
     };
+
     for (name, row) in rows {
         let Row { false_positives, at_healthy, messages, bytes, .. } = row;
         let line = format!(
@@ -345,15 +360,16 @@ fn detection(declared_deaths: &[DeclaredDeath], slow: &BTreeSet<u32>, since: u64
         let mut seen = BTreeSet::new();
         let mut first = None;
         let mut last = since;
-        for declared in declared_deaths
-            .iter()
-            .filter(|declared| declared.subject == subject && !slow.contains(&declared.observer))
-        {
+        for declared in declared_deaths {
+            if declared.subject != subject || slow.contains(&declared.observer) {
+                continue;
+            }
             first.get_or_insert(declared.at - since);
             if seen.insert(declared.observer) {
                 last = declared.at;
             }
         }
+
         row.first.extend(first);
         if seen.len() + slow.len() == MEMBERS {
             row.last.push(last - since);

@@ -86,24 +86,35 @@ pub struct Report {
     pub well_dead: usize,
 }
 
+/// The progress of one member with bad links through a run.
+#[derive(Clone, Copy, Default)]
+struct BadMember {
+    /// Whether the member has been out at any sample.
+    was_out: bool,
+    /// Whether no healthy member saw it at the latest sample during the fault.
+    is_out: bool,
+    /// Whether all healthy members have seen it at a sample after the fault.
+    is_back: bool,
+}
+
 fn plan(link: Link, bad: Nodes, members: u32, span: Duration) -> Plan {
     let all: Nodes = (0..members).collect();
-    let flap = |from: &Nodes, to: &Nodes, one_way| Fault::Flap {
+    let flap = |from: &Nodes, to: &Nodes| Fault::Flap {
         from: from.clone(),
         to: to.clone(),
-        one_way,
+        one_way: link != Link::Cut,
         every: FLIPS_EVERY,
     };
-    let plan = Plan::default();
     let lossy =
         |from, to, loss| Fault::Link { from, to, quality: Quality { loss, ..Quality::default() } };
+
+    let plan = Plan::default();
     match link {
         Link::Loses(loss) => plan
             .with(SETTLES_FOR, span, lossy(bad.clone(), Vec::new(), loss))
             .with(SETTLES_FOR, span, lossy(Vec::new(), bad, loss)),
-        Link::Deaf => plan.with(SETTLES_FOR, span, flap(&all, &bad, true)),
-        Link::Mute => plan.with(SETTLES_FOR, span, flap(&bad, &all, true)),
-        Link::Cut => plan.with(SETTLES_FOR, span, flap(&bad, &all, false)),
+        Link::Deaf => plan.with(SETTLES_FOR, span, flap(&all, &bad)),
+        Link::Mute | Link::Cut => plan.with(SETTLES_FOR, span, flap(&bad, &all)),
     }
 }
 
@@ -120,32 +131,38 @@ pub fn measure(
     let plan = plan(link, (well..members).collect(), members, span);
     let mut world = world(config, members, plan, seed);
     world.record_deaths();
+
     let begins = nanos(SETTLES_FOR);
     let ends = nanos(SETTLES_FOR + span);
     let mut report = Report::default();
-    let mut states = vec![(false, false, false); bad as usize];
+    let mut states = vec![BadMember::default(); bad as usize];
     let mut now = begins;
     while now <= ends + nanos(span) {
         world.run_until(now).expect("nothing is checked");
-        for (subject, (was_out, is_out, is_back)) in (well..).zip(&mut states) {
+        for (subject, member) in (well..).zip(&mut states) {
             let seen = world.seen_by(well, subject);
-            if now < ends && (seen == 0) != *is_out {
-                *is_out = seen == 0;
-                if !*is_out {
-                    report.returns += 1;
-                } else if !std::mem::replace(was_out, true) {
+            if now < ends {
+                let is_out = seen == 0;
+                if is_out && !member.was_out {
+                    member.was_out = true;
                     report.out.push(now - begins);
                 }
-            } else if now >= ends && seen == well as usize && !*is_back {
-                *is_back = true;
+                if member.is_out && !is_out {
+                    report.returns += 1;
+                }
+                member.is_out = is_out;
+            } else if seen == well as usize && !member.is_back {
+                member.is_back = true;
                 report.back.push(now - ends);
             }
         }
         now += nanos(LOOK_EVERY);
     }
+
     let dead = world.take_deaths().into_iter();
     let well_dead = dead.filter(|death| death.observer < well && death.subject < well);
     report.well_dead = well_dead.map(|death| death.subject).collect::<BTreeSet<_>>().len();
+
     report.out.sort_unstable();
     report.back.sort_unstable();
     report
@@ -154,6 +171,7 @@ pub fn measure(
 fn trouble_plan(config: &Config, trouble: Trouble, members: u32, span: Duration) -> Plan {
     let (first, second): (Nodes, Nodes) = (0..members).partition(|&node| node < members / 2);
     let link = |to: Nodes, quality| Fault::Link { from: Vec::new(), to, quality };
+
     let mut plan = Plan::default();
     match trouble {
         Trouble::Loses(0) => plan,
@@ -203,6 +221,7 @@ pub fn wronged(
 ) -> usize {
     let plan = trouble_plan(config, trouble, members, span);
     let mut world = world(config, members, plan, seed);
+
     let mut out = BTreeSet::new();
     let mut now = 0;
     while now < nanos(SETTLES_FOR + span * 2) {

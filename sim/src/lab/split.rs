@@ -39,25 +39,34 @@ pub fn measure(config: &Config, members: usize, few: usize, seed: u64) -> Split 
     let plan = Plan::default().with(at, Duration::MAX, Fault::Cut { from, to, one_way: false });
     let setup = Setup::unchecked(members, config.clone());
     let mut world = World::new(setup, plan, seed, Box::new(Seeded::new(seed)));
+
     let mut split = Split::default();
     let mut passed = Duration::ZERO;
     let mut sent: Vec<Vec<u64>> = Vec::new();
     while split.right_after.is_none() && passed <= config.pause_forgiven * 10 {
         world.run_until(nanos(at + passed)).expect("nothing is checked");
+
         let now: Vec<u64> = world.machines().map(|machine| machine.stats().datagrams_out).collect();
-        let most_since = |then: Option<&Vec<u64>>| {
-            now.iter().zip(then.unwrap_or(&now)).map(|(now, then)| now - then).max().unwrap_or(0)
-        };
-        split.datagrams_max = most_since(sent.first());
+        split.datagrams_max = most_since(&now, sent.first());
         let second_ago = sent.get(sent.len().saturating_sub(LOOKS_PER_SECOND));
-        split.rate_max = split.rate_max.max(most_since(second_ago));
+        split.rate_max = split.rate_max.max(most_since(&now, second_ago));
         sent.push(now);
+
         let is_right = |(node, machine): (usize, &Membership)| {
             let side = if node + few < members { members - few } else { few };
             machine.live_count() + 1 == side
         };
-        split.right_after = world.machines().enumerate().all(is_right).then_some(passed);
+        if world.machines().enumerate().all(is_right) {
+            split.right_after = Some(passed);
+        }
         passed += LOOK_EVERY;
     }
     split
+}
+
+/// Returns the most datagrams that one node has sent between the samples `then` and `now`, or 0 if
+/// there is no earlier sample.
+fn most_since(now: &[u64], then: Option<&Vec<u64>>) -> u64 {
+    let Some(then) = then else { return 0 };
+    now.iter().zip(then).map(|(now, then)| now - then).max().unwrap_or(0)
 }

@@ -63,7 +63,9 @@ impl AddressBook {
         if self.v6.binary_search(&host).is_err() {
             return addr(host, port);
         }
-        let [high, low] = [(host >> 16) as u16, (host & 0xffff) as u16];
+
+        let high = (host >> 16) as u16;
+        let low = (host & 0xffff) as u16;
         SocketAddr::new(Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, high, low).into(), port)
     }
 
@@ -71,13 +73,16 @@ impl AddressBook {
     /// traffic.
     pub fn owner(&self, of: SocketAddr) -> Option<u32> {
         let host = match of.ip().to_canonical() {
-            ip @ IpAddr::V4(_) => node_at(SocketAddr::new(ip, 0)),
+            ip @ IpAddr::V4(_) => node_at(SocketAddr::new(ip, 0))?,
             IpAddr::V6(ip) => {
                 let [0xfd00, 0, 0, 0, 0, 0, high, low] = ip.segments() else { return None };
-                Some(u32::from(high) << 16 | u32::from(low))
+                u32::from(high) << 16 | u32::from(low)
             }
         };
-        host.filter(|&host| host < self.hosts && self.home(host, 0).ip() == of.ip().to_canonical())
+
+        // A host advertises an address of only one family, so the other family's has no owner.
+        let is_advertised = host < self.hosts && self.home(host, 0).ip() == of.ip().to_canonical();
+        if is_advertised { Some(host) } else { None }
     }
 
     /// Returns the host that receives traffic for the address `to` at the virtual time `now`, in
@@ -87,20 +92,23 @@ impl AddressBook {
             if let Some(&(.., by)) = self.taken.iter().find(|(_, node, _)| *node == owner) {
                 return Some(by);
             }
-            return (!self.has_moved(owner)).then_some(owner);
+            return if self.has_moved(owner) { None } else { Some(owner) };
         }
+
+        // The table at the top of this file explains these address blocks.
         let IpAddr::V4(ip) = to.ip().to_canonical() else { return None };
         let [first, high, middle, low] = ip.octets();
         let host = u32::from_be_bytes([0, high, middle, low]);
         let found = match first {
             11 => Some(host),
-            12 => Some(host).filter(|&host| self.has_moved(host)),
+            12 if self.has_moved(host) => Some(host),
             172 if (16..32).contains(&high) => {
                 let host = u32::from_be_bytes([0, 0, middle, low]);
                 let turn = self.turn(now, host)?;
-                let age =
-                    (turn % NAT_ADDRESSES + NAT_ADDRESSES - u64::from(high - 16)) % NAT_ADDRESSES;
-                (age <= 1).then_some(host)
+                let place = u64::from(high - 16);
+                let age = (turn % NAT_ADDRESSES + NAT_ADDRESSES - place) % NAT_ADDRESSES;
+                // NAT forwards its current address and the one before.
+                if age <= 1 { Some(host) } else { None }
             }
             _ => None,
         };
@@ -115,13 +123,14 @@ impl AddressBook {
         host: u32,
         bound: SocketAddr,
     ) -> (SocketAddr, Option<&'static str>) {
+        if self.odd.is_empty() {
+            return (bound, None);
+        }
+
         let [_, high, middle, low] = host.to_be_bytes();
         let of = |first, second| {
             SocketAddr::new(Ipv4Addr::new(first, second, middle, low).into(), bound.port())
         };
-        if self.odd.is_empty() {
-            return (bound, None);
-        }
         if let Some(turn) = self.turn(now, host) {
             let second = 16 + u8::try_from(turn % NAT_ADDRESSES).unwrap_or(0);
             return (of(172, second), Some("nat"));
@@ -181,13 +190,9 @@ pub(crate) fn addr(node: u32, port: u16) -> SocketAddr {
 /// Returns the node index that `addr` encodes, or `None` if it is outside `10.0.0.0/8`. The node
 /// need not exist.
 pub(crate) fn node_at(addr: SocketAddr) -> Option<u32> {
-    match addr.ip() {
-        IpAddr::V4(ip) => {
-            let [ten, high, middle, low] = ip.octets();
-            (ten == 10).then(|| u32::from_be_bytes([0, high, middle, low]))
-        }
-        IpAddr::V6(_) => None,
-    }
+    let IpAddr::V4(ip) = addr.ip() else { return None };
+    let [10, high, middle, low] = ip.octets() else { return None };
+    Some(u32::from_be_bytes([0, high, middle, low]))
 }
 
 #[cfg(test)]

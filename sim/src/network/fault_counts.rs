@@ -41,7 +41,8 @@ impl FaultCounts {
     /// has. The trace gives it as the reason for a lost payload.
     pub(crate) fn since(&self, before: &Self) -> &'static str {
         let pairs = self.by_family().into_iter().zip(before.by_family());
-        pairs.filter(|(now, was)| now.1 > was.1).map(|(now, _)| now.0).next_back().unwrap_or("lost")
+        let mut risen = pairs.filter(|((_, now), (_, was))| now > was);
+        risen.next_back().map_or("lost", |((family, _), _)| family)
     }
 
     /// Returns how often each family has taken effect, with its name in

@@ -110,6 +110,7 @@ struct Links {
     stream_at: Vec<u64>,
 }
 
+/// An active fault that worsens the quality of some links.
 #[derive(Debug)]
 struct Ill {
     fault: usize,
@@ -118,6 +119,16 @@ struct Ill {
     quality: Quality,
 }
 
+impl Ill {
+    /// Returns whether the fault covers the link from `from` to `to`. An empty list of nodes
+    /// stands for all nodes.
+    fn affects(&self, from: u32, to: u32) -> bool {
+        let covers = |nodes: &Nodes, node| nodes.is_empty() || nodes.binary_search(&node).is_ok();
+        covers(&self.from, from) && covers(&self.to, to)
+    }
+}
+
+/// An active partition.
 #[derive(Debug)]
 struct Cut {
     fault: usize,
@@ -127,6 +138,20 @@ struct Cut {
     /// The index of this cut's counter in [`FaultCounts::cut`].
     kind: usize,
     is_on: bool,
+}
+
+impl Cut {
+    /// Returns whether the partition currently blocks the direction from `from` to `to`.
+    fn blocks(&self, from: u32, to: u32) -> bool {
+        if !self.is_on {
+            return false;
+        }
+
+        let crosses = |senders: &Nodes, receivers: &Nodes| {
+            senders.binary_search(&from).is_ok() && receivers.binary_search(&to).is_ok()
+        };
+        crosses(&self.from, &self.to) || (!self.one_way && crosses(&self.to, &self.from))
+    }
 }
 
 /// The simulated network between all nodes, with its active faults.
@@ -202,7 +227,9 @@ impl Network {
     /// that changed the address, if any.
     pub(crate) fn source(&mut self, now: u64, host: u32, bound: SocketAddr) -> SocketAddr {
         let (source, family) = self.addresses.source(now, host, bound);
-        family.into_iter().for_each(|family| self.count_fault(family));
+        if let Some(family) = family {
+            self.count_fault(family);
+        }
         source
     }
 
@@ -233,8 +260,10 @@ impl Network {
                 self.ills.push(Ill { fault: number, from, to, quality: *quality });
             }
             Fault::Cut { from, to, one_way } | Fault::Flap { from, to, one_way, .. } => {
-                let kind =
-                    if matches!(fault, Fault::Flap { .. }) { 2 } else { usize::from(*one_way) };
+                let kind = match fault {
+                    Fault::Flap { .. } => 2,
+                    _ => usize::from(*one_way),
+                };
                 let from = from.clone();
                 let to = to.clone();
                 let one_way = *one_way;
@@ -259,10 +288,11 @@ impl Network {
 
     /// Toggles the flapping partition with the id `number` between on and off.
     pub fn flap(&mut self, number: usize) {
-        self.cuts
-            .iter_mut()
-            .filter(|cut| cut.fault == number)
-            .for_each(|cut| cut.is_on = !cut.is_on);
+        for cut in &mut self.cuts {
+            if cut.fault == number {
+                cut.is_on = !cut.is_on;
+            }
+        }
     }
 
     /// Deactivates the fault with the id `number`.
@@ -291,8 +321,9 @@ impl Network {
     /// Returns whether a partition blocks a payload from `from` to `to`, and counts the fault if
     /// so.
     pub fn stops(&mut self, from: u32, to: u32) -> bool {
-        let kind = self.cut_by(from, to);
-        kind.inspect(|&kind| self.applied.cut[kind] += 1).is_some()
+        let Some(kind) = self.cut_by(from, to) else { return false };
+        self.applied.cut[kind] += 1;
+        true
     }
 
     /// Returns whether stream traffic from `from` to `to` is currently blocked. `is_opening` is
@@ -307,6 +338,7 @@ impl Network {
         if self.stops(from, to) {
             return true;
         }
+
         let quality = self.quality(from, to);
         let is_lost = is_opening && quality.opens_lost;
         self.applied.planes[0] += u64::from(quality.no_streams);
@@ -330,15 +362,9 @@ impl Network {
         is_proxied
     }
 
+    /// Returns the [`Cut::kind`] of the first partition that blocks the way from `from` to `to`.
     fn cut_by(&self, from: u32, to: u32) -> Option<usize> {
-        let crosses = |a: &Nodes, b: &Nodes, from, to| {
-            a.binary_search(&from).is_ok() && b.binary_search(&to).is_ok()
-        };
-        let is_between = |cut: &&Cut| {
-            crosses(&cut.from, &cut.to, from, to)
-                || (!cut.one_way && crosses(&cut.to, &cut.from, from, to))
-        };
-        self.cuts.iter().filter(|cut| cut.is_on).find(is_between).map(|cut| cut.kind)
+        self.cuts.iter().find(|cut| cut.blocks(from, to)).map(|cut| cut.kind)
     }
 
     /// Draws the delay and damage of a datagram of `len` bytes. Returns one entry for each copy
@@ -354,40 +380,54 @@ impl Network {
         if self.stops(from, to) {
             return [None; 2];
         }
+
         let quality = self.quality(from, to);
-        let mut ask = |site, odds| ask(choices, Key { site, who: from, whom: to, nth }, odds);
         let exceeds_mtu = quality.mtu.is_some_and(|mtu| len > mtu);
         if quality.no_datagrams || exceeds_mtu || self.is_too_long(from, to, len) {
             self.applied.silenced += u64::from(quality.no_datagrams);
             self.applied.too_long += u64::from(!quality.no_datagrams);
             return [None; 2];
         }
-        let bottleneck = self.bottleneck(now, (from, to), quality.bandwidth);
-        let Some(waits) = bottleneck.map_or(Some(0), |bottleneck| bottleneck.queue(now, len))
-        else {
-            return [None; 2];
+
+        let waits = match self.bottleneck(now, (from, to), quality.bandwidth) {
+            Some(bottleneck) => bottleneck.queue(now, len),
+            None => Some(0),
         };
+        // A full queue drops the datagram.
+        let Some(waits) = waits else { return [None; 2] };
+
+        // The order of the draws is fixed, because a fuzzer's input answers them in order.
+        let mut ask = |site, odds| ask(choices, Key { site, who: from, whom: to, nth }, odds);
         if self.is_lost(&quality, from, to, &mut ask) {
             self.applied.lost += 1;
             return [None; 2];
         }
-        let late = ask(Site::Reorder, Odds { per_million: quality.reorder, most: 200 });
-        self.applied.reordered += u64::from(late > 0);
+
+        let late_ms = ask(Site::Reorder, Odds { per_million: quality.reorder, most: 200 });
+        self.applied.reordered += u64::from(late_ms > 0);
+
+        // The answer 0 means no damage, so the answers count the bits from 1.
         let bits = u32::try_from(len * 8).unwrap_or(u32::MAX);
-        let flips =
-            ask(Site::Corrupt, Odds { per_million: quality.corrupt, most: bits }).checked_sub(1);
+        let flipped = ask(Site::Corrupt, Odds { per_million: quality.corrupt, most: bits });
+        let flips = flipped.checked_sub(1);
         let cut_off = ask(Site::Truncate, Odds { per_million: quality.truncate, most: bits / 8 });
-        let cut_to = (cut_off > 0).then(|| len - cut_off as usize);
+        let cut_to = if cut_off > 0 { Some(len - cut_off as usize) } else { None };
         self.applied.corrupted += u64::from(flips.is_some());
         self.applied.truncated += u64::from(cut_to.is_some());
-        let takes = waits + latency(&quality, ask(Site::Jitter, Odds::up_to(256)));
+
+        let jitter = ask(Site::Jitter, Odds::up_to(256));
+        let takes = waits + latency(&quality, jitter);
         self.applied.delayed += u64::from(quality.delay > self.latency_min(from, to));
-        let first = Fate { takes: takes + u64::from(late) * 1_000_000, flips, cut_to };
-        let again = ask(Site::Duplicate, Odds { per_million: quality.duplicate, most: 50 });
-        self.applied.duplicated += u64::from(again > 0);
+        let first = Fate { takes: takes + u64::from(late_ms) * 1_000_000, flips, cut_to };
+
+        let again_ms = ask(Site::Duplicate, Odds { per_million: quality.duplicate, most: 50 });
+        if again_ms == 0 {
+            return [Some(first), None];
+        }
+        self.applied.duplicated += 1;
         let second =
-            Fate { takes: takes + u64::from(again) * 1_000_000, flips: None, cut_to: None };
-        [Some(first), (again > 0).then_some(second)]
+            Fate { takes: takes + u64::from(again_ms) * 1_000_000, flips: None, cut_to: None };
+        [Some(first), Some(second)]
     }
 
     /// Draws the arrival time or the loss of a stream payload that is sent at `now`. Payloads
@@ -401,21 +441,25 @@ impl Network {
     ) -> StreamFate {
         let ask = |key, odds| ask(choices, key, odds);
         let (SegmentFate { takes, falls_silent, is_reset }, quality) = self.draw(from, to, 2, ask);
+
         if falls_silent {
             self.troubles.entry((from, to)).or_default().void_until = now + nanos(HALF_OPEN_FOR);
         }
-        if let Some(trouble) =
-            self.troubles.get(&(from, to)).filter(|trouble| trouble.void_until > now)
+        if let Some(trouble) = self.troubles.get(&(from, to))
+            && trouble.void_until > now
         {
             self.applied.half_open += 1;
             return StreamFate::Vanishes(trouble.void_until);
         }
+
         if is_reset {
             self.applied.reset += 1;
             for way in [(from, to), (to, from)] {
                 self.troubles.entry(way).or_default().reset_at = now;
             }
         }
+
+        // The payload must not overtake the one before it on this link.
         let waits = self.stream_waits(now, (from, to), len, quality.bandwidth);
         let link = self.link(from, to);
         let at = (now + waits + takes).max(self.links.stream_at[link] + 1);
@@ -426,11 +470,12 @@ impl Network {
     /// Returns whether the stream from `from` to `to` was reset at or after the time `sent_at`.
     pub fn was_reset(&self, from: u32, to: u32, sent_at: u64) -> bool {
         // The table is empty unless streams are reset on purpose.
-        !self.troubles.is_empty()
-            && self
-                .troubles
-                .get(&(from, to))
-                .is_some_and(|trouble| trouble.reset_at != 0 && sent_at <= trouble.reset_at)
+        if self.troubles.is_empty() {
+            return false;
+        }
+
+        let Some(trouble) = self.troubles.get(&(from, to)) else { return false };
+        trouble.reset_at != 0 && sent_at <= trouble.reset_at
     }
 
     /// Draws the delay of one TCP segment, including retransmissions, and whether its connection
@@ -467,6 +512,7 @@ impl Network {
         if from == to || (quality.loss == 0 && quality.burst.is_none()) {
             return false;
         }
+
         let nth = self.count(from, to);
         let mut ask = |site, odds| ask(choices, Key { site, who: from, whom: to, nth }, odds);
         let is_lost = self.is_lost(&quality, from, to, &mut ask);
@@ -478,6 +524,7 @@ impl Network {
     pub(crate) fn bandwidth_delay_product(&self, from: u32, to: u32) -> usize {
         let there = self.quality(from, to);
         let back = self.quality(to, from);
+
         // Subtract the jitter that every link has, so that the result for a local link fits into
         // the initial TCP window.
         let latency = |way: Quality| (way.delay + way.jitter - LATENCY_JITTER).as_nanos();
@@ -495,6 +542,8 @@ impl Network {
             if bandwidth != Some(bottleneck.bandwidth) {
                 changes.insert((from, to), bottleneck.change(now, bandwidth));
             }
+
+            // A link without a limit needs no queue.
             if let Some(bandwidth) = bandwidth {
                 bottleneck.bandwidth = bandwidth;
                 self.bottlenecks.insert((from, to), bottleneck);
@@ -515,15 +564,21 @@ impl Network {
         let nth = self.count(from, to);
         let quality = self.quality(from, to);
         let mut ask = |site, odds| choose(Key { site, who: from, whom: to, nth }, odds);
+
+        // `loses_segment` draws the losses of the faults in `exact_losses`.
         let harsh = self.quality_under(from, to, |fault| !self.exact_losses.contains(&fault));
         // The probability that a segment needs retransmissions, of which there are at most four.
         let worst = harsh.burst.map_or(0, |[.., loss]| loss / 2).max(harsh.loss);
         let times = ask(Site::Retransmit, Odds { per_million: worst, most: 4 });
         self.applied.retransmitted += u64::from(times > 0);
+
         let falls_silent = ask(Site::HalfOpen, Odds::chance(quality.half_open)) > 0;
         let is_reset = ask(Site::Reset, Odds::chance(quality.reset)) > 0;
-        let latency = latency(&quality, ask(Site::Jitter, Odds::up_to(256)));
-        let takes = latencies * latency + nanos(RETRANSMIT_AFTER) * ((1 << times) - 1);
+
+        let jitter = ask(Site::Jitter, Odds::up_to(256));
+        // Each retransmission waits twice as long as the one before.
+        let takes =
+            latencies * latency(&quality, jitter) + nanos(RETRANSMIT_AFTER) * ((1 << times) - 1);
         (SegmentFate { takes, falls_silent, is_reset }, quality)
     }
 
@@ -548,8 +603,8 @@ impl Network {
         len: usize,
         bandwidth: Option<u32>,
     ) -> u64 {
-        self.bottleneck(now, way, bandwidth)
-            .map_or(0, |bottleneck| bottleneck.queue_stream(now, len))
+        let Some(bottleneck) = self.bottleneck(now, way, bandwidth) else { return 0 };
+        bottleneck.queue_stream(now, len)
     }
 
     /// Returns the queue for a payload on a link of limited `bandwidth`, and counts the fault if
@@ -567,6 +622,8 @@ impl Network {
         Some(bottleneck)
     }
 
+    /// Draws whether a packet is lost, in a burst or by itself. Each packet may also begin or end
+    /// a burst on its link (the Gilbert-Elliott model).
     fn is_lost(
         &mut self,
         quality: &Quality,
@@ -577,15 +634,17 @@ impl Network {
         let Some([enter, leave, loss]) = quality.burst else {
             return ask(Site::Loss, Odds::chance(quality.loss)) > 0;
         };
+
         let link = self.link(from, to);
-        let was = self.links.is_bursting[link];
-        let turns = if was {
+        let was_bursting = self.links.is_bursting[link];
+        let turns = if was_bursting {
             ask(Site::BurstLeave, Odds::chance(leave))
         } else {
             ask(Site::BurstEnter, Odds::chance(enter))
         };
-        let is_bursting = was != (turns > 0);
+        let is_bursting = was_bursting != (turns > 0);
         self.links.is_bursting[link] = is_bursting;
+
         let is_lost = is_bursting && ask(Site::BurstLoss, Odds::chance(loss)) > 0;
         self.applied.burst += u64::from(is_lost);
         is_lost || ask(Site::Loss, Odds::chance(quality.loss)) > 0
@@ -601,16 +660,17 @@ impl Network {
 
     /// Returns the quality of a link under the active faults whose numbers `counts` accepts.
     fn quality_under(&self, from: u32, to: u32, counts: impl Fn(usize) -> bool) -> Quality {
-        let is_of = |nodes: &Nodes, node| nodes.is_empty() || nodes.binary_search(&node).is_ok();
         let delay = self.latency_min(from, to);
         let sound = Quality { delay, jitter: LATENCY_JITTER, ..Quality::default() };
         if self.ills.is_empty() {
             return sound;
         }
-        let ills = self.ills.iter().filter(|ill| is_of(&ill.from, from) && is_of(&ill.to, to));
-        ills.filter(|ill| counts(ill.fault)).fold(sound, |quality, ill| quality.worse(&ill.quality))
+
+        let ills = self.ills.iter().filter(|ill| ill.affects(from, to) && counts(ill.fault));
+        ills.fold(sound, |quality, ill| quality.worse(&ill.quality))
     }
 
+    /// Counts a payload on a link, and returns its number, which keys its random choices.
     fn count(&mut self, from: u32, to: u32) -> u32 {
         let link = self.link(from, to);
         let sent = &mut self.links.sent[link];
@@ -634,6 +694,7 @@ fn ask(choices: &mut dyn Choices, key: Key, odds: Odds) -> u32 {
     if odds.per_million == 0 || odds.most == 0 { 0 } else { choices.choose(key, odds) }
 }
 
+/// Returns the nanoseconds of one trip. `jitter` is the share of the link's jitter, in 256ths.
 fn latency(quality: &Quality, jitter: u32) -> u64 {
     nanos(quality.delay) + nanos(quality.jitter) * u64::from(jitter) / 256
 }

@@ -17,7 +17,10 @@ impl Network {
         let fails = conditions.fails_lookups();
         let answers = conditions.answers();
         let family = if fails { Some("lookup") } else { answers.map(Answers::family) };
-        family.into_iter().for_each(|family| self.count_fault(family));
+        if let Some(family) = family {
+            self.count_fault(family);
+        }
+
         (fails, answers)
     }
 

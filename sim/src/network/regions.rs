@@ -50,9 +50,14 @@ impl Regions {
         for &(one, other, time) in round_trips {
             new.add_round_trip(one, other, time)?;
         }
-        let mut pairs = (0..regions.len()).flat_map(|b| (0..b).map(move |a| (a, b)));
-        if let Some((a, b)) = pairs.find(|pair| !new.round_trips.contains_key(pair)) {
-            return Err(RegionsError::RoundTripMissing(regions[a].0.into(), regions[b].0.into()));
+
+        // Every two regions need a round trip.
+        for (b, &(other, _)) in regions.iter().enumerate() {
+            for (a, &(one, _)) in regions[..b].iter().enumerate() {
+                if !new.round_trips.contains_key(&(a, b)) {
+                    return Err(RegionsError::RoundTripMissing(one.into(), other.into()));
+                }
+            }
         }
         Ok(new)
     }
@@ -61,6 +66,7 @@ impl Regions {
         if self.index_of(name).is_ok() {
             return Err(RegionsError::RegionTwice(name.into()));
         }
+
         for &host in hosts {
             if self.of_host.insert(host, self.names.len()).is_some() {
                 return Err(RegionsError::HostTwice(host));
@@ -84,6 +90,7 @@ impl Regions {
         if self.round_trips.contains_key(&(a, b)) {
             return Err(RegionsError::RoundTripTwice(one.into(), other.into()));
         }
+
         self.round_trips.extend([((a, b), time), ((b, a), time)]);
         Ok(())
     }
@@ -98,8 +105,10 @@ impl Regions {
         if let Some((&host, _)) = self.of_host.range(hosts..).next() {
             return Err(RegionsError::HostUnknown { host, hosts });
         }
-        let missing = (0..hosts).find(|host| !self.of_host.contains_key(host));
-        missing.map_or(Ok(()), |host| Err(RegionsError::HostMissing(host)))
+        if let Some(host) = (0..hosts).find(|host| !self.of_host.contains_key(host)) {
+            return Err(RegionsError::HostMissing(host));
+        }
+        Ok(())
     }
 
     /// Returns the data centre of the node on `host`: its region, or else `eu` and `us` by turns.

@@ -1,10 +1,11 @@
 //! The lines that say what a program has done, for the report and the timeline of a failure.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use chinwag::NodeId;
 
-use super::state::State;
+use super::environment::Environment;
 use crate::base::trace::Topic;
 use crate::base::trace::record::RecordKind;
 
@@ -14,44 +15,50 @@ const ID_WORDS: [&str; 3] = ["node ", "member ", "voter "];
 const LONG_ID_LEN_MIN: usize = 10;
 
 /// A line that the cluster has not yet taken into the run's log.
-pub(crate) struct Activity {
+pub(super) struct Activity {
     /// The true time, in nanoseconds.
     pub(super) at: u64,
     pub(super) topic: Topic,
     pub(super) text: String,
 }
 
-impl State {
+/// The lines of a run whose trace is kept.
+#[derive(Default)]
+pub(super) struct ActivityLog {
+    pub(super) lines: Vec<Activity>,
+    /// The host on which each id has last started.
+    pub(super) hosts_by_id: BTreeMap<NodeId, u32>,
+}
+
+impl ActivityLog {
     /// Logs what `host` does, as a `phrase` such as `reaches "paid"`. `None` means the story.
-    pub(super) fn log_activity(
+    pub(super) fn log(
         &mut self,
+        env: &mut Environment,
         host: Option<u32>,
         topic: Topic,
         phrase: fmt::Arguments<'_>,
     ) {
-        if !self.trace.is_on() || self.runs_dead_code(host) {
-            return;
-        }
-        self.record(host, || RecordKind::Note { text: format!("it {phrase}") });
+        env.record(host, || RecordKind::Note { text: format!("it {phrase}") });
 
         let text = match host {
             Some(host) => format!("host {host} {phrase}"),
             None => format!("the story {phrase}"),
         };
-        self.activity.push(Activity { at: self.now, topic, text });
+        self.lines.push(Activity { at: env.now, topic, text });
     }
 
-    /// Logs a failed call of `host`, whose `phrase` names nodes by their ids.
-    pub(super) fn log_failed_call(&mut self, host: Option<u32>, phrase: fmt::Arguments<'_>) {
-        if self.trace.is_on() {
-            let phrase = self.with_hosts(&phrase.to_string());
-            self.log_activity(host, Topic::FailedCall, format_args!("{phrase}"));
-        }
+    /// Logs the story's own `text`.
+    pub(super) fn log_note(&mut self, env: &mut Environment, text: &str) {
+        env.record(None, || RecordKind::Note { text: text.to_owned() });
+
+        let text = format!("note: {text}");
+        self.lines.push(Activity { at: env.now, topic: Topic::Note, text });
     }
 
     /// Returns `text` with `host 1` in place of each known `node 2`, `member 2` or `voter 2`. A
     /// long id is replaced even without such a word, because it can be nothing else.
-    fn with_hosts(&self, text: &str) -> String {
+    pub(super) fn with_hosts(&self, text: &str) -> String {
         let mut named = String::new();
         let mut rest = text;
         while let Some(start) = rest.find(|letter: char| letter.is_ascii_digit()) {
@@ -76,19 +83,5 @@ impl State {
     fn host_of(&self, id: &str) -> Option<u32> {
         let id = NodeId::from(id.parse::<u64>().ok()?);
         self.hosts_by_id.get(&id).copied()
-    }
-
-    /// Logs the story's own `text`.
-    pub(crate) fn log_note(&mut self, text: &str) {
-        if self.trace.is_on() {
-            self.record(None, || RecordKind::Note { text: text.to_owned() });
-            let text = format!("note: {text}");
-            self.activity.push(Activity { at: self.now, topic: Topic::Note, text });
-        }
-    }
-
-    /// Returns whether the running code is of a process that has died, and would not really run.
-    pub(super) fn runs_dead_code(&self, host: Option<u32>) -> bool {
-        self.is_discarding || host.is_some_and(|host| self.has_crashed(host))
     }
 }

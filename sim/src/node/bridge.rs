@@ -115,22 +115,34 @@ impl Bridge {
         let runtime = self.runtimes.entry(host).or_insert_with(|| {
             Attached::of_process(world, host.expect("the story's runtime comes with the bridge"))
         });
-        let now = world.state().now_of(host).mono;
+        let now = world.state().env.now_of(host).mono;
+
         let event_loop = &mut runtime.event_loop;
-        let operation = if entry == Entry::Call { 0 } else { world.state().draw_preemption(host) };
+        let operation = if entry == Entry::Call {
+            0
+        } else {
+            let state = &mut *world.state();
+            state.scheduler.draw_preemption(&mut state.env, host)
+        };
         event_loop.preempt_next(operation);
-        event_loop.set_true_time(world.state().now);
+        event_loop.set_true_time(world.state().env.now);
+
         // Only a poll of the pump runs a task of tokio.
         let is_pump = entry == runtime.pumped_by;
         let done = runtime.owner.enter(|| {
             if is_pump { event_loop.tick(now, 1, work) } else { event_loop.call(now, work) }
         });
         self.has_spawned = self.has_spawned || event_loop.has_spawned();
+
+        // The engine waits for the blocking thread, so that only one thread works at a time.
         while event_loop.has_blocking_jobs() && self.failure.is_none() {
-            if !world.wakeups.allow_other_threads(|| event_loop.run_blocking_jobs(BLOCKS_MAX)) {
+            let have_ended =
+                world.wakeups.allow_other_threads(|| event_loop.run_blocking_jobs(BLOCKS_MAX));
+            if !have_ended {
                 self.failure = Some(TokioFailure::Blocked { host });
             }
         }
+
         // Ignore a panic after a crash: a real process would not have run that far.
         if let Some(panic) = event_loop.take_panic()
             && !host.is_some_and(|host| world.state().has_crashed(host))
@@ -142,6 +154,7 @@ impl Bridge {
         {
             world.state().host_state(host).has_used_real_disk = true;
         }
+
         runtime.schedule_pump(now);
         done
     }
@@ -182,18 +195,27 @@ impl Attached {
         let timer = VirtualTimer::new(world, Some(host));
         let state = &mut *world.state();
         let process = Virtual::new(world.clone(), host, state.host_state(host).process);
-        let (task, pump) = state.tasks.spawn(host, Box::pin(std::future::pending()), Origin::Pump);
-        let event_loop = EventLoop::new(state.seed_of(host));
+
+        // The pump's future does nothing itself. `Bridge::enter` runs a tokio task at each poll.
+        let (task, pump) =
+            state.scheduler.tasks.spawn(host, Box::pin(std::future::pending()), Origin::Pump);
+        let event_loop = EventLoop::new(state.env.seed_of(host));
         Self::new(event_loop, Owner::Process(process), (Entry::Task(task), pump), timer)
     }
 
+    /// Wakes the pump if the runtime has work at `now`, or else sets the timer for its next work.
     fn schedule_pump(&mut self, now: Instant) {
-        let deadline =
-            self.event_loop.next_sleep().map_or(Instant::FAR_FUTURE, |sleep| now + sleep);
+        let deadline = match self.event_loop.next_sleep() {
+            Some(sleep) => now + sleep,
+            None => Instant::FAR_FUTURE,
+        };
+
         if deadline == now {
             self.pump.wake_by_ref();
-        } else if std::mem::replace(&mut self.deadline, deadline) != deadline {
+        } else if deadline != self.deadline {
+            self.deadline = deadline;
             self.timer.reset(deadline);
+            // This poll registers the pump as the timer's waker.
             _ = self.timer.poll_expired(&mut Context::from_waker(&self.pump));
         }
     }

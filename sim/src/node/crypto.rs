@@ -40,7 +40,8 @@ pub(super) fn provider(seed: u64) -> Arc<CryptoProvider> {
 /// Fills `buf` with random bytes from `rng`.
 pub(super) fn fill(rng: &mut Rng, buf: &mut [u8]) {
     for chunk in buf.chunks_mut(8) {
-        chunk.copy_from_slice(&rng.next_u64().to_le_bytes()[..chunk.len()]);
+        let bytes = rng.next_u64().to_le_bytes();
+        chunk.copy_from_slice(&bytes[..chunk.len()]);
     }
 }
 
@@ -79,8 +80,10 @@ impl SupportedKxGroup for NoExchange {
 
 impl ActiveKeyExchange for Shown {
     fn complete(self: Box<Self>, peer: &[u8]) -> Result<SharedSecret, Error> {
+        // Both ends must hash the two values in the same order.
         let (first, second) =
             if self.0.as_slice() < peer { (&self.0[..], peer) } else { (peer, &self.0[..]) };
+
         let mut hash = Context::new(&SHA256);
         hash.update(first);
         hash.update(second);

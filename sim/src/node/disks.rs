@@ -1,4 +1,4 @@
-//! Simulated disks of hosts: access by processes, latency, and faults.
+//! [`Disks`]: the simulated disks of the hosts, with their latency and faults.
 
 mod slow_syncs;
 mod syncs;
@@ -9,8 +9,10 @@ use std::io;
 use self::slow_syncs::SlowSyncs;
 pub(super) use self::slow_syncs::SyncTime;
 use self::syncs::PendingSyncs;
+use super::environment::Environment;
+use super::events::Step;
 use super::moment::Moment;
-use super::state::{State, Step};
+use super::timers::Timers;
 use crate::base::choices::{Odds, Site};
 use crate::base::clock::nanos;
 use crate::base::trace::record::RecordKind;
@@ -48,14 +50,44 @@ impl Access {
     }
 }
 
+/// The disks of all hosts.
+pub(crate) struct Disks(Vec<HostDisk>);
+
+impl Disks {
+    pub(super) fn new(hosts: usize) -> Self {
+        Self((0..).take(hosts).map(|host| HostDisk { host, ..HostDisk::default() }).collect())
+    }
+
+    pub(crate) fn of(&mut self, host: u32) -> &mut HostDisk {
+        &mut self.0[host as usize]
+    }
+
+    /// Returns the true time of the last write or sync of `host`, in nanoseconds.
+    pub(super) fn written_at(&self, host: u32) -> Option<u64> {
+        self.0[host as usize].written_at
+    }
+
+    /// Returns whether `host` has crashed during the current poll, in a write or at a point.
+    pub(super) fn has_crashed(&self, env: &Environment, host: u32) -> bool {
+        env.host(host).has_crashed_at_point || self.0[host as usize].fuse == Fuse::Blown
+    }
+
+    /// Returns whether a real process would still be stuck in a disk operation: the disk is slow,
+    /// or the process has crashed. The task's stream writes must wait meanwhile.
+    pub(super) fn holds_up(&self, env: &Environment, host: u32) -> bool {
+        self.has_crashed(env, host) || env.now < self.0[host as usize].blocks_until
+    }
+}
+
 /// The disk of one host.
 #[derive(Debug, Default)]
 pub(crate) struct HostDisk {
+    host: u32,
     pub(crate) files: Files,
     /// The active faults of this disk, by fault number.
     faults: BTreeMap<usize, DiskFault>,
     /// The true (simulator) time, in nanoseconds, at which the disk finishes all its operations.
-    pub(crate) idle_at: u64,
+    idle_at: u64,
     /// The true time, in nanoseconds, until which the disk blocks the thread of the process.
     blocks_until: u64,
     /// The number of running `Disk::unblock` calls. Operations inside them do not block the thread.
@@ -66,32 +98,9 @@ pub(crate) struct HostDisk {
     good_syncs: u32,
     pending_syncs: PendingSyncs,
     /// The true time of the last write or sync, in nanoseconds.
-    pub(super) written_at: Option<u64>,
+    written_at: Option<u64>,
     /// Whether a fault has failed an operation of the current process.
     pub(super) has_failed: bool,
-}
-
-impl HostDisk {
-    pub(super) fn has_lost_power(&self) -> bool {
-        self.fuse == Fuse::Blown
-    }
-
-    fn has(&self, fault: DiskFault) -> bool {
-        self.faults.values().any(|begun| *begun == fault)
-    }
-
-    /// Returns whether an active fault makes this operation fail. A sync uses up one `good_syncs`.
-    fn fails(&mut self, access: Access) -> bool {
-        if self.has(DiskFault::Failing) {
-            return true;
-        }
-        if !matches!(access, Access::Sync(_)) || !self.has(DiskFault::FailingSyncs) {
-            return false;
-        }
-        let fails = self.good_syncs == 0;
-        self.good_syncs = self.good_syncs.saturating_sub(1);
-        fails
-    }
 }
 
 /// The state of a power cut that is triggered by a disk write.
@@ -106,193 +115,224 @@ enum Fuse {
     Blown,
 }
 
-impl State {
-    /// Runs `act` on the files of `host` for process number `process`, and applies the disk's
-    /// faults and latency. Fails if that process has crashed.
-    pub(crate) fn access_disk<T>(
+impl HostDisk {
+    /// Runs `act` on the files, and applies the disk's faults and latency.
+    pub(super) fn access<T>(
         &mut self,
-        host: u32,
-        process: u32,
+        env: &mut Environment,
         access: Access,
         act: impl FnOnce(&mut Files) -> io::Result<T>,
     ) -> io::Result<T> {
-        let dead = || io::Error::other("the process that uses the simulated disk has crashed");
-        let host_state = &self.host_states[host as usize];
-        if self.is_discarding || host_state.process != process || host_state.has_crashed_at_point {
-            return Err(dead());
-        }
-        if !matches!(access, Access::Open | Access::Read) {
-            self.host_state(host).disk.written_at = Some(self.now);
-            self.burn_fuse(host);
-        }
-        if self.has_crashed(host) {
-            return Err(dead());
-        }
-        self.wait_for_disk(host);
-        if let Access::Sync(_) = access {
-            self.wait_for_sync(host);
-        }
-        // The story's own look at a disk must not use up a fault that is meant for the program.
-        let is_of_process = Moment::current().is_none_or(|moment| moment.host.is_some());
-        let fails_once = is_of_process && self.cue(host, access.cue()).is_some();
-        let disk = &mut self.host_state(host).disk;
-        if fails_once || disk.fails(access) {
-            if let Access::Sync(Some(id)) = access {
-                disk.files.fail_sync(id);
-            }
-            self.record_disk_failure(host, is_of_process);
-            return Err(io::Error::other("the simulated disk fails"));
-        }
-        if self.rules.are_strict() && matches!(access, Access::Sync(_)) {
-            self.begin_sync(host);
-        }
-        let result = act(&mut self.host_state(host).disk.files);
+        self.begin_access(env, access)?;
+
+        let result = act(&mut self.files);
         if result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull) {
-            self.record_disk_failure(host, is_of_process);
+            self.record_failure(env);
         }
         result
     }
 
-    fn record_disk_failure(&mut self, host: u32, is_of_process: bool) {
-        self.host_state(host).disk.has_failed = true;
-        if is_of_process {
-            self.cue(host, Cue::DiskFailure);
+    /// Applies the faults and the latency to one operation. Fails if it must not happen.
+    fn begin_access(&mut self, env: &mut Environment, access: Access) -> io::Result<()> {
+        if !matches!(access, Access::Open | Access::Read) {
+            self.written_at = Some(env.now);
+            self.burn_fuse(env);
         }
-    }
+        if self.fuse == Fuse::Blown {
+            return Err(crashed());
+        }
 
-    /// Keeps the sync that `host` begins now at risk until it returns.
-    fn begin_sync(&mut self, host: u32) {
-        let now = self.now;
-        let disk = &mut self.host_state(host).disk;
-        let is_unblocked = disk.unblocked > 0;
-        let returns_at = if is_unblocked {
-            disk.idle_at.max(now).saturating_add(disk.slow_syncs.time_of_running_job())
-        } else {
-            disk.blocks_until
-        };
-        disk.pending_syncs.begin(now, returns_at, &disk.files);
-        if is_unblocked && returns_at > now {
-            self.cue(host, Cue::SlowSync);
+        let is_sync = matches!(access, Access::Sync(_));
+        self.wait_for_operation(env);
+        if is_sync {
+            self.wait_for_sync(env);
         }
-    }
 
-    /// Saves the data of the syncs that block the process of `host`. Its code has already seen them
-    /// succeed, and may have told the story.
-    pub(super) fn save_blocking_syncs(&mut self, host: u32) {
-        let disk = &mut self.host_states[host as usize].disk;
-        if self.now < disk.blocks_until {
-            disk.pending_syncs.finish();
-        }
-    }
-
-    /// Returns whether a real process would still be stuck in a disk operation: the disk is slow,
-    /// or the process has crashed. The task's stream writes must wait meanwhile.
-    pub(crate) fn is_in_disk(&mut self, host: u32) -> bool {
-        self.has_crashed(host) || self.now < self.host_state(host).disk.blocks_until
-    }
-
-    /// Arms a power cut: fault number `crash` happens at a random one of the next writes of `host`.
-    pub(super) fn arm_power_cut(&mut self, host: u32, crash: usize) {
-        let writes = self.choose(Site::Disk, host, 0, Odds::up_to(FUSE_MAX));
-        self.host_state(host).disk.fuse = Fuse::Lit { crash, writes };
-    }
-
-    /// Arms a power cut like [`State::arm_power_cut`], unless one is armed. It favours the first
-    /// few writes, so that it also hits a program that seldom writes.
-    pub(super) fn arm_early_power_cut(&mut self, host: u32, crash: usize) {
-        if self.host_state(host).disk.fuse == Fuse::None {
-            let halvings = self.choose(Site::Disk, host, 0, Odds::up_to(3));
-            let writes = self.choose(Site::Disk, host, 0, Odds::up_to(FUSE_MAX >> halvings));
-            self.host_state(host).disk.fuse = Fuse::Lit { crash, writes };
-        }
-    }
-
-    /// Takes back the power cut of fault `number`, if it still waits for its write.
-    pub(super) fn disarm_power_cut(&mut self, host: u32, number: usize) {
-        let fuse = &mut self.host_state(host).disk.fuse;
-        if matches!(*fuse, Fuse::Lit { crash, .. } if crash == number) {
-            *fuse = Fuse::None;
-        }
-    }
-
-    pub(super) fn begin_disk_fault(&mut self, host: u32, number: usize, fault: DiskFault) {
-        if fault == DiskFault::Full {
-            let room = self.choose(Site::Disk, host, 0, Odds::up_to(ROOM_MAX));
-            self.host_state(host).disk.files.set_room(Some(room as usize));
-        }
-        if fault == DiskFault::FailingSyncs {
-            let count = self.choose(Site::Disk, host, 0, Odds::up_to(GOOD_SYNCS_MAX));
-            self.host_state(host).disk.good_syncs = count;
-        }
-        if let DiskFault::SlowSyncs(time) = fault {
-            self.begin_slow_syncs(host, number, SyncTime::Exactly(time));
-        }
-        self.host_state(host).disk.faults.insert(number, fault);
-    }
-
-    pub(super) fn end_disk_fault(&mut self, host: u32, number: usize) {
-        let disk = &mut self.host_state(host).disk;
-        disk.faults.remove(&number);
-        if !disk.has(DiskFault::Full) {
-            disk.files.set_room(None);
-        }
-        self.end_slow_syncs(host, number);
-    }
-
-    /// Closes all files of `host` after its process has died. If `cuts_power` is set, also loses a
-    /// random part of the unsynced data.
-    pub(super) fn crash_disk(&mut self, host: u32, cuts_power: bool) {
-        let disk = &mut self.host_states[host as usize].disk;
-        disk.idle_at = 0;
-        disk.blocks_until = 0;
-        disk.slow_syncs.forget_process();
-        disk.fuse = Fuse::None;
-        disk.has_failed = false;
-        if let Some(earlier) = disk.pending_syncs.interrupt(self.now)
-            && cuts_power
-        {
-            disk.files.roll_back(earlier);
-            self.disk_losses.push("power cut: a sync has not returned".into());
-        }
-        disk.files.close_all();
-        if cuts_power {
-            let mut files = std::mem::take(&mut disk.files);
-            for loss in files.cut_power(|odds| self.choose(Site::Disk, host, 0, odds)) {
-                let text = format!("power cut: {loss}");
-                self.trace.record(self.now, host, || RecordKind::Note { text: text.clone() });
-                self.disk_losses.push(text);
+        let fails_once = is_used_by_process() && env.cue(self.host, access.cue()).is_some();
+        if fails_once || self.fails(access) {
+            if let Access::Sync(Some(id)) = access {
+                self.files.fail_sync(id);
             }
-            self.host_state(host).disk.files = files;
+            self.record_failure(env);
+            return Err(io::Error::other("the simulated disk fails"));
         }
+
+        if is_sync && env.rules.are_strict() {
+            self.begin_sync(env);
+        }
+        Ok(())
     }
 
-    fn burn_fuse(&mut self, host: u32) {
-        let fuse = &mut self.host_state(host).disk.fuse;
-        match *fuse {
-            Fuse::Lit { crash, writes: 0 } => {
-                *fuse = Fuse::Blown;
-                self.steps.push_back(Step::Crash(crash));
-            }
-            Fuse::Lit { crash, writes } => *fuse = Fuse::Lit { crash, writes: writes - 1 },
-            Fuse::None | Fuse::Blown => {}
+    fn has(&self, fault: DiskFault) -> bool {
+        self.faults.values().any(|begun| *begun == fault)
+    }
+
+    /// Returns whether an active fault makes this operation fail. A sync uses up one `good_syncs`.
+    fn fails(&mut self, access: Access) -> bool {
+        if self.has(DiskFault::Failing) {
+            return true;
+        }
+        if !matches!(access, Access::Sync(_)) || !self.has(DiskFault::FailingSyncs) {
+            return false;
+        }
+
+        let fails = self.good_syncs == 0;
+        self.good_syncs = self.good_syncs.saturating_sub(1);
+        fails
+    }
+
+    fn record_failure(&mut self, env: &mut Environment) {
+        self.has_failed = true;
+        if is_used_by_process() {
+            env.cue(self.host, Cue::DiskFailure);
         }
     }
 
     /// Adds the latency of one operation, if the disk is slow. It blocks the thread of the process,
     /// or inside `Disk::unblock` only delays the awaiting task.
-    fn wait_for_disk(&mut self, host: u32) {
-        let now = self.now;
-        let disk = &mut self.host_state(host).disk;
-        let slow = disk.faults.values().filter_map(|fault| match fault {
+    fn wait_for_operation(&mut self, env: &mut Environment) {
+        let latencies = self.faults.values().filter_map(|fault| match fault {
             DiskFault::Slow(time) => Some(nanos(*time)),
             _ => None,
         });
-        let Some(time) = slow.max() else { return };
-        disk.idle_at = disk.idle_at.max(now).saturating_add(time);
-        if disk.unblocked == 0 {
-            disk.blocks_until = disk.blocks_until.max(disk.idle_at);
-            let time = disk.idle_at - now;
-            self.stall(host, time);
+        let Some(latency) = latencies.max() else { return };
+
+        self.idle_at = self.idle_at.max(env.now).saturating_add(latency);
+        if self.unblocked == 0 {
+            self.blocks_until = self.blocks_until.max(self.idle_at);
+            env.stall(self.host, self.idle_at - env.now);
         }
     }
+
+    /// Keeps the sync that begins now at risk until it returns.
+    fn begin_sync(&mut self, env: &mut Environment) {
+        let now = env.now;
+        let is_unblocked = self.unblocked > 0;
+        let returns_at = if is_unblocked {
+            self.idle_at.max(now).saturating_add(self.slow_syncs.time_of_running_job())
+        } else {
+            self.blocks_until
+        };
+
+        self.pending_syncs.begin(now, returns_at, &self.files);
+        if is_unblocked && returns_at > now {
+            env.cue(self.host, Cue::SlowSync);
+        }
+    }
+
+    /// Saves the data of the syncs that block the process. Its code has already seen them succeed,
+    /// and may have told the story.
+    pub(super) fn save_blocking_syncs(&mut self, now: u64) {
+        if now < self.blocks_until {
+            self.pending_syncs.finish();
+        }
+    }
+
+    // ---- faults ----
+
+    pub(super) fn begin_fault(&mut self, env: &mut Environment, number: usize, fault: DiskFault) {
+        match fault {
+            DiskFault::Full => {
+                let room = self.draw_up_to(env, ROOM_MAX);
+                self.files.set_room(Some(room as usize));
+            }
+            DiskFault::FailingSyncs => self.good_syncs = self.draw_up_to(env, GOOD_SYNCS_MAX),
+            DiskFault::SlowSyncs(time) => self.begin_slow_syncs(number, SyncTime::Exactly(time)),
+            _ => {}
+        }
+        self.faults.insert(number, fault);
+    }
+
+    pub(super) fn end_fault(&mut self, env: &mut Environment, timers: &mut Timers, number: usize) {
+        self.faults.remove(&number);
+        if !self.has(DiskFault::Full) {
+            self.files.set_room(None);
+        }
+        self.end_slow_syncs(env, timers, number);
+    }
+
+    fn draw_up_to(&self, env: &mut Environment, most: u32) -> u32 {
+        env.choose(Site::Disk, self.host, 0, Odds::up_to(most))
+    }
+
+    // ---- power cuts ----
+
+    /// Arms a power cut: fault number `crash` happens at a random one of the next writes.
+    pub(super) fn arm_power_cut(&mut self, env: &mut Environment, crash: usize) {
+        self.fuse = Fuse::Lit { crash, writes: self.draw_up_to(env, FUSE_MAX) };
+    }
+
+    /// Arms a power cut like [`HostDisk::arm_power_cut`], unless one is armed. It favours the first
+    /// few writes, so that it also hits a program that seldom writes.
+    pub(super) fn arm_early_power_cut(&mut self, env: &mut Environment, crash: usize) {
+        if self.fuse == Fuse::None {
+            let halvings = self.draw_up_to(env, 3);
+            self.fuse = Fuse::Lit { crash, writes: self.draw_up_to(env, FUSE_MAX >> halvings) };
+        }
+    }
+
+    /// Takes back the power cut of fault `number`, if it still waits for its write.
+    pub(super) fn disarm_power_cut(&mut self, number: usize) {
+        if matches!(self.fuse, Fuse::Lit { crash, .. } if crash == number) {
+            self.fuse = Fuse::None;
+        }
+    }
+
+    /// Counts a write against an armed power cut.
+    fn burn_fuse(&mut self, env: &mut Environment) {
+        match self.fuse {
+            Fuse::Lit { crash, writes: 0 } => {
+                self.fuse = Fuse::Blown;
+                env.steps.push_back(Step::Crash(crash));
+            }
+            Fuse::Lit { crash, writes } => self.fuse = Fuse::Lit { crash, writes: writes - 1 },
+            Fuse::None | Fuse::Blown => {}
+        }
+    }
+
+    /// Closes all files after the process has died. The kernel still completes its syncs.
+    pub(super) fn end_process(&mut self, now: u64) {
+        self.forget_process();
+        self.pending_syncs.interrupt(now);
+        self.files.close_all();
+    }
+
+    /// Closes all files, and loses a random part of the unsynced data. Describes each loss.
+    pub(super) fn cut_power(&mut self, env: &mut Environment) -> Vec<String> {
+        self.forget_process();
+
+        let mut losses = Vec::new();
+        if let Some(earlier) = self.pending_syncs.interrupt(env.now) {
+            self.files.roll_back(earlier);
+            losses.push("power cut: a sync has not returned".to_owned());
+        }
+        self.files.close_all();
+
+        let host = self.host;
+        for loss in self.files.cut_power(|odds| env.choose(Site::Disk, host, 0, odds)) {
+            let text = format!("power cut: {loss}");
+            env.record(host, || RecordKind::Note { text: text.clone() });
+            losses.push(text);
+        }
+        losses
+    }
+
+    fn forget_process(&mut self) {
+        self.idle_at = 0;
+        self.blocks_until = 0;
+        self.slow_syncs.forget_process();
+        self.fuse = Fuse::None;
+        self.has_failed = false;
+    }
+}
+
+/// Returns the error of an access by a process that has crashed.
+pub(super) fn crashed() -> io::Error {
+    io::Error::other("the process that uses the simulated disk has crashed")
+}
+
+/// Returns whether the running code is not the story's. The story's own look at a disk must not use
+/// up a fault that is meant for the program.
+fn is_used_by_process() -> bool {
+    Moment::current().is_none_or(|moment| moment.host.is_some())
 }

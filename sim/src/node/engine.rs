@@ -75,7 +75,7 @@ impl Engine {
     /// # Panics
     /// If there is no such host.
     pub fn runtime(&self, host: u32) -> Arc<dyn Runtime> {
-        let process = self.inner.state().host_states[host as usize].process;
+        let process = self.inner.state().env.hosts[host as usize].process;
         Virtual::new(self.inner.clone(), host, process)
     }
 
@@ -86,7 +86,7 @@ impl Engine {
 
     /// Takes the tape: the run's random choices other than 0. Returns `None` if none is recorded.
     pub fn take_tape(&self) -> Option<crate::base::choices::Tape> {
-        self.with(|state| state.choices.take_tape())
+        self.with(|state| state.env.random.choices.take_tape())
     }
 
     /// Runs the simulation until the future `story` completes, and returns its output. If the
@@ -120,13 +120,13 @@ impl Engine {
 
     /// Returns the unfinished tasks that user code has spawned on nodes.
     pub(crate) fn tasks_of_users(&self) -> Vec<Unended> {
-        self.inner.state().tasks.of_users()
+        self.inner.state().scheduler.tasks.of_users()
     }
 
     /// Returns whether any task or blocking job was spawned. The start of a host spawns one.
     pub(crate) fn has_spawned(&self) -> bool {
         let has_tokio_tasks = self.bridge.get().is_some_and(|bridge| lock(bridge).has_spawned);
-        has_tokio_tasks || self.inner.state().tasks.has_ever_spawned()
+        has_tokio_tasks || self.inner.state().scheduler.tasks.has_ever_spawned()
     }
 
     /// Lists the unfinished tasks of user code, with those of tokio.
@@ -137,25 +137,24 @@ impl Engine {
     /// Describes a task that spins. It looks once in each second for which the world stays busy.
     pub(crate) fn find_spinning_task(&self) -> Option<String> {
         let mut state = self.inner.state();
-        if state.busy_for < SPINS_AFTER {
+        if state.scheduler.busy_for < SPINS_AFTER {
             return None;
         }
-        state.busy_for = 0;
-        let now = state.now;
+
+        state.scheduler.busy_for = 0;
+        let now = state.env.now;
         drop(state);
+
         if let Some(task) = self.waiting_tasks().iter().find(|task| task.polls.spins(now)) {
-            return Some(format!(
-                "a task of {}, spawned at {},",
-                owner(task.host),
-                task.spawned_at
-            ));
+            let owner = owner(task.host);
+            return Some(format!("a task of {owner}, spawned at {},", task.spawned_at));
         }
-        let host = self.inner.state().tasks.find_spinning_of_driver(now)?;
+        let host = self.inner.state().scheduler.tasks.find_spinning_of_driver(now)?;
         Some(format!("the main function or a handler of host {host}"))
     }
 
     fn waiting_tasks(&self) -> Vec<WaitingTask> {
-        let mut tasks = self.inner.state().tasks.waiting();
+        let mut tasks = self.inner.state().scheduler.tasks.waiting();
         if let Some(bridge) = self.bridge.get() {
             tasks.extend(lock(bridge).waiting_tasks());
         }
@@ -176,7 +175,7 @@ impl Engine {
 
     /// Gives each process a tokio runtime from now on. `story` is the runtime of the test itself.
     pub(crate) fn use_tokio(&self, story: EventLoop) {
-        self.inner.state().uses_tokio = true;
+        self.inner.state().scheduler.uses_tokio = true;
         self.bridge.get_or_init(|| Mutex::new(Bridge::new(&self.inner, story)));
     }
 
@@ -195,11 +194,12 @@ impl Engine {
     }
 
     fn enter_for<T>(&self, entry: Entry, host: Option<u32>, work: impl FnOnce() -> T) -> T {
-        let runs_programs = self.inner.state().runs_programs;
+        let runs_programs = self.inner.state().programs.are_used;
         let work_in_runtime = || match self.bridge.get() {
             Some(bridge) => lock(bridge).enter(host, entry, work),
             None => work(),
         };
+
         // Forget a panic from the drop of a dead process's handlers.
         simulated::take_caught_panic();
         let done = self.enter_dead(host, || match host {
@@ -209,19 +209,26 @@ impl Engine {
             }
             _ => work_in_runtime(),
         });
+
         if simulated::take_caught_panic() {
-            let mut state = self.inner.state();
-            // Ignore a panic after a crash: a real process would not have run that far.
-            if !(0..).take(state.host_states.len()).any(|host| state.has_crashed(host)) {
-                state.caught_panic = panics::last().map(|panic| (host, panic));
-            }
+            self.record_caught_panic(host);
         }
         done
     }
 
+    /// Records the panic that chinwag has just caught in code of `host`. It ignores a panic after a
+    /// crash, because a real process would not have run that far.
+    fn record_caught_panic(&self, host: Option<u32>) {
+        let mut state = self.inner.state();
+        let mut hosts = (0..).take(state.env.hosts.len());
+        if !hosts.any(|host| state.has_crashed(host)) {
+            state.diagnostics.caught_panic = panics::last().map(|panic| (host, panic));
+        }
+    }
+
     /// Runs `work` on `host` but outside of its tokio runtime, as for a process that has ended.
     pub(crate) fn enter_dead<T>(&self, host: Option<u32>, work: impl FnOnce() -> T) -> T {
-        system::enter(host, || self.inner.state().now_of(host));
+        system::enter(host, || self.inner.state().env.now_of(host));
         let moment = self.inner.state().moment(host);
         Scope::new(&self.inner, host).enter(|| moment.enter(work))
     }
@@ -229,21 +236,21 @@ impl Engine {
     /// Returns whether a task or the test is woken, or a task was spawned since the last call.
     pub(crate) fn is_anybody_woken(&self) -> bool {
         let state = &mut *self.inner.state();
-        self.inner.wakeups.take(&mut state.woken);
-        let has_grown = std::mem::take(&mut state.woken.has_grown);
-        has_grown || state.woken.story || !state.woken.tasks.is_empty()
+        self.inner.wakeups.take(&mut state.scheduler.woken);
+        let has_grown = std::mem::take(&mut state.scheduler.woken.has_grown);
+        has_grown || state.scheduler.woken.story || !state.scheduler.woken.tasks.is_empty()
     }
 
     /// Returns whether the test's future is woken, so that [`Engine::poll_story`] will poll it.
     pub(crate) fn is_story_woken(&self) -> bool {
         let state = &mut *self.inner.state();
-        self.inner.wakeups.take(&mut state.woken);
-        state.woken.story
+        self.inner.wakeups.take(&mut state.scheduler.woken);
+        state.scheduler.woken.story
     }
 
     /// Marks a new test future as woken, so that the next [`Engine::poll_story`] polls it.
     pub(crate) fn begin_story(&self) {
-        self.inner.state().woken.story = true;
+        self.inner.state().scheduler.woken.story = true;
     }
 
     /// Polls the test's future `story` if it was woken. Returns its output if it has completed.
@@ -251,18 +258,18 @@ impl Engine {
         &self,
         story: Pin<&mut (dyn Future<Output = T> + '_)>,
     ) -> Option<T> {
-        {
-            let state = &mut *self.inner.state();
-            self.inner.wakeups.take(&mut state.woken);
-            if !std::mem::take(&mut state.woken.story) {
-                return None;
-            }
+        if !self.is_story_woken() {
+            return None;
         }
+        self.inner.state().scheduler.woken.story = false;
+
         let waker = self.inner.wakeups.story();
         let polled = self.enter(None, || story.poll(&mut Context::from_waker(&waker)));
+
         let has_yielded = self.inner.wakeups.has_story();
-        self.inner.state().story_yields.record_poll(has_yielded);
+        self.inner.state().scheduler.story_yields.record_poll(has_yielded);
         self.tidy();
+
         match polled {
             Poll::Ready(done) => Some(done),
             Poll::Pending => None,
@@ -272,24 +279,28 @@ impl Engine {
     /// Polls one woken task. If none can run, handles the next event that is due by `until`.
     pub(crate) fn turn(&self, until: u64) -> EngineStep {
         let is_story_active = self.uses_tokio() && self.pump_story();
-        let picked = {
-            let state = &mut *self.inner.state();
-            self.inner.wakeups.take(&mut state.woken);
-            if state.is_busy() {
-                state.creep(until);
-            }
-            state.pick()
-        };
-        let turn = match picked {
+
+        let turn = match self.pick_task(until) {
             Some(running) => self
                 .enter_for(Entry::Task(running.id), Some(running.host), || self.poll_task(running)),
             None if is_story_active => EngineStep::Happened,
-            None if self.inner.state().story_yields.hold_time() => EngineStep::Happened,
+            None if self.inner.state().scheduler.story_yields.hold_time() => EngineStep::Happened,
             None if self.inner.state().happen(until) => EngineStep::Happened,
             None => EngineStep::Idle,
         };
+
         self.tidy();
         turn
+    }
+
+    /// Returns the next task to poll. If tasks never stop running, a little time passes first.
+    fn pick_task(&self, until: u64) -> Option<Running> {
+        let state = &mut *self.inner.state();
+        self.inner.wakeups.take(&mut state.scheduler.woken);
+        if state.scheduler.is_busy() {
+            state.creep(until);
+        }
+        state.scheduler.pick(&mut state.env)
     }
 
     /// Runs one of the test's own tokio tasks, if one is ready. Returns whether the test has work
@@ -299,11 +310,12 @@ impl Engine {
         if is_due {
             self.enter_for(Entry::StoryPump, None, || ());
         }
+
         let is_active = is_due || self.is_story_woken();
         if is_active {
             let mut state = self.inner.state();
-            state.polls_at_once += 1;
-            state.polled_last = None;
+            state.scheduler.polls_at_once += 1;
+            state.scheduler.polled_last = None;
         }
         is_active
     }
@@ -313,21 +325,23 @@ impl Engine {
         let host = running.host;
         let waker = running.begin();
         let mut cx = Context::from_waker(&waker);
+
         // Unwind safety: a future that has panicked is dropped and never polled again.
         let polled = catch_unwind(AssertUnwindSafe(|| running.future.as_mut().poll(&mut cx)));
         if let Ok(Poll::Pending) = polled {
-            let ended = self.inner.state().tasks.keep(running);
+            let ended = self.inner.state().scheduler.tasks.keep(running);
             discard(ended);
             return EngineStep::Ran(host);
         }
+
         discard(running.future);
         let mut state = self.inner.state();
-        state.tasks.end(id);
+        state.scheduler.tasks.end(id);
         // Ignore a panic after a crash: a real process would not have run that far.
         if let Err(panic) = polled
             && !state.has_crashed(host)
         {
-            state.panics.push((host, message(&*panic)));
+            state.diagnostics.panics.push((host, message(&*panic)));
         }
         EngineStep::Ran(host)
     }
@@ -337,11 +351,12 @@ impl Engine {
         loop {
             let (wakers, trash) = {
                 let state = &mut *self.inner.state();
-                (std::mem::take(&mut state.wakers), std::mem::take(&mut state.trash))
+                (std::mem::take(&mut state.env.wakers), std::mem::take(&mut state.scheduler.trash))
             };
             if wakers.is_empty() && trash.is_empty() {
                 return;
             }
+
             wakers.into_iter().for_each(std::task::Waker::wake);
             for (host, task) in trash {
                 self.discard_dead(Some(host), task);
@@ -361,19 +376,20 @@ impl Engine {
 
     /// Drops `tasks` of a process that has ended. Their destructors cannot use a disk.
     fn discard_dead(&self, host: Option<u32>, tasks: impl Sized) {
-        self.inner.state().is_discarding = true;
+        self.inner.state().scheduler.is_discarding = true;
         self.enter_dead(host, || discard(tasks));
-        self.inner.state().is_discarding = false;
+        self.inner.state().scheduler.is_discarding = false;
     }
 }
 
 impl Drop for Engine {
     fn drop(&mut self) {
         self.end_tokio(None);
-        let hosts = u32::try_from(self.inner.state().host_states.len()).unwrap_or(u32::MAX);
+        let hosts = u32::try_from(self.inner.state().env.hosts.len()).unwrap_or(u32::MAX);
         for host in 0..hosts {
             self.kill(host, false);
         }
+
         // Node handles may outlive the engine. They must not keep its wakers alive.
         let rest = self.inner.state().forget();
         drop(rest);

@@ -1,15 +1,11 @@
-//! Applies faults to hosts and to the network between them.
+//! The methods of [`Engine`] that apply faults to hosts, and show their effects.
 
 use std::net::SocketAddr;
 
 use super::engine::Engine;
-use super::state::{HostEvent, HostState, State};
-use crate::base::choices::{Odds, Site};
 use crate::base::trace::TraceHash;
-use crate::fault::{Addresses, Fault};
-
-/// The shortest interval between spurious wake-ups under an `EarlyTimers` fault, in nanoseconds.
-const EARLY_EVERY: u64 = 500_000_000;
+use crate::base::trace::record::RecordKind;
+use crate::fault::{Cue, Fault};
 
 impl Engine {
     /// Applies the effects of `fault` on the network and the host. It ends no process: use
@@ -47,140 +43,76 @@ impl Engine {
     /// `sends_reset`, both ends get a reset at once. Otherwise the connections silently stop
     /// delivering.
     pub fn break_streams(&self, a: u32, b: u32, sends_reset: bool) -> usize {
-        self.with(|state| state.break_streams(a, b, sends_reset))
+        self.with(|state| state.tcp.break_streams(&mut state.env, a, b, sends_reset))
     }
 
     /// Returns the number of unfinished tasks on `host`.
     pub fn tasks_of(&self, host: u32) -> usize {
-        self.with(|state| state.tasks.names_of(host).len())
+        self.with(|state| state.scheduler.tasks.names_of(host).len())
     }
 
     /// Returns the number of open connection ends and bound ports on `host`.
     pub fn sockets_of(&self, host: u32) -> usize {
-        self.with(|state| state.sockets_of(host))
+        self.with(|state| state.tcp.count_of(host) + state.udp.count_of(host))
     }
 
     /// Makes `name` resolve to the address of `host`.
     pub fn set_name(&self, name: &str, host: u32) {
-        self.with(|state| state.set_name(name, host));
+        self.with(|state| state.names.set(&state.env, name, host));
+    }
+
+    /// Returns the number of the process that runs on `host`, or of the next one.
+    pub(super) fn process_number(&self, host: u32) -> u32 {
+        self.with(|state| state.host_state(host).process)
+    }
+
+    /// Returns the number of the last process on `host` that has called `Process::ready`.
+    pub(super) fn last_ready_process(&self, host: u32) -> Option<u32> {
+        self.with(|state| state.host_state(host).last_ready_process)
+    }
+
+    pub(super) fn is_paused(&self, host: u32) -> bool {
+        self.with(|state| state.host_state(host).conditions.is_paused())
+    }
+
+    /// Returns whether `host` is neither paused nor blocked from I/O.
+    pub(super) fn can_read(&self, host: u32) -> bool {
+        self.with(|state| state.host_state(host).conditions.can_read())
+    }
+
+    /// Returns whether a test or a program uses the runtime of `host`, beside the node.
+    pub(super) fn is_shared(&self, host: u32) -> bool {
+        self.with(|state| state.host_state(host).is_shared)
+    }
+
+    /// Counts a `cue` of `host`, which may fire the trigger of a fault.
+    pub(super) fn cue(&self, host: u32, cue: Cue) {
+        self.with(|state| state.env.cue(host, cue));
+    }
+
+    /// Cuts all traffic from the hosts `from` to the host `to` for ever, outside of any plan.
+    pub(super) fn cut_for_ever(&self, from: Vec<u32>, to: u32) {
+        self.begin_fault(usize::MAX, &Fault::Cut { from, to: vec![to], one_way: true });
+    }
+
+    /// Writes a record of `host` into the trace, if one is kept.
+    pub(crate) fn trace(&self, host: impl Into<Option<u32>>, what: impl FnOnce() -> RecordKind) {
+        self.with(|state| state.env.record(host, what));
     }
 
     /// Returns the address of `host` with `port`.
     pub(crate) fn addr_at(&self, host: u32, port: u16) -> SocketAddr {
-        self.with(|state| state.network.addresses.home(host, port))
+        self.with(|state| state.env.network.addresses.home(host, port))
     }
 
     /// Returns the true time: nanoseconds since the simulation began, free of any host's clock
     /// error.
     pub fn now(&self) -> u64 {
-        self.with(|state| state.now)
+        self.with(|state| state.env.now)
     }
 
     /// Returns the hash of all events so far.
     pub fn hash(&self) -> TraceHash {
-        self.with(|state| state.hash)
-    }
-}
-
-impl HostState {
-    /// Returns whether the host's tasks can run at true time `now`: it is not paused or stalled.
-    pub(super) const fn runs_at(&self, now: u64) -> bool {
-        !self.conditions.is_paused() && self.stalled_until <= now
-    }
-}
-
-impl State {
-    /// Applies the effects of `fault` on the network and the host. Ending or starting processes is
-    /// left to the caller.
-    pub(super) fn begin_fault(&mut self, number: usize, fault: &Fault) {
-        self.network.begin(number, fault);
-        self.update_bandwidths();
-        let Some(host) = fault.node() else { return };
-        let now = self.now;
-        let host_state = self.host_state(host);
-        if host_state.conditions.begin(fault, &mut host_state.clock, now) {
-            self.record_clock(host);
-            self.requeue_timers(host);
-        }
-        match fault {
-            Fault::FullPause(_) | Fault::Suspend { .. } => self.host_state(host).pauses_begun += 1,
-            Fault::Addresses { odd: Addresses::Moves, .. } => self.forget_streams_of(host),
-            Fault::EarlyTimers(_) => self.queue.push(now, HostEvent::Spurious(host)),
-            _ => {}
-        }
-    }
-
-    /// Removes the effects of fault `number` from the network and the host.
-    pub(super) fn end_fault(&mut self, number: usize, fault: &Fault) {
-        self.network.end(number);
-        self.update_bandwidths();
-        let Some(host) = fault.node() else { return };
-        let now = self.now;
-        let host_state = self.host_state(host);
-        if host_state.conditions.end(fault, &mut host_state.clock, now) {
-            self.record_clock(host);
-            self.requeue_timers(host);
-        }
-        match fault {
-            Fault::IoBlock(_) if !self.host_state(host).conditions.is_blocked() => {
-                self.unblock_udp(host);
-                self.unblock_streams(host);
-            }
-            Fault::Addresses { odd: Addresses::Moves, .. } => self.forget_streams_of(host),
-            _ => {}
-        }
-    }
-
-    /// Spuriously wakes all tasks that wait for a timer of `host`. Schedules a repeat while the
-    /// `EarlyTimers` fault lasts.
-    pub(super) fn wake_early(&mut self, host: u32) {
-        let of_host = self.timers.values_mut().filter(|timing| timing.host == Some(host));
-        // Clone the waker: the timer still needs it for the real expiry.
-        let wakers: Vec<_> = of_host.filter_map(|timing| timing.waker.clone()).collect();
-        if !wakers.is_empty() {
-            self.network.count_fault("early_timers");
-        }
-        self.wakers.extend(wakers);
-        if self.host_state(host).conditions.has_early_timers() {
-            let after = self.choose(Site::EarlyWake, host, 0, Odds::up_to(256));
-            self.queue.push(
-                self.now + EARLY_EVERY + u64::from(after) * 1_000_000,
-                HostEvent::Spurious(host),
-            );
-        }
-    }
-
-    /// Blocks the thread of the process on `host` for `time` nanoseconds after the current poll.
-    pub(super) fn stall(&mut self, host: u32, time: u64) {
-        let now = self.now;
-        let until = self.now.saturating_add(time);
-        let host_state = self.host_state(host);
-        if host_state.stalled_until < now {
-            host_state.stalled_since = now;
-        }
-        host_state.stalled_until = until.max(host_state.stalled_until);
-        // Count it as a pause, which excuses missed deadlines.
-        host_state.pauses_begun += 1;
-        self.queue.push(until, HostEvent::GoesOn);
-    }
-
-    /// Returns the length in nanoseconds of a stall of `host` that ends exactly now, or 0. Input
-    /// that its tasks see now may have arrived that long ago.
-    #[cfg(feature = "lab")]
-    pub(super) fn stalled_for(&mut self, host: u32) -> u64 {
-        let now = self.now;
-        let host_state = self.host_state(host);
-        if host_state.stalled_until == now { now - host_state.stalled_since } else { 0 }
-    }
-
-    /// Removes and returns all sockets, nodes, timers and wakers, to be dropped outside the lock.
-    pub(super) fn forget(&mut self) -> impl Sized + use<> {
-        let sockets = (
-            std::mem::take(&mut self.udp),
-            std::mem::take(&mut self.listeners),
-            std::mem::take(&mut self.conns),
-        );
-        let members = std::mem::take(&mut self.started_members);
-        (sockets, members, std::mem::take(&mut self.timers), std::mem::take(&mut self.wakers))
+        self.with(|state| state.env.recorder.hash)
     }
 }

@@ -82,15 +82,19 @@ impl Files {
     pub(crate) fn close(&mut self, id: FileId, has_lock: bool) {
         let file = self.file(id);
         file.handles -= 1;
-        file.is_locked &= !has_lock;
+        if has_lock {
+            file.is_locked = false;
+        }
         self.collect();
     }
 
     pub(crate) fn lock(&mut self, id: FileId) -> io::Result<()> {
-        match std::mem::replace(&mut self.file(id).is_locked, true) {
-            true => Err(io::Error::new(ErrorKind::WouldBlock, "the file is locked")),
-            false => Ok(()),
+        let file = self.file(id);
+        if file.is_locked {
+            return Err(io::Error::new(ErrorKind::WouldBlock, "the file is locked"));
         }
+        file.is_locked = true;
+        Ok(())
     }
 
     pub(crate) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
@@ -101,7 +105,8 @@ impl Files {
     }
 
     pub(crate) fn remove(&mut self, path: &Path) -> io::Result<()> {
-        self.change_name(NameChange { id: self.find(path)?, from: Some(normal(path)), to: None });
+        let id = self.find(path)?;
+        self.change_name(NameChange { id, from: Some(normal(path)), to: None });
         Ok(())
     }
 
@@ -117,7 +122,8 @@ impl Files {
     /// Reads from offset `at` into `buf`, up to the end of the file. Returns the number of bytes
     /// read.
     pub(crate) fn read(&self, id: FileId, at: u64, buf: &mut [u8]) -> usize {
-        self.files[&id].contents.image().read(usize::try_from(at).unwrap_or(usize::MAX), buf)
+        let at = usize::try_from(at).unwrap_or(usize::MAX);
+        self.files[&id].contents.image().read(at, buf)
     }
 
     /// Writes as much of `buf` at offset `at` as the disk has space for, and returns that length.
@@ -125,14 +131,20 @@ impl Files {
         if buf.is_empty() {
             return Ok(0);
         }
+
         let end = offset(at.saturating_add(buf.len() as u64))?;
         let at = end - buf.len();
+
         let room = self.room();
         let contents = &mut self.file(id).contents;
-        let len = room.map_or(buf.len(), |room| contents.image().fitting_len(at..end, room));
+        let len = match room {
+            Some(room) => contents.image().fitting_len(at..end, room),
+            None => buf.len(),
+        };
         if len == 0 {
             return Err(io::Error::new(ErrorKind::StorageFull, "the simulated disk is full"));
         }
+
         contents.write(at, &buf[..len]);
         Ok(len)
     }
@@ -159,6 +171,9 @@ impl Files {
     pub(crate) fn sync_dir(&mut self, dir: &Path) {
         let mut dirs = BTreeSet::from([normal(dir)]);
         let mut synced = Vec::new();
+
+        // The loop goes from the newest change to the oldest, so that a rename adds its other
+        // directory only for the changes before it.
         for change in std::mem::take(&mut self.name_changes).into_iter().rev() {
             if change.dirs().any(|dir| dirs.contains(dir)) {
                 dirs.extend(change.dirs().map(Path::to_owned));
@@ -168,7 +183,10 @@ impl Files {
             }
         }
         self.name_changes.reverse();
-        synced.iter().rev().for_each(|change| change.apply(&mut self.durable_names));
+
+        for change in synced.iter().rev() {
+            change.apply(&mut self.durable_names);
+        }
         self.collect();
     }
 
@@ -191,20 +209,32 @@ impl Files {
     ///
     /// `choose` is not called if everything is durable. If it returns 0, nothing is lost.
     pub(crate) fn cut_power(&mut self, mut choose: impl FnMut(Odds) -> u32) -> Vec<String> {
-        let mut losses = Vec::new();
-        let changes = std::mem::take(&mut self.name_changes);
-        let undone = if changes.is_empty() { 0 } else { choose(up_to(changes.len())) as usize };
-        let (kept, undone) = changes.split_at(changes.len() - undone);
-        kept.iter().for_each(|change| change.apply(&mut self.durable_names));
-        losses.extend(undone.iter().map(|change| format!("{} is undone", change.words())));
-        self.names = self.durable_names.clone();
+        let mut losses = self.undo_some_name_changes(&mut choose);
+
         for (path, id) in &self.names {
             let file = self.files.get_mut(id).expect("a file with a name is kept");
-            let how = file.contents.cut_power(&mut choose);
-            losses.extend(how.map(|how| format!("{} loses {how}", path.display())));
+            if let Some(how) = file.contents.cut_power(&mut choose) {
+                losses.push(format!("{} loses {how}", path.display()));
+            }
         }
+
         self.collect();
         losses
+    }
+
+    /// Undoes a random number of the newest unsynced name changes, and makes the others durable.
+    /// Returns a description of each undone change.
+    fn undo_some_name_changes(&mut self, choose: &mut impl FnMut(Odds) -> u32) -> Vec<String> {
+        let changes = std::mem::take(&mut self.name_changes);
+        let undone_len = if changes.is_empty() { 0 } else { choose(up_to(changes.len())) as usize };
+        let (kept, undone) = changes.split_at(changes.len() - undone_len);
+
+        for change in kept {
+            change.apply(&mut self.durable_names);
+        }
+        self.names = self.durable_names.clone();
+
+        undone.iter().map(|change| format!("{} is undone", change.words())).collect()
     }
 
     /// Returns to the `earlier` state of this disk. A limit of its space stays.
@@ -220,11 +250,14 @@ impl Files {
         if intact.is_empty() {
             return None;
         }
+
         let mut rng = Rng::new(place);
         let (path, id) = intact[rng.index(intact.len())];
         let file = self.files.get_mut(id).expect("a file with a name is kept");
         let at = rng.index(file.contents.synced_len());
-        file.contents.flip(at, 1 << rng.below(8));
+        let bit: u8 = 1 << rng.below(8);
+
+        file.contents.flip(at, bit);
         file.has_damaged_byte = true;
         Some(format!("byte {at} of {} changes", path.display()))
     }
@@ -264,7 +297,9 @@ impl NameChange {
         if let Some(from) = &self.from {
             names.remove(from);
         }
-        names.extend(self.to.clone().map(|to| (to, self.id)));
+        if let Some(to) = &self.to {
+            names.insert(to.clone(), self.id);
+        }
     }
 
     fn dirs(&self) -> impl Iterator<Item = &Path> {
@@ -283,8 +318,10 @@ impl NameChange {
 }
 
 fn offset(at: u64) -> io::Result<usize> {
-    let at = usize::try_from(at).ok().filter(|&at| at <= FILE_LEN_MAX);
-    at.ok_or_else(|| io::Error::new(ErrorKind::FileTooLarge, "a simulated file has 1 GiB"))
+    match usize::try_from(at) {
+        Ok(at) if at <= FILE_LEN_MAX => Ok(at),
+        _ => Err(io::Error::new(ErrorKind::FileTooLarge, "a simulated file has 1 GiB")),
+    }
 }
 
 fn up_to(most: usize) -> Odds {
@@ -305,8 +342,11 @@ fn normal(path: &Path) -> PathBuf {
 }
 
 fn file_name(path: &Path) -> io::Result<PathBuf> {
-    let name = Some(normal(path)).filter(|name| name.file_name().is_some());
-    name.ok_or_else(|| io::Error::new(ErrorKind::InvalidInput, format!("{path:?} names no file")))
+    let name = normal(path);
+    if name.file_name().is_none() {
+        return Err(io::Error::new(ErrorKind::InvalidInput, format!("{path:?} names no file")));
+    }
+    Ok(name)
 }
 
 #[cfg(test)]

@@ -131,7 +131,10 @@ impl Ledger {
 
     /// Returns the first recorded violation as an error, if there is one.
     pub(crate) fn check(&self) -> Check {
-        lock(&self.books).violation.clone().map_or(Ok(()), Err)
+        match &lock(&self.books).violation {
+            Some(violation) => Err(violation.clone()),
+            None => Ok(()),
+        }
     }
 
     /// Returns whether another host has an open call to `host` whose handler has begun.
@@ -145,12 +148,15 @@ impl Ledger {
     /// Fails if any of `hosts` still has an open outbound call or a running handler.
     pub(crate) fn is_quiet(&self, hosts: &[u32]) -> Check {
         let books = lock(&self.books);
+
         let waiting: Vec<_> = books.open.iter().filter(|(_, from)| hosts.contains(from)).collect();
         ensure(waiting.is_empty(), "rpc_pending", || {
             format!("these calls have not ended, by who made them: {waiting:?}")
         })?;
+
         let mut running = books.running.iter().filter(|(host, _)| hosts.contains(host));
-        ensure(running.all(|(_, &count)| count == 0), "rpc_handlers", || {
+        let is_idle = running.all(|(_, &count)| count == 0);
+        ensure(is_idle, "rpc_handlers", || {
             format!("handlers that nobody waits for still run: {:?}", books.running)
         })
     }
@@ -168,6 +174,7 @@ impl Books {
         }
     }
 
+    /// Counts a run of the handler of call `id` on `host`, and checks that it may run.
     fn runs(&mut self, id: u64, host: u32, is_offered: bool) -> Check {
         let Some(entry) = self.entries.get_mut(&id) else {
             return ensure(false, "rpc_once", || {
@@ -175,6 +182,7 @@ impl Books {
             });
         };
         entry.runs += 1;
+
         ensure(entry.to == host, "rpc_once", || {
             format!("host {host} answers call {id}: {entry:?}")
         })?;
@@ -187,13 +195,16 @@ impl Books {
         })
     }
 
+    /// Records the end of call `id`, and checks that `ending` agrees with the runs of its handler.
     fn end(&mut self, id: u64, ending: Ending) -> Check {
         let Some(entry) = self.entries.get_mut(&id) else {
             return Ok(());
         };
+
         let was_ended = entry.ended.replace(ending);
         self.open.remove(&id);
         self.watched.ends(id);
+
         match ending {
             Ending::Answered => self.calls.answered += 1,
             Ending::NeverRan => self.calls.never_ran += 1,
@@ -203,6 +214,7 @@ impl Books {
             }
             Ending::Abandoned => self.calls.abandoned += 1,
         }
+
         ensure(was_ended.is_none(), "rpc_once", || format!("call {id} ends again: {entry:?}"))?;
         let is_right = match ending {
             Ending::Answered => entry.runs == 1,
@@ -228,6 +240,7 @@ impl Ticket {
             Err(status) if status.may_have_run() => Ending::MayHaveRun,
             Err(_) => Ending::NeverRan,
         };
+
         let mut books = lock(&self.ledger.books);
         if let Some(entry) = books.entries.get_mut(&self.id) {
             entry.status = result.err().cloned();
@@ -238,6 +251,7 @@ impl Ticket {
             Err(Code::UnknownService) => books.calls.unknown += 1,
             _ => {}
         }
+
         let checked = books.end(self.id, ending);
         books.note(checked);
     }
@@ -290,6 +304,7 @@ impl Pieces {
                 self.taken, self.count, self.of
             )
         }));
+
         self.taken += 1;
         let mut books = lock(&self.ledger.books);
         books.calls.chunks += 1;
@@ -301,7 +316,10 @@ impl Pieces {
         self.ledger.note(ensure(self.taken == self.count, "rpc_chunks", || {
             format!("call {} ends well after {} of {} chunks", self.of, self.taken, self.count)
         }));
-        lock(&self.ledger.books).calls.streams += u64::from(self.count > 0);
+
+        if self.count > 0 {
+            lock(&self.ledger.books).calls.streams += 1;
+        }
     }
 }
 

@@ -6,7 +6,8 @@
 //!   ledger      records and checks all calls
 //!   cluster     processes, the fault plan, and the oracles
 //!   engine      runs tasks and events, one at a time, on one thread
-//!   tasks       wakers, and the order in which tasks run
+//!   scheduler   the order in which tasks run
+//!   tasks       the tasks and their wakers
 //!   runtime     the Runtime of one simulated process
 //!   program     the hook through which a program starts its own node
 //!   supervisor  the settings of the process manager
@@ -14,7 +15,11 @@
 //!   waiting     the tasks in the report of a stuck story
 //!   bridge      a tokio runtime for each process
 //!   clear       the time since which no fault disturbs calls
-//!   state       hosts, timers, and the event queue
+//!   state       the scheduler, timers, sockets, disks and other parts, behind one lock
+//!   environment the time, hosts, network and records that those parts share
+//!   host        the clock, process and faults of one host
+//!   events      the entries of the event queue
+//!   timers      timers
 //!   udp, tcp    sockets
 //!   names       name look-ups
 //!   crypto      deterministic TLS algorithms
@@ -24,11 +29,12 @@
 //!   observer    the hook through which programs report points and calls
 //!   points      the counts of points, and the faults that they fire
 //!   stalls      delays of single tasks
+//!   diagnostics warnings, panics and losses that wait for their report
 //!   activity    the program's lines in the report of a failure
 //!   yields      the time that a yield of the story takes
 //!   spin        the search for a task that never waits
 //!   moment      seed, host and time for log lines
-//!   faults      faults of hosts and of the network
+//!   faults      the engine's methods for faults
 //! ```
 //!
 //! No async runtime is entered, unless a story asks for tokio. Code that needs another one
@@ -65,10 +71,14 @@ pub(crate) mod bridge;
 mod clear;
 mod cluster;
 mod crypto;
+mod diagnostics;
 mod disks;
 mod engine;
+mod environment;
+mod events;
 mod faults;
 pub(crate) mod files;
+mod host;
 #[cfg(feature = "lab")]
 pub(crate) mod ledger;
 mod moment;
@@ -77,6 +87,7 @@ mod observer;
 mod points;
 mod program;
 mod runtime;
+mod scheduler;
 mod signals;
 mod spin;
 mod stalls;
@@ -84,6 +95,7 @@ mod state;
 mod supervisor;
 mod tasks;
 mod tcp;
+mod timers;
 mod triggers;
 mod udp;
 mod waiting;

@@ -8,7 +8,8 @@ use std::sync::{Arc, Weak};
 use chinwag::__private::simulated::{Observer, Stall, install_observer};
 
 use super::engine::Inner;
-use super::stalls::{Place, stall};
+use super::runtime::stall;
+use super::stalls::Place;
 use crate::base::exits;
 
 thread_local! {
@@ -77,8 +78,8 @@ impl Observer for CurrentWorld {
 
     fn follows_calls(&self) -> bool {
         let Some((world, host)) = current() else { return false };
-        let mut state = world.state();
-        state.trace.is_on() || host.is_some_and(|host| state.host_state(host).stalls.are_on())
+        let state = world.state();
+        state.env.recorder.trace.is_on() || host.is_some_and(|host| state.stalls.are_on(host))
     }
 
     fn stall_answer(&self, method: &'static str) -> Option<Stall> {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chinwag::protocol::rng::mix;
 
-use super::state::State;
-use crate::base::trace::{Topic, digest};
+use super::environment::Environment;
+use crate::base::trace::digest;
 use crate::fault::{AtPoint, Cue};
 
 /// The n-th time that a point is reached, it is a cue with odds of one in n times this number. A
@@ -33,6 +33,37 @@ impl Points {
         self.fired.clear();
     }
 
+    /// Counts that `host` reaches the point `name`. `None` is the story, which gets no fault.
+    pub(super) fn reach(&mut self, env: &mut Environment, host: Option<u32>, name: &'static str) {
+        *self.reached.entry(name).or_default() += 1;
+        if let Some(host) = host {
+            self.cue(env, host, name);
+        }
+    }
+
+    /// Fires the trigger that waits for a point of `host`, if it selects this one.
+    fn cue(&mut self, env: &mut Environment, host: u32, name: &'static str) {
+        let count = self.reached_in_chaos.entry(name).or_default();
+        *count += 1;
+        let count = *count;
+
+        let Some(trigger) = env.triggers.armed(host, Cue::Point) else { return };
+        let is_fatal = trigger.at_point.is_fatal;
+        if is_fatal && !env.host(host).can_crash {
+            return;
+        }
+        if !self.is_selected(trigger.at_point, name, count) {
+            return;
+        }
+        let Some((number, _)) = env.cue(host, Cue::Point) else { return };
+
+        self.fired.insert(name);
+        env.triggers.points.insert(number, name);
+        let host = env.host_mut(host);
+        host.is_send_interrupted = true;
+        host.has_crashed_at_point = is_fatal;
+    }
+
     /// Returns whether a trigger with this `condition` selects the point `name` when it is reached
     /// for the `count`-th time.
     fn is_selected(&self, condition: AtPoint, name: &str, count: u64) -> bool {
@@ -48,43 +79,5 @@ impl Points {
         }
         let is_new = count <= NEW_COUNT_MAX;
         is_new && self.fired.len() < focus_len && random.is_multiple_of(NEW_CUE_ONE_IN)
-    }
-}
-
-impl State {
-    /// Records that `host` reaches the point `name`. `None` is the story, which gets no fault.
-    pub(super) fn reach_point(&mut self, host: Option<u32>, name: &'static str) {
-        if self.runs_dead_code(host) {
-            return;
-        }
-        *self.points.reached.entry(name).or_default() += 1;
-        self.log_activity(host, Topic::Point, format_args!("reaches {name:?}"));
-
-        if let Some(host) = host {
-            self.cue_point(host, name);
-        }
-    }
-
-    /// Fires the trigger that waits for a point of `host`, if it selects this one.
-    fn cue_point(&mut self, host: u32, name: &'static str) {
-        let count = self.points.reached_in_chaos.entry(name).or_default();
-        *count += 1;
-        let count = *count;
-
-        let Some(trigger) = self.triggers.armed(host, Cue::Point) else { return };
-        let is_fatal = trigger.at_point.is_fatal;
-        if is_fatal && !self.host_state(host).can_crash {
-            return;
-        }
-        if !self.points.is_selected(trigger.at_point, name, count) {
-            return;
-        }
-        let Some((number, _)) = self.cue(host, Cue::Point) else { return };
-
-        self.points.fired.insert(name);
-        self.triggers.points.insert(number, name);
-        let host_state = self.host_state(host);
-        host_state.is_send_interrupted = true;
-        host_state.has_crashed_at_point = is_fatal;
     }
 }

@@ -33,7 +33,7 @@ impl Process for ProgramProcess {
     }
 
     fn delay_start(&self) -> BoxFuture<()> {
-        let now = self.world.state().now_of(Some(self.host)).mono;
+        let now = self.world.state().env.now_of(Some(self.host)).mono;
         let mut timer = VirtualTimer::new(&self.world, Some(self.host));
         timer.reset(now + START_TAKES);
         Box::pin(timer)
@@ -41,11 +41,11 @@ impl Process for ProgramProcess {
 
     fn report_ignored_file(&self, setting: &'static str) {
         let warning = format!("`{setting}` is ignored, because it would use the real disk");
-        self.world.state().warnings.insert(Concern::IgnoredSetting(setting), warning);
+        self.world.state().diagnostics.warnings.insert(Concern::IgnoredSetting(setting), warning);
     }
 
     fn report_start(&self, member: StartedMember) {
-        self.world.state().started_members.push(member);
+        self.world.state().programs.started_members.push(member);
     }
 
     fn terminated(&self) -> BoxFuture<()> {

@@ -9,17 +9,19 @@ use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use chinwag::__private::simulated::Stall;
 use chinwag::protocol::time::{Instant, Now};
 use chinwag::runtime::{BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket};
-
 use chinwag_core::rng::Rng;
 use rustls::crypto::CryptoProvider;
 
 use super::bridge::{Owner, is_in_tokio_task};
 use super::engine::Inner;
-use super::stalls::{Place, stall};
+use super::events::Port;
+use super::stalls::Place;
 use super::state::State;
 use super::tasks::Origin;
+use crate::base::trace::Topic;
 use crate::fault::Answers;
 
 /// The duration of a successful name look-up. A failing one takes `LOOKUP_FAILS_AFTER`.
@@ -54,33 +56,35 @@ impl Virtual {
         let world = self.world.clone();
         let process = self.process;
         self.in_process(move |state, host| {
-            Ok(VirtualListener { bound: state.bind_listener(host, addr)?, world, host, process })
+            let bound = state.tcp.listen(&mut state.env, host, addr)?;
+            Ok(VirtualListener { world, host, process, bound })
         })
     }
 
     pub(crate) fn dial(&self, addr: SocketAddr) -> BoxFuture<io::Result<VirtualStream>> {
         let world = self.world.clone();
-        let dials = self.in_process(move |state, host| state.dial(host, addr));
+        let dials = self.in_process(move |state, host| state.tcp.dial(&mut state.env, host, addr));
+
         Box::pin(async move {
             let stream = VirtualStream { id: dials.await?, world, end: 0 };
-            poll_fn(|cx| stream.world.state().dialled(stream.id, cx.waker())).await?;
+            poll_fn(|cx| stream.world.state().tcp.dialled(stream.id, cx.waker())).await?;
             Ok(stream)
         })
     }
 
     fn ip(&self) -> IpAddr {
-        self.world.state().network.addresses.home(self.host, 0).ip()
+        self.world.state().env.network.addresses.home(self.host, 0).ip()
     }
 
     fn begin(&self, task: BoxFuture<()>, origin: Origin) {
         let mut state = self.world.state();
         if is_there(&state, self.host, self.process) {
-            state.tasks.spawn(self.host, task, origin);
+            state.scheduler.tasks.spawn(self.host, task, origin);
             drop(state);
             self.world.notify();
         } else {
             // Drop the task later: its destructors may take locks that the caller holds.
-            state.trash.push((self.host, task));
+            state.scheduler.trash.push((self.host, task));
         }
     }
 
@@ -117,17 +121,31 @@ impl Virtual {
 }
 
 fn is_there(state: &State, host: u32, process: u32) -> bool {
-    let host_state = &state.host_states[host as usize];
-    host_state.is_up && host_state.process == process
+    state.env.host(host).runs_process(process)
+}
+
+/// Returns the stall of a task of `host` at `place`, if it draws one.
+pub(super) fn stall(world: &Arc<Inner>, host: u32, place: Place) -> Option<Stall> {
+    let time = {
+        let state = &mut *world.state();
+        state.stalls.draw(&mut state.env, host, place)?
+    };
+    let timer = VirtualTimer::new(world, None);
+
+    let state = &mut *world.state();
+    let deadline = state.stalls.begin(state.env.now, host, place, time, timer.id);
+    state.timers.reset(&mut state.env, timer.id, deadline);
+    state.log_activity(Some(host), Topic::Stall, format_args!("stalls for {time:?} at {place}"));
+    Some(Box::pin(timer))
 }
 
 impl Runtime for Virtual {
     fn now(&self) -> Now {
-        self.world.state().now_of(Some(self.host))
+        self.world.state().env.now_of(Some(self.host))
     }
 
     fn seed(&self) -> u64 {
-        self.world.state().seed_of(self.host)
+        self.world.state().env.seed_of(self.host)
     }
 
     fn random(&self, buf: &mut [u8]) -> io::Result<()> {
@@ -153,7 +171,8 @@ impl Runtime for Virtual {
     fn is_here(&self) -> bool {
         let state = self.world.state();
         let is_alive = is_there(&state, self.host, self.process);
-        if state.uses_tokio {
+
+        if state.scheduler.uses_tokio {
             // Allow inline work only in this process's own tokio runtime. Otherwise a
             // `tokio::spawn` in a handler or a `Drop` would spawn on the runtime of another process
             // or of the test.
@@ -166,7 +185,8 @@ impl Runtime for Virtual {
                 None => !is_alive,
             };
         }
-        !is_alive || !state.host_states[self.host as usize].conditions.is_paused()
+
+        !is_alive || !state.env.host(self.host).conditions.is_paused()
     }
 
     fn timer(&self) -> Box<dyn Timer> {
@@ -177,7 +197,7 @@ impl Runtime for Virtual {
         let world = self.world.clone();
         let process = self.process;
         self.in_process(move |state, host| {
-            let bound = state.bind_udp(host, addr)?;
+            let bound = state.udp.bind(&mut state.env, host, addr)?;
             Ok(Box::new(VirtualUdp { world, host, process, bound }) as _)
         })
     }
@@ -193,29 +213,7 @@ impl Runtime for Virtual {
     }
 
     fn lookup(&self, name: &str) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
-        let world = self.world.clone();
-        let host = self.host;
-        let name = name.to_owned();
-        Box::pin(async move {
-            if let Ok(addr) = name.parse() {
-                return Ok(vec![addr]);
-            }
-            let (fails, answers) = world.state().begin_lookup(host, &name);
-            let takes = match answers {
-                _ if fails => LOOKUP_FAILS_AFTER,
-                Some(Answers::Never) => return std::future::pending().await,
-                Some(Answers::Slow(after)) => after,
-                _ => LOOKUP_TAKES,
-            };
-            let begun = world.state().now_of(Some(host)).mono;
-            let mut timer = VirtualTimer::new(&world, Some(host));
-            timer.reset(begun + takes);
-            poll_fn(|cx| timer.poll_expired(cx)).await;
-            if fails {
-                return Err(ErrorKind::TimedOut.into());
-            }
-            world.state().resolve(host, &name, answers).ok_or_else(|| ErrorKind::NotFound.into())
-        })
+        Box::pin(look_up(self.world.clone(), self.host, name.to_owned()))
     }
 
     fn source_ip(&self, to: SocketAddr) -> io::Result<IpAddr> {
@@ -227,6 +225,36 @@ impl Runtime for Virtual {
     }
 }
 
+/// Resolves `name` on `host`, after the time that the look-up takes.
+async fn look_up(world: Arc<Inner>, host: u32, name: String) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(addr) = name.parse() {
+        return Ok(vec![addr]);
+    }
+
+    let (fails, answers) = {
+        let state = &mut *world.state();
+        state.names.begin_lookup(&mut state.env, host, &name)
+    };
+    let takes = match answers {
+        _ if fails => LOOKUP_FAILS_AFTER,
+        Some(Answers::Never) => return std::future::pending().await,
+        Some(Answers::Slow(after)) => after,
+        _ => LOOKUP_TAKES,
+    };
+
+    let begun = world.state().env.now_of(Some(host)).mono;
+    let mut timer = VirtualTimer::new(&world, Some(host));
+    timer.reset(begun + takes);
+    poll_fn(|cx| timer.poll_expired(cx)).await;
+    if fails {
+        return Err(ErrorKind::TimedOut.into());
+    }
+
+    let state = world.state();
+    let found = state.names.resolve(&state.env, host, &name, answers);
+    found.ok_or_else(|| ErrorKind::NotFound.into())
+}
+
 /// A timer on a host's clock, or on the simulator's true time if it has no host.
 pub(crate) struct VirtualTimer {
     world: Arc<Inner>,
@@ -235,33 +263,29 @@ pub(crate) struct VirtualTimer {
 
 impl VirtualTimer {
     pub(crate) fn new(world: &Arc<Inner>, host: Option<u32>) -> Self {
-        let id = world.state().new_timer(host);
-        Self { world: world.clone(), id }
+        let State { env, timers, .. } = &mut *world.state();
+        Self { world: world.clone(), id: timers.add(env, host) }
     }
 
     pub(crate) const fn id(&self) -> u64 {
         self.id
     }
 
-    /// Makes this timer count for [`State::end_of_long_sleeps`].
+    /// Marks this timer as one on which the story sleeps for so long that it could seem stuck.
     pub(crate) fn mark_as_long_sleep(&self) {
-        if let Some(timing) = self.world.state().timers.get_mut(&self.id) {
-            timing.is_long_sleep = true;
-        }
+        self.world.state().timers.mark_as_long_sleep(self.id);
     }
 }
 
 impl Timer for VirtualTimer {
     fn reset(&mut self, deadline: Instant) {
-        self.world.state().reset_timer(self.id, deadline);
+        let State { env, timers, .. } = &mut *self.world.state();
+        timers.reset(env, self.id, deadline);
     }
 
     fn poll_expired(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.world.state().has_expired(self.id, cx.waker()) {
-            Poll::Ready(())
-        } else {
-            Poll::Pending
-        }
+        let State { env, timers, .. } = &mut *self.world.state();
+        if timers.has_expired(env, self.id, cx.waker()) { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
@@ -275,7 +299,7 @@ impl Future for VirtualTimer {
 
 impl Drop for VirtualTimer {
     fn drop(&mut self) {
-        self.world.state().timers.remove(&self.id);
+        self.world.state().timers.remove(self.id);
     }
 }
 
@@ -287,6 +311,10 @@ struct VirtualUdp {
 }
 
 impl VirtualUdp {
+    const fn port(&self) -> Port {
+        (self.host, self.bound.port())
+    }
+
     /// Locks the state. Fails if the socket has outlived its process, because the port may then
     /// belong to the next one.
     fn state(&self) -> io::Result<MutexGuard<'_, State>> {
@@ -304,7 +332,8 @@ impl UdpSocket for VirtualUdp {
         cx: &mut Context<'_>,
         buf: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>> {
-        self.state()?.receive_udp(self.host, self.bound.port(), cx.waker(), buf)
+        let State { env, udp, .. } = &mut *self.state()?;
+        udp.receive(env, self.port(), cx.waker(), buf)
     }
 
     fn poll_send_to(
@@ -313,7 +342,8 @@ impl UdpSocket for VirtualUdp {
         datagram: &[u8],
         to: SocketAddr,
     ) -> Poll<io::Result<()>> {
-        self.state()?.send_udp(self.host, self.bound.port(), cx.waker(), datagram, to)
+        let State { env, udp, .. } = &mut *self.state()?;
+        udp.send(env, self.port(), cx.waker(), datagram, to)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -324,7 +354,7 @@ impl UdpSocket for VirtualUdp {
 impl Drop for VirtualUdp {
     fn drop(&mut self) {
         if let Ok(mut state) = self.state() {
-            state.udp.remove(&(self.host, self.bound.port()));
+            state.udp.close(self.port());
         }
     }
 }
@@ -338,7 +368,8 @@ pub(crate) struct VirtualListener {
 
 impl VirtualListener {
     pub(crate) fn accept(&self, waker: &Waker) -> Poll<io::Result<VirtualStream>> {
-        let accepted = self.world.state().accept(self.host, self.bound.port(), waker);
+        let State { env, tcp, .. } = &mut *self.world.state();
+        let accepted = tcp.accept(env, (self.host, self.bound.port()), waker);
         accepted.map_ok(|id| VirtualStream { world: self.world.clone(), id, end: 1 })
     }
 }
@@ -355,10 +386,10 @@ impl Listener for VirtualListener {
 
 impl Drop for VirtualListener {
     fn drop(&mut self) {
-        let mut state = self.world.state();
+        let state = &mut *self.world.state();
         // A listener that has outlived its process must not close the port of the next one.
-        if is_there(&state, self.host, self.process) {
-            state.drop_listener(self.host, self.bound.port());
+        if is_there(state, self.host, self.process) {
+            state.tcp.drop_listener(&mut state.env, (self.host, self.bound.port()));
         }
     }
 }
@@ -372,7 +403,8 @@ pub(crate) struct VirtualStream {
 
 impl VirtualStream {
     pub(crate) fn read(&self, waker: Option<&Waker>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
-        self.world.state().read(self.id, self.end, waker, buf)
+        let State { env, tcp, .. } = &mut *self.world.state();
+        tcp.read(env, self.id, self.end, waker, buf)
     }
 
     pub(crate) fn write(
@@ -380,33 +412,37 @@ impl VirtualStream {
         waker: Option<&Waker>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.world.state().write(self.id, self.end, waker, bufs)
+        let State { env, tcp, disks, .. } = &mut *self.world.state();
+        tcp.write(env, disks, self.id, self.end, waker, bufs)
     }
 
     pub(crate) fn close(&self) -> io::Result<()> {
-        self.world.state().close_end(self.id, self.end)
+        let State { env, tcp, .. } = &mut *self.world.state();
+        tcp.close_end(env, self.id, self.end)
     }
 }
 
 #[cfg(feature = "tokio")]
 impl VirtualStream {
     pub(crate) fn peek(&self, waker: &Waker, buf: &mut [u8]) -> Poll<io::Result<usize>> {
-        self.world.state().readable(self.id, self.end, Some(waker)).map_ok(|unread| {
+        let State { env, tcp, .. } = &mut *self.world.state();
+        tcp.readable(env, self.id, self.end, Some(waker)).map_ok(|unread| {
             buf.iter_mut().zip(unread).for_each(|(to, from)| *to = *from);
             buf.len().min(unread.len())
         })
     }
 
     pub(crate) fn is_reset(&self) -> bool {
-        self.world.state().is_reset(self.id, self.end)
+        self.world.state().tcp.is_reset(self.id, self.end)
     }
 
     pub(crate) fn writable(&self, waker: &Waker) -> Poll<()> {
-        self.world.state().writable(self.id, self.end, Some(waker), 1).map(drop)
+        let State { env, tcp, disks, .. } = &mut *self.world.state();
+        tcp.writable(env, disks, self.id, self.end, Some(waker), 1).map(drop)
     }
 
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.world.state().addr_of(self.id, self.end)
+        self.world.state().tcp.addr_of(self.id, self.end)
     }
 }
 
@@ -428,12 +464,14 @@ impl Stream for VirtualStream {
     }
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {
-        self.world.state().peer_of(self.id, self.end)
+        let State { env, tcp, .. } = &mut *self.world.state();
+        tcp.peer_of(env, self.id, self.end)
     }
 }
 
 impl Drop for VirtualStream {
     fn drop(&mut self) {
-        self.world.state().drop_end(self.id, self.end);
+        let State { env, tcp, .. } = &mut *self.world.state();
+        tcp.drop_end(env, self.id, self.end);
     }
 }

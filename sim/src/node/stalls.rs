@@ -3,18 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::panic::Location;
-use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::__private::simulated::Stall;
 use chinwag::protocol::time::Instant;
 
-use super::engine::Inner;
-use super::runtime::VirtualTimer;
-use super::state::State;
+use super::environment::Environment;
+use super::timers::Timers;
 use crate::base::choices::{Odds, Site};
 use crate::base::clock::nanos;
-use crate::base::trace::{Topic, short_digest};
+use crate::base::trace::short_digest;
 use crate::fault::Rules;
 
 /// Every second task stalls, for one of the eight times 1, 2, 4, … 128 ms.
@@ -77,9 +74,15 @@ impl fmt::Display for Place {
     }
 }
 
-/// The stalls of one host.
-#[derive(Debug, Default)]
-pub(crate) struct Stalls {
+/// The stalls of all hosts.
+pub(super) struct Stalls {
+    of_hosts: Vec<HostStalls>,
+    /// The sum of the stalls that have begun since the last moment at which no program terminated.
+    in_shutdown: Duration,
+}
+
+#[derive(Default)]
+struct HostStalls {
     /// The numbers of the active faults that stall tasks.
     faults: BTreeSet<usize>,
     latest: BTreeMap<PlaceKey, LatestStall>,
@@ -94,80 +97,96 @@ struct LatestStall {
 }
 
 impl Stalls {
-    pub(super) fn are_on(&self) -> bool {
-        !self.faults.is_empty()
+    pub(super) fn new(hosts: usize) -> Self {
+        let of_hosts = (0..hosts).map(|_| HostStalls::default()).collect();
+        Self { of_hosts, in_shutdown: Duration::ZERO }
     }
-}
 
-/// Returns the stall of a task of `host` at `place`, if it draws one.
-pub(super) fn stall(world: &Arc<Inner>, host: u32, place: Place) -> Option<Stall> {
-    let time = world.state().draw_stall(host, place)?;
-    let timer = VirtualTimer::new(world, None);
+    /// Returns whether a fault stalls tasks of `host`.
+    pub(super) fn are_on(&self, host: u32) -> bool {
+        !self.of_hosts[host as usize].faults.is_empty()
+    }
 
-    let mut state = world.state();
-    state.begin_stall(host, place, time, timer.id());
-    state.log_activity(Some(host), Topic::Stall, format_args!("stalls for {time:?} at {place}"));
-    Some(Box::pin(timer))
-}
-
-impl State {
-    pub(super) fn begin_stalling(&mut self, host: u32, number: usize) {
-        self.host_state(host).stalls.faults.insert(number);
+    pub(super) fn begin_fault(&mut self, host: u32, number: usize) {
+        self.of_hosts[host as usize].faults.insert(number);
     }
 
     /// Ends fault `number`. If it is the last one that stalls tasks of `host`, they go on.
-    pub(super) fn end_stalling(&mut self, host: u32, number: usize) {
-        let stalls = &mut self.host_state(host).stalls;
+    pub(super) fn end_fault(
+        &mut self,
+        env: &mut Environment,
+        timers: &mut Timers,
+        host: u32,
+        number: usize,
+    ) {
+        let stalls = &mut self.of_hosts[host as usize];
         stalls.faults.remove(&number);
-        if stalls.are_on() {
+        if !stalls.faults.is_empty() {
             return;
         }
 
         for stall in std::mem::take(&mut stalls.latest).into_values() {
-            self.expire_timer(stall.timer);
+            timers.expire(env, stall.timer);
         }
+    }
+
+    /// Gives a shutdown that begins now its whole allowance of stalls.
+    pub(super) const fn begin_shutdown(&mut self) {
+        self.in_shutdown = Duration::ZERO;
     }
 
     /// Draws the time for which a task of `host` stalls at `place`, if it does.
-    fn draw_stall(&mut self, host: u32, place: Place) -> Option<Duration> {
-        if !self.may_stall(host, place) {
+    pub(super) fn draw(
+        &mut self,
+        env: &mut Environment,
+        host: u32,
+        place: Place,
+    ) -> Option<Duration> {
+        if !self.may_stall(env, host, place) {
             return None;
         }
-        if !self.is_any_terminating() {
-            return self.draw_stall_time(host, place, STALL_ODDS);
+        if !env.is_any_terminating() {
+            return draw_time(env, host, place, STALL_ODDS);
         }
 
-        let time = self.draw_stall_time(host, place, SHUTDOWN_STALL_ODDS)?;
-        if self.stalled_in_shutdown + time > SHUTDOWN_STALLS_MAX {
+        let time = draw_time(env, host, place, SHUTDOWN_STALL_ODDS)?;
+        if self.in_shutdown + time > SHUTDOWN_STALLS_MAX {
             return None;
         }
-        self.stalled_in_shutdown += time;
+        self.in_shutdown += time;
         Some(time)
     }
 
-    fn may_stall(&self, host: u32, place: Place) -> bool {
-        let stalls = &self.host_states[host as usize].stalls;
-        if !stalls.are_on() {
+    fn may_stall(&self, env: &Environment, host: u32, place: Place) -> bool {
+        if !self.are_on(host) {
             return false;
         }
 
-        let needs_version_4 = matches!(place, Place::Start(_)) || self.is_any_terminating();
-        if needs_version_4 && self.rules < Rules::StrictV4 {
+        let needs_version_4 = matches!(place, Place::Start(_)) || env.is_any_terminating();
+        if needs_version_4 && env.rules < Rules::StrictV4 {
             return false;
         }
-        stalls.latest.get(&place.key()).is_none_or(|stall| self.now >= stall.next_at)
+
+        let latest = self.of_hosts[host as usize].latest.get(&place.key());
+        latest.is_none_or(|stall| env.now >= stall.next_at)
     }
 
-    fn draw_stall_time(&mut self, host: u32, place: Place, odds: Odds) -> Option<Duration> {
-        let doublings = self.choose(Site::Schedule, host, place.sequence(), odds).checked_sub(1)?;
-        Some(Duration::from_millis(1 << doublings))
+    /// Records a stall of this `time` that begins `now`, and returns the deadline for its `timer`.
+    pub(super) fn begin(
+        &mut self,
+        now: u64,
+        host: u32,
+        place: Place,
+        time: Duration,
+        timer: u64,
+    ) -> Instant {
+        let next_at = now + SPACING * nanos(time);
+        self.of_hosts[host as usize].latest.insert(place.key(), LatestStall { timer, next_at });
+        Instant::ZERO + Duration::from_nanos(now) + time
     }
+}
 
-    /// Lets `timer` expire at the end of a stall of this `time`.
-    fn begin_stall(&mut self, host: u32, place: Place, time: Duration, timer: u64) {
-        self.reset_timer(timer, Instant::ZERO + Duration::from_nanos(self.now) + time);
-
-        let next_at = self.now + SPACING * nanos(time);
-        self.host_state(host).stalls.latest.insert(place.key(), LatestStall { timer, next_at });
-    }
+fn draw_time(env: &mut Environment, host: u32, place: Place, odds: Odds) -> Option<Duration> {
+    let doublings = env.choose(Site::Schedule, host, place.sequence(), odds).checked_sub(1)?;
+    Some(Duration::from_millis(1 << doublings))
 }

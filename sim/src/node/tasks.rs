@@ -92,12 +92,13 @@ impl Wakeups {
 
     /// Records the wake-up if it is the first from a foreign thread. `who` names the woken task.
     fn check_thread(&self, who: impl FnOnce() -> String) {
-        if self.home.get().is_some_and(|home| *home != thread::current().id())
-            && !self.allows_other_threads.load(Ordering::SeqCst)
-        {
-            self.outside
-                .get_or_init(|| format!("{} was woken by a thread outside of the world", who()));
+        let Some(home) = self.home.get() else { return };
+        if *home == thread::current().id() || self.allows_other_threads.load(Ordering::SeqCst) {
+            return;
         }
+
+        self.outside
+            .get_or_init(|| format!("{} was woken by a thread outside of the world", who()));
     }
 
     /// Wakes the executor's thread from `wait`. Skipped after `stay_here`: that thread never waits,
@@ -210,8 +211,10 @@ impl Unended {
     /// Returns an error message if the task's waker is still alive. The task then waits for
     /// something outside the simulation.
     pub(crate) fn waits_outside(&self) -> Option<String> {
-        let is_held = self.0.strong_count() > 0;
-        is_held.then(|| format!("{} still waits for something outside of the world", self.1))
+        if self.0.strong_count() == 0 {
+            return None;
+        }
+        Some(format!("{} still waits for something outside of the world", self.1))
     }
 }
 
@@ -286,14 +289,17 @@ impl Tasks {
             self.slots.len() - 1
         });
         let id = TaskId { slot, turn: self.slots[slot].turn };
+
         let task_waker = Arc::new(TaskWaker {
             task: id,
             host,
             origin,
+            // The task is queued below, so a wake-up before its first poll must not queue it again.
             is_notified: AtomicBool::new(true),
             wakeups: self.wakeups.clone(),
         });
         let waker = task_waker.clone().into();
+
         self.slots[slot].task =
             Some(Task { host, future: Some(future), polls: Polls::default(), task_waker });
         self.enqueue(id);
@@ -329,6 +335,8 @@ impl Tasks {
         if !queue.is_empty() {
             self.turns.push_back(host);
         }
+
+        // A task may have ended after it was queued.
         let id = id?;
         let task = self.slots[id.slot].task_of(id)?;
         task.polls.record(now);
@@ -339,14 +347,11 @@ impl Tasks {
     /// Stores a pending task again after a poll. If the task was killed meanwhile, returns its
     /// future for the caller to drop.
     pub(crate) fn keep(&mut self, running: Running) -> Option<BoxFuture<()>> {
-        let slot = &mut self.slots[running.id.slot];
-        match &mut slot.task {
-            Some(task) if slot.turn == running.id.turn => {
-                task.future = Some(running.future);
-                None
-            }
-            _ => Some(running.future),
-        }
+        let Some(task) = self.slots[running.id.slot].task_of(running.id) else {
+            return Some(running.future);
+        };
+        task.future = Some(running.future);
+        None
     }
 
     /// Frees the slot of a finished task.
@@ -369,6 +374,7 @@ impl Tasks {
                 self.free.push(slot);
             }
         }
+
         self.queues[host as usize].clear();
         self.turns.retain(|&other| other != host);
         killed
@@ -376,34 +382,38 @@ impl Tasks {
 
     /// Returns the unfinished tasks that user code has spawned on nodes.
     pub(crate) fn of_users(&self) -> Vec<Unended> {
-        let wakeups =
-            self.slots.iter().filter_map(|slot| slot.task.as_ref()).map(|task| &task.task_waker);
-        let of_users = wakeups.filter(|task_waker| matches!(task_waker.origin, Origin::User(_)));
+        let wakers = self.unfinished().map(|task| &task.task_waker);
+        let of_users = wakers.filter(|task_waker| matches!(task_waker.origin, Origin::User(_)));
         of_users.map(|task_waker| Unended(Arc::downgrade(task_waker), task_waker.name())).collect()
     }
 
     /// Returns the same tasks as [`Tasks::of_users`], for the report of a stuck test.
     pub(super) fn waiting(&self) -> Vec<WaitingTask> {
-        let waiting = |slot: &Slot| {
-            let task = slot.task.as_ref()?;
-            let Origin::User(spawned_at) = task.task_waker.origin else { return None };
-            Some(WaitingTask { host: Some(task.host), spawned_at, polls: task.polls })
-        };
-        self.slots.iter().filter_map(waiting).collect()
+        let mut waiting = Vec::new();
+        for task in self.unfinished() {
+            if let Origin::User(spawned_at) = task.task_waker.origin {
+                waiting.push(WaitingTask { host: Some(task.host), spawned_at, polls: task.polls });
+            }
+        }
+        waiting
     }
 
     /// Returns the host of a spinning task that the driver or the cluster has spawned.
     pub(super) fn find_spinning_of_driver(&self, now: u64) -> Option<u32> {
-        let mut tasks = self.slots.iter().filter_map(|slot| slot.task.as_ref());
         let is_of_driver = |task: &Task| matches!(task.task_waker.origin, Origin::Driver(_));
-        tasks.find(|task| is_of_driver(task) && task.polls.spins(now)).map(|task| task.host)
+        let spinning =
+            self.unfinished().find(|task| is_of_driver(task) && task.polls.spins(now))?;
+        Some(spinning.host)
     }
 
     /// Returns a description of each unfinished task on `host`, except the pump, which never ends.
     pub(crate) fn names_of(&self, host: u32) -> Vec<String> {
-        let tasks = self.slots.iter().filter_map(|slot| slot.task.as_ref());
-        let tasks =
-            tasks.filter(|task| task.host == host && task.task_waker.origin != Origin::Pump);
-        tasks.map(|task| task.task_waker.name()).collect()
+        let on_host = self.unfinished().filter(|task| task.host == host);
+        let named = on_host.filter(|task| task.task_waker.origin != Origin::Pump);
+        named.map(|task| task.task_waker.name()).collect()
+    }
+
+    fn unfinished(&self) -> impl Iterator<Item = &Task> {
+        self.slots.iter().filter_map(|slot| slot.task.as_ref())
     }
 }

@@ -1,32 +1,34 @@
-//! Virtual TCP. It simulates ordered delivery, short reads and writes, back-pressure from slow
-//! readers, and half-closed, half-open, reset and refused connections.
+//! [`TcpSockets`]: virtual TCP. It simulates ordered delivery, short reads and writes,
+//! back-pressure from slow readers, and half-closed, half-open, reset and refused connections.
 //!
 //! A connection has two ends and two pipes (directions). End 0 has dialled, and pipe `n` carries
 //! the packets that end `n` sends. A packet that cannot be delivered is retried later, as in TCP.
 //! Bytes are never altered, and only a reset loses any.
 
 mod breaks;
+mod conn;
 mod cuts;
 mod way;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::ErrorKind::NotConnected;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
 use std::task::{Poll, Waker, ready};
 
-use super::state::{HostEvent, PORT_DYNAMIC_MIN, State};
+#[cfg(test)]
+pub(super) use self::conn::WINDOW;
+use self::conn::{Conn, End, Packet, Phase};
+use super::disks::Disks;
+use super::environment::{Environment, Hashed};
+use super::events::{HostEvent, Port};
+use super::host::PORT_DYNAMIC_MIN;
 use crate::base::choices::{Odds, Site};
 use crate::base::trace::digest;
 use crate::base::trace::frames::Frames;
 use crate::base::trace::record::RecordKind;
 use crate::fault::Cue;
 
-/// The initial window: the most bytes in flight or unread in one direction. A writer waits when
-/// they are reached.
-pub(super) const WINDOW: usize = 128 * 1024;
-/// The size to which a window can grow. It is Linux's default limit for a send buffer.
-const WINDOW_MAX: usize = 4 * 1024 * 1024;
 /// The most bytes in one data packet.
 const SEGMENT_LEN_MAX: usize = 32 * 1024;
 /// The chance that a read or a write transfers fewer bytes than it could, in millionths.
@@ -34,153 +36,33 @@ const SPLIT_ODDS: u32 = 50_000;
 /// The most bytes that a slow reader gets per read: one page.
 const SLOW_LEN: usize = 4_096;
 
-/// A simulated TCP packet from one end of a connection to the other.
-#[derive(Debug)]
-enum Packet {
-    Open,
-    Opened,
-    /// A payload: its id in the trace, and its bytes.
-    Data(u64, Vec<u8>),
-    End,
-    Reset,
-    /// A window update: the receiver has read this many more bytes.
-    Room(usize),
-}
-
-/// A packet that has not arrived yet. Its times are nanoseconds of true time.
-#[derive(Debug)]
-struct InFlight {
-    packet: Packet,
-    /// The time at which the link has the bandwidth to transmit the packet.
-    leaves_at: u64,
-    /// The time from `leaves_at` until the packet arrives, including its retransmissions so far.
-    takes: u64,
-    losses: u32,
-}
-
-impl InFlight {
-    const fn due_at(&self) -> u64 {
-        self.leaves_at + self.takes
-    }
-}
-
-/// The stage of one end of a connection: opening, held by a process, or closed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    /// The end has dialled and has no answer yet, or is waiting to be accepted.
-    Opening,
-    Held,
-    Gone,
-}
-
-#[derive(Debug)]
-struct End {
-    host: u32,
-    own: SocketAddr,
-    phase: Phase,
-    error: Option<ErrorKind>,
-    reader: Option<Waker>,
-    writer: Option<Waker>,
-    /// Whether a slow reader is waiting out the delay before its next read.
-    is_resting: bool,
-}
-
-#[derive(Debug, Default)]
-struct Pipe {
-    /// The packets in the order of sending. One that is due waits for those before it.
-    under_way: VecDeque<InFlight>,
-    /// The true time of this pipe's valid entry in the event queue. Other entries are stale.
-    scheduled_at: Option<u64>,
-    /// The bytes by which the window exceeds [`WINDOW`].
-    window_growth: usize,
-    unread: VecDeque<u8>,
-    /// The bytes of the window in use: written, and not yet freed by a window update.
-    taken: usize,
-    /// The bytes that were read since the last window update was sent.
-    read: usize,
-    has_ended: bool,
-    has_end_arrived: bool,
-    /// The number of sends since the last one in the other direction.
-    unanswered_sends: u64,
-    /// Whether a fault discards all further packets.
-    is_cut: bool,
-}
-
-impl Pipe {
-    /// Returns the bytes that the writer may still send.
-    const fn room(&self) -> usize {
-        (WINDOW + self.window_growth).saturating_sub(self.taken)
-    }
-
-    /// Frees `len` bytes of the window. While the reader keeps up, the window doubles in each round
-    /// trip, as on Linux, until it holds twice what the link carries in that time.
-    fn free(&mut self, len: usize, bandwidth_delay_product: usize) {
-        self.taken = self.taken.saturating_sub(len);
-        let growth = self.window_growth + if self.unread.is_empty() { len } else { 0 };
-        let window_max = bandwidth_delay_product.saturating_mul(2).clamp(WINDOW, WINDOW_MAX);
-        self.window_growth = growth.min(window_max - WINDOW);
-    }
-
-    /// Discards the stream from its first byte that is still in the send buffer. A byte is there if
-    /// its packet has not left, or if it does not fit into the receive buffer (half of the window).
-    fn discard_unsent(&mut self, has_left: impl Fn(&InFlight) -> bool) {
-        let receive_buffer = (WINDOW + self.window_growth) / 2;
-        let mut room = receive_buffer.checked_sub(self.unread.len());
-        self.unread.truncate(receive_buffer);
-        self.has_end_arrived &= room.is_some();
-        self.under_way.retain(|sent| {
-            let len = match &sent.packet {
-                Packet::Data(_, bytes) => bytes.len(),
-                Packet::End => 0,
-                _ => return true,
-            };
-            room = match room {
-                Some(room) if has_left(sent) => room.checked_sub(len),
-                _ => None,
-            };
-            room.is_some()
-        });
-    }
-}
-
-/// A simulated TCP connection: its two ends and its two directions.
-#[derive(Debug)]
-pub(crate) struct Conn {
-    ends: [End; 2],
-    pipes: [Pipe; 2],
-    opened_at: u64,
-    /// Whether the connection silently delivers nothing any more, as if a NAT had forgotten it.
-    is_forgotten: bool,
-    /// The decoder that turns the connection's bytes into frames for the trace.
-    frames: Frames,
-    /// Whether a proxy has accepted the connection on behalf of a host that is down.
-    is_proxied: bool,
-}
-
-impl Conn {
-    /// Returns whether the dial has not reached the listener's host.
-    fn is_dial_under_way(&self) -> bool {
-        self.pipes[0].under_way.iter().any(|sent| matches!(sent.packet, Packet::Open))
-    }
+/// The listeners and connections of all hosts.
+#[derive(Default)]
+pub(super) struct TcpSockets {
+    listeners: BTreeMap<Port, Listening>,
+    conns: BTreeMap<u64, Conn>,
+    /// The latest connection that was dialled from each port. It may have ended.
+    dialled_from: BTreeMap<Port, u64>,
 }
 
 /// A listening socket.
-#[derive(Debug)]
-pub(crate) struct Listening {
+struct Listening {
     bound: SocketAddr,
     backlog: VecDeque<u64>,
     waker: Option<Waker>,
 }
 
-impl State {
+impl TcpSockets {
     // ---- listeners ----
 
-    pub(super) fn bind_listener(
+    pub(super) fn listen(
         &mut self,
+        env: &mut Environment,
         host: u32,
         wanted: SocketAddr,
     ) -> io::Result<SocketAddr> {
-        let bound = self.bind(host, wanted, |state, port| state.listeners.contains_key(&port))?;
+        let bound = env.bind(host, wanted, |port| self.listeners.contains_key(&port))?;
+
         let listening = Listening { bound, backlog: VecDeque::new(), waker: None };
         self.listeners.insert((host, bound.port()), listening);
         Ok(bound)
@@ -188,32 +70,40 @@ impl State {
 
     /// Accepts the next connection from the listener's backlog and returns its id, or stores
     /// `waker`.
-    pub(super) fn accept(&mut self, host: u32, port: u16, waker: &Waker) -> Poll<io::Result<u64>> {
-        let is_blocked = self.host_state(host).conditions.is_blocked();
-        let listening = self.listeners.get_mut(&(host, port)).ok_or(NotConnected)?;
-        if let Err(error) = self.network.descriptor(host)
+    pub(super) fn accept(
+        &mut self,
+        env: &mut Environment,
+        port @ (host, _): Port,
+        waker: &Waker,
+    ) -> Poll<io::Result<u64>> {
+        let listening = self.listeners.get_mut(&port).ok_or(NotConnected)?;
+        if let Err(error) = env.network.descriptor(host)
             && !listening.backlog.is_empty()
         {
             return Poll::Ready(Err(error));
         }
+
+        let is_blocked = env.host(host).conditions.is_blocked();
         let waiting = if is_blocked { None } else { listening.backlog.pop_front() };
         let Some(id) = waiting else {
             listening.waker = Some(waker.clone());
             return Poll::Pending;
         };
-        if self.cue(host, Cue::Accept).is_some() {
-            self.drop_end(id, 1);
+
+        // A fault that waits for an accept makes that one fail.
+        if env.cue(host, Cue::Accept).is_some() {
+            self.drop_end(env, id, 1);
             return Poll::Ready(Err(ErrorKind::ConnectionAborted.into()));
         }
-        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
-        conn.ends[1].phase = Phase::Held;
+
+        self.conn_mut(id)?.ends[1].phase = Phase::Held;
         Poll::Ready(Ok(id))
     }
 
-    pub(super) fn drop_listener(&mut self, host: u32, port: u16) {
-        let Some(listening) = self.listeners.remove(&(host, port)) else { return };
+    pub(super) fn drop_listener(&mut self, env: &mut Environment, port: Port) {
+        let Some(listening) = self.listeners.remove(&port) else { return };
         for id in listening.backlog {
-            self.drop_end(id, 1);
+            self.drop_end(env, id, 1);
         }
     }
 
@@ -221,71 +111,79 @@ impl State {
 
     /// Begins to open a connection from `host` to `to`, and returns the connection's id. Fails if
     /// the host has no free descriptor or port.
-    pub(super) fn dial(&mut self, host: u32, to: SocketAddr) -> io::Result<u64> {
-        if self.host_state(host).has_crashed_at_point {
+    pub(super) fn dial(
+        &mut self,
+        env: &mut Environment,
+        host: u32,
+        to: SocketAddr,
+    ) -> io::Result<u64> {
+        if env.host(host).has_crashed_at_point {
             return Err(NotConnected.into());
         }
-        self.network.descriptor(host)?;
-        let book = &self.network.addresses;
-        let own = if to.ip().is_loopback() {
-            to.ip()
-        } else {
-            book.source(self.now, host, book.home(host, 1)).0.ip()
-        };
-        let own = SocketAddr::new(own, self.free_port(host).ok_or(ErrorKind::AddrNotAvailable)?);
-        let peer = self.host_at(host, to).unwrap_or(u32::MAX);
-        let end = |host, own| End {
-            host,
-            own,
-            phase: Phase::Opening,
-            error: None,
-            reader: None,
-            writer: None,
-            is_resting: false,
-        };
-        let id = self.next_id();
+        env.network.descriptor(host)?;
+        let own = self.source_of_dial(env, host, to)?;
+
+        // A dial to an address without a host gets no answer.
+        let peer = env.host_at(host, to).unwrap_or(u32::MAX);
+        let id = env.next_id();
         let conn = Conn {
-            ends: [end(host, own), end(peer, to)],
+            ends: [End::opening(host, own), End::opening(peer, to)],
             pipes: Default::default(),
-            opened_at: self.now,
+            opened_at: env.now,
             is_forgotten: false,
             frames: Frames::new(id, host, peer),
             is_proxied: false,
         };
         self.conns.insert(id, conn);
         self.dialled_from.insert((host, own.port()), id);
-        self.hash.add(
-            self.now,
-            0x18 << 32 | u64::from(host),
-            u64::from(peer) << 16 | u64::from(to.port()),
-        );
-        self.send_packet(id, 0, Packet::Open);
+
+        env.hash(Hashed::Dial, host, u64::from(peer) << 16 | u64::from(to.port()));
+        self.send_packet(env, id, 0, Packet::Open);
         Ok(id)
     }
 
-    fn free_port(&mut self, host: u32) -> Option<u16> {
-        let first = self.next_id() % (PORT_DYNAMIC_MIN..=u16::MAX).len() as u64;
-        let first = PORT_DYNAMIC_MIN + u16::try_from(first).ok()?;
-        (first..=u16::MAX).chain(PORT_DYNAMIC_MIN..first).find(|&port| {
-            !self.listeners.contains_key(&(host, port))
-                && self
-                    .dialled_from
-                    .get(&(host, port))
-                    .is_none_or(|id| !self.conns.contains_key(id))
-        })
+    /// Chooses the address from which `host` dials `to`.
+    fn source_of_dial(
+        &self,
+        env: &mut Environment,
+        host: u32,
+        to: SocketAddr,
+    ) -> io::Result<SocketAddr> {
+        let book = &env.network.addresses;
+        let ip = if to.ip().is_loopback() {
+            to.ip()
+        } else {
+            book.source(env.now, host, book.home(host, 1)).0.ip()
+        };
+
+        let port = self.free_port(env, host).ok_or(ErrorKind::AddrNotAvailable)?;
+        Ok(SocketAddr::new(ip, port))
+    }
+
+    fn free_port(&self, env: &mut Environment, host: u32) -> Option<u16> {
+        let offset = env.next_id() % (PORT_DYNAMIC_MIN..=u16::MAX).len() as u64;
+        let first = PORT_DYNAMIC_MIN + u16::try_from(offset).ok()?;
+
+        let mut ports = (first..=u16::MAX).chain(PORT_DYNAMIC_MIN..first);
+        ports.find(|&port| !self.is_in_use((host, port)))
+    }
+
+    fn is_in_use(&self, port: Port) -> bool {
+        self.listeners.contains_key(&port)
+            || self.dialled_from.get(&port).is_some_and(|id| self.conns.contains_key(id))
     }
 
     /// Polls whether the dial of connection `id` has succeeded or failed. If pending, stores
     /// `waker`.
     pub(super) fn dialled(&mut self, id: u64, waker: &Waker) -> Poll<io::Result<()>> {
-        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
-        let end = &mut conn.ends[0];
+        let end = &mut self.conn_mut(id)?.ends[0];
         if let Some(error) = end.error {
             return Poll::Ready(Err(error.into()));
         }
         if end.phase == Phase::Held {
             return Poll::Ready(Ok(()));
         }
+
         end.reader = Some(waker.clone());
         Poll::Pending
     }
@@ -296,60 +194,58 @@ impl State {
     /// stores `waker`.
     pub(super) fn readable(
         &mut self,
+        env: &Environment,
         id: u64,
         end: usize,
         waker: Option<&Waker>,
     ) -> Poll<io::Result<&VecDeque<u8>>> {
-        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
+        let conn = self.conn_mut(id)?;
         let pipe = &conn.pipes[1 - end];
         let end = &mut conn.ends[end];
-        let is_blocked = self.host_states[end.host as usize].conditions.is_blocked();
+
+        // The bytes that have arrived come before the end of the stream, and that before an error.
         match (pipe.unread.is_empty(), end.error) {
-            _ if is_blocked => {}
+            _ if env.host(end.host).conditions.is_blocked() => {}
             (false, _) if !end.is_resting => return Poll::Ready(Ok(&pipe.unread)),
             (true, _) if pipe.has_end_arrived => return Poll::Ready(Ok(&pipe.unread)),
             (true, Some(error)) => return Poll::Ready(Err(error.into())),
             _ => {}
         }
+
         end.reader = waker.cloned().or(end.reader.take());
         Poll::Pending
     }
 
     pub(super) fn read(
         &mut self,
+        env: &mut Environment,
         id: u64,
         end: usize,
         waker: Option<&Waker>,
         buf: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        let unread = ready!(self.readable(id, end, waker))?.len();
+        let unread = ready!(self.readable(env, id, end, waker))?.len();
         if unread == 0 {
             return Poll::Ready(Ok(0));
         }
-        let (host, peer) = self.hosts_of(id, end)?;
-        let slow = self.host_state(host).conditions.read_interval();
-        let most = unread.min(buf.len()).min(slow.map_or(usize::MAX, |_| SLOW_LEN));
-        let len = most - self.split(host, peer, most);
-        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
+
+        let conn = self.conn_mut(id)?;
+        let (host, peer) = conn.hosts(end);
+        let rest = env.host(host).conditions.read_interval();
+        let len_max = if rest.is_some() { SLOW_LEN } else { usize::MAX };
+        let len = draw_len(env, host, peer, unread.min(buf.len()).min(len_max));
+
         let pipe = &mut conn.pipes[1 - end];
-        let (front, back) = pipe.unread.as_slices();
-        let (first, second) = buf[..len].split_at_mut(len.min(front.len()));
-        first.copy_from_slice(&front[..first.len()]);
-        second.copy_from_slice(&back[..second.len()]);
-        pipe.unread.drain(..len);
-        pipe.read += len;
-        // Batch the window updates. Send one after half of the initial window has been read, or
-        // when nothing is left to read and that much is in use.
-        let updates_window =
-            pipe.read >= WINDOW / 2 || (pipe.unread.is_empty() && pipe.taken >= WINDOW / 2);
-        let room = if updates_window { std::mem::take(&mut pipe.read) } else { 0 };
-        if let Some(every) = slow {
+        pipe.read_into(&mut buf[..len]);
+        let room = pipe.take_window_update();
+
+        if let Some(rest) = rest {
             conn.ends[end].is_resting = true;
-            self.queue.push(self.now + every, HostEvent::Readable { conn: id, end });
-            self.network.count_fault("slow_reader");
+            env.queue.push(env.now + rest, HostEvent::Readable { conn: id, end });
+            env.network.count_fault("slow_reader");
         }
         if room > 0 {
-            self.send_packet(id, end, Packet::Room(room));
+            self.send_packet(env, id, end, Packet::Room(room));
         }
         Poll::Ready(Ok(len))
     }
@@ -366,20 +262,22 @@ impl State {
     /// Returns how many of `wanted` bytes `end` can write. If pending, stores `waker`.
     pub(super) fn writable(
         &mut self,
+        env: &mut Environment,
+        disks: &Disks,
         id: u64,
         end: usize,
         waker: Option<&Waker>,
         wanted: usize,
     ) -> Poll<io::Result<usize>> {
-        let (host, _) = self.hosts_of(id, end)?;
-        if self.is_in_disk(host) || self.host_state(host).is_send_interrupted {
-            // Wake the task at once. It is only polled again when its process resumes.
-            self.wakers.extend(waker.cloned());
-            return Poll::Pending;
-        }
-        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
+        let conn = self.conn_mut(id)?;
         let pipe = &conn.pipes[end];
         let end = &mut conn.ends[end];
+
+        if disks.holds_up(env, end.host) || env.host(end.host).is_send_interrupted {
+            // Wake the task at once. It is only polled again when its process resumes.
+            env.wakers.extend(waker.cloned());
+            return Poll::Pending;
+        }
         if end.error.is_some() || pipe.has_ended {
             return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
         }
@@ -387,65 +285,93 @@ impl State {
             end.writer = waker.cloned().or(end.writer.take());
             return Poll::Pending;
         }
+
         Poll::Ready(Ok(wanted.min(pipe.room())))
     }
 
     pub(super) fn write(
         &mut self,
+        env: &mut Environment,
+        disks: &Disks,
         id: u64,
         end: usize,
         waker: Option<&Waker>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let wanted = bufs.iter().map(|buf| buf.len()).sum();
-        let (host, peer) = self.hosts_of(id, end)?;
-        let most = ready!(self.writable(id, end, waker, wanted))?.min(SEGMENT_LEN_MAX);
-        let len = most - self.split(host, peer, most);
+        let (host, peer) = self.conn(id)?.hosts(end);
+        let room = ready!(self.writable(env, disks, id, end, waker, wanted))?;
+        let len = draw_len(env, host, peer, room.min(SEGMENT_LEN_MAX));
         if len == 0 {
             return Poll::Ready(Ok(0));
         }
-        let len = self.interrupt_send(id, end, len).unwrap_or(len);
+
+        // A fault may strike in the middle of this send, or before its first byte.
+        let len = self.interrupt_send(env, disks, id, end, len).unwrap_or(len);
         if len == 0 {
-            self.wakers.extend(waker.cloned());
+            env.wakers.extend(waker.cloned());
             return Poll::Pending;
         }
+
         let mut bytes = Vec::with_capacity(len);
         for buf in bufs {
             bytes.extend_from_slice(&buf[..buf.len().min(len - bytes.len())]);
         }
-        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
-        conn.pipes[end].taken += len;
-        conn.pipes[end].unanswered_sends += 1;
-        conn.pipes[1 - end].unanswered_sends = 0;
-        self.tally.stream_bytes += len as u64;
-        self.hash.add(self.now, 0x19 << 32 | u64::from(host), digest(&bytes) ^ u64::from(peer));
-        self.payloads += 1;
-        let number = self.payloads;
-        let record = || RecordKind::write(peer, number, &bytes, conn.frames.read(end, &bytes));
-        self.trace.record(self.now, host, record);
-        self.send_packet(id, end, Packet::Data(number, bytes));
+        self.send_data(env, id, end, bytes)?;
         Poll::Ready(Ok(len))
     }
 
+    /// Records the `bytes` that `end` has written, and sends them as one packet.
+    fn send_data(
+        &mut self,
+        env: &mut Environment,
+        id: u64,
+        end: usize,
+        bytes: Vec<u8>,
+    ) -> io::Result<()> {
+        let conn = self.conn_mut(id)?;
+        conn.pipes[end].taken += bytes.len();
+        conn.pipes[end].unanswered_sends += 1;
+        conn.pipes[1 - end].unanswered_sends = 0;
+
+        let (host, peer) = conn.hosts(end);
+        let number = env.next_payload_id();
+        env.recorder.tally.stream_bytes += bytes.len() as u64;
+        env.hash(Hashed::Write, host, digest(&bytes) ^ u64::from(peer));
+        env.record(host, || RecordKind::write(peer, number, &bytes, conn.frames.read(end, &bytes)));
+
+        self.send_packet(env, id, end, Packet::Data(number, bytes));
+        Ok(())
+    }
+
+    // ---- closing ----
+
     /// Closes the sending direction of `end`, as `shutdown` does. The end can still read.
-    pub(super) fn close_end(&mut self, id: u64, end: usize) -> io::Result<()> {
-        if self.is_left_to_crash(id, end) {
+    pub(super) fn close_end(
+        &mut self,
+        env: &mut Environment,
+        id: u64,
+        end: usize,
+    ) -> io::Result<()> {
+        if self.is_left_to_crash(env, id, end) {
             return Err(NotConnected.into());
         }
-        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
+        let conn = self.conn_mut(id)?;
         if let Some(error) = conn.ends[end].error {
             return Err(error.into());
         }
-        if !std::mem::replace(&mut conn.pipes[end].has_ended, true) {
-            self.send_packet(id, end, Packet::End);
+
+        let had_ended = std::mem::replace(&mut conn.pipes[end].has_ended, true);
+        if !had_ended {
+            self.send_packet(env, id, end, Packet::End);
         }
         Ok(())
     }
 
     /// Closes `end` completely. As a kernel does, resets the connection if it has unread input or
     /// was never accepted, and abandons a dial.
-    pub(super) fn drop_end(&mut self, id: u64, end: usize) {
-        if self.is_left_to_crash(id, end) {
+    pub(super) fn drop_end(&mut self, env: &mut Environment, id: u64, end: usize) {
+        if self.is_left_to_crash(env, id, end) {
             return;
         }
         let Some(conn) = self.conns.get_mut(&id) else { return };
@@ -453,46 +379,61 @@ impl State {
         if phase == Phase::Gone {
             return;
         }
+
         conn.ends[end].reader = None;
         conn.ends[end].writer = None;
-        let has_unread = !conn.pipes[1 - end].unread.is_empty();
-        let has_ended = std::mem::replace(&mut conn.pipes[end].has_ended, true);
-        let is_over = conn.ends[end].error.is_some();
-        if conn.ends[1 - end].phase == Phase::Gone || (end == 0 && conn.is_dial_under_way()) {
+        let had_ended = std::mem::replace(&mut conn.pipes[end].has_ended, true);
+
+        // Without a peer, there is nobody to tell.
+        let is_abandoned_dial = end == 0 && conn.is_dial_under_way();
+        if conn.ends[1 - end].phase == Phase::Gone || is_abandoned_dial {
             self.conns.remove(&id);
-        } else if (has_unread || phase == Phase::Opening) && !is_over {
-            self.reset_from(id, end);
-        } else if !has_ended && !is_over {
-            self.send_packet(id, end, Packet::End);
+            return;
+        }
+        if conn.ends[end].error.is_some() {
+            return;
+        }
+
+        let has_unread = !conn.pipes[1 - end].unread.is_empty();
+        if has_unread || phase == Phase::Opening {
+            self.reset_from(env, id, end);
+        } else if !had_ended {
+            self.send_packet(env, id, end, Packet::End);
         }
     }
 
-    /// Picks at random by how many bytes a read or a write falls short of `most`. The result is
-    /// usually 0, and leaves at least one byte to transfer.
-    fn split(&mut self, host: u32, peer: u32, most: usize) -> usize {
-        if most < 2 {
-            return 0;
-        }
-        let fewer = u32::try_from(most - 1).unwrap_or(u32::MAX);
-        self.choose(Site::Split, host, peer, Odds { per_million: SPLIT_ODDS, most: fewer }) as usize
-    }
-
-    /// Returns the host of `end`, and that of its peer.
-    fn hosts_of(&self, id: u64, end: usize) -> io::Result<(u32, u32)> {
-        let conn = self.conns.get(&id).ok_or(NotConnected)?;
-        Ok((conn.ends[end].host, conn.ends[1 - end].host))
-    }
+    // ---- addresses ----
 
     #[cfg(feature = "tokio")]
     pub(super) fn addr_of(&self, id: u64, end: usize) -> io::Result<SocketAddr> {
-        Ok(self.conns.get(&id).ok_or(NotConnected)?.ends[end].own)
+        Ok(self.conn(id)?.ends[end].own)
     }
 
     /// Returns the peer's address, as `end` of connection `id` sees it.
-    pub(super) fn peer_of(&self, id: u64, end: usize) -> io::Result<SocketAddr> {
-        let conn = self.conns.get(&id).ok_or(NotConnected)?;
+    pub(super) fn peer_of(&self, env: &Environment, id: u64, end: usize) -> io::Result<SocketAddr> {
+        let conn = self.conn(id)?;
         let host = conn.ends[end].host;
         let peer = conn.ends[1 - end].own;
-        Ok(self.network.addresses.seen_by(host, peer).0)
+        Ok(env.network.addresses.seen_by(host, peer).0)
     }
+
+    fn conn(&self, id: u64) -> Result<&Conn, ErrorKind> {
+        self.conns.get(&id).ok_or(NotConnected)
+    }
+
+    fn conn_mut(&mut self, id: u64) -> Result<&mut Conn, ErrorKind> {
+        self.conns.get_mut(&id).ok_or(NotConnected)
+    }
+}
+
+/// Draws the number of bytes that a read or a write transfers. It is usually `most`, and at least
+/// one unless `most` is 0.
+fn draw_len(env: &mut Environment, host: u32, peer: u32, most: usize) -> usize {
+    if most < 2 {
+        return most;
+    }
+
+    let fewer_max = u32::try_from(most - 1).unwrap_or(u32::MAX);
+    let odds = Odds { per_million: SPLIT_ODDS, most: fewer_max };
+    most - env.choose(Site::Split, host, peer, odds) as usize
 }

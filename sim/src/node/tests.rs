@@ -48,7 +48,7 @@ impl Engine {
     }
 
     fn owner(&self, of: std::net::SocketAddr) -> Option<u32> {
-        self.with(|state| state.network.addresses.owner(of))
+        self.with(|state| state.env.network.addresses.owner(of))
     }
 
     fn true_now(&self) -> Duration {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::state::{State, Step};
 use crate::fault::{Cue, Trigger};
 
 #[derive(Default)]
@@ -30,21 +29,20 @@ impl Triggers {
     pub(super) fn disarm_all(&mut self) {
         self.armed.clear();
     }
-}
 
-impl State {
-    /// Counts a `cue` of `host`. If that fires a trigger, returns it with the number of its fault,
-    /// which the cluster takes up after the current poll.
-    pub(super) fn cue(&mut self, host: u32, cue: Cue) -> Option<(usize, Trigger)> {
-        let (number, trigger) = self.triggers.armed.get_mut(&(host, cue))?;
-        if self.now + trigger.delay >= trigger.before {
+    /// Counts a `cue` of `host`. If that fires a trigger, disarms it and returns it with the number
+    /// of its fault.
+    pub(super) fn count(&mut self, now: u64, host: u32, cue: Cue) -> Option<(usize, Trigger)> {
+        let (_, trigger) = self.armed.get_mut(&(host, cue))?;
+        // The fault would begin too late.
+        if now + trigger.delay >= trigger.before {
             return None;
         }
+
         if trigger.skips > 0 {
             trigger.skips -= 1;
             return None;
         }
-        self.steps.push_back(Step::Fire(*number));
-        self.triggers.armed.remove(&(host, cue))
+        self.armed.remove(&(host, cue))
     }
 }

@@ -1,12 +1,13 @@
-//! Virtual UDP.
+//! [`UdpSockets`]: virtual UDP.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::ErrorKind::NotConnected;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::task::{Poll, Waker};
 
-use super::state::{HostEvent, Port, State};
+use super::environment::{Environment, Hashed, receives};
+use super::events::{HostEvent, Port};
 use crate::base::trace::digest;
 use crate::base::trace::record::{RecordKind, Way};
 use crate::network::INBOX_LEN_MAX;
@@ -39,9 +40,24 @@ pub struct Captured {
     pub bytes: Vec<u8>,
 }
 
+/// The UDP sockets of all hosts.
+pub(crate) struct UdpSockets {
+    sockets: BTreeMap<Port, Socket>,
+    /// For each host, the datagrams that wait while its I/O is blocked.
+    unsent: Vec<Unsent>,
+    /// Copies of the sent datagrams, while a test captures them.
+    pub(crate) wiretap: Option<Vec<Captured>>,
+}
+
+#[derive(Default)]
+struct Unsent {
+    datagrams: Vec<Captured>,
+    /// The sum of their payloads, in bytes.
+    len: usize,
+}
+
 /// A bound UDP socket.
-#[derive(Debug)]
-pub(crate) struct Udp {
+struct Socket {
     bound: SocketAddr,
     inbox: VecDeque<(SocketAddr, Vec<u8>)>,
     inbox_len: usize,
@@ -51,10 +67,21 @@ pub(crate) struct Udp {
     is_resting: bool,
 }
 
-impl State {
-    pub(super) fn bind_udp(&mut self, host: u32, wanted: SocketAddr) -> io::Result<SocketAddr> {
-        let bound = self.bind(host, wanted, |state, port| state.udp.contains_key(&port))?;
-        let udp = Udp {
+impl UdpSockets {
+    pub(super) fn new(hosts: usize) -> Self {
+        let unsent = (0..hosts).map(|_| Unsent::default()).collect();
+        Self { sockets: BTreeMap::new(), unsent, wiretap: None }
+    }
+
+    pub(super) fn bind(
+        &mut self,
+        env: &mut Environment,
+        host: u32,
+        wanted: SocketAddr,
+    ) -> io::Result<SocketAddr> {
+        let bound = env.bind(host, wanted, |port| self.sockets.contains_key(&port))?;
+
+        let socket = Socket {
             bound,
             inbox: VecDeque::new(),
             inbox_len: 0,
@@ -62,158 +89,188 @@ impl State {
             writer: None,
             is_resting: false,
         };
-        self.udp.insert((host, bound.port()), udp);
+        self.sockets.insert((host, bound.port()), socket);
         Ok(bound)
+    }
+
+    pub(super) fn close(&mut self, port: Port) {
+        self.sockets.remove(&port);
+    }
+
+    /// Closes the sockets of `host` after its process has died.
+    pub(super) fn close_all_of(&mut self, host: u32) {
+        self.unsent[host as usize] = Unsent::default();
+        self.sockets.retain(|(owner, _), _| *owner != host);
+    }
+
+    pub(super) fn take_sockets(&mut self) -> impl Sized + use<> {
+        std::mem::take(&mut self.sockets)
+    }
+
+    /// Returns the number of sockets on `host`.
+    pub(super) fn count_of(&self, host: u32) -> usize {
+        self.sockets.keys().filter(|(owner, _)| *owner == host).count()
     }
 
     /// Reads the socket's next datagram into `buf`, and returns its length and source. Stores
     /// `waker` if none can be read now.
-    pub(super) fn receive_udp(
+    pub(super) fn receive(
         &mut self,
-        host: u32,
-        port: u16,
+        env: &mut Environment,
+        port @ (host, _): Port,
         waker: &Waker,
         buf: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>> {
-        let conditions = &self.host_states[host as usize].conditions;
-        let is_blocked = conditions.is_blocked();
-        let slow = conditions.read_interval();
-        let udp = self.udp.get_mut(&(host, port)).ok_or(NotConnected)?;
-        let next = if is_blocked || udp.is_resting { None } else { udp.inbox.pop_front() };
+        let socket = self.sockets.get_mut(&port).ok_or(NotConnected)?;
+        let may_read = !env.host(host).conditions.is_blocked() && !socket.is_resting;
+        let next = if may_read { socket.inbox.pop_front() } else { None };
         let Some((from, bytes)) = next else {
-            udp.reader = Some(waker.clone());
+            socket.reader = Some(waker.clone());
             return Poll::Pending;
         };
-        udp.inbox_len -= bytes.len();
-        if let Some(every) = slow {
-            udp.is_resting = true;
-            self.queue.push(self.now + every, HostEvent::UdpReadable((host, port)));
-            self.network.count_fault("slow_reader");
+        socket.inbox_len -= bytes.len();
+
+        if let Some(rest) = env.host(host).conditions.read_interval() {
+            socket.is_resting = true;
+            env.queue.push(env.now + rest, HostEvent::UdpReadable(port));
+            env.network.count_fault("slow_reader");
         }
+
         let len = bytes.len().min(buf.len());
         buf[..len].copy_from_slice(&bytes[..len]);
-        self.hash.add(self.now, 0x15 << 32 | u64::from(host), digest(&bytes));
+        env.hash(Hashed::DatagramIsRead, host, digest(&bytes));
         Poll::Ready(Ok((len, from)))
     }
 
     /// Sends a datagram, or queues it while the host's I/O is blocked. Pending if that queue is
     /// full.
-    pub(super) fn send_udp(
+    pub(super) fn send(
         &mut self,
-        host: u32,
-        port: u16,
+        env: &mut Environment,
+        port @ (host, _): Port,
         waker: &Waker,
         bytes: &[u8],
         to: SocketAddr,
     ) -> Poll<io::Result<()>> {
-        if self.host_state(host).has_crashed_at_point {
+        if env.host(host).has_crashed_at_point {
             return Poll::Ready(Ok(()));
         }
-        let is_blocked = self.host_state(host).conditions.is_blocked();
-        let is_full = self.host_state(host).unsent_len + bytes.len() > INBOX_LEN_MAX;
-        let udp = self.udp.get_mut(&(host, port)).ok_or(NotConnected)?;
+        let socket = self.sockets.get_mut(&port).ok_or(NotConnected)?;
         if bytes.len() > DATAGRAM_LEN_MAX {
             return Poll::Ready(Err(ErrorKind::InvalidInput.into()));
         }
-        if is_blocked && is_full {
-            udp.writer = Some(waker.clone());
+
+        let is_blocked = env.host(host).conditions.is_blocked();
+        let unsent = &mut self.unsent[host as usize];
+        if is_blocked && unsent.len + bytes.len() > INBOX_LEN_MAX {
+            socket.writer = Some(waker.clone());
             return Poll::Pending;
         }
-        let bound = udp.bound;
-        let from = self.source(host, bound, to);
+
+        let from = env.source(host, socket.bound, to);
         if let Some(wiretap) = &mut self.wiretap {
             wiretap.push(Captured { from, to, bytes: bytes.to_vec() });
         }
-        self.tally.datagrams += 1;
-        self.tally.datagram_bytes += bytes.len() as u64;
-        self.hash.add(self.now, 0x17 << 32 | u64::from(host), digest(bytes));
+        env.recorder.tally.datagrams += 1;
+        env.recorder.tally.datagram_bytes += bytes.len() as u64;
+        env.hash(Hashed::DatagramIsSent, host, digest(bytes));
+
         if is_blocked {
-            let host_state = self.host_state(host);
-            host_state.unsent_len += bytes.len();
-            host_state.unsent.push((from, to, bytes.to_vec()));
+            unsent.len += bytes.len();
+            unsent.datagrams.push(Captured { from, to, bytes: bytes.to_vec() });
         } else {
-            self.carry_datagram(host, from, to, bytes);
+            transmit(env, host, from, to, bytes);
         }
         Poll::Ready(Ok(()))
     }
 
     /// Sends the datagrams that were queued while the I/O of `host` was blocked, and wakes the
-    /// tasks that wait on its UDP sockets.
-    pub(super) fn unblock_udp(&mut self, host: u32) {
-        let host_state = self.host_state(host);
-        host_state.unsent_len = 0;
-        for (from, to, bytes) in std::mem::take(&mut host_state.unsent) {
-            self.carry_datagram(host, from, to, &bytes);
+    /// tasks that wait on its sockets.
+    pub(super) fn unblock(&mut self, env: &mut Environment, host: u32) {
+        let unsent = std::mem::take(&mut self.unsent[host as usize]);
+        for Captured { from, to, bytes } in unsent.datagrams {
+            transmit(env, host, from, to, &bytes);
         }
-        for (_, udp) in self.udp.range((host, 0)..=(host, u16::MAX)) {
-            self.wakers.extend(udp.reader.iter().chain(&udp.writer).cloned());
+
+        for (_, socket) in self.sockets.range((host, 0)..=(host, u16::MAX)) {
+            env.wakers.extend(socket.reader.iter().chain(&socket.writer).cloned());
         }
     }
 
-    fn carry_datagram(&mut self, host: u32, from: SocketAddr, to: SocketAddr, bytes: &[u8]) {
-        let Some(to_host) = self.host_at(host, to) else { return };
-        if to_host == host {
-            let datagram =
-                Datagram { id: 0, from_host: host, from, to_host, to, bytes: bytes.to_vec() };
-            self.queue.push(self.now + LOOPBACK, HostEvent::Datagram(Box::new(datagram)));
-            return;
-        }
-        self.payloads += 1;
-        let id = self.payloads;
-        let before = self.network.applied;
-        self.record(host, || RecordKind::send(to_host, id, Way::Datagram, bytes));
-        let way = (host, to_host);
-        let fates = self.network.datagram(&mut *self.choices, self.now, way, bytes.len());
-        if fates == [None; 2] {
-            let why = self.network.applied.since(&before);
-            self.record(host, || RecordKind::lost(to_host, id, why));
-        }
-        for fate in fates.into_iter().flatten() {
-            let mut copy = bytes.to_vec();
-            fate.damage(&mut copy);
-            let datagram = Datagram { id, from_host: host, from, to_host, to, bytes: copy };
-            self.queue.push(self.now + fate.takes, HostEvent::Datagram(Box::new(datagram)));
-        }
+    /// Ends the delay of a slow reader on the socket at `port`, and wakes the reader.
+    pub(super) fn end_rest(&mut self, env: &mut Environment, port: Port) {
+        let Some(socket) = self.sockets.get_mut(&port) else { return };
+        socket.is_resting = false;
+        env.wakers.extend(socket.reader.clone());
     }
 
-    /// Delivers a forged or replayed datagram that no process has sent. Network faults do not
-    /// apply.
-    pub(crate) fn inject(&mut self, Captured { from, to, bytes }: Captured) {
-        let Some(to_host) = self.network.addresses.host_at(self.now, to) else { return };
-        let datagram = Datagram { id: 0, from_host: to_host, from, to_host, to, bytes };
-        self.queue.push(self.now + LOOPBACK, HostEvent::Datagram(Box::new(datagram)));
-    }
-
-    /// Ends the delay of a slow reader on the UDP socket at `port`, and wakes the reader.
-    pub(super) fn udp_reads_again(&mut self, port: Port) {
-        let Some(udp) = self.udp.get_mut(&port) else { return };
-        udp.is_resting = false;
-        self.wakers.extend(udp.reader.clone());
-    }
-
-    pub(super) fn datagram_arrives(&mut self, datagram: Datagram) {
+    /// Puts a datagram that has arrived into the inbox of its socket, if that has room.
+    pub(super) fn deliver(&mut self, env: &mut Environment, datagram: Datagram) {
         let Datagram { id, from_host, from, to_host, to, bytes } = datagram;
-        let from = self.network.seen_by(to_host, from);
-        let Some(udp) = self.udp.get_mut(&(to_host, to.port())) else {
-            return self.record(from_host, || RecordKind::lost(to_host, id, "nobody"));
+        let from = env.network.seen_by(to_host, from);
+
+        let Some(socket) = self.sockets.get_mut(&(to_host, to.port())) else {
+            env.record(from_host, || RecordKind::lost(to_host, id, "nobody"));
+            return;
         };
-        // A socket bound to loopback gets no external traffic, and the other way round.
-        let is_loopback = to.ip().is_loopback();
-        if !udp.bound.ip().is_unspecified() && udp.bound.ip().is_loopback() != is_loopback {
+        if !receives(socket.bound, to) {
             return;
         }
-        if udp.inbox_len + bytes.len() > INBOX_LEN_MAX {
-            return self.record(from_host, || RecordKind::lost(to_host, id, "buffer full"));
+        if socket.inbox_len + bytes.len() > INBOX_LEN_MAX {
+            env.record(from_host, || RecordKind::lost(to_host, id, "buffer full"));
+            return;
         }
-        udp.inbox_len += bytes.len();
-        let waker = udp.reader.take();
-        self.trace.record(self.now, to_host, || RecordKind::Arrive { peer: from_host, id });
-        self.hash.add(
-            self.now,
-            0x14 << 32 | u64::from(to_host),
-            digest(&bytes) ^ u64::from(from_host),
-        );
-        udp.inbox.push_back((from, bytes));
-        self.wakers.extend(waker);
+
+        env.record(to_host, || RecordKind::Arrive { peer: from_host, id });
+        env.hash(Hashed::DatagramArrives, to_host, digest(&bytes) ^ u64::from(from_host));
+        socket.inbox_len += bytes.len();
+        socket.inbox.push_back((from, bytes));
+        env.wakers.extend(socket.reader.take());
+    }
+}
+
+/// Puts a datagram of `host` on the network, which may lose, repeat or damage it.
+fn transmit(env: &mut Environment, host: u32, from: SocketAddr, to: SocketAddr, bytes: &[u8]) {
+    let Some(to_host) = env.host_at(host, to) else { return };
+    if to_host == host {
+        let bytes = bytes.to_vec();
+        Datagram { id: 0, from_host: host, from, to_host, to, bytes }.arrives_after(env, LOOPBACK);
+        return;
+    }
+
+    let id = env.next_payload_id();
+    let applied_before = env.network.applied;
+    env.record(host, || RecordKind::send(to_host, id, Way::Datagram, bytes));
+
+    let way = (host, to_host);
+    let fates = env.network.datagram(&mut *env.random.choices, env.now, way, bytes.len());
+    if fates == [None; 2] {
+        let why = env.network.applied.since(&applied_before);
+        env.record(host, || RecordKind::lost(to_host, id, why));
+    }
+
+    for fate in fates.into_iter().flatten() {
+        let mut bytes = bytes.to_vec();
+        fate.damage(&mut bytes);
+        Datagram { id, from_host: host, from, to_host, to, bytes }.arrives_after(env, fate.takes);
+    }
+}
+
+impl Captured {
+    /// Delivers this forged or replayed datagram, which no process has sent. Network faults do not
+    /// apply.
+    pub(crate) fn inject(self, env: &mut Environment) {
+        let Self { from, to, bytes } = self;
+        let Some(to_host) = env.network.addresses.host_at(env.now, to) else { return };
+
+        let datagram = Datagram { id: 0, from_host: to_host, from, to_host, to, bytes };
+        datagram.arrives_after(env, LOOPBACK);
+    }
+}
+
+impl Datagram {
+    /// Schedules the arrival for `time` nanoseconds from now.
+    fn arrives_after(self, env: &mut Environment, time: u64) {
+        env.queue.push(env.now + time, HostEvent::Datagram(Box::new(self)));
     }
 }

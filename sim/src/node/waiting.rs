@@ -28,6 +28,8 @@ pub(super) fn describe(tasks: &[WaitingTask]) -> String {
     if tasks.is_empty() {
         return "no task is waiting".into();
     }
+
+    // A place counts as idle since the earliest last poll among its tasks.
     let mut by_place = BTreeMap::new();
     for task in tasks {
         let (since, hosts) = by_place.entry(task.spawned_at).or_insert((u64::MAX, BTreeSet::new()));
@@ -36,6 +38,7 @@ pub(super) fn describe(tasks: &[WaitingTask]) -> String {
     }
     let mut places = Vec::from_iter(by_place);
     places.sort_by_key(|(_, (since, _))| *since);
+
     let mut lines = vec!["these tasks are waiting, longest idle first".to_owned()];
     for (place, (since, hosts)) in places.iter().take(PLACES_MAX) {
         let owners = Vec::from_iter(hosts.iter().copied().map(owner)).join(", ");

@@ -179,34 +179,34 @@ impl Here {
         let Some(node) = cx.node() else {
             return Err(Status::new(chinwag::Code::Internal, "no node"));
         };
+
         let asked = Timestamp::from_raw(ask.stamp.to_native());
         ledger.note(ensure(asked < cx.stamp(), "hlc_causality", || {
             format!("a call that was made after {asked} carries {}", cx.stamp())
         }));
         ledger.note(is_after(&node, cx.stamp(), "a call", self.user.stalled_for()));
         ledger.reaches(ask.id.to_native(), self.user.run_of(&node));
+
         let _looks = self.user.looks_back(&node, cx, ask.id.to_native());
         if self.user.has(Defect::NeverAnswers) {
             std::future::pending::<()>().await;
         }
+
         match Manner::ALL[usize::from(ask.manner) % Manner::ALL.len()] {
             Manner::AtOnce => {}
             Manner::Later => node.sleep(Duration::from_millis(ask.id.to_native() % 50)).await,
-            Manner::CallsBack => {
-                let caller = u32::try_from(cx.caller().id.get() - 1).unwrap_or(0);
-                let client: Client<Work> = cx.client(cx.caller().id);
-                // Ignore the result: the ledger checks the inner call separately.
-                let how = CallPlan::new(Manner::AtOnce, 0, PATIENCE);
-                let _ = self.user.call(&node, &client, caller, how).await;
-            }
+            Manner::CallsBack => self.user.calls_back(&node, cx).await,
             Manner::Blocks => self.user.blocks(ask.id.to_native()),
             Manner::Nests => self.user.nests(&node, cx, ask.depth, ask.pad.len()).await,
             Manner::Hangs => std::future::pending::<()>().await,
         }
+
         let late = if self.user.has(Defect::AnswersFromTomorrow) { TOMORROW } else { 0 };
         let stamp = node.clock().now().get() + late;
-        let more = usize::from(self.user.has(Defect::GarblesAnswers));
-        let pad = [ask.pad.as_slice(), &[0][..more]].concat();
+        let mut pad = ask.pad.as_slice().to_vec();
+        if self.user.has(Defect::GarblesAnswers) {
+            pad.push(0);
+        }
         Ok(Answer { id: ask.id.to_native(), stamp, pad })
     }
 }
@@ -216,7 +216,8 @@ impl Here {
 fn is_after(node: &Node, heard: Timestamp, what: &str, ago: Duration) -> Check {
     let wall = node.now().wall;
     let now = node.clock().now();
-    let is_far = heard.micros() > (wall + DRIFT_MAX_DEFAULT.saturating_sub(ago)).as_micros();
+    let latest_accepted = wall + DRIFT_MAX_DEFAULT.saturating_sub(ago);
+    let is_far = heard.micros() > latest_accepted.as_micros();
     ensure(heard < now || is_far, "hlc_causality", || {
         format!("node {} heard {heard} in {what} and stamps {now}", node.id())
     })
@@ -249,9 +250,11 @@ impl User {
         node.add_service(Work(always)).map_err(|error| error.to_string())?;
         self.shared.enter(self.host, node);
         self.breaks(node)?;
+
         let user = self.clone();
         let on = node.clone();
         node.spawn(async move { user.calls(on).await });
+
         let user = self.clone();
         let on = node.clone();
         node.spawn(async move { user.has_guests(on).await });
@@ -266,7 +269,7 @@ impl User {
     /// Returns whether the injected `defect` is active on this user's node now.
     fn has(&self, defect: Defect) -> bool {
         self.mutant.is_some()
-            && Mutation::new(self.mutant).has(self.host, self.world.state().now, defect)
+            && Mutation::new(self.mutant).has(self.host, self.world.state().env.now, defect)
     }
 
     /// Triggers the injected defects that act when a node starts.
@@ -275,11 +278,13 @@ impl User {
             let again = Here { user: self.clone(), is_offered: Arc::new(AtomicBool::new(true)) };
             node.add_service(Work(again)).map_err(|error| error.to_string())?;
         }
+
         if self.has(Defect::LeavesTasks) {
             let process = self.world.state().host_state(self.host).process;
             let runtime = Virtual::new(self.world.clone(), self.host, process);
             runtime.spawn(Box::pin(std::future::pending()));
         }
+
         if self.has(Defect::BreaksDown) {
             // Unlike `panic!`, this prints no message.
             node.spawn(async { std::panic::resume_unwind(Box::new("broken on purpose")) });
@@ -288,7 +293,7 @@ impl User {
     }
 
     fn choose(&self, what: u32, odds: Odds) -> u32 {
-        self.world.state().choose(Site::Call, self.host, what, odds)
+        self.world.state().env.choose(Site::Call, self.host, what, odds)
     }
 
     /// Returns a random duration of 0 to `most` milliseconds. `what` selects the random sequence.
@@ -298,14 +303,16 @@ impl User {
 
     /// Returns how long the process was stalled until just now. Its input may be that old.
     fn stalled_for(&self) -> Duration {
-        Duration::from_nanos(self.world.state().stalled_for(self.host))
+        Duration::from_nanos(self.world.state().env.stalled_for(self.host))
     }
 
     fn pauses_so_far(&self) -> u32 {
         self.world.state().host_state(self.host).pauses_begun
     }
 
+    /// Starts calls at random intervals, until the workload ends.
     async fn calls(self, node: Node) {
+        // Each call's task holds a clone, so the reference count tells how many are open.
         let open = Arc::new(());
         while !self.shared.is_over() {
             let gap_max = Duration::from_millis(GAP_MAX_MS.into());
@@ -313,41 +320,62 @@ impl User {
             if Arc::strong_count(&open) > OPEN_MAX {
                 continue;
             }
-            if let Some(host) = self.shared.take_rush().filter(|&host| host != self.host) {
+
+            if let Some(host) = self.shared.take_rush()
+                && host != self.host
+            {
                 self.rushes(&node, host, &open);
             }
-            // Choice 0 calls the next node. Other choices reach every node, including this one.
-            let to = (self.host + 1 + self.choose(1, Odds::up_to(self.hosts - 1))) % self.hosts;
-            let oddity = self.choose(16, Odds { per_million: 60_000, most: 5 });
-            if oddity > 0 {
-                self.is_odd(&node, to, oddity, &open);
-                continue;
-            }
-            let shape = self.choose(9, Odds { per_million: 200_000, most: 3 });
-            if shape > 0 {
-                self.streams(&node, to, shape, &open);
-                continue;
-            }
-            let manner =
-                Manner::ALL[self.choose(2, Odds { per_million: 400_000, most: 4 }) as usize];
-            let len = match self.choose(3, Odds { per_million: 200_000, most: 20 }) {
-                size @ 1..=19 => 1 << size,
-                20 => 2 << 20,
-                _ => 0,
-            };
-            let hurries = self.choose(4, Odds::chance(150_000)) > 0 || manner == Manner::Hangs;
-            let patience = if hurries { HURRY } else { PATIENCE };
-            let how = CallPlan::new(manner, len, patience);
-            match self.choose(5, Odds { per_million: 300_000, most: 3 }) {
-                1 => self.one_way(&node, to, len),
-                2 => self.ask::<Guest>(&node, to, how, &open),
-                3 => self.gives_up(&node, to, CallPlan { patience: Some(PATIENCE), ..how }, &open),
-                _ => self.ask::<Work>(&node, to, how, &open),
-            }
+            self.start_random_call(&node, &open);
         }
+
         if self.has(Defect::StopsServing) {
             node.remove_service::<Work>();
         }
+    }
+
+    /// Starts an awkward behaviour, a stream or a unary call against a random node.
+    fn start_random_call(&self, node: &Node, open: &Arc<()>) {
+        // Choice 0 calls the next node. Other choices reach every node, including this one.
+        let skipped = self.choose(1, Odds::up_to(self.hosts - 1));
+        let to = (self.host + 1 + skipped) % self.hosts;
+
+        let oddity = self.choose(16, Odds { per_million: 60_000, most: 5 });
+        if oddity > 0 {
+            self.is_odd(node, to, oddity, open);
+            return;
+        }
+
+        let shape = self.choose(9, Odds { per_million: 200_000, most: 3 });
+        if shape > 0 {
+            self.streams(node, to, shape, open);
+            return;
+        }
+
+        let how = self.draw_plan();
+        match self.choose(5, Odds { per_million: 300_000, most: 3 }) {
+            1 => self.one_way(node, to, how.len),
+            2 => self.ask::<Guest>(node, to, how, open),
+            3 => self.gives_up(node, to, CallPlan { patience: Some(PATIENCE), ..how }, open),
+            _ => self.ask::<Work>(node, to, how, open),
+        }
+    }
+
+    /// Draws the manner, the length and the timeout of a unary call.
+    fn draw_plan(&self) -> CallPlan {
+        // `Manner::Nests` is out of this range, because only `is_odd` starts nested calls.
+        let manner_index = self.choose(2, Odds { per_million: 400_000, most: 4 });
+        let manner = Manner::ALL[manner_index as usize];
+
+        let len = match self.choose(3, Odds { per_million: 200_000, most: 20 }) {
+            size @ 1..=19 => 1 << size,
+            20 => 2 << 20,
+            _ => 0,
+        };
+
+        let hurries = self.choose(4, Odds::chance(150_000)) > 0;
+        let patience = if hurries || manner == Manner::Hangs { HURRY } else { PATIENCE };
+        CallPlan::new(manner, len, patience)
     }
 
     fn ask<S: Handler<Ask>>(&self, node: &Node, to: u32, how: CallPlan, open: &Arc<()>) {
@@ -368,6 +396,7 @@ impl User {
         let on = node.clone();
         let held = open.clone();
         let wait = Duration::from_micros(u64::from(self.choose(6, Odds::up_to(20_000))));
+
         node.spawn(async move {
             let _held = held;
             let client = on.client::<Work>(id(to));
@@ -375,6 +404,15 @@ impl User {
             let call = async { drop(user.call(&on, &client, to, how).await) };
             unless_after(&on, wait, call).await;
         });
+    }
+
+    /// Makes one call back to the caller of `cx`.
+    async fn calls_back(&self, node: &Node, cx: &Context) {
+        let caller = u32::try_from(cx.caller().id.get() - 1).unwrap_or(0);
+        let client: Client<Work> = cx.client(cx.caller().id);
+        let how = CallPlan::new(Manner::AtOnce, 0, PATIENCE);
+        // Ignore the result: the ledger checks the inner call separately.
+        let _ = self.call(node, &client, caller, how).await;
     }
 
     fn one_way(&self, node: &Node, to: u32, len: usize) {
@@ -415,24 +453,34 @@ impl User {
             Some(patience) => client.clone().until(begun + patience),
             None => client.clone().without_timeout(),
         };
+
         let mut call = pin!(client.call(&ask));
         let at_once = poll_immediate(&mut call).await;
-        if let (None, Some(time)) = (&at_once, how.unpolled) {
+        if at_once.is_none()
+            && let Some(time) = how.unpolled
+        {
             ticket.is_polled(false);
             node.sleep(time).await;
             ticket.is_polled(true);
         }
         let result = if let Some(result) = at_once { result } else { call.await };
-        if let (Some(patience), None) = (how.patience, how.unpolled) {
+
+        // A call that is not polled cannot end, so it may pass its deadline.
+        if let Some(patience) = how.patience
+            && how.unpolled.is_none()
+        {
             let was_paused = self.pauses_so_far() != pauses;
             ticket.is_in_time(node.now().mono, begun + patience, was_paused);
         }
+
         if let Ok(answer) = &result {
             let heard = Timestamp::from_raw(answer.stamp.to_native());
             // The answer may have arrived at any time while the call was not polled.
-            let held = how.unpolled.map_or(Duration::ZERO, |_| node.now().mono.since(begun));
+            let held =
+                if how.unpolled.is_some() { node.now().mono.since(begun) } else { Duration::ZERO };
             let ago = held + self.stalled_for();
             self.ledger.note(is_after(node, heard, "an answer", ago));
+
             let is_ours = answer.id.to_native() == ticket.id && answer.pad.as_slice() == ask.pad;
             self.ledger.note(ensure(is_ours, "rpc_answer", || {
                 let call = ticket.id;
@@ -440,6 +488,7 @@ impl User {
                 format!("call {call} is answered with {} and {len} bytes", answer.id)
             }));
         }
+
         ticket.ends(result.as_ref().map(drop));
         result.map(drop)
     }
@@ -454,9 +503,11 @@ impl User {
                     .note(ensure(false, "services", || format!("node {}: {error}", self.host)));
                 return;
             }
+
             node.sleep(Duration::from_secs(3) + self.millis(7, 5_000)).await;
             self.shared.rush(self.host);
             node.sleep(self.millis(22, 600)).await;
+
             // No call may reach the service after this. No `await` separates the flag from the
             // removal.
             is_offered.store(false, Ordering::SeqCst);
@@ -471,6 +522,7 @@ impl User {
             self.ledger.note(ensure(was_there, "services", || {
                 format!("node {}: it was not there", self.host)
             }));
+
             node.sleep(Duration::from_millis(500) + self.millis(8, 2_000)).await;
         }
     }

@@ -54,7 +54,10 @@ impl World {
     /// addresses that they know.
     pub fn can_meet(&self) -> bool {
         let well: Vec<u32> = self.well_views().iter().map(|(node, _)| *node).collect();
-        let known = |a: u32, b| Some(self.hosts[a as usize].machine.as_ref()?.get(id(b))?.addr);
+        let known = |observer: u32, subject| {
+            let machine = self.hosts[observer as usize].machine.as_ref()?;
+            Some(machine.get(id(subject))?.addr)
+        };
         let port = |node: u32| self.hosts[node as usize].port;
         can_meet(&self.network.addresses, (&well, self.setup.seeds), port, known)
     }

@@ -23,56 +23,76 @@ impl World {
         if host.machine.is_some() {
             return Ok(());
         }
+
         host.generation += 1;
         host.is_off = false;
         host.started_at = self.now;
         host.version = u64::MAX;
         host.own_version = u64::MAX;
+
+        let machine = self.new_machine(node);
+        let host = &mut self.hosts[node as usize];
+        host.machine = Some(machine);
+        let epoch = host.epoch(self.now).get();
+        let is_own = host.impostor.is_none();
+
+        self.trace.record(self.now, node, || RecordKind::Start { epoch });
+        self.record_clock(node);
+        if is_own {
+            self.oracles.started(node);
+            self.suspicions.started(node);
+        }
+
+        self.settle(node).map(|_| ())
+    }
+
+    /// Creates the state machine of the process that starts on the host of `node`, and lets it
+    /// begin to join.
+    fn new_machine(&self, node: u32) -> Membership {
+        let host = &self.hosts[node as usize];
         let now = host.now(self.now);
-        let metadata =
-            Metadata::new().with("dc", ["eu", "us"][node as usize % 2]).unwrap_or_default();
-        let impostor = host.impostor;
+
         let mut config = self.setup.config.clone();
-        if impostor == Some(Impostor::Foreign) {
+        if host.impostor == Some(Impostor::Foreign) {
             config.cluster = Impostor::CLUSTER.into();
         }
+
+        let data_center = ["eu", "us"][node as usize % 2];
         let local = Local {
-            id: id(impostor.map_or(node, |impostor| impostor.id_of(node))),
+            id: id(host.impostor.map_or(node, |impostor| impostor.id_of(node))),
             epoch: host.epoch(self.now),
             addr: self.network.addresses.home(node, host.port),
-            metadata,
+            metadata: Metadata::new().with("dc", data_center).unwrap_or_default(),
         };
+
         let seed = mix(self.seed ^ mix(u64::from(node) << 32 | u64::from(host.generation)));
         let machine = Membership::new(config, local, Arc::clone(&host.hlc), seed, now);
         let mut machine = machine.expect("the configuration is checked, and ports are not 0");
         machine.join(now);
-        host.machine = Some(machine);
-        let epoch = host.epoch(self.now).get();
-        self.trace.record(self.now, node, || RecordKind::Start { epoch });
-        self.record_clock(node);
-        if impostor.is_none() {
-            self.oracles.started(node);
-            self.suspicions.started(node);
-        }
-        self.settle(node).map(|_| ())
+        machine
     }
 
+    /// Begins the fault `number` of the plan: in the network, and then on its host if it has one.
     pub(super) fn begin(&mut self, number: usize) -> Check {
         let fault = self.plan.faults[number].fault.clone();
         let at = self.now;
         self.oracles.note(at, || format!("begins: {fault:?}"));
         self.trace.record(at, fault.node(), || fault.record(number));
         self.oracles.deaths.fault(&self.plan.faults[number], self.plan.is_mild());
+
         self.network.begin(number, &fault);
         if let Fault::Flap { every, .. } = fault {
             self.queue.push(at + nanos(every).max(1), WorldEvent::Flap(number));
         }
+
         let Some(node) = fault.node() else { return Ok(()) };
         let host = &mut self.hosts[node as usize];
-        if host.conditions.begin(&fault, &mut host.clock, at) {
+        let has_clock_changed = host.conditions.begin(&fault, &mut host.clock, at);
+        if has_clock_changed {
             self.record_clock(node);
             self.rearm(node);
         }
+
         let host = &mut self.hosts[node as usize];
         let is_up = host.machine.is_some();
         match fault {
@@ -97,6 +117,7 @@ impl World {
             Fault::TakeOver { .. } => self.network.count_fault("take_over"),
             _ => {}
         }
+
         if is_up && fault.applies_at_once() {
             self.network.count_fault(fault.family());
         }
@@ -131,18 +152,22 @@ impl World {
         }
     }
 
+    /// Ends the fault `number` of the plan, and lets its process resume or restart.
     pub(super) fn end(&mut self, number: usize) -> Check {
         let fault = self.plan.faults[number].fault.clone();
         let at = self.now;
         self.oracles.note(at, || format!("ends: {fault:?}"));
         self.trace.record(at, fault.node(), || RecordKind::end(number));
         self.network.end(number);
+
         let Some(node) = fault.node() else { return Ok(()) };
         let host = &mut self.hosts[node as usize];
         let has_crashed = host.crashed_by == Some(number);
-        if host.conditions.end(&fault, &mut host.clock, at) {
+        let has_clock_changed = host.conditions.end(&fault, &mut host.clock, at);
+        if has_clock_changed {
             self.record_clock(node);
         }
+
         match fault {
             Fault::FullPause(_) | Fault::Suspend { .. } => self.resume(node),
             Fault::IoBlock(_) => self.unblock(node),
@@ -164,13 +189,16 @@ impl World {
         if self.hosts[node as usize].impostor.is_some() {
             self.stop(node, "not its own process");
         }
+
         let host = &mut self.hosts[node as usize];
         host.crashed_by = None;
         host.port += u16::from(how.moves);
         host.clock.step(-how.behind_ms);
+
         let bound = if how.keeps_clock { host.persisted } else { Timestamp::default() };
         host.hlc = Arc::new(SharedHlc::resume(bound, DRIFT_MAX_DEFAULT));
         self.clocks.started(node, how.keeps_clock);
+
         self.start(node)
     }
 
@@ -201,6 +229,7 @@ impl World {
             }
             _ => {}
         }
+
         self.network.count_fault(family);
         self.settle(node).map(|_| ())
     }
@@ -211,14 +240,16 @@ impl World {
         if self.hosts[node as usize].conditions.is_paused() {
             return Ok(());
         }
+
         let nth = self.hosts[node as usize].wakes;
-        let reads_first =
-            self.choose(Site::ReadFirst, node, nth, Odds { per_million: 500_000, most: 1 }) > 0;
+        let reads_first = self.choose(Site::ReadFirst, node, nth, Odds::chance(500_000)) > 0;
         if reads_first {
             self.read_inbox(node)?;
         }
+
         self.input(node, Membership::handle_timeout);
         self.settle(node)?;
+
         for number in std::mem::take(&mut self.hosts[node as usize].commands) {
             self.command(number)?;
         }
@@ -230,6 +261,7 @@ impl World {
         if host.conditions.is_blocked() {
             return Ok(());
         }
+
         for payload in std::mem::take(&mut host.unsent) {
             self.carry(node, payload);
         }
@@ -244,6 +276,7 @@ impl World {
             self.read_later(node);
             return Ok(());
         }
+
         for payload in self.hosts[node as usize].take_inbox() {
             self.receive(node, &payload)?;
             self.spares.give(payload);
@@ -261,6 +294,7 @@ impl World {
         if !host.hold(payload) {
             self.trace.record(self.now, from, || RecordKind::lost(node, number, "buffer full"));
         }
+
         if is_slow {
             self.network.count_fault("slow_reader");
             self.read_later(node);
@@ -285,6 +319,7 @@ impl World {
         if !host.conditions.can_read() {
             return Ok(());
         }
+
         if let Some(payload) = host.take_one() {
             self.receive(node, &payload)?;
             self.spares.give(payload);

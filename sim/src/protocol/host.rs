@@ -145,6 +145,11 @@ impl Host {
         Epoch::at(self.now(at).wall)
     }
 
+    /// Returns whether a process runs on this host and listens on `port`.
+    pub(crate) fn listens_on(&self, port: u16) -> bool {
+        self.machine.is_some() && self.port == port
+    }
+
     /// Returns whether the process reads payloads on arrival: it is not paused, blocked or slow.
     pub(crate) fn reads_at_once(&self) -> bool {
         self.conditions.can_read() && self.conditions.read_interval().is_none()
@@ -158,10 +163,10 @@ impl Host {
     /// Returns whether the host is healthy: its own node runs, has not left, and is neither paused
     /// nor blocked from I/O. Network faults are not considered.
     pub(crate) fn is_well(&self) -> bool {
-        let is_own = self.impostor.is_none();
-        is_own
-            && self.conditions.can_read()
-            && self.machine.as_ref().is_some_and(|machine| !machine.has_left())
+        if self.impostor.is_some() || !self.conditions.can_read() {
+            return false;
+        }
+        self.machine.as_ref().is_some_and(|machine| !machine.has_left())
     }
 
     /// Appends `payload` to the inbox. Returns `false` if it is a datagram that does not fit.

@@ -18,7 +18,9 @@ impl World {
         let host = &mut self.hosts[node as usize];
         host.impostor = Some(impostor);
         host.hlc = Arc::new(SharedHlc::new(DRIFT_MAX_DEFAULT));
-        self.clocks.started(node, false);
+
+        let keeps_clock = false;
+        self.clocks.started(node, keeps_clock);
         self.start(node)
     }
 
@@ -27,17 +29,21 @@ impl World {
     /// cluster to the state machine.
     pub(super) fn turns_away(&mut self, node: u32, payload: &Payload) -> bool {
         let is_foreign = |host: u32| self.hosts[host as usize].impostor == Some(Impostor::Foreign);
-        let from = is_foreign(payload.from);
-        let own = is_foreign(node);
+        let is_sender_foreign = is_foreign(payload.from);
+        let is_receiver_foreign = is_foreign(node);
+
         let host = &mut self.hosts[node as usize];
         let now = host.now(self.now);
         let Some(machine) = &mut host.machine else { return false };
-        if from != own {
+
+        if is_sender_foreign != is_receiver_foreign {
             let own = self.setup.config.cluster.as_str();
-            let cluster = if from { Impostor::CLUSTER } else { own };
+            let cluster = if is_sender_foreign { Impostor::CLUSTER } else { own };
             machine.handle_foreign_hello(now, payload.peer.addr, cluster);
             return true;
         }
+
+        // Only an impostor can have another id than the node of its host.
         let wanted = payload.transmit.to.id;
         host.impostor.is_some() && wanted.is_some_and(|wanted| wanted != machine.local().id)
     }

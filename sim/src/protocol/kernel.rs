@@ -64,12 +64,15 @@ impl World {
         if self.network.refuses(node, there) {
             return Dialed::Refused;
         }
+
+        // A host that is down or unreachable sends no answer, so the dial times out.
         let host = &self.hosts[there as usize];
-        let is_off = host.is_off;
-        let is_up = host.machine.is_some() && host.port == to.port();
-        if is_off || self.network.stops_stream(node, there, true) {
+        let is_up = host.listens_on(to.port());
+        let is_opening = true;
+        if host.is_off || self.network.stops_stream(node, there, is_opening) {
             return Dialed::Failed;
         }
+
         if is_up || self.network.is_proxied(node, there) {
             return Dialed::Connected;
         }
@@ -79,9 +82,8 @@ impl World {
     /// Schedules a lost-connection notice for each peer connected to `node`, whose process is
     /// ending. Peers get none if the host is down too.
     pub(super) fn close_connections(&mut self, node: u32) {
-        let others = 0..self.count();
-        for other in others.filter(|&other| other != node) {
-            if self.are_connected(node, other) {
+        for other in 0..self.count() {
+            if other != node && self.are_connected(node, other) {
                 self.end_connection(node, other, Notice::Closed);
             }
         }
@@ -91,9 +93,8 @@ impl World {
     /// other.
     fn are_connected(&self, node: u32, other: u32) -> bool {
         let keeps = |one: u32, other: u32| {
-            let machine = self.hosts[one as usize].machine.as_ref();
-            let mut lifelines = machine.into_iter().flat_map(|machine| machine.lifelines());
-            lifelines.any(|to| to.id == Some(id(other)))
+            let Some(machine) = &self.hosts[one as usize].machine else { return false };
+            machine.lifelines().iter().any(|to| to.id == Some(id(other)))
         };
         self.hosts[other as usize].machine.is_some() && (keeps(node, other) || keeps(other, node))
     }
@@ -108,9 +109,11 @@ impl World {
     fn end_connection(&mut self, node: u32, other: u32, notice: fn(StreamPeer) -> Notice) {
         let host = &self.hosts[node as usize];
         let Some(machine) = &host.machine else { return };
-        if host.is_off || self.network.is_stream_cut(node, other, false) {
+        let is_opening = false;
+        if host.is_off || self.network.is_stream_cut(node, other, is_opening) {
             return;
         }
+
         let addr = self.network.addresses.home(node, host.port);
         let local = machine.local();
         let peer = StreamPeer { id: local.id, epoch: local.epoch, addr };
@@ -133,6 +136,7 @@ impl World {
             self.queue.push(self.now + LATER, WorldEvent::Notice(node, generation, said));
             return Ok(());
         }
+
         self.hash.add(self.now, 10 << 32 | u64::from(node), 0);
         self.feed(node, |machine, now| said.deliver(machine, now))
     }

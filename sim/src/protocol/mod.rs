@@ -188,10 +188,12 @@ impl World {
             setup,
         };
         world.oracles.views.set_forges(world.plan.forges());
+
         for node in (0..world.count()).filter(|node| !world.setup.absent.contains(node)) {
             let at = u64::from(node) * world.setup.start_every.max(1);
             world.queue.push(at, WorldEvent::Start(node));
         }
+
         for (number, timed) in world.plan.faults.iter().enumerate() {
             if let Some(node) = timed.fault.node() {
                 world.network.install(&timed.fault, &mut world.hosts[node as usize].clock);
@@ -214,6 +216,7 @@ impl World {
     /// The first [`Violation`](crate::checker::Violation). The world stops at the time of it.
     pub fn run_until(&mut self, until: u64) -> Check {
         loop {
+            // Timers and queued events share one order: by time, and then by sequence number.
             let queued = self.queue.next().unwrap_or((u64::MAX, u64::MAX));
             match self.timers.next() {
                 Some((at, order, node)) if at <= until && (at, order) < queued => {
@@ -227,6 +230,7 @@ impl World {
                 }
             }
         }
+
         self.now = until;
         Ok(())
     }
@@ -255,21 +259,25 @@ impl World {
             WorldEvent::ProxyGivesUp(payload) => self.fail_stream(&payload),
             WorldEvent::Notice(node, generation, said) => self.take_notice(node, generation, said),
             WorldEvent::Seeds(node, generation) => self.seeds_come(node, generation),
-            WorldEvent::StreamFailed(failed) => {
-                let StreamFailed { node, generation, to, is_refused } = *failed;
-                let is_same_run = self.hosts[node as usize].generation == generation;
-                if !is_same_run || self.hosts[node as usize].conditions.is_paused() {
-                    return Ok(());
-                }
-                self.hash.add(self.now, 4 << 32 | u64::from(node), 0);
-                self.feed(node, |machine, now| {
-                    machine.handle_stream_failed(now, to);
-                    if is_refused {
-                        machine.handle_refused(now, to.addr);
-                    }
-                })
-            }
+            WorldEvent::StreamFailed(failed) => self.report_stream_failure(&failed),
         }
+    }
+
+    /// Reports a failed stream payload to its sender, unless that process has ended or is paused.
+    fn report_stream_failure(&mut self, failed: &StreamFailed) -> Check {
+        let StreamFailed { node, generation, to, is_refused } = *failed;
+        let host = &self.hosts[node as usize];
+        if host.generation != generation || host.conditions.is_paused() {
+            return Ok(());
+        }
+
+        self.hash.add(self.now, 4 << 32 | u64::from(node), 0);
+        self.feed(node, |machine, now| {
+            machine.handle_stream_failed(now, to);
+            if is_refused {
+                machine.handle_refused(now, to.addr);
+            }
+        })
     }
 
     /// Calls `handle` on the state machine of `node`, with that node's time. Returns `false` if no
@@ -293,53 +301,64 @@ impl World {
     fn arrive(&mut self, payload: Box<Payload>) -> Check {
         let to = payload.transmit.to.addr;
         let node = self.network.addresses.host_at(self.now, to);
-        let is_stream = payload.transmit.plane == Plane::Stream;
-        if is_stream && node.is_some_and(|node| self.network.refuses(payload.from, node)) {
+
+        match (payload.transmit.plane, node) {
+            (Plane::Stream, Some(node)) => self.arrive_on_stream(node, payload),
+            (Plane::Stream, None) => self.fail_stream(&payload),
+            (Plane::Datagram, Some(node)) if self.hosts[node as usize].listens_on(to.port()) => {
+                self.deliver(node, payload)
+            }
+            (Plane::Datagram, _) => {
+                self.record_drop(&payload, "nobody");
+                Ok(())
+            }
+        }
+    }
+
+    /// Handles a stream payload for the host of `node`.
+    fn arrive_on_stream(&mut self, node: u32, payload: Box<Payload>) -> Check {
+        if self.network.refuses(payload.from, node) {
             return self.fail_stream(&payload);
         }
-        if is_stream && node.is_some_and(|node| self.network.stops_stream(payload.from, node, true))
-        {
+
+        // At this level, each payload counts as an attempt to open a connection.
+        let is_opening = true;
+        if self.network.stops_stream(payload.from, node, is_opening) {
             if self.now - payload.sent_at >= STREAM_TIMEOUT {
                 return self.fail_stream(&payload);
             }
             self.queue.push(self.now + STREAM_RETRY, WorldEvent::Arrive(payload));
             return Ok(());
         }
-        let there = node.filter(|&node| {
-            let host = &self.hosts[node as usize];
-            host.machine.is_some() && host.port == to.port()
-        });
-        match there {
-            Some(node)
-                if is_stream
-                    && (self.is_broken(node, &payload) || self.turns_away(node, &payload)) =>
-            {
-                self.fail_stream(&payload)
+
+        if self.hosts[node as usize].listens_on(payload.transmit.to.addr.port()) {
+            if self.is_broken(node, &payload) || self.turns_away(node, &payload) {
+                return self.fail_stream(&payload);
             }
-            Some(node) if self.hosts[node as usize].reads_at_once() => {
-                let checked = self.receive(node, &payload);
-                self.spares.give(payload);
-                checked
-            }
-            Some(node) => {
-                self.hold(node, payload);
-                Ok(())
-            }
-            None if is_stream => match node {
-                Some(node) if self.network.is_proxied(payload.from, node) => {
-                    self.queue
-                        .push(self.now + PROXY_RESETS_AFTER, WorldEvent::ProxyGivesUp(payload));
-                    Ok(())
-                }
-                // No process listens. The host refuses the connection, unless it is down too.
-                Some(node) => self.fail_stream_as(&payload, !self.hosts[node as usize].is_off),
-                None => self.fail_stream(&payload),
-            },
-            None => {
-                self.record_drop(&payload, "nobody");
-                Ok(())
-            }
+            return self.deliver(node, payload);
         }
+
+        // No process listens. A proxy accepts the connection all the same, and resets it later.
+        if self.network.is_proxied(payload.from, node) {
+            self.queue.push(self.now + PROXY_RESETS_AFTER, WorldEvent::ProxyGivesUp(payload));
+            return Ok(());
+        }
+
+        // The host refuses the connection, unless it is down too.
+        let is_refused = !self.hosts[node as usize].is_off;
+        self.fail_stream_as(&payload, is_refused)
+    }
+
+    /// Passes `payload` to the process of `node`, or to its inbox if the process cannot read now.
+    fn deliver(&mut self, node: u32, payload: Box<Payload>) -> Check {
+        if !self.hosts[node as usize].reads_at_once() {
+            self.hold(node, payload);
+            return Ok(());
+        }
+
+        let checked = self.receive(node, &payload);
+        self.spares.give(payload);
+        checked
     }
 
     /// Returns the true time: nanoseconds since the simulation began, free of any host's clock

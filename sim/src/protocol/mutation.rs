@@ -42,6 +42,7 @@ impl Mutation {
         let is_datagram = transmit.plane == Plane::Datagram;
         let defect = self.defect(node, now)?;
         let mut bytes = bytes.to_vec();
+
         match defect {
             Defect::RepeatsStamp => {
                 let stamp = self.stamp.get_or_insert_with(|| bytes[STAMP_AT].to_vec());

@@ -11,6 +11,7 @@ impl World {
         let names = self.seeds();
         let host = &mut self.hosts[node as usize];
         let (fails, answers) = self.network.look_up(&mut host.conditions);
+
         let asked = match answers {
             _ if fails => 0,
             Some(Answers::Never) => return,
@@ -23,6 +24,7 @@ impl World {
             Some(Answers::Changing | Answers::Foreign) => 1,
             _ => names.len(),
         };
+
         let who = (node, host.port);
         let how = (answers, host.conditions.lookups);
         let seeds: Vec<_> =
@@ -42,6 +44,7 @@ impl World {
             self.queue.push(self.now + 100_000_000, WorldEvent::Seeds(node, generation));
             return Ok(());
         }
+
         self.hash.add(self.now, 10 << 32 | u64::from(node), 0);
         let seeds = self.seeds();
         self.feed(node, |machine, now| machine.handle_seeds(now, &seeds))

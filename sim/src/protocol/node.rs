@@ -36,13 +36,15 @@ impl World {
         self.hash.add(self.now, what, payload.digest ^ u64::from(payload.from));
         let arrival = RecordKind::Arrive { peer: payload.from, id: payload.number };
         self.trace.record(self.now, node, || arrival);
+
         let Some(bytes) = &self.oracles.mutation.input(node, self.now, peer.id, bytes) else {
             return Ok(());
         };
         let host = &mut self.hosts[node as usize];
         let now = host.now(self.now);
         let Some(machine) = &mut host.machine else { return Ok(()) };
-        let before = self.setup.checks.then(|| machine.stats());
+
+        let before = if self.setup.checks { Some(machine.stats()) } else { None };
         self.tally.events += 1;
         match transmit.plane {
             Plane::Datagram => {
@@ -50,6 +52,7 @@ impl World {
             }
             Plane::Stream => machine.handle_stream(now, *peer, bytes),
         }
+
         if let Some(before) = before {
             let after = machine.stats();
             self.machines.received(node, now.mono);
@@ -65,6 +68,7 @@ impl World {
             }
             self.machines.counted(node, &after)?;
         }
+
         self.settle(node).map(|_| ())
     }
 
@@ -75,23 +79,27 @@ impl World {
         let host = &mut self.hosts[node as usize];
         let now = host.now(self.now);
         let Some(machine) = &mut host.machine else { return Ok(()) };
-        let before = (machine.poll_timeout(), machine.version());
-        let is_early = before.0.is_none_or(|due| due > now.mono);
-        self.hash.add(self.now, 6 << 32 | u64::from(node), before.0.map_or(0, Instant::as_nanos));
+
+        let due_before = machine.poll_timeout();
+        let before = (due_before, machine.version());
+        let is_early = due_before.is_none_or(|due| due > now.mono);
+        self.hash.add(self.now, 6 << 32 | u64::from(node), due_before.map_or(0, Instant::as_nanos));
         self.tally.events += 1;
+
         let has = |defect| self.oracles.mutation.has(node, self.now, defect);
         if is_early && has(Defect::FiresEarly) {
-            machine.handle_timeout(Now { mono: before.0.unwrap_or(now.mono), ..now });
+            machine.handle_timeout(Now { mono: due_before.unwrap_or(now.mono), ..now });
         } else if !has(Defect::Oversleeps) {
             machine.handle_timeout(now);
         }
+
         let Settled { sent, due } = self.settle(node)?;
         let Some(machine) = &self.hosts[node as usize].machine else { return Ok(()) };
         let after = (due, machine.version());
         if is_early {
             self.machines.fired_early(node, before, after, sent)
         } else {
-            self.machines.fired(node, now.mono, after.0)
+            self.machines.fired(node, now.mono, due)
         }
     }
 
@@ -102,6 +110,7 @@ impl World {
         let mut polls = 0;
         let mut payload = self.spares.take();
         let now = self.hosts[node as usize].now(self.now);
+
         while let Some(machine) = &mut self.hosts[node as usize].machine {
             if let Some(transmit) = machine.poll_transmit(now, &mut payload.bytes) {
                 payload.transmit = transmit;
@@ -115,6 +124,9 @@ impl World {
             } else {
                 break;
             }
+
+            // The limit stops a state machine whose output never ends. `drained` then fails the
+            // run.
             polls += 1;
             if polls > POLLS_MAX {
                 break;
@@ -122,8 +134,10 @@ impl World {
         }
         self.spares.give(payload);
         self.dial_wanted(node);
+
         self.machines.drained(node, polls)?;
         self.look(node)?;
+
         self.persist(node, now.wall);
         let due = self.due(node);
         self.arm(node, due);
@@ -140,10 +154,12 @@ impl World {
         }
         host.version = machine.version();
         host.changes += 1;
+
         if host.impostor.is_some() {
             self.oracles.impostor(node, &machine.local());
             return Ok(());
         }
+
         for subject in self.reported.drain(..) {
             self.oracles.views.got(node, subject, machine.get(id(subject)).as_ref())?;
         }
@@ -151,6 +167,8 @@ impl World {
         self.oracles.own(self.now, node, machine.local(), word)?;
         let score = self.oracles.mutation.awareness(node, self.now, machine.awareness());
         self.machines.is_aware(node, score, machine.config().awareness_max)?;
+
+        // A snapshot lists every member, so a large cluster compares it only now and then.
         let every = (nodes / SNAPSHOT_EVERY_UP_TO).max(1) as u64;
         if host.changes.is_multiple_of(every * every) {
             self.oracles.views.snapshot(
@@ -168,6 +186,7 @@ impl World {
         else {
             return self.send(node, payload);
         };
+
         for bytes in altered {
             let mut payload = payload.clone();
             payload.bytes = bytes;
@@ -176,49 +195,54 @@ impl World {
         Ok(())
     }
 
+    /// Hashes, counts and checks a payload of `node`. Then hands it to the network, or keeps it
+    /// while the process is blocked.
     fn send(&mut self, node: u32, mut payload: Box<Payload>) -> Check {
-        let Payload { transmit, bytes, .. } = &*payload;
-        let plane = transmit.plane;
-        let len = bytes.len();
-        let stamp = stamp_of(bytes);
-        payload.digest = digest(bytes);
-        let is_stream = plane == Plane::Stream;
-        self.hash.add(
-            self.now,
-            7 << 32 | u64::from(is_stream) << 31 | u64::from(node),
-            payload.digest,
-        );
+        let plane = payload.transmit.plane;
+        payload.digest = digest(&payload.bytes);
+        let what = 7 << 32 | u64::from(plane == Plane::Stream) << 31 | u64::from(node);
+        self.hash.add(self.now, what, payload.digest);
+
         let tally = &mut self.tally;
         let (count, sum) = match plane {
             Plane::Datagram => (&mut tally.datagrams, &mut tally.datagram_bytes),
             Plane::Stream => (&mut tally.streams, &mut tally.stream_bytes),
         };
         *count += 1;
-        *sum += len as u64;
-        let host = &mut self.hosts[node as usize];
+        *sum += payload.bytes.len() as u64;
+
         if self.setup.checks {
-            let now = host.now(self.now);
-            self.machines.sent(node, now.mono, plane, len)?;
-            if let Some(stamp) = stamp {
-                self.clocks.sent(node, now.wall, stamp)?;
-            }
-            // A new incarnation may be reported before this step ends, so pass it to the oracles
-            // now.
-            if let Some(machine) = &host.machine
-                && machine.version() != host.own_version
-            {
-                host.own_version = machine.version();
-                match host.impostor {
-                    Some(_) => self.oracles.impostor(node, &machine.local()),
-                    None => self.oracles.views.local(node, &machine.local(), machine.has_left())?,
-                }
-            }
+            self.check_sent(node, &payload)?;
         }
+
+        let host = &mut self.hosts[node as usize];
         if host.conditions.is_blocked() {
             host.unsent.push(payload);
             return Ok(());
         }
         self.carry(node, payload);
+        Ok(())
+    }
+
+    /// Passes a payload that `node` sends to the oracles.
+    fn check_sent(&mut self, node: u32, payload: &Payload) -> Check {
+        let host = &mut self.hosts[node as usize];
+        let now = host.now(self.now);
+        self.machines.sent(node, now.mono, payload.transmit.plane, payload.bytes.len())?;
+        if let Some(stamp) = stamp_of(&payload.bytes) {
+            self.clocks.sent(node, now.wall, stamp)?;
+        }
+
+        // A new incarnation may be reported before this step ends, so pass it to the oracles now.
+        if let Some(machine) = &host.machine
+            && machine.version() != host.own_version
+        {
+            host.own_version = machine.version();
+            match host.impostor {
+                Some(_) => self.oracles.impostor(node, &machine.local()),
+                None => self.oracles.views.local(node, &machine.local(), machine.has_left())?,
+            }
+        }
         Ok(())
     }
 
@@ -235,6 +259,7 @@ impl World {
         let Some(machine) = &host.machine else { return };
         let transmit = payload.transmit;
         let is_stream = transmit.plane == Plane::Stream;
+
         // A datagram reveals only its sender's address, so id and epoch are placeholders.
         let (who, epoch) = if is_stream {
             let local = machine.local();
@@ -251,42 +276,67 @@ impl World {
         if !is_stream {
             payload.peer.addr = self.network.source(self.now, node, home);
         }
+
         let failed = StreamFailed { node, generation, to: transmit.to, is_refused: false };
         let Some(to) = self.network.addresses.host_at(self.now, transmit.to.addr) else {
             if is_stream {
                 self.queue.push(self.now + 1_000_000, WorldEvent::StreamFailed(Box::new(failed)));
             }
-            return self.spares.give(payload);
+            self.spares.give(payload);
+            return;
         };
+
         self.carried += 1;
         payload.number = self.carried;
         let way = if is_stream { Way::Stream } else { Way::Datagram };
         let record = || RecordKind::send(to, payload.number, way, &payload.bytes);
         self.trace.record(self.now, node, record);
-        let len = payload.bytes.len();
+
         if is_stream {
-            let resets = self.network.applied.reset;
-            let fate = self.network.stream(&mut *self.choices, self.now, (node, to), len);
-            if self.network.applied.reset > resets {
-                self.break_connection(node, to);
-                self.break_connection(to, node);
-            }
-            match fate {
-                StreamFate::Arrives(at) => self.queue.push(at, WorldEvent::Arrive(payload)),
-                StreamFate::Vanishes(until) => {
-                    self.queue.push(until, WorldEvent::StreamFailed(Box::new(failed)));
-                    self.record_drop(&payload, "half_open");
-                    self.spares.give(payload);
-                }
-            }
-            return;
+            self.carry_stream(to, payload, failed);
+        } else {
+            self.carry_datagram(to, payload);
         }
-        let before = self.trace.is_on().then_some(self.network.applied);
-        let [first, second] = self.network.datagram(&mut *self.choices, self.now, (node, to), len);
+    }
+
+    /// Schedules the arrival of a stream payload at the host `to`. If the payload vanishes,
+    /// schedules the notice `failed` for its sender instead.
+    fn carry_stream(&mut self, to: u32, payload: Box<Payload>, failed: StreamFailed) {
+        let from = payload.from;
+        let len = payload.bytes.len();
+
+        // The fate does not show a reset, but the network's count of resets does.
+        let resets = self.network.applied.reset;
+        let fate = self.network.stream(&mut *self.choices, self.now, (from, to), len);
+        if self.network.applied.reset > resets {
+            self.break_connection(from, to);
+            self.break_connection(to, from);
+        }
+
+        match fate {
+            StreamFate::Arrives(at) => self.queue.push(at, WorldEvent::Arrive(payload)),
+            StreamFate::Vanishes(until) => {
+                self.queue.push(until, WorldEvent::StreamFailed(Box::new(failed)));
+                self.record_drop(&payload, "half_open");
+                self.spares.give(payload);
+            }
+        }
+    }
+
+    /// Schedules the arrival of each copy of a datagram that reaches the host `to`.
+    fn carry_datagram(&mut self, to: u32, payload: Box<Payload>) {
+        let from = payload.from;
+        let len = payload.bytes.len();
+
+        // The trace names the fault behind a loss, which is the one whose count has risen.
+        let before = if self.trace.is_on() { Some(self.network.applied) } else { None };
+        let [first, second] = self.network.datagram(&mut *self.choices, self.now, (from, to), len);
         if let (None, Some(before)) = (first, before) {
             let why = self.network.applied.since(&before);
             self.record_drop(&payload, why);
         }
+
+        // The duplicate is copied before the first copy is damaged.
         let again = second.map(|fate| (fate, payload.clone()));
         match first {
             Some(fate) => self.arrive_as(fate, payload),
@@ -317,6 +367,7 @@ impl World {
         let about = self.oracles.subject(event);
         self.oracles.note_event(at, node, event);
         self.tally.count(event);
+
         match event.member() {
             Some(member) => self.hash.add_view(at, node, member),
             None => self.trace.record(at, node, || RecordKind::Note { text: format!("{event:?}") }),
@@ -328,15 +379,18 @@ impl World {
                 deaths.push(DeclaredDeath { at, observer: node, subject, life });
             }
         }
+
         let host = &self.hosts[node as usize];
         let subject = about.map(|(subject, _)| subject);
         if !self.setup.checks || host.impostor.is_some() {
             return Ok(());
         }
+
         self.reported.extend(subject);
         self.suspicions.event(node, host.now(at).mono, event)?;
         let is_well = |subject: u32| self.hosts[subject as usize].is_well();
-        self.oracles.event(at, node, event, host.is_well() && subject.is_some_and(is_well))
+        let are_well = host.is_well() && subject.is_some_and(is_well);
+        self.oracles.event(at, node, event, are_well)
     }
 
     /// Stores the bound that the HLC of `node` asks to have persisted. Also ends the process once
@@ -347,16 +401,20 @@ impl World {
         if let Some(bound) = host.hlc.persist_bound(wall) {
             host.persisted = bound;
         }
-        let is_gone = |machine: &Membership| machine.has_left() && machine.poll_timeout().is_none();
-        if host.machine.as_ref().is_some_and(is_gone) {
-            if host.impostor.is_none() {
-                // Members may never hear the leave of a node that is cut off (§4.11.7).
-                let is_unheard = host.machine.as_ref().is_some_and(Membership::is_cut_off);
-                self.oracles.deaths.is(node, if is_unheard { Truth::Absent } else { Truth::Left });
-            }
-            host.stop();
-            self.trace.record(self.now, node, || RecordKind::Stop { why: "left".into() });
+
+        let Some(machine) = &host.machine else { return };
+        let is_gone = machine.has_left() && machine.poll_timeout().is_none();
+        if !is_gone {
+            return;
         }
+
+        if host.impostor.is_none() {
+            // Members may never hear the leave of a node that is cut off (§4.11.7).
+            let truth = if machine.is_cut_off() { Truth::Absent } else { Truth::Left };
+            self.oracles.deaths.is(node, truth);
+        }
+        host.stop();
+        self.trace.record(self.now, node, || RecordKind::Stop { why: "left".into() });
     }
 
     /// Sets the timer of `node` to its state machine's next deadline, or clears it during a pause.
@@ -385,6 +443,8 @@ impl World {
                 self.network.count_fault("early_timers");
             }
         }
+
+        // An unchanged timer keeps its place among the events of the same time.
         if self.timers.get(node) != Some(at) {
             let order = self.queue.next_order();
             self.timers.set(node, at, order);
@@ -393,7 +453,8 @@ impl World {
 
     /// Drops a stream payload, and notifies its sender of the failure 0.5 ms later.
     pub(super) fn fail_stream(&mut self, payload: &Payload) -> Check {
-        self.fail_stream_as(payload, false)
+        let is_refused = false;
+        self.fail_stream_as(payload, is_refused)
     }
 
     /// Like [`fail_stream`](Self::fail_stream), but also reports a refused connection if
@@ -404,6 +465,7 @@ impl World {
         if let Some(node) = self.network.addresses.host_at(self.now, transmit.to.addr) {
             self.network.reset_stream(from, node);
         }
+
         let failed = StreamFailed { node: from, generation, to: transmit.to, is_refused };
         self.queue.push(self.now + 500_000, WorldEvent::StreamFailed(Box::new(failed)));
         Ok(())

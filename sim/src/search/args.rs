@@ -32,6 +32,7 @@ pub fn nodes(text: &str, count: usize) -> Result<Nodes, String> {
             count.saturating_sub(1)
         )
     };
+
     let mut nodes = Nodes::new();
     for part in text.split(',') {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
@@ -42,6 +43,7 @@ pub fn nodes(text: &str, count: usize) -> Result<Nodes, String> {
         }
         nodes.extend(first..=last);
     }
+
     nodes.sort_unstable();
     nodes.dedup();
     Ok(nodes)
@@ -56,7 +58,8 @@ pub fn stops(text: &str, count: usize, fault: impl Fn(u32) -> Fault) -> Result<V
     let (who, when) =
         text.split_once('@').ok_or_else(|| format!("`{text}` is not NODES@T or NODES@T+D"))?;
     let (at, until) = when_of(when)?;
-    Ok(nodes(who, count)?.into_iter().map(|node| Timed { at, until, fault: fault(node) }).collect())
+    let nodes = nodes(who, count)?;
+    Ok(nodes.into_iter().map(|node| Timed { at, until, fault: fault(node) }).collect())
 }
 
 /// Parses `A|B@T+D` into a partition between the nodes A and B that begins at T and lasts for D.
@@ -68,19 +71,20 @@ pub fn partition(text: &str, count: usize) -> Result<Timed, String> {
     let (sides, when) = text.split_once('@').ok_or_else(wrong)?;
     let (from, to) = sides.split_once('|').ok_or_else(wrong)?;
     let (at, until) = when_of(when)?;
-    Ok(Timed {
-        at,
-        until,
-        fault: Fault::Cut { from: nodes(from, count)?, to: nodes(to, count)?, one_way: false },
-    })
+
+    let from = nodes(from, count)?;
+    let to = nodes(to, count)?;
+    Ok(Timed { at, until, fault: Fault::Cut { from, to, one_way: false } })
 }
 
+/// Parses `T` or `T+D` into the start and the end of a fault, in nanoseconds.
 fn when_of(text: &str) -> Result<(u64, u64), String> {
-    let (at, lasts) = text.split_once('+').map_or((text, None), |(at, lasts)| (at, Some(lasts)));
+    let Some((at, lasts)) = text.split_once('+') else {
+        return Ok((nanos(span(text)?), u64::MAX));
+    };
     let at = nanos(span(at)?);
-    let until =
-        lasts.map(span).transpose()?.map_or(u64::MAX, |lasts| at.saturating_add(nanos(lasts)));
-    Ok((at, until))
+    let lasts = nanos(span(lasts)?);
+    Ok((at, at.saturating_add(lasts)))
 }
 
 /// Returns the token that replays a swarm's run, or `None` if a token cannot express `scenario`.
@@ -89,9 +93,12 @@ fn when_of(text: &str) -> Result<(u64, u64), String> {
 /// The version is `v1`, or `n1` at node level, followed by `o` for the odd swarm and `e` for
 /// encryption.
 pub fn token(scenario: &Scenario, preset: &str) -> Option<String> {
+    // A token cannot express the quarantine setting; only a tape can.
+    if scenario.config.quarantine {
+        return None;
+    }
+
     let kept = match &scenario.faults {
-        // A token cannot express the quarantine setting; only a tape can.
-        _ if scenario.config.quarantine => return None,
         Faults::Swarm(None) | Faults::Odd(None) => "all".to_owned(),
         Faults::Swarm(Some(kept)) | Faults::Odd(Some(kept)) if kept.is_empty() => "none".to_owned(),
         Faults::Swarm(Some(kept)) | Faults::Odd(Some(kept)) => {
@@ -100,6 +107,7 @@ pub fn token(scenario: &Scenario, preset: &str) -> Option<String> {
         Faults::These(plan) if *plan == Plan::default() => "none".to_owned(),
         Faults::These(_) | Faults::Mild => return None,
     };
+
     let Scenario { level, nodes, seed, span, .. } = scenario;
     let version = match level {
         Level::Protocol => "v1",
@@ -140,6 +148,7 @@ pub fn parse_token(text: &str) -> Result<(Scenario, &'static str), String> {
 fn scenario_of(token: &str) -> Option<(Scenario, &'static str)> {
     let parts: Vec<&str> = token.split('.').collect();
     let &[version, name, nodes, seed, millis, kept] = &parts[..] else { return None };
+
     let (_, level, is_odd, is_encrypted) = VERSIONS.into_iter().find(|known| known.0 == version)?;
     let name = PRESETS.into_iter().find(|known| *known == name)?;
     let kept = match kept {
@@ -149,6 +158,7 @@ fn scenario_of(token: &str) -> Option<(Scenario, &'static str)> {
     };
     let millis: u64 = millis.parse().ok().filter(|&millis| millis <= 365 * 24 * 3_600_000)?;
     let nodes = nodes.parse().ok().filter(|nodes| (1..=65_536).contains(nodes))?;
+
     let scenario = Scenario {
         level,
         nodes,

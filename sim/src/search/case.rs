@@ -80,19 +80,18 @@ impl Case {
     /// Runs the case under its seed, and returns a copy that has the run's random choices as its
     /// tape.
     fn recorded(&self) -> Self {
-        let outcome =
-            run_with(&self.scenario, Box::new(Recorder::new(Seeded::new(self.scenario.seed))));
+        let recorder = Recorder::new(Seeded::new(self.scenario.seed));
+        let outcome = run_with(&self.scenario, Box::new(recorder));
         Self { scenario: self.scenario.clone(), tape: outcome.tape }
     }
 
-    /// Returns the indices in the plan of the user operations if `are_operations`, and otherwise of
-    /// the real faults.
-    fn faults(&self, are_operations: bool) -> Vec<usize> {
+    /// Returns the indices in the plan of the entries of `group`, which is [`OPERATIONS`] or
+    /// [`FAULTS`].
+    fn faults(&self, group: usize) -> Vec<usize> {
+        let are_operations = group == OPERATIONS;
         let faults = self.plan().faults.iter().enumerate();
-        faults
-            .filter(|(_, timed)| timed.fault.is_operation() == are_operations)
-            .map(|(at, _)| at)
-            .collect()
+        let of_group = faults.filter(|(_, timed)| timed.fault.is_operation() == are_operations);
+        of_group.map(|(at, _)| at).collect()
     }
 
     fn present(&self) -> Vec<u32> {
@@ -105,10 +104,12 @@ impl Case {
         let Scenario { nodes, absent, .. } = &mut case.scenario;
         absent.extend(gone);
         absent.sort_unstable();
+
         // Absent nodes at the end of the list can be removed by lowering the node count.
         while absent.pop_if(|last| *last as usize + 1 == *nodes).is_some() {
             *nodes -= 1;
         }
+
         let stays = |node: u32| (node as usize) < *nodes && !absent.contains(&node);
         let left = |timed: &Timed| Some(Timed { fault: timed.fault.among(stays)?, ..*timed });
         let plan = Plan { faults: self.plan().faults.iter().filter_map(left).collect() };
@@ -123,6 +124,7 @@ impl Case {
         for timed in plan.faults.iter_mut().filter(|timed| timed.until != u64::MAX) {
             timed.until = timed.until.min(span);
         }
+
         let mut case = self.with(plan);
         case.scenario.span = span;
         case
@@ -139,7 +141,7 @@ impl Parts for Case {
 
     fn count(&self, group: usize) -> usize {
         match group {
-            FAULTS | OPERATIONS => self.faults(group == OPERATIONS).len(),
+            FAULTS | OPERATIONS => self.faults(group).len(),
             NODES => self.present().len(),
             _ => self.tape.as_ref().map_or(0, Tape::len),
         }
@@ -148,7 +150,7 @@ impl Parts for Case {
     fn without(&self, group: usize, parts: Range<usize>) -> Option<Self> {
         match group {
             FAULTS | OPERATIONS => {
-                let gone = &self.faults(group == OPERATIONS)[parts];
+                let gone = &self.faults(group)[parts];
                 let mut plan = self.plan().clone();
                 let mut numbers = 0..;
                 plan.faults.retain(|_| numbers.next().is_some_and(|at| !gone.contains(&at)));
@@ -156,15 +158,16 @@ impl Parts for Case {
             }
             NODES => {
                 let present = self.present();
-                let is_left = present.len() - parts.len() >= NODES_MIN;
-                is_left.then(|| self.without_nodes(&present[parts]))
+                if present.len() - parts.len() < NODES_MIN {
+                    return None;
+                }
+                Some(self.without_nodes(&present[parts]))
             }
             _ => {
                 let mut case = self.clone();
+                let tape = case.tape.as_mut()?;
                 let mut numbers = 0..;
-                case.tape
-                    .as_mut()?
-                    .retain(|_| numbers.next().is_some_and(|at| !parts.contains(&at)));
+                tape.retain(|_| numbers.next().is_some_and(|at| !parts.contains(&at)));
                 Some(case)
             }
         }
@@ -172,28 +175,13 @@ impl Parts for Case {
 
     fn simpler(&self, outcome: &RunOutcome) -> Vec<Self> {
         let mut simpler = self.shorter(outcome);
-        for number in 0..self.plan().faults.len() {
-            let mut push = |change: &dyn Fn(&mut Timed)| {
-                let mut plan = self.plan().clone();
-                change(&mut plan.faults[number]);
-                if plan != *self.plan() {
+        for (number, timed) in self.plan().faults.iter().enumerate() {
+            for simple in simpler_faults(timed) {
+                if simple != *timed {
+                    let mut plan = self.plan().clone();
+                    plan.faults[number] = simple;
                     simpler.push(self.with(plan));
                 }
-            };
-            let timed = &self.plan().faults[number];
-            // Whole seconds are easier to read. Always round down, so that shrinking terminates.
-            push(&|timed| timed.at -= timed.at % SECOND);
-            if timed.until != u64::MAX {
-                let lasts = timed.until.saturating_sub(timed.at);
-                push(&|timed| {
-                    timed.until -= if lasts > 2 * SECOND { timed.until % SECOND } else { 0 }
-                });
-                push(&|timed| {
-                    timed.until = timed.at + if lasts > 20_000_000 { lasts / 2 } else { lasts }
-                });
-            }
-            for weaker in weaker(&timed.fault) {
-                push(&|timed| timed.fault.clone_from(&weaker));
             }
         }
         simpler
@@ -201,19 +189,39 @@ impl Parts for Case {
 }
 
 impl Case {
+    /// Returns variants of the case with a shorter fault phase. `outcome` is that of its run.
     fn shorter(&self, outcome: &RunOutcome) -> Vec<Self> {
         let span = self.scenario.span;
         let failed_at = outcome.failure.as_ref().map_or(u64::MAX, |failure| failure.at + 1);
-        let last = self
-            .plan()
-            .faults
-            .iter()
-            .map(|timed| if timed.until == u64::MAX { timed.at + 1 } else { timed.until });
-        let spans =
-            [failed_at, last.max().unwrap_or(SECOND), span / 2, span / 4 * 3, span - span % SECOND];
+        let end_of =
+            |timed: &Timed| if timed.until == u64::MAX { timed.at + 1 } else { timed.until };
+        let last_end = self.plan().faults.iter().map(end_of).max().unwrap_or(SECOND);
+
+        let spans = [failed_at, last_end, span / 2, span / 4 * 3, span - span % SECOND];
         let shorter = spans.into_iter().filter(|&shorter| (1..span).contains(&shorter));
         shorter.map(|shorter| self.within(shorter)).collect()
     }
+}
+
+/// Returns variants of `timed` that are rounder, shorter or weaker. Some may equal `timed`.
+fn simpler_faults(timed: &Timed) -> Vec<Timed> {
+    let Timed { at, until, .. } = *timed;
+
+    // Whole seconds are easier to read. Always round down, so that shrinking terminates.
+    let mut simpler = vec![Timed { at: at - at % SECOND, ..timed.clone() }];
+    if until != u64::MAX {
+        let lasts = until.saturating_sub(at);
+        if lasts > 2 * SECOND {
+            simpler.push(Timed { until: until - until % SECOND, ..timed.clone() });
+        }
+        let shorter = if lasts > 20_000_000 { lasts / 2 } else { lasts };
+        simpler.push(Timed { until: at + shorter, ..timed.clone() });
+    }
+
+    for fault in weaker(&timed.fault) {
+        simpler.push(Timed { at, until, fault });
+    }
+    simpler
 }
 
 /// Shrinks a failing run: its faults, nodes, operations, duration and fault strengths, and finally
@@ -225,11 +233,14 @@ pub fn shrink(
 ) -> Minimised<Case, RunOutcome> {
     let fails = |case: &Case| {
         let outcome = case.run();
-        holds(&outcome).then_some(outcome)
+        if holds(&outcome) { Some(outcome) } else { None }
     };
     let mut limit = TimeLimit::start();
     let mut may_run = |best: &Minimised<Case, _>| best.runs < RUNS_MAX && limit.allows(best);
+
     let seeded = minimise_while(Case::new(scenario), outcome.clone(), &mut may_run, fails);
+
+    // Single choices can be dropped only from a tape, so the second phase records them first.
     let recorded = seeded.scenario.recorded();
     let Some(outcome) = fails(&recorded) else { return seeded };
     let taped = minimise_while(recorded, outcome, &mut may_run, fails);
@@ -283,6 +294,9 @@ impl Case {
     pub fn to_json(&self, preset: &str) -> String {
         let Scenario { level, nodes, seed, span, calms, absent, config, is_encrypted, .. } =
             &self.scenario;
+        let lines_of =
+            |tape: &Tape| -> Vec<String> { tape.to_text().lines().map(str::to_owned).collect() };
+
         let file = CaseText {
             version: 1,
             release: Some(RELEASE.to_owned()),
@@ -297,10 +311,7 @@ impl Case {
             span: Duration::from_nanos(*span),
             calms: *calms,
             plan: self.plan().clone(),
-            choices: self
-                .tape
-                .as_ref()
-                .map(|tape| tape.to_text().lines().map(str::to_owned).collect()),
+            choices: self.tape.as_ref().map(lines_of),
         };
         serde_json::to_string_pretty(&file).expect("a case is numbers, strings and lists") + "\n"
     }
@@ -315,16 +326,21 @@ impl Case {
         let (Some(name), 1) = (name, file.version) else {
             return Err("another version, or no such preset".into());
         };
+
         let span = crate::base::clock::nanos(file.span);
         if !(1..=65_536).contains(&file.nodes) || span > 365 * 24 * 3_600 * SECOND {
             return Err("1 to 65536 nodes, and at most a year".into());
         }
+
         let mut plan = file.plan;
         plan.settle(file.nodes)?;
-        let tape = file
-            .choices
-            .map(|lines| lines.join("\n").parse().map_err(|error| format!("{error}")))
-            .transpose()?;
+        let tape = match file.choices {
+            Some(lines) => {
+                Some(lines.join("\n").parse::<Tape>().map_err(|error| error.to_string())?)
+            }
+            None => None,
+        };
+
         let mut config = preset(name).ok_or("no such preset")?;
         config.quarantine = file.quarantine;
         let scenario = Scenario {
@@ -380,9 +396,11 @@ pub fn leave(case: &Case, preset: &str, folder: &Path) -> io::Result<Files> {
         ["tape.json", "trace.jsonl", "timeline.html"].map(|name| folder.join(name));
     let replay = format!("{REPLAY} {}", tape.display());
     fs::write(&tape, case.to_json(preset))?;
+
     let outcome = case.traced();
     write_trace(&outcome.trace, &trace)?;
-    write_timeline(&heading(&case.scenario, Some(replay.clone())), &outcome.trace, &timeline)?;
+    let heading = heading(&case.scenario, Some(replay.clone()));
+    write_timeline(&heading, &outcome.trace, &timeline)?;
     Ok(Files { tape, trace, timeline, replay })
 }
 

@@ -80,10 +80,12 @@ pub(super) fn check(world: &mut World, config: &Config, seed: u64) -> Check {
     if !(2..=NODES_MAX).contains(&nodes.len()) {
         return Ok(());
     }
+
     let mut rng = Rng::new(seed);
     let losses = draw_losses(nodes, &mut rng);
     settle(world, config)?;
     let within = time_allowed(world, config, &losses);
+
     // The deaths fall on any phase of the probe schedule.
     world.run_until(world.now() + rng.below_u64(nanos(5 * config.probe_interval)))?;
     for loss in &losses {
@@ -92,6 +94,7 @@ pub(super) fn check(world: &mut World, config: &Config, seed: u64) -> Check {
         }
         world.crash(loss.node, loss.end == End::Silent);
     }
+
     let deadline = world.now() + within;
     while let Some((survivor, lost)) = find_unknown(world, &losses) {
         if world.now() >= deadline {
@@ -122,6 +125,7 @@ fn draw_losses(mut nodes: Vec<u32>, rng: &mut Rng) -> Vec<Loss> {
         _ => &[End::Killed, End::Silent],
     };
     let are_together = rng.below(3) > 0;
+
     let draw = |_| Loss {
         node: nodes.swap_remove(rng.index(nodes.len())),
         end: ends[rng.index(ends.len())],
@@ -138,6 +142,7 @@ fn time_allowed(world: &World, config: &Config, losses: &[Loss]) -> u64 {
     if are_together && are_killed && counts_refusals && !loses_center(world, losses) {
         return nanos(2 * config.probe_interval);
     }
+
     let clocks_agree = world.clock_skew() <= nanos(DRIFT_MAX_DEFAULT);
     let intervals = if are_together && clocks_agree { 3 } else { 7 };
     nanos(config.pause_forgiven + intervals * config.probe_interval)

@@ -71,11 +71,13 @@ pub fn search(
         if twice.holds(seed - seeds.start) && outcome.failure.is_none() {
             outcome = compare(outcome, run(&scenario));
         }
+
         let mut total = lock(&total);
         total.add(seed, outcome);
         progress(total.seeds);
         if total.failures.len() < failures_max { Continue(()) } else { Break(()) }
     });
+
     let mut total = std::mem::take(&mut *lock(&total));
     total.failures.sort_by_key(|(seed, _)| *seed);
     total
@@ -87,24 +89,25 @@ fn compare(one: RunOutcome, other: RunOutcome) -> RunOutcome {
     if other.failure.is_some() {
         return other;
     }
-    let has_parted = one.hash != other.hash;
-    let failure = has_parted.then(|| Failure {
-        violation: Violation {
-            oracle: "determinism",
-            detail: format!("two runs of this seed were not the same. {}", causes()),
-        },
-        at: one.virtual_nanos,
-        event: one.tally.events,
-    });
-    RunOutcome { failure, ..one }
+    if one.hash == other.hash {
+        return one;
+    }
+
+    let detail = format!("two runs of this seed were not the same. {}", causes());
+    let violation = Violation { oracle: "determinism", detail };
+    let failure = Failure { violation, at: one.virtual_nanos, event: one.tally.events };
+    RunOutcome { failure: Some(failure), ..one }
 }
 
 impl Search {
     fn add(&mut self, seed: u64, outcome: RunOutcome) {
         self.seeds += 1;
         self.events += outcome.tally.events;
-        self.hash =
-            self.hash.wrapping_add(mix(mix(seed) ^ digest(outcome.hash.to_string().as_bytes())));
+
+        // A sum does not depend on the order in which the threads finish their runs.
+        let of_trace = digest(outcome.hash.to_string().as_bytes());
+        self.hash = self.hash.wrapping_add(mix(mix(seed) ^ of_trace));
+
         for (&family, count) in &outcome.applied {
             *self.applied.entry(family).or_default() += count;
             *self.applied_seeds.entry(family).or_default() += 1;
@@ -112,13 +115,16 @@ impl Search {
         for (name, count) in EVENT_NAMES.iter().zip(outcome.tally.emitted) {
             *self.emitted.entry(name).or_default() += count;
         }
+
         let healed = outcome.healed.unwrap_or(0);
         self.healed_max = healed.max(self.healed_max);
         self.healed_sum += healed;
+
         self.false_deaths += outcome.false_deaths;
         for (&cause, count) in &outcome.excused {
             *self.excused.entry(cause).or_default() += count;
         }
+
         if outcome.failure.is_some() {
             self.failures.push((seed, outcome));
         }
@@ -140,6 +146,7 @@ impl Search {
         if self.seeds < REACHES_ALL_FROM {
             return Vec::new();
         }
+
         let families = families.iter().filter(|family| !self.applied.contains_key(*family));
         let emitted = EVENT_NAMES
             .iter()

@@ -218,18 +218,22 @@ fn run_protocol(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut Ru
     };
     let mut world = World::new(setup, outcome.plan.clone(), scenario.seed, choices);
     let mut ended = drive(scenario, &mut world, outcome);
+
     let healed_at = world.now();
     let healed_tally = world.tally();
     let crashes = world.oracles().deaths.detections().count();
+
     let Scenario { config, seed, .. } = scenario;
     if outcome.healed.is_some() && detection::is_promised(config, &outcome.plan) {
         ended = detection::check(&mut world, config, *seed);
     }
+
     outcome.hash = world.hash();
     outcome.tally = world.tally();
     outcome.applied = world.network.applied_by_family();
     outcome.tape = world.choices.take_tape();
     outcome.conclude(std::mem::take(&mut world.trace), &mut world, ended);
+
     // `detection::check` stops further nodes after the scenario has ended. Leave that phase out of
     // the results, unless the run has failed.
     if outcome.failure.is_none() {
@@ -247,12 +251,16 @@ fn drive(scenario: &Scenario, world: &mut World, outcome: &mut RunOutcome) -> Ch
     if !scenario.checks {
         return Ok(());
     }
+
     let has_joined = *nodes <= 1 || world.tally().emitted[0] > 0;
     ensure(has_joined, "vacuity", || "nobody ever joined".into())?;
+
+    // A run without faults must have converged by now, if it has lasted long enough.
     let is_due = plan.faults.is_empty() && *span >= nanos(converges_within(config, *nodes));
     ensure(!is_due || outcome.converged.is_some(), "convergence", || {
         format!("{}, and nothing ever went wrong", world.unconverged().unwrap_or_default())
     })?;
+
     if scenario.calms && !plan.forges() && !plan.parts_for_ever() && world.can_meet() {
         outcome.healed = Some(world.calm(config, *nodes, plan)?);
     }
@@ -269,6 +277,7 @@ impl RunOutcome {
             trace.record(at, None, || violation.record());
             self.failure = Some(Failure { violation, at, event });
         }
+
         let Oracles { deaths, story, .. } = cluster.oracles();
         self.virtual_nanos = at;
         self.detections = deaths.detections().collect();
@@ -287,17 +296,19 @@ impl RunOutcome {
         let node_seconds = virtual_s * f64::from(u32::try_from(scenario.nodes).unwrap_or(u32::MAX));
         let per =
             |count: u64, of: f64| if of > 0.0 { round(seconds(count) * 1e9 / of) } else { 0.0 };
+
         let emitted = EVENT_NAMES
             .iter()
             .zip(self.tally.emitted)
             .map(|(name, count)| ((*name).to_owned(), json!(count)))
             .collect::<Value>();
-        let of = |pick: fn(&Detection) -> Option<u64>| {
+        let percentiles = |pick: fn(&Detection) -> Option<u64>| {
             let mut values: Vec<u64> = self.detections.iter().filter_map(pick).collect();
             values.sort_unstable();
             let at = |percent| percentile(&values, percent).map(round);
             json!({ "p50": at(50), "p99": at(99) })
         };
+
         json!({
             "seed": scenario.seed,
             "nodes": scenario.nodes,
@@ -309,9 +320,9 @@ impl RunOutcome {
             "trace_hash": self.hash.to_string(),
             "converged_s": self.converged.map(|at| round(seconds(at))),
             "healed_s": self.healed.map(|at| round(seconds(at))),
-            "first_suspect_s": of(|detection| detection.suspect),
-            "first_death_s": of(|detection| detection.first),
-            "all_deaths_s": of(|detection| detection.last),
+            "first_suspect_s": percentiles(|detection| detection.suspect),
+            "first_death_s": percentiles(|detection| detection.first),
+            "all_deaths_s": percentiles(|detection| detection.last),
             "false_suspicions": self.false_suspicions,
             "false_deaths": self.false_deaths,
             "flaps": self.flaps,
@@ -335,7 +346,8 @@ impl RunOutcome {
 /// Returns the `percent` percentile of `times` in seconds, or `None` if there are none. `times`
 /// must be nanoseconds in ascending order.
 pub fn percentile(times: &[u64], percent: usize) -> Option<f64> {
-    times.get(times.len().saturating_sub(1) * percent / 100).map(|&at| seconds(at))
+    let index = times.len().saturating_sub(1) * percent / 100;
+    times.get(index).map(|&at| seconds(at))
 }
 
 fn round(value: f64) -> f64 {

@@ -63,6 +63,8 @@ impl Timers {
         if place >= self.heap.len() {
             return;
         }
+
+        // The last timer fills the gap, and may belong above or below it.
         let removed = self.heap.swap_remove(place);
         if let Some(&moved) = self.heap.get(place) {
             if moved.is_before(&removed) {
@@ -94,9 +96,11 @@ impl Timers {
             let children = first..end;
             let least =
                 children.reduce(|a, b| if self.heap[b].is_before(&self.heap[a]) { b } else { a });
-            let Some(least) = least.filter(|&least| self.heap[least].is_before(&timer)) else {
+            let Some(least) = least else { break };
+            if !self.heap[least].is_before(&timer) {
                 break;
-            };
+            }
+
             self.put(place, self.heap[least]);
             place = least;
         }

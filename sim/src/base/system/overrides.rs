@@ -77,14 +77,17 @@ pub(crate) fn are_linked() -> bool {
 /// Reads a clock of the current host.
 pub unsafe fn clock_gettime(clock: c_int, time: *mut timespec) -> c_int {
     type Function = unsafe extern "C" fn(c_int, *mut timespec) -> c_int;
+
     if !ARE_LINKED.load(Relaxed) {
         ARE_LINKED.store(true, Relaxed);
     }
+
     System::with(System::count_reading);
     let Some(now) = read(clock) else {
         // SAFETY: The type is that of the manual page, and the arguments are the caller's.
         return unsafe { original!(c"clock_gettime" as Function)(clock, time) };
     };
+
     // SAFETY: The caller passes a pointer that is valid for writes.
     unsafe { time.write(to_timespec(now)) };
     0
@@ -95,6 +98,7 @@ pub unsafe fn gettimeofday(time: *mut timeval, zone: *mut c_void) -> c_int {
     type Function = unsafe extern "C" fn(*mut timeval, *mut c_void) -> c_int;
     // SAFETY: The type is that of the manual page, and the arguments are the caller's.
     let result = unsafe { original!(c"gettimeofday" as Function)(time, zone) };
+
     System::with(System::count_reading);
     if let Some(now) = read(libc::CLOCK_REALTIME).map(to_timespec)
         && !time.is_null()
@@ -113,6 +117,7 @@ pub unsafe fn time(seconds: *mut libc::time_t) -> libc::time_t {
         // SAFETY: The type is that of the manual page, and the argument is the caller's.
         return unsafe { original!(c"time" as Function)(seconds) };
     };
+
     if !seconds.is_null() {
         // SAFETY: The caller passes a pointer that is null or valid for writes.
         unsafe { seconds.write(now.tv_sec) };
@@ -187,6 +192,7 @@ pub unsafe fn syscall(
     // SAFETY: The type is that of the manual page. The arguments are the caller's, except that
     // `timed_wait` replaces one valid pointer to a time with another.
     let call = |d: usize| unsafe { original!(c"syscall" as Function)(number, a, b, c, d, e, f) };
+
     let result = match number {
         // SAFETY: The first two arguments are those of `getrandom`.
         libc::SYS_getrandom => unsafe { fill(a as *mut u8, b) }.map(|len| len as c_long),
@@ -210,16 +216,20 @@ unsafe fn timed_wait(
         libc::FUTEX_WAIT_BITSET => true,
         _ => return None,
     };
+
     let is_wall = operation & libc::FUTEX_CLOCK_REALTIME != 0;
     let clock = if is_wall { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
     // SAFETY: For these two operations, the timeout is null or valid for reads.
     let span = unsafe { span_of(timeout, clock, is_deadline) }?;
+
+    // The caller's deadline is in simulated time, so the real one starts from the real clock.
     let mut start = to_timespec(Duration::ZERO);
     if is_deadline {
         // SAFETY: `start` is valid for writes.
         unsimulated(|| unsafe { clock_gettime(clock, &raw mut start) });
     }
     let real = to_timespec(to_duration(start)?.saturating_add(span));
+
     let result = wait(&raw const real as usize);
     if result < 0 && std::io::Error::last_os_error().raw_os_error() == Some(libc::ETIMEDOUT) {
         System::with(|system| system.sleep(span));

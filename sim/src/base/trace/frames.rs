@@ -91,11 +91,17 @@ impl fmt::Display for Frame {
             Kind::Unknown => f.write_str("unknown frame")?,
             word => f.write_str(&format!("{word:?}").to_lowercase())?,
         }
-        self.method.iter().try_for_each(|method| write!(f, " {method}"))?;
+
+        if let Some(method) = &self.method {
+            write!(f, " {method}")?;
+        }
         if let (Some(call), Some(caller)) = (self.call, self.caller) {
             write!(f, " call {call} of node {caller}")?;
         }
-        self.error.iter().try_for_each(|error| write!(f, ": {error}"))
+        if let Some(error) = &self.error {
+            write!(f, ": {error}")?;
+        }
+        Ok(())
     }
 }
 
@@ -158,27 +164,30 @@ impl Frames {
         if let At::Within(_, frame) = &self.sides[side].at {
             found.push(Frame { frame: Kind::Rest, ..(**frame).clone() });
         }
+
         loop {
-            let of = &mut self.sides[side];
-            match &mut of.at {
+            let sender = &mut self.sides[side];
+            match &mut sender.at {
                 At::Lost => return found,
                 At::Within(left, _) => {
-                    let now = bytes.len().min(*left);
-                    *left -= now;
-                    bytes = &bytes[now..];
+                    let skipped = bytes.len().min(*left);
+                    *left -= skipped;
+                    bytes = &bytes[skipped..];
                     if *left > 0 {
                         return found;
                     }
-                    of.at = At::Frame;
+                    sender.at = At::Frame;
                 }
                 At::Hello | At::Frame => {
-                    let now = bytes.len().min(of.wanted() - of.kept.len());
-                    of.kept.extend_from_slice(&bytes[..now]);
-                    bytes = &bytes[now..];
-                    if of.kept.len() == of.wanted() {
-                        let whole = std::mem::take(&mut of.kept);
+                    let taken = bytes.len().min(sender.wanted() - sender.kept.len());
+                    sender.kept.extend_from_slice(&bytes[..taken]);
+                    bytes = &bytes[taken..];
+
+                    // `wanted` grows once the header shows that the frame names a method.
+                    if sender.kept.len() == sender.wanted() {
+                        let whole = std::mem::take(&mut sender.kept);
                         found.extend(self.header(side, &whole));
-                    } else if now == 0 {
+                    } else if taken == 0 {
                         return found;
                     }
                 }
@@ -193,14 +202,18 @@ impl Frames {
         if matches!(self.sides[side].at, At::Hello) {
             return self.hello(side, &header);
         }
+
         let kind = kind_of(header[8]);
         let flags = header[9];
         let frame = self.describe(side, kind, whole, &header);
+
+        // A fragment names only its lane, so the decoder remembers the message of each lane.
         let is_message = matches!(kind, Kind::Request | Kind::OneWay | Kind::Answer | Kind::Chunk);
         let is_in_fragments = is_message && flags & MORE != 0;
         if is_in_fragments {
             self.sides[side].lanes[lane_of(flags)] = Some(frame.clone());
         }
+
         let body = if is_in_fragments { 0 } else { padded(u32_at(&header, 0)) };
         let rest = padded(u32::from(u16_at(&header, 12))) + body;
         // For a frame that names a method, `whole` already includes the body.
@@ -215,6 +228,7 @@ impl Frames {
             self.sides[side].at = At::Lost;
             return None;
         }
+
         // The hello's length follows the magic bytes.
         let frame = self.frame(Kind::Hello, u32_at(prefix, MAGIC.len()));
         self.sides[side].at = At::Within(padded(frame.len), Box::new(frame.clone()));
@@ -229,30 +243,38 @@ impl Frames {
         let flags = header[9];
         let method = self.sides[side].methods.get(usize::from(u16_at(header, 10))).cloned();
         let frame = self.frame(kind, len);
+
+        // An answer does not name its method, so the decoder looks up the request of its call.
         let is_from_callee = kind == Kind::Answer
             || (matches!(kind, Kind::Chunk | Kind::Credit) && flags & FROM_CALLEE != 0);
-        let caller = if is_from_callee { 1 - side } else { side };
-        let slot = (caller, call & SLOT);
-        let known = self.calls.get(&slot).filter(|known| known.0 == call);
-        let known = known.map(|(_, method)| method.clone());
-        let of = Some(self.sides[caller].host);
+        let caller_side = if is_from_callee { 1 - side } else { side };
+        let slot = (caller_side, call & SLOT);
+        let known = match self.calls.get(&slot) {
+            Some((latest, method)) if *latest == call => Some(method.clone()),
+            _ => None,
+        };
+        let caller = Some(self.sides[caller_side].host);
+
         match kind {
             Kind::Request => {
                 if let Some(method) = &method {
                     self.calls.insert(slot, (call, method.clone()));
                 }
-                Frame { method, call: Some(call), caller: of, ..frame }
+                Frame { method, call: Some(call), caller, ..frame }
             }
             Kind::Answer => {
                 let code = u16_at(header, 14);
-                let error = (code != 0).then(|| format!("{:?}", Code::from_raw(code)));
-                Frame { method: known, call: Some(call), caller: of, error, ..frame }
+                let error = match code {
+                    0 => None,
+                    _ => Some(format!("{:?}", Code::from_raw(code))),
+                };
+                Frame { method: known, call: Some(call), caller, error, ..frame }
             }
             Kind::Credit if call == 0 => frame,
             Kind::Cancel | Kind::Chunk | Kind::Credit => {
-                Frame { method: known, call: Some(call), caller: of, ..frame }
+                Frame { method: known, call: Some(call), caller, ..frame }
             }
-            Kind::OneWay => Frame { method, caller: of, ..frame },
+            Kind::OneWay => Frame { method, caller, ..frame },
             Kind::Fragment => match &self.sides[side].lanes[lane_of(flags)] {
                 Some(message) => Frame { frame: kind, len, ..message.clone() },
                 None => frame,
@@ -292,6 +314,7 @@ fn named(whole: &[u8]) -> Option<String> {
     let extension = padded(u32::from(u16_at(whole.first_chunk()?, 12)));
     let mut body = Reader::new(whole.get(UNIT + extension..)?);
     body.u64()?;
+
     let mut name = || {
         let len = body.u8()?;
         std::str::from_utf8(body.take(usize::from(len))?).ok()

@@ -320,22 +320,27 @@ pub(crate) fn says(bytes: &[u8]) -> String {
         "ack",
     ];
     const CLAIM: usize = 5;
+
     let mut reader = Reader::new(bytes.get(HEADER_LEN..).unwrap_or_default());
     let mut said = Vec::new();
     let mut claims = 0;
     while let (Some(kind), Some(_)) = (reader.u8(), reader.slice()) {
         let kind = usize::from(kind);
-        match NAMES.get(kind.wrapping_sub(1)) {
-            Some(_) if kind == CLAIM => claims += 1,
-            name => said.push(name.copied().unwrap_or("?")),
+        if kind == CLAIM {
+            claims += 1;
+        } else {
+            let name = NAMES.get(kind.wrapping_sub(1));
+            said.push(name.copied().unwrap_or("?"));
         }
     }
-    let claims = match claims {
-        0 => None,
-        1 => Some("1 claim".to_owned()),
-        count => Some(format!("{count} claims")),
-    };
-    said.into_iter().map(str::to_owned).chain(claims).collect::<Vec<_>>().join(", ")
+
+    let mut parts: Vec<String> = said.into_iter().map(str::to_owned).collect();
+    match claims {
+        0 => {}
+        1 => parts.push("1 claim".to_owned()),
+        count => parts.push(format!("{count} claims")),
+    }
+    parts.join(", ")
 }
 
 #[cfg(test)]

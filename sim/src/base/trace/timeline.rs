@@ -14,6 +14,12 @@ const DATA_AT: &str = "/*DATA*/null";
 /// The placeholder in the HTML template that the title replaces.
 const TITLE_AT: &str = "TITLE";
 
+// The fates of a payload in `Tables::sends`, as they are at the end of the trace.
+const ARRIVED: u8 = 0;
+const LOST: u8 = 1;
+const DUPLICATE: u8 = 2;
+const IN_FLIGHT: u8 = 3;
+
 /// The heading of a timeline.
 #[derive(Clone, Debug, Default)]
 pub struct Heading {
@@ -44,8 +50,7 @@ fn at(record: &Record) -> Value {
 #[derive(Default)]
 struct Tables {
     /// One row per payload: `[sent, from, to, arrived or null, fate, way, length, text, frames]`.
-    /// The fate is 0 if it arrived, 1 if it was lost, 2 for a duplicate, and 3 if it was in flight
-    /// at the end. A frame omits the trailing fields that it lacks:
+    /// A frame omits the trailing fields that it lacks:
     /// `[kind, index in methods or -1, call, caller, connection, error or null]`.
     sends: Vec<Value>,
     /// The names of the methods that frames refer to, as `SERVICE.METHOD`.
@@ -70,7 +75,10 @@ struct Tables {
 
 fn data(heading: &Heading, records: &[Record]) -> Value {
     let mut tables = Tables::default();
-    records.iter().for_each(|record| tables.add(record));
+    for record in records {
+        tables.add(record);
+    }
+
     let Tables { sends, methods, views, lives, clocks, faults, notes, fail, .. } = tables;
     json!({
         "title": heading.title, "nodes": heading.nodes, "replay": heading.replay,
@@ -84,6 +92,7 @@ impl Tables {
     fn add(&mut self, record: &Record) {
         let at = at(record);
         let node = json!(record.node);
+
         match &record.what {
             RecordKind::Start { .. } => {
                 self.running.insert(record.node.unwrap_or(0), self.lives.len());
@@ -99,7 +108,7 @@ impl Tables {
                 self.by_id.insert(*id, (self.sends.len(), false));
                 let way = u8::from(*way == Way::Stream);
                 let frames: Value = frames.iter().map(|frame| self.frame(frame)).collect();
-                self.sends.push(json!([at, node, peer, null, 3, way, len, says, frames]));
+                self.sends.push(json!([at, node, peer, null, IN_FLIGHT, way, len, says, frames]));
             }
             RecordKind::Arrive { id, .. } => self.arrived(*id, at),
             RecordKind::Drop { id, why, .. } => self.lost(*id, at, why),
@@ -130,13 +139,9 @@ impl Tables {
     }
 
     fn frame(&mut self, frame: &Frame) -> Value {
-        let place = frame.method.as_deref().map(|method| {
-            self.methods.iter().position(|known| known == method).unwrap_or_else(|| {
-                self.methods.push(method.into());
-                self.methods.len() - 1
-            })
-        });
+        let place = frame.method.as_deref().map(|method| self.method_index(method));
         let method = place.map_or(json!(-1), |place| json!(place));
+
         match (frame.call, place) {
             (Some(call), _) => {
                 json!([frame.frame, method, call, frame.caller, frame.connection, frame.error])
@@ -146,18 +151,28 @@ impl Tables {
         }
     }
 
+    /// Returns the index of `method` in `methods`, and adds it there if it is new.
+    fn method_index(&mut self, method: &str) -> usize {
+        if let Some(index) = self.methods.iter().position(|known| known == method) {
+            return index;
+        }
+        self.methods.push(method.into());
+        self.methods.len() - 1
+    }
+
     fn arrived(&mut self, id: u64, at: Value) {
         let Some((place, has_arrived)) = self.by_id.get_mut(&id) else { return };
         let is_copy = std::mem::replace(has_arrived, true);
         let place = *place;
+
         if is_copy {
             let mut copy = self.sends[place].clone();
             copy[3] = at;
-            copy[4] = json!(2);
+            copy[4] = json!(DUPLICATE);
             self.sends.push(copy);
         } else {
             self.sends[place][3] = at;
-            self.sends[place][4] = json!(0);
+            self.sends[place][4] = json!(ARRIVED);
         }
     }
 
@@ -166,10 +181,11 @@ impl Tables {
         if has_arrived {
             return;
         }
+
         let says = format!("{} ({why})", self.sends[place][7].as_str().unwrap_or_default());
         let send = &mut self.sends[place];
         send[3] = at;
-        send[4] = json!(1);
+        send[4] = json!(LOST);
         send[7] = json!(says);
     }
 }

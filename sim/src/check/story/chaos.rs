@@ -1,35 +1,47 @@
 //! Turns a story's calls of `World::chaos` into numbered faults.
 
-use super::StoryRun;
+use super::{Origin, StoryRun};
 use crate::check::hosts::no_host;
 use crate::check::outcome::SWARM_FIRST;
 use crate::check::token::Version;
 use crate::checker::{Check, Violation, ensure};
 use crate::fault::{Action, Chaos, Concern, FaultKind, Rules, Scheduled, swarm};
 
+/// Whether a chaos can still decide the order of the hosts' first starts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FirstStarts {
+    Open,
+    /// The starts are scheduled, or an earlier chaos may have ordered them.
+    Fixed,
+}
+
 impl StoryRun<'_> {
     /// Draws the faults of the chaos that the story has asked for since the last call.
-    /// `may_order_starts` is true until the first starts are scheduled.
-    pub(super) fn draw_chaos(&mut self, mut may_order_starts: bool) -> Check {
+    pub(super) fn draw_chaos(&mut self, mut first_starts: FirstStarts) -> Check {
         for mut chaos in self.world.orders(|orders| std::mem::take(&mut orders.chaos)) {
             ensure(!chaos.kinds.is_empty(), "test", || "`Chaos::without` leaves no kind".into())?;
             if !self.is_strict() {
                 self.remove_strict_kinds(&mut chaos);
             }
             self.remove_impossible_kinds(&mut chaos)?;
+
+            // The table of coverage tells a kind that never happened from one that was left out.
             for kind in &chaos.kinds {
-                self.cluster.chaos.begun.entry(*kind).or_default();
+                self.cluster.faults.begun.entry(*kind).or_default();
             }
-            if !may_order_starts {
+
+            if first_starts == FirstStarts::Fixed {
                 chaos.kinds.remove(&FaultKind::StartOrder);
+            } else if chaos.kinds.contains(&FaultKind::StartOrder) {
+                first_starts = FirstStarts::Fixed;
             }
-            may_order_starts &= !chaos.kinds.contains(&FaultKind::StartOrder);
+
             // Each call begins at a round number, so that its faults keep their numbers if
             // shrinking changes how many an earlier call draws.
-            self.asked[1] = self.asked[1].next_multiple_of(SWARM_FIRST);
+            self.next_drawn_number = self.next_drawn_number.next_multiple_of(SWARM_FIRST);
             for fault in self.draw_plan(&chaos)? {
                 if fault.action() == Action::LateStart {
-                    self.add(fault, true);
+                    self.add(fault, Origin::Drawn);
                 } else {
                     self.held_faults.push(fault);
                 }
@@ -66,24 +78,25 @@ impl StoryRun<'_> {
     }
 
     fn draw_plan(&mut self, chaos: &Chaos) -> Result<Vec<Scheduled>, Violation> {
-        let hosts = self.cluster.hosts_for(chaos);
+        let hosts = self.cluster.survey().hosts_for(chaos);
         for &host in &chaos.exempt {
             ensure((host as usize) < hosts.count, "test", || {
                 format!("`Chaos::exempt`: {}", no_host(host, hosts.count))
             })?;
         }
         ensure(!hosts.targets.is_empty(), "test", || "`Chaos::exempt` leaves no host".into())?;
+
         let loses_hosts = chaos.kinds.contains(&FaultKind::LostHost);
-        ensure(!loses_hosts || self.cluster.spare_hosts > 0, "test", || {
+        ensure(!loses_hosts || self.cluster.processes.spare_hosts > 0, "test", || {
             "`FaultKind::LostHost` needs replacements: call `World::spare_hosts`".into()
         })?;
+
         let call = self.chaos_calls;
         self.chaos_calls += 1;
         let rules = self.rules();
-        Ok(self
-            .cluster
-            .engine
-            .with(|state| swarm::chaos::plan(&mut *state.choices, chaos, &hosts, call, rules)))
+        Ok(self.cluster.engine.with(|state| {
+            swarm::chaos::plan(&mut *state.env.random.choices, chaos, &hosts, call, rules)
+        }))
     }
 
     /// Schedules the drawn faults from now on, unless the story waits for a cluster to form.
@@ -91,10 +104,11 @@ impl StoryRun<'_> {
         if self.held_faults.is_empty() || self.world.orders(|orders| orders.is_forming) {
             return;
         }
+
         self.cluster.engine.with(|state| state.points.begin_chaos());
         let now = self.cluster.engine.now();
         for fault in std::mem::take(&mut self.held_faults) {
-            self.add(fault.delayed_by(now), true);
+            self.add(fault.delayed_by(now), Origin::Drawn);
         }
     }
 }

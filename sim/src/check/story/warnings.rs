@@ -9,7 +9,9 @@ impl StoryRun<'_> {
     /// Takes all warnings of the run.
     pub(super) fn take_warnings(&mut self) -> Vec<(Concern, String)> {
         let mut warnings = self.world.orders(|orders| std::mem::take(&mut orders.warnings));
-        warnings.extend(self.cluster.engine.with(|state| std::mem::take(&mut state.warnings)));
+        warnings.extend(
+            self.cluster.engine.with(|state| std::mem::take(&mut state.diagnostics.warnings)),
+        );
 
         if let Some(warning) = self.cluster.unexplained_exit.take() {
             warnings.push((Concern::UnexplainedExit, warning));

@@ -55,12 +55,15 @@ pub(crate) fn plan(
         replacements: Vec::new(),
         faults: Vec::new(),
     };
+
     let background = planner.take_background_kinds();
     let kinds = if rules.are_strict() { planner.strict_kinds() } else { planner.usual_kinds() };
+
     // Faults of any kind come about every 1 to 6 s. Those of a strict world come on top, because
     // most of them are brief, or never fire.
     let counted = kinds.iter().filter(|kind| !kind.needs_strict()).count().max(1);
     let overall_gap = planner.draw.scale(SECOND, 6 * SECOND);
+
     // Losses are drawn first, so that later faults can hit the replacements.
     let (losses, others): (Vec<_>, Vec<_>) =
         kinds.into_iter().partition(|kind| *kind == FaultKind::LostHost);
@@ -115,7 +118,28 @@ impl Planner<'_> {
         self.kind = kind;
         self.draw.family = family_of(kind);
         self.draw.nth = 0;
-        let gap_max = match kind {
+
+        let gap_max = self.gap_max(kind, mean_gap);
+        let mut edges = self.edges();
+        edges.sort_by_key(|edge| edge.at);
+
+        let (mut earliest, mut latest) = self.first_times(gap_max);
+        loop {
+            let first = edges.partition_point(|edge| edge.at < earliest);
+            let end = edges.partition_point(|edge| edge.at <= latest);
+            let spot = self.spot(earliest, latest, &edges[first..end]);
+            if spot.at >= self.span {
+                return;
+            }
+
+            earliest = self.add_event(spot) + MILLI;
+            latest = earliest + gap_max;
+        }
+    }
+
+    /// Returns the longest time between two faults of `kind`.
+    fn gap_max(&self, kind: FaultKind, mean_gap: u64) -> u64 {
+        match kind {
             FaultKind::LostHost => self.span / self.hosts.spares.len().max(1) as u64,
             // One of these stops most hosts.
             FaultKind::MassCrash | FaultKind::RollingRestart => 4 * mean_gap,
@@ -128,19 +152,6 @@ impl Planner<'_> {
             FaultKind::FaultAtPoint => mean_gap / 4,
             FaultKind::CrashAfterError => mean_gap / 2,
             _ => 2 * mean_gap,
-        };
-        let mut edges = self.edges();
-        edges.sort_by_key(|edge| edge.at);
-        let (mut earliest, mut latest) = self.first_times(gap_max);
-        loop {
-            let first = edges.partition_point(|edge| edge.at < earliest);
-            let end = edges.partition_point(|edge| edge.at <= latest);
-            let spot = self.spot(earliest, latest, &edges[first..end]);
-            if spot.at >= self.span {
-                return;
-            }
-            earliest = self.add_event(spot) + MILLI;
-            latest = earliest + gap_max;
         }
     }
 
@@ -156,8 +167,9 @@ impl Planner<'_> {
     /// Returns the beginnings and ends of the faults of single hosts so far.
     fn edges(&self) -> Vec<Spot> {
         let mut edges = Vec::new();
-        for Scheduled { timed, .. } in self.faults.iter().filter(|fault| fault.trigger().is_none())
-        {
+        // The time of a fault with a trigger is not known yet.
+        let untriggered = self.faults.iter().filter(|fault| fault.trigger().is_none());
+        for Scheduled { timed, .. } in untriggered {
             if let Some(host) = timed.fault.node() {
                 edges.extend([timed.at, timed.until].map(|at| Spot { at, host }));
             }
@@ -169,6 +181,7 @@ impl Planner<'_> {
     /// many bugs need a second fault during a failover or a recovery.
     fn spot(&mut self, earliest: u64, latest: u64, edges: &[Spot]) -> Spot {
         let mut at = latest - self.draw.number(0, latest - earliest);
+
         if self.draw.one_in(3) && !edges.is_empty() {
             let edge = self.pick(edges);
             at = latest.min(edge.at + self.draw.scale(MILLI / 4, 2 * SECOND));
@@ -176,6 +189,7 @@ impl Planner<'_> {
                 return Spot { at, host: edge.host };
             }
         }
+
         Spot { at, host: self.pick(&self.targets(at)) }
     }
 
@@ -229,7 +243,8 @@ impl Planner<'_> {
     fn shuffled_targets(&mut self, at: u64) -> Nodes {
         let mut targets = self.targets(at);
         for last in 1..targets.len() {
-            targets.swap(self.index(last + 1), last);
+            let other = self.index(last + 1);
+            targets.swap(other, last);
         }
         targets
     }
@@ -251,8 +266,8 @@ impl Planner<'_> {
     /// Adds `fault` for a usual duration. Most partitions and pauses outlast a lease or an election
     /// timeout, because their bugs need a failover.
     fn add(&mut self, at: u64, fault: Fault) {
-        let is_long =
-            matches!(self.kind, FaultKind::Partition | FaultKind::Pause) && self.draw.one_in(2);
+        let may_be_long = matches!(self.kind, FaultKind::Partition | FaultKind::Pause);
+        let is_long = may_be_long && self.draw.one_in(2);
         let lasts =
             if is_long { self.draw.scale(5 * SECOND, 18 * SECOND) } else { self.duration() };
         let until = at + lasts;

@@ -65,6 +65,7 @@ impl Draw<'_> {
             let node = self.node();
             self.faults.push(Timed { at: 0, until: u64::MAX, fault: Fault::Ipv6(node) });
         }
+
         for kind in 0..4 {
             for _ in 0..self.family(250_000, 2) {
                 let node = self.node();
@@ -77,6 +78,7 @@ impl Draw<'_> {
                 self.push(SECOND, self.span, Fault::Addresses { node, odd });
             }
         }
+
         for _ in 0..self.family(200_000, 1) {
             let node = self.node();
             let by = self.node();
@@ -106,6 +108,7 @@ impl Draw<'_> {
                 self.push(SECOND, self.span / 2, Fault::Twin { node, of });
             }
         }
+
         for _ in 0..self.family(250_000, 1) {
             let node = self.node();
             self.push(SECOND, self.span / 2, Fault::Foreign(node));

@@ -111,6 +111,7 @@ impl Cluster {
             lines: Vec::new(),
             is_tracing: false,
         };
+
         for node in 0..cluster.count() {
             cluster.start(node)?;
         }
@@ -149,10 +150,12 @@ impl Cluster {
             }
         }
         acts.extend((0..self.notices.len()).map(Act::Notify));
+
         let mut due: Vec<(Instant, u32)> =
             (0..self.count()).filter_map(|node| Some((self.due(node)?, node))).collect();
         due.sort_unstable();
         acts.extend(due.into_iter().map(|(_, node)| Act::Fire(node)));
+
         let is_up = |node: &u32| self.processes[*node as usize].machine.is_some();
         if self.crashes_left > 0 {
             acts.extend((0..self.count()).filter(is_up).map(Act::Crash));
@@ -199,16 +202,19 @@ impl Cluster {
         let process = &mut self.processes[node as usize];
         process.starts += 1;
         process.own_version = u64::MAX;
+
         let now = process.now();
         let metadata = Metadata::new().with("dc", "eu").unwrap_or_default();
         let local =
             Local { id: id(node), epoch: Epoch::at(now.wall), addr: first_addr(node), metadata };
+
         let seed = mix(u64::from(node) << 32 | u64::from(process.starts));
         let clock = Arc::new(SharedHlc::new(DRIFT_MAX_DEFAULT));
         let machine = Membership::new(self.config.clone(), local, clock, seed, now);
         let mut machine = machine.expect("the configuration is checked, and ports are not 0");
         machine.join(now);
         process.machine = Some(machine);
+
         self.oracles.views.started(node);
         self.suspicions.started(node);
         self.settle(node).map(|_| ())
@@ -219,25 +225,30 @@ impl Cluster {
         let process = &mut self.processes[node as usize];
         process.at = process.at.max(due.as_nanos());
         let now = process.now();
+
         let Some(machine) = &mut process.machine else { return Ok(()) };
         let reason = machine.timeout_reason();
         machine.handle_timeout(now);
         self.record(|| format!("{node}: {reason:?} is due, at {:?}", now.mono));
+
         self.settle(node)?;
         self.machines.fired(node, now.mono, self.due(node))
     }
 
     fn deliver(&mut self, payload: &Payload, to_start: u32) -> Check {
-        let Some(node) = node_at(payload.transmit.to.addr).filter(|&node| node < self.count())
-        else {
+        let Some(node) = node_at(payload.transmit.to.addr) else { return Ok(()) };
+        if node >= self.count() {
             return Ok(());
-        };
+        }
+
+        // A restart breaks a stream, but a datagram reaches the new process.
         let is_stream = payload.transmit.plane == Plane::Stream;
         let process = &self.processes[node as usize];
         let is_there = process.machine.is_some() && (!is_stream || process.starts == to_start);
         if !is_there {
             return if is_stream { self.fail(payload) } else { Ok(()) };
         }
+
         let Some(bytes) = &self.oracles.mutation.input(node, 0, payload.peer.id, &payload.bytes)
         else {
             return Ok(());
@@ -245,11 +256,13 @@ impl Cluster {
         let process = &mut self.processes[node as usize];
         let now = process.now();
         let Some(machine) = &mut process.machine else { return Ok(()) };
+
         if is_stream {
             machine.handle_stream(now, payload.peer, bytes);
         } else {
             machine.handle_datagram(now, payload.peer.addr, bytes);
         }
+
         let stats = machine.stats();
         self.machines.counted(node, &stats)?;
         self.settle(node)
@@ -262,6 +275,7 @@ impl Cluster {
         if process.starts != payload.generation {
             return Ok(());
         }
+
         let Some(machine) = process.machine.as_mut() else { return Ok(()) };
         machine.handle_stream_failed(now, payload.transmit.to);
         self.settle(payload.from)
@@ -273,12 +287,14 @@ impl Cluster {
         let mut polls = 0;
         let mut touched = Vec::new();
         self.show_own(node)?;
+
         while polls <= POLLS_MAX {
             polls += 1;
             let process = &mut self.processes[node as usize];
             let now = process.now();
             let starts = process.starts;
             let Some(machine) = &mut process.machine else { return Ok(()) };
+
             let mut bytes = Vec::new();
             if let Some(transmit) = machine.poll_transmit(now, &mut bytes) {
                 let peer = StreamPeer {
@@ -287,8 +303,9 @@ impl Cluster {
                     addr: first_addr(node),
                 };
                 self.machines.sent(node, now.mono, transmit.plane, bytes.len())?;
-                let there =
-                    node_at(transmit.to.addr).and_then(|to| self.processes.get(to as usize));
+
+                let receiver = node_at(transmit.to.addr);
+                let there = receiver.and_then(|to| self.processes.get(to as usize));
                 let to_start = there.map_or(0, |process| process.starts);
                 let payload = Payload {
                     from: node,
@@ -314,6 +331,7 @@ impl Cluster {
                 break;
             }
         }
+
         self.machines.drained(node, polls)?;
         self.look(node, &touched)?;
         self.processes[node as usize].digest = None;
@@ -324,12 +342,12 @@ impl Cluster {
     /// early, because a new incarnation may be reported before the step that began it is over.
     fn show_own(&mut self, node: u32) -> Check {
         let process = &mut self.processes[node as usize];
-        let Some(machine) =
-            process.machine.as_ref().filter(|machine| machine.version() != process.own_version)
-        else {
+        let Some(machine) = &process.machine else { return Ok(()) };
+        if machine.version() == process.own_version {
             return Ok(());
-        };
+        }
         process.own_version = machine.version();
+
         let local = machine.local();
         let has_left = machine.has_left();
         let word = Word::new(has_left, &machine.stats());
@@ -346,6 +364,7 @@ impl Cluster {
             if let Some(kind) = event_index(event) {
                 self.emitted[kind] += 1;
             }
+
             let Some((subject, member)) = self.oracles.subject(event) else { continue };
             touched.push(subject);
             self.check_refusal(subject, member)?;
@@ -387,6 +406,7 @@ impl Cluster {
     pub(super) fn heals(&mut self, within: u64) -> Check {
         self.crashes_left = 0;
         self.restarts_left = 0;
+
         let until = self.latest() + within;
         while !self.is_converged() {
             ensure(self.latest() <= until, "convergence", || {
@@ -407,20 +427,8 @@ impl Cluster {
             let digest = process.digest();
             all.add(&format_args!("{} {} {digest:?}", process.at, process.starts));
         }
-        let mut flight = [0_u64; 2];
-        for (at, (payload, to_start)) in self.flight.iter().enumerate() {
-            let before = self.flight[..at]
-                .iter()
-                .filter(|(other, _)| is_same_stream(other, payload))
-                .count();
-            let Payload { from, generation, transmit, peer, bytes, .. } = payload;
-            let mut one = Digest::default();
-            one.add(&format_args!(
-                "{from} {generation} {to_start} {before} {transmit:?} {peer:?} {bytes:?}"
-            ));
-            flight[0] = flight[0].wrapping_add(one.0[0]);
-            flight[1] = flight[1].wrapping_add(one.0[1]);
-        }
+
+        let flight = self.flight_digest();
         let Self { crashes_left, restarts_left, suspected, suspicions, machines, .. } = self;
         let Oracles { views, mutation, .. } = &self.oracles;
         all.add(&format_args!(
@@ -429,6 +437,25 @@ impl Cluster {
         all.add(&format_args!("{views:?} {suspicions:?} {machines:?}"));
         all.add(&format_args!("{:?}", self.notices));
         all.value()
+    }
+
+    /// Returns a hash of the payloads in flight. It is a sum of their hashes, so their order counts
+    /// only through each payload's place in its stream.
+    fn flight_digest(&self) -> [u64; 2] {
+        let mut sum = [0_u64; 2];
+        for (at, (payload, to_start)) in self.flight.iter().enumerate() {
+            let earlier = self.flight[..at].iter();
+            let before = earlier.filter(|(other, _)| is_same_stream(other, payload)).count();
+
+            let Payload { from, generation, transmit, peer, bytes, .. } = payload;
+            let mut one = Digest::default();
+            one.add(&format_args!(
+                "{from} {generation} {to_start} {before} {transmit:?} {peer:?} {bytes:?}"
+            ));
+            sum[0] = sum[0].wrapping_add(one.0[0]);
+            sum[1] = sum[1].wrapping_add(one.0[1]);
+        }
+        sum
     }
 
     fn record(&mut self, line: impl FnOnce() -> String) {

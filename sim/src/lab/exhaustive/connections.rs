@@ -120,6 +120,7 @@ impl Graph<'_> {
     fn walk(&mut self) {
         let (mut steps, first) = Steps::new(self.story, self.search);
         self.enter(first, None);
+
         // The steps between the states of the current path.
         let mut acts = Vec::new();
         while let Some(here) = self.way.last_mut() {
@@ -129,10 +130,12 @@ impl Graph<'_> {
                 continue;
             };
             here.next = nth + 1;
+
             acts.truncate(self.way.len() - 1);
             acts.push(ACTS[nth]);
             self.found.steps += 1;
             self.enter(steps.after(&acts, state), Some(ACTS[nth]));
+
             if self.known.len() >= self.search.states_max {
                 self.found.is_complete = false;
                 return;
@@ -150,6 +153,8 @@ impl Graph<'_> {
         let parent = self.way.last().map_or(0, |here| here.at);
         let next = u32::try_from(self.reached.len()).expect("fewer than 2^32 states");
         let at = *self.known.entry(state.digest()).or_insert(next);
+
+        // A path that cancels a call does not save a state from being stuck.
         if act.is_some_and(|act| !matches!(act, Act::Drop(_))) {
             self.edges.push((parent, at));
         }
@@ -157,10 +162,12 @@ impl Graph<'_> {
             self.found.merged += 1;
             return;
         }
-        let is_end = state.is_done();
 
+        let is_end = state.is_done();
         self.reached.push(Reached { parent, act, is_end, is_over: state.is_over() });
-        self.way.push(Here { at, next: if is_end { ACTS.len() } else { 0 }, state });
+        // The search takes no step from a final state.
+        let next = if is_end { ACTS.len() } else { 0 };
+        self.way.push(Here { at, next, state });
         self.found.ends += usize::from(is_end);
         self.found.deepest = self.found.deepest.max(self.way.len() - 1);
     }
@@ -169,25 +176,42 @@ impl Graph<'_> {
     /// without a possible step count as stuck.
     fn judge(mut self) -> ConnectionFindings {
         self.found.states = self.reached.len();
+
         let mut is_good: Vec<bool> = self.reached.iter().map(|state| state.is_end).collect();
         if self.found.is_complete {
-            self.edges.sort_unstable_by_key(|&(_, to)| to);
-            let mut open: Vec<u32> =
-                (0..).zip(&is_good).filter(|of| *of.1).map(|of| of.0).collect();
-            while let Some(to) = open.pop() {
-                let first = self.edges.partition_point(|edge| edge.1 < to);
-                for &(from, _) in self.edges[first..].iter().take_while(|edge| edge.1 == to) {
-                    if !std::mem::replace(&mut is_good[from as usize], true) {
-                        open.push(from);
-                    }
-                }
-            }
+            self.mark_predecessors(&mut is_good);
         } else {
-            is_good.iter_mut().zip(&self.reached).for_each(|(good, of)| *good |= !of.is_over);
+            for (is_good, state) in is_good.iter_mut().zip(&self.reached) {
+                *is_good |= !state.is_over;
+            }
         }
+
         self.found.stuck = is_good.iter().filter(|is_good| !**is_good).count();
         self.found.order = is_good.iter().position(|is_good| !is_good).map(|at| self.way_to(at));
         self.found
+    }
+
+    /// Marks each state from which a path leads to a marked state. It follows the edges backwards.
+    fn mark_predecessors(&mut self, is_marked: &mut [bool]) {
+        self.edges.sort_unstable_by_key(|&(_, to)| to);
+
+        let mut open: Vec<u32> = Vec::new();
+        for (at, &is_start) in (0..).zip(is_marked.iter()) {
+            if is_start {
+                open.push(at);
+            }
+        }
+
+        while let Some(state) = open.pop() {
+            let first = self.edges.partition_point(|&(_, to)| to < state);
+            let inbound = self.edges[first..].iter().take_while(|&&(_, to)| to == state);
+            for &(from, _) in inbound {
+                if !is_marked[from as usize] {
+                    is_marked[from as usize] = true;
+                    open.push(from);
+                }
+            }
+        }
     }
 
     fn way_to(&self, mut at: usize) -> Vec<Act> {

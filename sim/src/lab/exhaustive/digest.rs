@@ -26,7 +26,11 @@ impl std::fmt::Write for Digest {
         let (words, rest) = text.as_bytes().as_chunks::<8>();
         let mut last = [0; 8];
         last[..rest.len()].copy_from_slice(rest);
-        words.iter().chain([&last]).for_each(|word| self.add_word(u64::from_le_bytes(*word)));
+
+        for word in words {
+            self.add_word(u64::from_le_bytes(*word));
+        }
+        self.add_word(u64::from_le_bytes(last));
         Ok(())
     }
 

@@ -41,19 +41,14 @@ pub(crate) struct EventLoop {
 
 impl EventLoop {
     pub(crate) fn new(seed: u64) -> Self {
-        let waker = Arc::new(Mutex::new(None));
+        let waker = Arc::new(Mutex::new(None::<Waker>));
         let panic = Arc::new(Mutex::new(None));
-        let woken = waker.clone();
-        let first_panic = panic.clone();
+        let yields_at = Arc::new(AtomicU32::new(0));
+        let activity = Arc::new(Mutex::new(Activity::default()));
         let set_quietness = panics::inherit_quietness();
         let set_system = system::inherit();
         let forbid_exits = exits::inherit();
-        let yields_at = Arc::new(AtomicU32::new(0));
-        let task_yields_at = yields_at.clone();
-        let activity = Arc::new(Mutex::new(Activity::default()));
-        let activity_at_spawn = activity.clone();
-        let activity_at_poll = activity.clone();
-        let activity_at_end = activity.clone();
+
         let mut builder = paused();
         builder
             .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
@@ -65,26 +60,17 @@ impl EventLoop {
                 set_quietness();
                 set_system();
                 forbid_exits();
-            })
-            .on_task_spawn(move |_| lock(&activity_at_spawn).has_spawned = true)
-            .on_before_task_poll(move |task| {
-                lock(&activity_at_poll).record_poll(task);
-                limit_budget(&task_yields_at);
-            })
-            .on_work_available(move || lock(&woken).iter().for_each(Waker::wake_by_ref))
-            // Attribute the latest panic to the task that ends next. tokio's `unhandled_panic`
-            // option would be exact, but it loses the message, and drops all tasks while their
-            // sockets are open.
-            .on_task_terminate(move |task| {
-                lock(&activity_at_end).record_end(task);
-                if let Some(panic) = panics::take_last() {
-                    lock(&first_panic).get_or_insert(panic);
-                }
             });
+
+        let woken = waker.clone();
+        builder.on_work_available(move || lock(&woken).iter().for_each(Waker::wake_by_ref));
+        Self::set_task_hooks(&mut builder, &activity, yields_at.clone(), panic.clone());
+
         // tokio's clock starts at the reading of `std::time::Instant`. Make that reading zero,
         // because the first `tick` adds all the time that has passed on the host.
         let runtime = system::at_zero(|| builder.build_event_loop())
             .expect("a runtime without I/O needs nothing from the system");
+
         let metrics = runtime.handle().metrics();
         let runtime = Some(runtime);
         let mut new = Self {
@@ -97,8 +83,38 @@ impl EventLoop {
             yields_at,
             activity,
         };
+
+        // No job is queued yet, so this only starts the first gate.
         new.run_blocking_jobs(Duration::MAX);
         new
+    }
+
+    /// Adds the hooks that record each task's activity, preempt it, and keep the first panic.
+    fn set_task_hooks(
+        builder: &mut Builder,
+        activity: &Arc<Mutex<Activity>>,
+        yields_at: Arc<AtomicU32>,
+        first_panic: Arc<Mutex<Option<Panic>>>,
+    ) {
+        let activity_at_spawn = activity.clone();
+        builder.on_task_spawn(move |_| lock(&activity_at_spawn).has_spawned = true);
+
+        let activity_at_poll = activity.clone();
+        builder.on_before_task_poll(move |task| {
+            lock(&activity_at_poll).record_poll(task);
+            limit_budget(&yields_at);
+        });
+
+        // Attribute the latest panic to the task that ends next. tokio's `unhandled_panic` option
+        // would be exact, but it loses the message, and drops all tasks while their sockets are
+        // open.
+        let activity_at_end = activity.clone();
+        builder.on_task_terminate(move |task| {
+            lock(&activity_at_end).record_end(task);
+            if let Some(panic) = panics::take_last() {
+                lock(&first_panic).get_or_insert(panic);
+            }
+        });
     }
 
     /// Sets the waker that is called when code outside of this runtime gives it work.
@@ -132,6 +148,7 @@ impl EventLoop {
         if now != self.now {
             self.tick(now, 0, || ());
         }
+
         let yields_at = self.yields_at.clone();
         self.runtime().handle().block_on(async {
             limit_budget(&yields_at);
@@ -142,11 +159,14 @@ impl EventLoop {
     /// Moves the clock to `now`, runs `work` in the runtime's context, fires the due timers, and
     /// polls at most `tasks` ready tasks.
     pub(crate) fn tick<T>(&mut self, now: Instant, tasks: usize, work: impl FnOnce() -> T) -> T {
-        let passed = now.since(std::mem::replace(&mut self.now, now));
+        let passed = now.since(self.now);
+        self.now = now;
+
         if tasks > 0 {
             // Forget any earlier caught panic, so that it is not attributed to the next task.
             panics::take_last();
         }
+
         let (_, done) = self.runtime().tick_with(tasks, || {
             if !passed.is_zero() {
                 // The first poll moves the clock. The rest of that future only yields.
@@ -186,6 +206,7 @@ impl EventLoop {
             _ = start.send(());
             Scope::replace(ended.recv().ok().flatten());
         });
+
         if let Some(old_gate) = self.gate.replace(gate) {
             _ = old_gate.send(Scope::current());
         }
@@ -221,11 +242,13 @@ impl Activity {
     fn record_poll(&mut self, task: &TaskMeta<'_>) {
         let spawned_at = task.spawned_at();
         let new = WaitingTask { host: None, spawned_at, polls: Polls::default() };
-        self.tasks.entry(task.id()).or_insert(new).polls.record(self.now);
+        let waiting = self.tasks.entry(task.id()).or_insert(new);
+        waiting.polls.record(self.now);
     }
 
     fn record_end(&mut self, task: &TaskMeta<'_>) {
         self.tasks.remove(&task.id());
+
         // Each operation of `tokio::fs` is a blocking job that this module of tokio spawns.
         let file = task.spawned_at().file();
         let is_in_fs = Path::new(file).parent().is_some_and(|folder| folder.ends_with("src/fs"));
@@ -259,12 +282,14 @@ pub(crate) fn is_in_tokio_task() -> bool {
 /// number `operation`. Does nothing for 0.
 fn limit_budget(operation: &AtomicU32) {
     let Some(left) = operation.swap(0, Relaxed).checked_sub(1) else { return };
+
     let mut units = Vec::new();
     for _ in (0..u8::MAX).take_while(|_| coop::has_budget_remaining()) {
         if let Poll::Ready(unit) = coop::poll_proceed(&mut Context::from_waker(Waker::noop())) {
             units.push(unit);
         }
     }
+
     // tokio has no way to set the budget, so the loop above has taken all its units. Give `left` of
     // them back, by dropping them without `made_progress`.
     for (unit, returned) in units.into_iter().rev().zip(0..) {

@@ -13,22 +13,23 @@ impl Cluster {
     /// Returns whether all healthy nodes can find each other, through the seeds and the peer
     /// addresses that they know or once knew.
     pub(crate) fn can_meet(&self) -> bool {
-        let addresses = self.engine.with(|state| state.network.addresses.clone());
-        let known = |a: u32, b| self.sites[a as usize].process.as_ref()?.known.get(&b).copied();
-        let port = |host: u32| FIRST_PORT + self.sites[host as usize].port_offset;
+        let addresses = self.engine.with(|state| state.env.network.addresses.clone());
+        let known = |a: u32, b| self.processes[a].process.as_ref()?.known.get(&b).copied();
+        let port = |host: u32| FIRST_PORT + self.processes[host].port_offset;
         can_meet(&addresses, (&self.well(), SEEDS as usize), port, known)
     }
 
     /// Drops the cluster's handles of all nodes, impostors included. The nodes do not leave first.
     pub(crate) fn shutdown(&mut self) {
-        for site in &mut self.sites {
+        for host in self.processes.hosts() {
+            let site = &mut self.processes[host];
             drop((site.process.take(), site.impostor.take()));
         }
     }
 
     /// Returns the healthy hosts: their node runs, is not leaving, and is not paused or blocked.
     pub(crate) fn well(&self) -> Vec<u32> {
-        (0..self.hosts()).filter(|&host| self.is_well(host)).collect()
+        self.processes.hosts().filter(|&host| self.processes.is_well(&self.engine, host)).collect()
     }
 }
 
@@ -42,7 +43,7 @@ impl Simulation for Cluster {
 
     fn run_until(&mut self, until: u64) -> Check {
         while self.step(until)? {}
-        self.engine.with(|state| state.now = until.max(state.now));
+        self.engine.with(|state| state.env.now = until.max(state.env.now));
         Ok(())
     }
 
@@ -51,11 +52,11 @@ impl Simulation for Cluster {
     }
 
     fn well_views(&self) -> Vec<(u32, &Node)> {
-        Self::well_views(self)
+        self.processes.well_nodes(&self.engine)
     }
 
     fn unconverged(&self) -> Option<String> {
-        Self::unconverged(self)
+        self.survey().unconverged()
     }
 
     fn awareness_max(&self) -> u8 {

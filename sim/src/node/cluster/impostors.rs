@@ -4,7 +4,8 @@
 
 use chinwag::{Node, StartError};
 
-use super::{Cluster, Post};
+use super::Cluster;
+use super::processes::Post;
 use crate::checker::views::id;
 use crate::checker::{Check, Violation};
 use crate::fault::{Fault, Impostor};
@@ -15,20 +16,23 @@ impl Cluster {
     pub(super) fn put_in(&mut self, host: u32, fault: &Fault) {
         let Some(impostor) = fault.puts_in() else { return };
         self.engine.start(host);
-        let on = self.engine.runtime(host);
+        let runtime = self.engine.runtime(host);
+
         let builder = self.builder(host, id(impostor.id_of(host)));
         let builder = match impostor {
             Impostor::Twin(_) => builder,
             Impostor::Foreign => builder.cluster(Impostor::CLUSTER),
         };
-        self.spawn(host, async move { Post::Impostor(builder.start_on(on).await) });
+
+        let start = async move { Post::Impostor(builder.start_on(runtime).await) };
+        self.processes.spawn(&self.engine, host, start);
     }
 
     /// Kills the impostor on `host`, if fault `number` is one that starts an impostor.
     pub(super) fn put_out(&mut self, host: u32, number: usize) {
-        if self.plan.faults[number].fault.puts_in().is_some() {
+        if self.faults.timed(number).fault.puts_in().is_some() {
             self.engine.kill(host, true);
-            let impostor = self.sites[host as usize].impostor.take();
+            let impostor = self.processes[host].impostor.take();
             drop(impostor);
         }
     }
@@ -41,10 +45,11 @@ impl Cluster {
             detail: format!("the other process in the place of host {host}: {error}"),
         };
         let node = started.map_err(|error| failed(error.to_string()))?;
+
         if node.id() != id(host) {
             self.boot(&node, host).map_err(failed)?;
         }
-        self.sites[host as usize].impostor = Some(node);
+        self.processes[host].impostor = Some(node);
         Ok(())
     }
 }

@@ -5,48 +5,25 @@ use std::task::{Context, Waker};
 
 use chinwag::Metadata;
 
-use super::{Cluster, Post};
+use super::Cluster;
+use super::processes::Post;
+use crate::checker::Check;
 use crate::checker::mutant::Defect;
-use crate::checker::{Check, ensure};
 use crate::fault::Fault;
 
 impl Cluster {
     /// Executes the user command that fault `number` stands for: leave, set metadata or broadcast.
     pub(super) fn command(&mut self, number: usize) {
-        let fault = self.plan.faults[number].fault.clone();
+        let fault = self.faults.timed(number).fault.clone();
         let Some(host) = fault.node() else { return };
         if let Fault::Leave(_) = fault {
-            self.calm_at = None;
-            if !self.has_process(host) {
-                return self.keep_down(host, number);
-            }
-            if let Some(supervisor) = self.supervisor() {
-                return self.terminate(host, number, supervisor);
-            }
-        }
-        let Some(process) = &mut self.sites[host as usize].process else {
-            if matches!(fault, Fault::Leave(_)) && self.end_program(host) {
-                self.restart_after(host, number);
-            }
+            self.leave(host, number);
             return;
-        };
-        let node = process.node.clone();
-        self.engine.with(|state| state.network.count_fault(fault.family()));
+        }
+
+        let Some(node) = self.node(host).cloned() else { return };
+        self.engine.with(|state| state.env.network.count_fault(fault.family()));
         match fault {
-            Fault::Leave(_) => {
-                process.has_left = true;
-                process.is_ending = true;
-                #[cfg(feature = "lab")]
-                self.ledger.leaves(host, Some(self.engine.now()));
-                if self.has(host, Defect::HangsUp) {
-                    (0..self.hosts()).for_each(|to| _ = self.engine.break_streams(host, to, true));
-                }
-                self.spawn(host, async move {
-                    let _report = node.leave().await;
-                    node.shutdown().await;
-                    Post::Left(number)
-                });
-            }
             Fault::Metadata(_) => {
                 let changed = node.members().local().metadata.with("edit", &number.to_string());
                 // A node that has left returns an error, which needs no handling here.
@@ -62,28 +39,67 @@ impl Cluster {
         }
     }
 
+    /// Ends whatever runs on `host` in an orderly way, until fault `number` is over.
+    fn leave(&mut self, host: u32, number: usize) {
+        self.faults.calm_at = None;
+
+        if !self.survey().runs(host) {
+            self.keep_down(host, number);
+        } else if let Some(supervisor) = self.processes.supervisor() {
+            self.terminate(host, number, supervisor);
+        } else if self.node(host).is_some() {
+            self.leave_node(host, number);
+        } else if self.end_program(host) {
+            self.restart_after(host, number);
+        }
+    }
+
+    /// Lets the node on `host` leave, and then shut down.
+    fn leave_node(&mut self, host: u32, number: usize) {
+        let Some(process) = &mut self.processes[host].process else { return };
+        process.has_left = true;
+        process.is_ending = true;
+        let node = process.node.clone();
+
+        self.engine.with(|state| state.env.network.count_fault(Fault::Leave(host).family()));
+        #[cfg(feature = "lab")]
+        self.ledger.leaves(host, Some(self.engine.now()));
+        if self.has(host, Defect::HangsUp) {
+            for peer in self.processes.hosts() {
+                self.engine.break_streams(host, peer, true);
+            }
+        }
+
+        self.processes.spawn(&self.engine, host, async move {
+            let _report = node.leave().await;
+            node.shutdown().await;
+            Post::Left(number)
+        });
+    }
+
     /// Returns whether to postpone fault `number`: it is a leave of a node with the `HangsUp`
     /// defect, and no call to that node is open for the defect to break.
     #[cfg(feature = "lab")]
     pub(super) fn puts_off(&self, number: usize) -> bool {
-        let Fault::Leave(host) = self.plan.faults[number].fault else { return false };
+        let Fault::Leave(host) = self.faults.timed(number).fault else { return false };
         self.has(host, Defect::HangsUp) && !self.ledger.is_called(host)
     }
 
     /// Begins to shut down the node on `host`. The check for leaked tasks and sockets follows
     /// later.
     pub(crate) fn shut_down(&mut self, host: u32) -> Check {
-        self.calm_at = None;
-        self.is_disturbed = true;
-        let site = &mut self.sites[host as usize];
+        self.faults.calm_at = None;
+        self.faults.is_disturbed = true;
+
+        // Neither the supervisor nor chaos restarts a host that the story has shut down.
+        let site = &mut self.processes[host];
         site.supervised.restart_at = None;
-        site.crashed_by.take_if(|number| self.chaos.faults.contains_key(number));
-        let Some(process) = &mut self.sites[host as usize].process else {
-            return self.shut_down_without_node(host);
-        };
+        site.crashed_by.take_if(|number| self.faults.of_chaos(*number).is_some());
+
+        let Some(process) = &mut site.process else { return self.shut_down_without_node(host) };
         process.is_ending = true;
         let node = process.node.clone();
-        self.spawn(host, async move {
+        self.processes.spawn(&self.engine, host, async move {
             node.shutdown().await;
             Post::ShutDown
         });
@@ -93,28 +109,13 @@ impl Cluster {
     /// Ends a program without a node, or the process of a node that has left by itself.
     fn shut_down_without_node(&mut self, host: u32) -> Check {
         self.end_program(host);
-        let Some(node) = self.sites[host as usize].left_node.take() else { return Ok(()) };
+        let Some(node) = self.processes[host].left_node.take() else { return Ok(()) };
+
         // Check for leaks only if the shutdown is complete. Until then, tasks may still be ending.
         if pin!(node.shutdown()).poll(&mut Context::from_waker(Waker::noop())).is_ready() {
-            self.nothing_is_left(host)?;
+            self.judge().nothing_is_left(host)?;
         }
         self.exit(host);
         Ok(())
-    }
-
-    /// Fails if `host` still has a task or a socket. Skips the check if a test has taken the host's
-    /// runtime, because the leftovers may then belong to the test.
-    pub(crate) fn nothing_is_left(&self, host: u32) -> Check {
-        if self.engine.with(|state| state.host_state(host).is_shared) {
-            return Ok(());
-        }
-        let tasks = self.engine.tasks_of(host);
-        let sockets = self.engine.sockets_of(host);
-        ensure((tasks, sockets) == (0, 0), "leaks", || {
-            let names = self.engine.with(|state| state.tasks.names_of(host)).join(" ");
-            format!(
-                "host {host} was shut down and left {tasks} tasks and {sockets} sockets: {names}"
-            )
-        })
     }
 }

@@ -9,9 +9,12 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 
+use super::HostDisk;
 use crate::base::choices::{Odds, Site};
 use crate::base::clock::nanos;
-use crate::node::state::{HostEvent, State};
+use crate::node::environment::Environment;
+use crate::node::events::HostEvent;
+use crate::node::timers::Timers;
 
 /// The longest time of a slow sync. It outlasts any test, and sums of it do not overflow.
 const SYNC_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
@@ -114,99 +117,99 @@ impl SlowSyncs {
     }
 }
 
-impl State {
-    pub(in crate::node) fn begin_slow_syncs(&mut self, host: u32, number: usize, time: SyncTime) {
-        self.host_state(host).disk.slow_syncs.faults.insert(number, time);
+impl HostDisk {
+    pub(in crate::node) fn begin_slow_syncs(&mut self, number: usize, time: SyncTime) {
+        self.slow_syncs.faults.insert(number, time);
     }
 
-    /// Ends fault `number`, if it makes the syncs of `host` slow, and releases those that it holds.
-    pub(super) fn end_slow_syncs(&mut self, host: u32, number: usize) {
-        let now = self.now;
-        let slow_syncs = &mut self.host_state(host).disk.slow_syncs;
-        let Some(ended) = slow_syncs.faults.remove(&number) else { return };
-        if matches!(ended, SyncTime::Exactly(_)) && !slow_syncs.has_exact_fault() {
-            return self.finish_syncs(host);
+    /// Ends fault `number`, if it makes the syncs slow, and releases those that it holds.
+    pub(super) fn end_slow_syncs(
+        &mut self,
+        env: &mut Environment,
+        timers: &mut Timers,
+        number: usize,
+    ) {
+        let Some(ended) = self.slow_syncs.faults.remove(&number) else { return };
+        if matches!(ended, SyncTime::Exactly(_)) && !self.slow_syncs.has_exact_fault() {
+            self.finish_syncs(env, timers);
+            return;
         }
 
-        for (waiter, at) in slow_syncs.release(now, number) {
-            self.host_state(host).disk.pending_syncs.save_by(at);
+        for (waiter, at) in self.slow_syncs.release(env.now, number) {
+            self.pending_syncs.save_by(at);
             match waiter {
-                Waiter::Process => self.unblock_process(host, at),
-                Waiter::Job(timer) => self.expire_timer_by(timer, instant(at)),
+                Waiter::Process => self.unblock_process(env, at),
+                Waiter::Job(timer) => timers.expire_by(env, timer, instant(at)),
             }
         }
     }
 
-    /// Lets all syncs of `host` return now, also those that wait behind other slow operations.
-    fn finish_syncs(&mut self, host: u32) {
-        let now = self.now;
-        let host_state = self.host_state(host);
-        host_state.disk.pending_syncs.finish();
-        if host_state.disk.blocks_until > now {
-            host_state.disk.blocks_until = now;
-            host_state.stalled_until = now;
+    /// Lets all syncs return now, also those that wait behind other slow operations.
+    fn finish_syncs(&mut self, env: &mut Environment, timers: &mut Timers) {
+        let now = env.now;
+        self.pending_syncs.finish();
+        if self.blocks_until > now {
+            self.blocks_until = now;
+            env.host_mut(self.host).stalled_until = now;
         }
 
-        for wait in std::mem::take(&mut host_state.disk.slow_syncs.waits) {
+        for wait in std::mem::take(&mut self.slow_syncs.waits) {
             if let Waiter::Job(timer) = wait.waiter {
-                self.expire_timer(timer);
+                timers.expire(env, timer);
             }
         }
     }
 
-    fn unblock_process(&mut self, host: u32, at: u64) {
-        let host_state = self.host_state(host);
-        host_state.disk.blocks_until = at.min(host_state.disk.blocks_until);
-        host_state.stalled_until = at.min(host_state.stalled_until);
-        self.queue.push(at, HostEvent::GoesOn);
+    fn unblock_process(&mut self, env: &mut Environment, at: u64) {
+        self.blocks_until = at.min(self.blocks_until);
+
+        let host = env.host_mut(self.host);
+        host.stalled_until = at.min(host.stalled_until);
+        env.queue.push(at, HostEvent::GoesOn);
     }
 
     /// Adds the time of one sync, if syncs are slow. It blocks the thread of the process, or inside
     /// `Disk::unblock` only delays the awaiting task.
-    pub(super) fn wait_for_sync(&mut self, host: u32) {
-        let holds = self.draw_holds(host);
+    pub(super) fn wait_for_sync(&mut self, env: &mut Environment) {
+        let holds = self.draw_holds(env);
         if holds.0.is_empty() {
             return;
         }
-
-        let now = self.now;
-        let disk = &mut self.host_state(host).disk;
-        if disk.unblocked > 0 {
-            return disk.slow_syncs.of_running_job.append(holds);
+        if self.unblocked > 0 {
+            self.slow_syncs.of_running_job.append(holds);
+            return;
         }
 
-        let wait = Wait { waiter: Waiter::Process, begins_at: disk.blocks_until.max(now), holds };
-        disk.blocks_until = wait.ends_at();
-        disk.slow_syncs.add(now, wait);
-        let time = disk.blocks_until - now;
-        self.stall(host, time);
+        let now = env.now;
+        let wait = Wait { waiter: Waiter::Process, begins_at: self.blocks_until.max(now), holds };
+        self.blocks_until = wait.ends_at();
+        self.slow_syncs.add(now, wait);
+        env.stall(self.host, self.blocks_until - now);
     }
 
     /// Returns the time at which the work that has just run in `Disk::unblock` ends. The end of a
     /// fault that holds its syncs lets `timer` expire earlier.
-    pub(crate) fn end_of_job(&mut self, host: u32, timer: u64) -> Instant {
-        let now = self.now;
-        let disk = &mut self.host_state(host).disk;
-        let holds = std::mem::take(&mut disk.slow_syncs.of_running_job);
+    pub(crate) fn end_of_job(&mut self, now: u64, timer: u64) -> Instant {
+        let holds = std::mem::take(&mut self.slow_syncs.of_running_job);
         if holds.longest() == 0 {
-            return instant(disk.idle_at);
+            return instant(self.idle_at);
         }
 
-        let wait = Wait { waiter: Waiter::Job(timer), begins_at: disk.idle_at.max(now), holds };
+        let wait = Wait { waiter: Waiter::Job(timer), begins_at: self.idle_at.max(now), holds };
         let end = wait.ends_at();
-        disk.slow_syncs.add(now, wait);
+        self.slow_syncs.add(now, wait);
         instant(end)
     }
 
-    /// Returns the holds on a sync that `host` begins now.
-    fn draw_holds(&mut self, host: u32) -> Holds {
+    /// Returns the holds on a sync that begins now.
+    fn draw_holds(&self, env: &mut Environment) -> Holds {
         let mut holds = Holds::default();
-        for (number, time) in self.host_state(host).disk.slow_syncs.faults.clone() {
+        for (&number, &time) in &self.slow_syncs.faults {
             let time = match time {
                 SyncTime::Exactly(time) => time.min(SYNC_TIME_MAX),
-                SyncTime::UpTo(_) if self.is_any_terminating() => continue,
+                SyncTime::UpTo(_) if env.is_any_terminating() => continue,
                 SyncTime::UpTo(time_max) => {
-                    let step = 1 + self.choose(Site::Disk, host, 1, Odds::up_to(STEPS - 1));
+                    let step = 1 + env.choose(Site::Disk, self.host, 1, Odds::up_to(STEPS - 1));
                     time_max * step / STEPS
                 }
             };

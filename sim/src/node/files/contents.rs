@@ -51,7 +51,9 @@ impl Contents {
     }
 
     pub(super) fn sync(&mut self) {
-        self.changes.drain(..).for_each(|change| change.apply(&mut self.durable));
+        for change in self.changes.drain(..) {
+            change.apply(&mut self.durable);
+        }
     }
 
     /// Returns the length of the part of the file that is both on the disk and in the cache.
@@ -85,13 +87,15 @@ impl Contents {
         &mut self,
         choose: &mut impl FnMut(Odds) -> u32,
     ) -> Option<&'static str> {
-        let dropped = std::mem::take(&mut self.has_dropped_writes);
-        let dropped = dropped.then_some("what was written before a failed sync");
+        let had_dropped_writes = std::mem::take(&mut self.has_dropped_writes);
         let damage = self.save_some(choose);
-        let how = dropped.or(damage)?;
+        let how =
+            if had_dropped_writes { "what was written before a failed sync" } else { damage? };
+
+        // A lost change does no damage if the disk holds the same bytes without it.
         let is_damaged = self.cached.to_vec() != self.durable.to_vec();
         self.cached = self.durable.clone();
-        is_damaged.then_some(how)
+        if is_damaged { Some(how) } else { None }
     }
 
     /// Makes a random part of the unsynced changes durable. Returns a description of the lost part,
@@ -100,29 +104,45 @@ impl Contents {
         if self.changes.is_empty() {
             return None;
         }
+
         let damage = choose(DAMAGE);
         if damage == 0 {
             self.sync();
             return None;
         }
+
         let changes = std::mem::take(&mut self.changes);
-        Some(match damage {
-            1 => "all that was not synced",
+        match damage {
+            1 => Some("all that was not synced"),
             2 => {
-                let torn = changes.len() - 1 - choose(up_to(changes.len() - 1)) as usize;
-                changes[..torn].iter().for_each(|change| change.apply(&mut self.durable));
-                if let Change::Write { at, bytes } = &changes[torn] {
-                    let kept = choose(up_to(bytes.len() - 1)) as usize;
-                    self.durable.write(*at, &bytes[..kept]);
-                }
-                "the end of what was not synced"
+                self.save_beginning(&changes, choose);
+                Some("the end of what was not synced")
             }
             _ => {
-                let mut rng = Rng::new(choose(Odds::up_to(u32::from(u16::MAX))).into());
-                changes.iter().for_each(|change| change.apply_some(&mut self.durable, &mut rng));
-                "sectors of what was not synced"
+                let seed = choose(Odds::up_to(u32::from(u16::MAX)));
+                let mut rng = Rng::new(seed.into());
+                for change in &changes {
+                    change.apply_some(&mut self.durable, &mut rng);
+                }
+                Some("sectors of what was not synced")
             }
-        })
+        }
+    }
+
+    /// Makes `changes` durable up to a random one, which is torn: if it is a write, only a part
+    /// from its start is saved. `changes` must not be empty.
+    fn save_beginning(&mut self, changes: &[Change], choose: &mut impl FnMut(Odds) -> u32) {
+        // Choice 0 tears the newest change.
+        let newest = changes.len() - 1;
+        let torn = newest - choose(up_to(newest)) as usize;
+        for change in &changes[..torn] {
+            change.apply(&mut self.durable);
+        }
+
+        if let Change::Write { at, bytes } = &changes[torn] {
+            let kept = choose(up_to(bytes.len() - 1)) as usize;
+            self.durable.write(*at, &bytes[..kept]);
+        }
     }
 
     fn change(&mut self, change: Change) {
@@ -145,9 +165,11 @@ impl Change {
     fn apply_some(&self, file: &mut Image, rng: &mut Rng) {
         let Self::Write { at, bytes } = self else { return self.apply(file) };
         file.grow_to(at + bytes.len());
+
         let mut done = 0;
         while done < bytes.len() {
-            let len = (SECTOR_LEN - (at + done) % SECTOR_LEN).min(bytes.len() - done);
+            let rest_of_sector = SECTOR_LEN - (at + done) % SECTOR_LEN;
+            let len = rest_of_sector.min(bytes.len() - done);
             if rng.below(2) == 0 {
                 file.write(at + done, &bytes[done..done + len]);
             }

@@ -48,6 +48,7 @@ impl Image {
 
     /// Returns how many bytes from the start of `wanted` can be written with `room` free bytes.
     pub(super) fn fitting_len(&self, wanted: Range<usize>, mut room: usize) -> usize {
+        // Only bytes in a hole or past the end need new space.
         let past_end = self.len..usize::MAX;
         for hole in self.holes.iter().chain([&past_end]) {
             let filled = hole.start.max(wanted.start)..hole.end.min(wanted.end);
@@ -77,6 +78,8 @@ impl Image {
         self.grow_to(len);
         self.len = len;
         self.pages.truncate(len.div_ceil(PAGE_LEN));
+
+        // The bytes past the new end must read as zeros if the file grows again.
         if !len.is_multiple_of(PAGE_LEN) {
             self.rest_of_page(len).fill(0);
         }
@@ -103,8 +106,11 @@ impl Image {
         let first = self.holes.partition_point(|hole| hole.end <= closed.start);
         let end = self.holes.partition_point(|hole| hole.start < closed.end);
         if first < end {
-            let rest = [self.holes[first].start..closed.start, closed.end..self.holes[end - 1].end];
-            self.holes.splice(first..end, rest.into_iter().filter(|hole| !hole.is_empty()));
+            // The first and the last of the overlapping holes may reach beyond `closed`.
+            let before = self.holes[first].start..closed.start;
+            let after = closed.end..self.holes[end - 1].end;
+            let rest = [before, after].into_iter().filter(|hole| !hole.is_empty());
+            self.holes.splice(first..end, rest);
         }
     }
 }

@@ -69,14 +69,27 @@ impl Watched {
     /// `epoch`, or did not have `to` at all.
     fn has_held(&self, id: u64, from: u32, to: u32, epoch: u64) -> bool {
         let begun = self.begun.get(&id).copied().unwrap_or(0);
-        let held = self.held.get(&(from, to)).map_or(&[][..], Vec::as_slice);
-        let before = held.iter().rposition(|&(since, _)| since <= begun);
-        let mut since = held[before.unwrap_or(0)..].iter();
-        let own = self.own.get(&to);
+        let history = self.held.get(&(from, to)).map_or(&[][..], Vec::as_slice);
+        let Some(first) = history.iter().rposition(|&(since, _)| since <= begun) else {
+            // The view had never had `to` when the call began.
+            return true;
+        };
+
+        history[first..].iter().any(|&(_, held)| match held {
+            Some(held) => self.is_same_process(to, held, epoch),
+            None => true,
+        })
+    }
+
+    /// Returns whether two epochs of `host` belong to one process.
+    fn is_same_process(&self, host: u32, held: u64, reached: u64) -> bool {
+        if held == reached {
+            return true;
+        }
+
         // A process that raises its epoch past another run of its id is still the same process.
-        let is_own = |epoch| own.is_some_and(|own| own.contains(&epoch));
-        let is_same = |of| of == epoch || (is_own(of) && is_own(epoch));
-        before.is_none() || since.any(|&(_, of)| of.is_none_or(is_same))
+        let Some(own) = self.own.get(&host) else { return false };
+        own.contains(&held) && own.contains(&reached)
     }
 }
 
@@ -85,11 +98,15 @@ impl Ledger {
     pub(crate) fn holds(&self, observer: u32, subject: u32, epoch: Option<u64>) {
         let watched = &mut lock(&self.books).watched;
         let held = watched.held.entry((observer, subject)).or_default();
-        if held.last().map_or(epoch.is_some(), |&(_, last)| last != epoch) {
+        let last_epoch = held.last().and_then(|&(_, last)| last);
+        if last_epoch != epoch {
             watched.moments += 1;
             held.push((watched.moments, epoch));
         }
-        if let (true, Some(epoch)) = (observer == subject, epoch) {
+
+        if observer == subject
+            && let Some(epoch) = epoch
+        {
             watched.own.entry(subject).or_default().insert(epoch);
         }
     }
@@ -140,15 +157,25 @@ impl Ledger {
         if let Some(violation) = &books.violation {
             return Err(violation.clone());
         }
+
         books.take_in(now);
         let lost = std::mem::take(&mut books.watched.lost);
-        let Some(since) = clear_since.filter(|&since| since <= now) else { return Ok(()) };
-        lost.into_iter().try_for_each(|id| books.ended_by_leave(now, since, id, &is_well))?;
+
+        // While a fault has effects, a call may stall or lose its connection.
+        let Some(since) = clear_since else { return Ok(()) };
+        if now < since {
+            return Ok(());
+        }
+
+        for id in lost {
+            books.ended_by_leave(now, since, id, &is_well)?;
+        }
         books.moves(now, since, &is_well)
     }
 }
 
 impl Books {
+    /// Records `now` as the last progress of each touched call, and forgets those that have ended.
     fn take_in(&mut self, now: u64) {
         let watched = &mut self.watched;
         for id in std::mem::take(&mut watched.touched) {
@@ -166,14 +193,16 @@ impl Books {
 
     /// Fails if an open, polled call of a healthy host has made no progress for `MOVES_WITHIN`.
     fn moves(&self, now: u64, clear_since: u64, is_well: &impl Fn(u32) -> bool) -> Check {
+        let Some(latest) = now.checked_sub(MOVES_WITHIN) else { return Ok(()) };
         // Calls that a fault delayed get the full `MOVES_WITHIN` after the fault's effects are
         // over.
-        let Some(latest) = now.checked_sub(MOVES_WITHIN).filter(|&at| at >= clear_since) else {
+        if latest < clear_since {
             return Ok(());
-        };
-        let late = self.watched.waiting.range(..(latest, 0));
-        let stuck =
-            late.map(|&(_, id)| id).find(|id| self.open.get(id).is_some_and(|&from| is_well(from)));
+        }
+
+        let mut late = self.watched.waiting.range(..(latest, 0)).map(|&(_, id)| id);
+        let has_healthy_caller = |id: &u64| self.open.get(id).is_some_and(|&from| is_well(from));
+        let stuck = late.find(has_healthy_caller);
         ensure(stuck.is_none(), "progress", || {
             let id = stuck.unwrap_or_default();
             let entry = self.entries.get(&id);
@@ -197,6 +226,7 @@ impl Books {
             return Ok(());
         };
         let Some(&since) = self.watched.leaving.get(&entry.to) else { return Ok(()) };
+
         let is_early = now < since + DRAIN_TIMEOUT && since >= clear_since && is_well(entry.from);
         ensure(!is_early || entry.from == entry.to, "leave", || {
             format!(
@@ -211,6 +241,7 @@ impl Books {
         let Some(entry) = self.entries.get(&id) else {
             return Ok(());
         };
+
         let is_held = self.watched.has_held(id, entry.from, entry.to, epoch);
         ensure(is_held || self.forges, "who_is_reached", || {
             let held = self.watched.held.get(&(entry.from, entry.to));

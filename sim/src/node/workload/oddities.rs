@@ -181,13 +181,13 @@ impl User {
         if id % 16 == 1 {
             cx.attach(Bytes::from_owner(looks_back()));
         }
-        (id % 16 == 2).then(looks_back)
+        if id % 16 == 2 { Some(looks_back()) } else { None }
     }
 
     /// Blocks the thread of this user's process for 1 to `BLOCKED_MAX` ms, derived from call `id`.
     pub(super) fn blocks(&self, id: u64) {
         let millis = 1 + id % BLOCKED_MAX;
-        self.world.state().stall(self.host, millis * 1_000_000);
+        self.world.state().env.stall(self.host, millis * 1_000_000);
     }
 
     /// Makes a nested call back to the caller of `cx`, with `depth` reduced by one. Stops at
@@ -233,6 +233,7 @@ impl User {
     /// Spawns a call that its caller drops after a random number of polls.
     fn drops(&self, node: &Node, to: u32, open: &Arc<()>) {
         let times = 1 + self.choose(20, Odds::up_to(11));
+
         let user = self.clone();
         let on = node.clone();
         let held = open.clone();
@@ -263,6 +264,7 @@ impl User {
     fn hoards(&self, node: &Node, to: u32, open: &Arc<()>) {
         let size = self.choose(21, Odds { per_million: 300_000, most: 3 });
         let count = HOARDS[size as usize];
+
         let user = self.clone();
         let on = node.clone();
         let held = open.clone();
@@ -273,11 +275,14 @@ impl User {
             let how = CallPlan { unpolled: Some(Duration::from_millis(1)), ..how };
             let calls = (0..count).map(|_| Box::pin(user.call(&on, &client, to, how)));
             let mut calls: Vec<_> = calls.collect();
+
+            // The first poll starts a call. Only the calls that are still pending are kept.
             poll_fn(|cx| {
                 calls.retain_mut(|call| call.as_mut().poll(cx).is_pending());
                 Poll::Ready(())
             })
             .await;
+
             on.sleep(Duration::from_secs(1)).await;
             for call in calls {
                 // The ledger records the result.

@@ -185,6 +185,7 @@ async fn take_all<S: Source>(
         if talk.is_slow && pieces.taken().is_multiple_of(4) {
             node.sleep(SLOW).await;
         }
+
         let Some(next) = source.take().await else {
             pieces.are_all();
             break;
@@ -205,11 +206,13 @@ impl Here {
     ) -> Result<StreamReply, Status> {
         let talk =
             rkyv::deserialize::<Talk, rkyv::rancor::Failure>(&**asked).expect("it has numbers");
+
         let ledger = &self.user.ledger;
         let _running = ledger.runs(talk.id, self.user.host, self.is_offered());
         let Some(node) = cx.node() else {
             return Err(Status::new(chinwag::Code::Internal, "no node"));
         };
+
         let made = Timestamp::from_raw(talk.stamp);
         ledger.note(ensure(made < cx.stamp(), "hlc_causality", || {
             format!("a stream that was opened after {made} carries {}", cx.stamp())
@@ -218,10 +221,12 @@ impl Here {
         if self.user.has(Defect::NeverAnswers) {
             std::future::pending::<()>().await;
         }
+
         let mut pieces = Pieces::new(ledger, talk.id, talk.into);
         let takes = take_all(&node, &mut incoming, &talk, talk.enough, &mut pieces);
         let ((), taken) = join(send_all(&mut outgoing, &talk, talk.out), takes).await;
         taken?;
+
         let stamp = node.clock().now().get();
         Ok(StreamReply { id: talk.id, stamp, taken: pieces.taken() })
     }
@@ -231,16 +236,7 @@ impl User {
     /// Spawns a streaming call to host `to`, with random parameters. `shape` 1 is an upload, 2 a
     /// download, and any other value streams both ways.
     pub(super) fn streams(&self, node: &Node, to: u32, shape: u32, open: &Arc<()>) {
-        let count = 1 + self.choose(10, Odds::up_to(CHUNKS_MAX - 1));
-        let len = match self.choose(11, Odds { per_million: 400_000, most: LEN_LOG_MAX }) {
-            0 => 32,
-            log => 1 << log,
-        };
-        let enough = match self.choose(12, Odds { per_million: 150_000, most: CHUNKS_MAX }) {
-            0 => u32::MAX,
-            enough => enough,
-        };
-        let is_slow = self.choose(13, Odds::chance(200_000)) > 0;
+        let talk = self.draw_talk();
         let patience = match self.choose(14, Odds { per_million: 400_000, most: 2 }) {
             0 => Some(PATIENCE),
             1 => Some(HURRY),
@@ -250,7 +246,7 @@ impl User {
             0 => None,
             millis => Some(Duration::from_millis(millis.into())),
         };
-        let talk = Talk { id: 0, stamp: 0, into: count, out: count, len, enough, is_slow };
+
         let user = self.clone();
         let on = node.clone();
         let held = open.clone();
@@ -270,6 +266,22 @@ impl User {
         });
     }
 
+    /// Draws the request of a streaming call. `stream` fills in its id and its stamp.
+    fn draw_talk(&self) -> Talk {
+        let count = 1 + self.choose(10, Odds::up_to(CHUNKS_MAX - 1));
+        let len = match self.choose(11, Odds { per_million: 400_000, most: LEN_LOG_MAX }) {
+            0 => 32,
+            log => 1 << log,
+        };
+        let enough = match self.choose(12, Odds { per_million: 150_000, most: CHUNKS_MAX }) {
+            0 => u32::MAX,
+            enough => enough,
+        };
+        let is_slow = self.choose(13, Odds::chance(200_000)) > 0;
+
+        Talk { id: 0, stamp: 0, into: count, out: count, len, enough, is_slow }
+    }
+
     /// Makes one streaming call to host `to`, checks its deadline, and records it in the ledger.
     async fn stream<M>(&self, node: &Node, to: u32, talk: Talk, patience: Option<Duration>)
     where
@@ -280,12 +292,14 @@ impl User {
         let talk = Talk { id: ticket.id, stamp: node.clock().now().get(), ..talk };
         let deadline = patience.map(|patience| node.now().mono + patience);
         let pauses = self.pauses_so_far();
+
         let client = node.client::<Work>(id(to));
         let client = match deadline {
             Some(deadline) => client.until(deadline),
             None => client.without_timeout(),
         };
         let result = self.talk_to::<M>(node, &client, &talk).await;
+
         if let Some(deadline) = deadline {
             // A slow reader still reads buffered chunks after the call has ended, so allow for
             // that.
@@ -295,6 +309,7 @@ impl User {
         ticket.ends(result.as_ref().map(drop));
     }
 
+    /// Opens the call, sends and reads its chunks at the same time, and checks its answer.
     async fn talk_to<M>(
         &self,
         node: &Node,
@@ -307,22 +322,26 @@ impl User {
     {
         let begun = node.now().mono;
         let pauses = self.pauses_so_far();
+
         let (mut outgoing, mut reader) = client.open_with::<M>(talk, &[]).await?.split();
         let mut pieces = Pieces::new(&self.ledger, talk.id, talk.out);
         let takes = take_all(node, &mut reader, talk, u32::MAX, &mut pieces);
         let ((), taken) = join(send_all(&mut outgoing, talk, talk.into), takes).await;
         taken?;
         let answer = reader.reply().await?.body;
+
         let heard = Timestamp::from_raw(answer.stamp.to_native());
         // A slow reader that was also paused may find an answer as old as the call.
         let was_delayed = talk.is_slow && self.pauses_so_far() != pauses;
         let unread = if was_delayed { node.now().mono.since(begun) } else { talk.own_pace() };
         let ago = unread + self.stalled_for();
         self.ledger.note(is_after(node, heard, "the answer of a stream", ago));
+
         let of = answer.id.to_native();
         let took = answer.taken.to_native();
         let Talk { id, into, enough, .. } = *talk;
-        self.ledger.note(ensure(of == id && took == into.min(enough), "rpc_answer", || {
+        let is_right = of == id && took == into.min(enough);
+        self.ledger.note(ensure(is_right, "rpc_answer", || {
             format!("call {id} of {into} chunks is answered with {of} and {took} chunks")
         }));
         Ok(())

@@ -35,12 +35,13 @@ pub(super) fn run(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut 
     let mut run = Run::new(scenario, outcome.plan.clone(), choices);
     let ended = run.drive(scenario, outcome);
     run.user.shared.clear();
+
     let trace = run.cluster.engine.with(|state| {
-        outcome.hash = state.hash;
-        outcome.tally = state.tally;
-        outcome.applied = state.network.applied_by_family();
-        outcome.tape = state.choices.take_tape();
-        std::mem::take(&mut state.trace)
+        outcome.hash = state.env.recorder.hash;
+        outcome.tally = state.env.recorder.tally;
+        outcome.applied = state.env.network.applied_by_family();
+        outcome.tape = state.env.random.choices.take_tape();
+        std::mem::take(&mut state.env.recorder.trace)
     });
     outcome.calls = Some(run.cluster.ledger.calls());
     outcome.conclude(trace, &mut run.cluster, ended);
@@ -69,22 +70,15 @@ impl Run {
         };
         let mut cluster = Cluster::new(setup, plan, choices);
         let user = User::of(&cluster);
-        let first = user.clone();
-        let on = user.shared.clone();
-        let secret = scenario.is_encrypted.then(|| Secret::from_bytes([7; 32]));
-        let configure: Configure = Arc::new(move |builder, host| {
-            let builder = on.watch(builder, host);
-            match &secret {
-                Some(secret) => builder.secret(secret.clone()),
-                None => builder,
-            }
-        });
-        let boot: Boot = Arc::new(move |node, host| {
-            let user = User { host, ..first.clone() };
-            if node.id() == id(host) { user.boot(node) } else { user.stands_in(node) }
-        });
+
+        // The workload needs the cluster, so it replaces the empty start-up code only now.
+        let configure = configure_of(scenario, &user);
+        let boot = boot_of(&user);
         cluster.setup.startup = Startup::Node { configure, boot };
-        (0..cluster.hosts()).for_each(|host| cluster.start_at(u64::from(host) * START_EVERY, host));
+
+        for host in 0..cluster.hosts() {
+            cluster.start_at(u64::from(host) * START_EVERY, host);
+        }
         Self { cluster, user }
     }
 
@@ -92,14 +86,16 @@ impl Run {
         let cluster = &mut self.cluster;
         cluster.converge(scenario.span, &mut outcome.converged)?;
         self.user.shared.end();
-        if !scenario.calms || cluster.plan.forges() {
+        if !scenario.calms || cluster.faults.plan.forges() {
             return Ok(());
         }
+
         let calls = cluster.ledger.calls();
         ensure(scenario.span < 20 * SECOND || calls.answered > 0, "vacuity", || {
             format!("no call was ever answered: {calls:?}")
         })?;
-        if cluster.can_meet() && !cluster.plan.breaks_calls_for_ever() {
+
+        if cluster.can_meet() && !cluster.faults.plan.breaks_calls_for_ever() {
             outcome.healed = Some(cluster.calm(&scenario.config, scenario.nodes, &outcome.plan)?);
             self.reach_each_other()?;
         }
@@ -111,6 +107,7 @@ impl Run {
         let well = self.cluster.well();
         let of = |&(host, node): &(u32, &Node)| (User { host, ..self.user.clone() }, node.clone());
         let users: Vec<_> = self.cluster.well_views().iter().map(of).collect();
+
         let story = async move {
             for (user, node) in users {
                 for &to in &well {
@@ -126,8 +123,9 @@ impl Run {
     /// Checks that no call of the healthy nodes `well` is still pending. Allows up to
     /// `QUIET_WITHIN` if an endless network fault may slow down calls that have no deadline.
     fn falls_quiet(&mut self, well: &[u32]) -> Check {
-        let is_slow = self.cluster.plan.disturbs_for_ever();
+        let is_slow = self.cluster.faults.plan.disturbs_for_ever();
         let until = self.cluster.engine.now() + if is_slow { QUIET_WITHIN } else { 0 };
+
         while self.cluster.engine.now() < until && self.cluster.ledger.is_quiet(well).is_err() {
             self.cluster.run_until(self.cluster.engine.now() + SECOND)?;
         }
@@ -140,9 +138,10 @@ impl Run {
         let stays = self.cluster.engine.now() + 6 * SECOND;
         self.cluster.run_until(stays)?;
         let well = self.cluster.well();
-        if !self.cluster.plan.breaks_calls_for_ever() {
+        if !self.cluster.faults.plan.breaks_calls_for_ever() {
             self.falls_quiet(&well)?;
         }
+
         let nodes: Vec<_> =
             well.iter().filter_map(|&host| self.cluster.node(host).cloned()).collect();
         self.user.shared.clear();
@@ -157,10 +156,11 @@ impl Run {
             }
         };
         self.run_story(ENDS_WITHIN, "shutdown", story)?;
+
         let ends = self.cluster.engine.now() + ENDS_WITHIN;
         self.cluster.run_until(ends)?;
         for host in well {
-            self.cluster.nothing_is_left(host)?;
+            self.cluster.judge().nothing_is_left(host)?;
         }
         self.cluster.ledger.check()
     }
@@ -176,6 +176,7 @@ impl Run {
         let until = self.cluster.engine.now() + within;
         let mut story: Pin<Box<dyn Future<Output = ()>>> = Box::pin(story);
         self.cluster.engine.begin_story();
+
         loop {
             if self.cluster.engine.poll_story(story.as_mut()).is_some() {
                 return Ok(());
@@ -186,4 +187,28 @@ impl Run {
             }
         }
     }
+}
+
+/// Returns the function that lets the workload of `user` watch each node, and that gives the node a
+/// secret if `scenario` is encrypted.
+fn configure_of(scenario: &Scenario, user: &User) -> Configure {
+    let shared = user.shared.clone();
+    let secret = if scenario.is_encrypted { Some(Secret::from_bytes([7; 32])) } else { None };
+
+    Arc::new(move |builder, host| {
+        let builder = shared.watch(builder, host);
+        match &secret {
+            Some(secret) => builder.secret(secret.clone()),
+            None => builder,
+        }
+    })
+}
+
+/// Returns the function that starts a copy of the workload `first` on each node.
+fn boot_of(first: &User) -> Boot {
+    let first = first.clone();
+    Arc::new(move |node, host| {
+        let user = User { host, ..first.clone() };
+        if node.id() == id(host) { user.boot(node) } else { user.stands_in(node) }
+    })
 }

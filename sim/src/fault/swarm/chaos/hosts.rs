@@ -41,6 +41,7 @@ impl Planner<'_> {
         let at = self.draw.number(self.span / 30, self.span / 10);
         let host = self.pick(&self.targets(at));
         let until = self.span - self.draw.number(0, self.span / 10);
+
         // A host whose process is dead refuses connections, so its peers retry faster.
         if self.allowed.contains(&FaultKind::Kill) && self.draw.one_in(3) {
             self.push(Scheduled::of_host(at, until, host, HostFault::Kill), Action::Plain);
@@ -77,8 +78,11 @@ impl Planner<'_> {
     pub(super) fn mass_crash(&mut self, at: u64) {
         let mut hosts = self.shuffled_targets(at);
         if self.draw.one_in(2) && hosts.len() > 2 {
-            hosts.truncate(2 + self.index(hosts.len() - 2));
+            let count = 2 + self.index(hosts.len() - 2);
+            hosts.truncate(count);
         }
+
+        // The way is drawn even if only one is allowed, so that the later draws stay the same.
         let drawn = self.pick(&[HostFault::Kill, HostFault::PowerOff, HostFault::PowerOff]);
         let how = self.only_way_of_crash().unwrap_or(drawn);
         for host in hosts {
@@ -89,6 +93,7 @@ impl Planner<'_> {
     pub(super) fn rolling_restart(&mut self, mut at: u64) -> u64 {
         let downtime = self.draw.scale(20 * MILLI, 5 * SECOND);
         let pause = self.draw.scale(100 * MILLI, 5 * SECOND);
+
         for host in self.shuffled_targets(at) {
             let leave = Timed { at, until: at + downtime, fault: Fault::Leave(host) };
             self.push(leave.into(), Action::RestartInTurn { before: self.span });
@@ -146,8 +151,11 @@ impl Planner<'_> {
 
     /// Steps a clock by `ms_min` to `ms_max` in either direction. Its drift adds at most 6 ms.
     pub(super) fn wrong_clock(&mut self, Spot { at, host }: Spot, ms_min: u64, ms_max: u64) {
-        let step_ms = i64::from(self.draw.parts(ms_min, ms_max)) * self.pick(&[1, -1]);
-        let fault = Fault::Clock { node: host, step_ms, drift_ppm: self.draw.signed(100) };
+        let size_ms = i64::from(self.draw.parts(ms_min, ms_max));
+        let step_ms = size_ms * self.pick(&[1, -1]);
+        let drift_ppm = self.draw.signed(100);
+        let fault = Fault::Clock { node: host, step_ms, drift_ppm };
+
         let until = at + self.draw.scale(2 * SECOND, 60 * SECOND);
         self.push(Timed { at, until, fault }.into(), Action::WrongClock);
     }

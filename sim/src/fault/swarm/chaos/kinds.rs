@@ -54,6 +54,7 @@ impl Planner<'_> {
             self.add_long_outage();
             return Vec::new();
         }
+
         match self.index(10) {
             5 => self.focus_on_disk_errors(),
             // A restart repairs damaged state before a story can notice it.
@@ -75,6 +76,7 @@ impl Planner<'_> {
             9 if self.allowed.contains(&RollingRestart) => return vec![RollingRestart],
             _ => {}
         }
+
         let share = self.pick(&STRICT_SHARES);
         let favoured = share + share.min(FAVOUR);
         self.enable(|kind| if FAVOURED.contains(&kind) { favoured } else { share })
@@ -103,14 +105,22 @@ impl Planner<'_> {
                 enabled.push(kind);
             }
         }
+
         if !enabled.iter().copied().any(recurs) {
-            let allowed = Vec::from_iter(self.allowed.iter().copied().filter(|kind| recurs(*kind)));
-            let most = u32::try_from(allowed.len()).unwrap_or(0);
-            // Only a fuzzer's input can answer 0 here, which must mean no fault.
-            let answer = self.choose(FAMILY_FIRST, Odds { per_million: 1_000_000, most });
-            enabled.extend(answer.checked_sub(1).map(|index| allowed[index as usize]));
+            enabled.extend(self.pick_recurring_kind());
         }
         enabled
+    }
+
+    /// Draws one of the allowed kinds that recur.
+    fn pick_recurring_kind(&mut self) -> Option<FaultKind> {
+        let allowed = Vec::from_iter(self.allowed.iter().copied().filter(|kind| recurs(*kind)));
+        let most = u32::try_from(allowed.len()).unwrap_or(0);
+        let answer = self.choose(FAMILY_FIRST, Odds { per_million: 1_000_000, most });
+
+        // Only a fuzzer's input can answer 0 here, which must mean no fault.
+        let index = answer.checked_sub(1)?;
+        Some(allowed[index as usize])
     }
 }
 

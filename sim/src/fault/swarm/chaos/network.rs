@@ -86,19 +86,25 @@ impl Planner<'_> {
     /// Draws two groups of hosts, one of which has only targets. Returns `None` in a world of one
     /// host.
     fn sides(&mut self, spot: Spot) -> Option<(Nodes, Nodes)> {
+        // The near side has the host of `spot`, and any number of the other targets except all.
         let mut near = self.shuffled_targets(spot.at);
         near.retain(|host| *host != spot.host);
-        near.truncate(self.index(near.len().max(1)));
+        let companions = self.index(near.len().max(1));
+        near.truncate(companions);
         near.push(spot.host);
         near.sort_unstable();
+
         let mut far = self.draw.others(&near);
         if far.is_empty() {
             return None;
         }
+
         // Sometimes the remaining hosts reach both sides.
         if self.draw.one_in(4) {
             far = vec![self.pick(&far)];
         }
+
+        // The order decides the direction of a one-way fault.
         Some(if self.draw.one_in(2) { (far, near) } else { (near, far) })
     }
 }

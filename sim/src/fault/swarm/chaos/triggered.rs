@@ -31,28 +31,48 @@ impl Planner<'_> {
         if kinds.is_empty() {
             return;
         }
+
         // Other kinds seldom restart the very host that is watched.
         if kinds.contains(&Kill) && self.draw.one_in(2) {
             return self.crash_twice(spot);
         }
+
         for watched in self.one_or_all(spot) {
             let kind = self.pick(&kinds);
-            let cue = if kind == PowerOff && self.draw.one_in(2) {
-                Cue::SlowSync
-            } else {
-                self.pick(&[Cue::Start, Cue::Start, Cue::End, Cue::DeclaredDeath])
-            };
-            let hits_any = cue == Cue::End || (cue != Cue::SlowSync && self.draw.one_in(3));
-            let host = if hits_any { self.pick(&self.targets(spot.at)) } else { watched };
+            let cue = self.cue_of_second_fault(kind);
+            let host = self.host_of_second_fault(spot.at, watched, cue);
             let spot = Spot { host, ..spot };
+
             let delay = self.draw.scale(MILLI, 3 * SECOND);
-            self.add_with(Trigger { delay, ..self.trigger(watched, cue) }, |planner| match kind {
+            let trigger = Trigger { delay, ..self.trigger(watched, cue) };
+            self.add_with(trigger, |planner| match kind {
                 Kill => planner.crash(spot, HostFault::Kill),
                 PowerOff => planner.crash(spot, HostFault::PowerOff),
                 Pause => planner.pause(spot),
                 _ => planner.partition(spot),
             });
         }
+    }
+
+    /// Draws the cue for a second fault of this `kind`.
+    fn cue_of_second_fault(&mut self, kind: FaultKind) -> Cue {
+        // Only a power cut can lose the data of a sync that has not returned.
+        if kind == PowerOff && self.draw.one_in(2) {
+            return Cue::SlowSync;
+        }
+        self.pick(&[Cue::Start, Cue::Start, Cue::End, Cue::DeclaredDeath])
+    }
+
+    /// Draws the host that gets a second fault after the `cue` of the host `watched`.
+    fn host_of_second_fault(&mut self, at: u64, watched: u32, cue: Cue) -> u32 {
+        let hits_any = match cue {
+            // The watched process has just ended.
+            Cue::End => true,
+            // The data of the sync is at risk only on the watched host.
+            Cue::SlowSync => false,
+            _ => self.draw.one_in(3),
+        };
+        if hits_any { self.pick(&self.targets(at)) } else { watched }
     }
 
     /// Lets a fault wait for a point of each host. An exempt host is watched too, but its points
@@ -130,6 +150,7 @@ impl Planner<'_> {
         let second = self.way_of_crash();
         let delay = self.draw.scale(MILLI, SECOND);
         let trigger = Trigger { delay, ..self.trigger(spot.host, Cue::Start) };
+
         self.crash(spot, first);
         self.add_with(trigger, |planner| planner.crash(spot, second));
     }

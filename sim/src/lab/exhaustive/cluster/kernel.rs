@@ -38,9 +38,12 @@ impl Cluster {
     pub(super) fn notify(&mut self, at: usize) -> Check {
         let (node, notice) = self.notices.remove(at);
         self.record(|| format!("{node}: {notice:?}"));
+
         let process = &mut self.processes[node as usize];
         let now = process.now();
-        process.machine.iter_mut().for_each(|machine| notice.deliver(machine, now));
+        if let Some(machine) = &mut process.machine {
+            notice.deliver(machine, now);
+        }
         self.settle(node)
     }
 

@@ -65,8 +65,10 @@ impl ChannelSender {
     pub(super) fn resume(&mut self, now: Now, machine: &mut Connection) {
         let Some((ticket, len, is_dropped)) = self.waiting.pop_front() else { return };
         if self.channel.standing(ticket) == Standing::Void {
-            return self.send(now, machine, len, is_dropped);
+            self.send(now, machine, len, is_dropped);
+            return;
         }
+
         self.channel.leave(ticket);
         self.channel.accept(now.mono, self.next_message(len, is_dropped));
         self.pump(now, machine);
@@ -161,7 +163,9 @@ impl ChannelReceiver {
     pub(super) fn take(&mut self, now: Now, machine: &mut Connection, body: &[u8]) -> bool {
         machine.take_labels(&mut self.labels);
         let label = self.labels.pop_front().flatten().expect("each message is numbered");
+
         let receipt = match self.intake.judge(label) {
+            // The story asks for this message to be dropped, and it has not been dropped yet.
             Arrival::Next if body[1] == 1 && self.dropped < Some(label.number) => {
                 self.dropped = Some(label.number);
                 self.awaits_repeat = true;
@@ -175,6 +179,7 @@ impl ChannelReceiver {
             Arrival::Copy => self.intake.receipt(),
             Arrival::Early => self.intake.receipt().dropped(),
         };
+
         machine.send_receipt(now, MAILBOX, receipt);
         false
     }

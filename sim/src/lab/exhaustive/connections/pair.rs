@@ -100,19 +100,24 @@ impl End {
         let addr = crate::protocol::host::first_addr(id);
         let id = NodeId::new(id.into());
         let hello = Hello { cluster: "c".into(), id, epoch: Epoch::new(7), addr, is_guest: false };
+
         let clock = Arc::new(SharedHlc::new(DRIFT_MAX_DEFAULT));
         let config = Arc::new(story.config.clone());
         let (mut machine, receiver) = Connection::new(side, config, hello, clock, now);
         machine.stop_stamps();
+
         let is_strict = story.ends == Ends::Both;
         let mut app = App { drops_left: search.drops, is_strict, ..App::default() };
         if story.channels.contains(side) {
             machine.offer_channels(id.get());
             app.sender = Some(ChannelSender::new(&story.config));
-            app.receiver = (story.channels == Ends::Both).then(ChannelReceiver::default);
+            if story.channels == Ends::Both {
+                app.receiver = Some(ChannelReceiver::default());
+            }
         } else if story.ends.contains(side) {
             machine.report_room();
         }
+
         Self { machine, receiver, app, pipe: Vec::new() }
     }
 
@@ -144,16 +149,20 @@ impl End {
             Ask::Tell { len } => {
                 let message = request(body(self.app.told, len));
                 self.app.has_failed |= self.machine.one_way(now, message).is_err();
-                return self.app.told += 1;
+                self.app.told += 1;
+                return;
             }
             Ask::Send { len, is_dropped } => {
                 let sender = self.app.sender.as_mut().expect("the story offers channels");
-                return sender.send(now, &mut self.machine, len, is_dropped);
+                sender.send(now, &mut self.machine, len, is_dropped);
+                return;
             }
         };
+
         let request = Request { shape, chunk_len_max: declared, ..request(bytes) };
         let Ok(call) = self.machine.request(now, request) else { return };
         self.app.own.insert(call, (ask, nth));
+
         if let Ask::Echo { chunks, len, .. } = ask {
             let chunks = (0..chunks).map(|_| body(b'.', len)).collect();
             self.app.sending.insert(StreamRef::Call(call), (chunks, true));
@@ -168,6 +177,7 @@ impl End {
             }
             return;
         };
+
         match event {
             Event::Connected(_) if self.app.receiver.is_some() => {
                 ChannelReceiver::connect(&mut self.machine);
@@ -177,16 +187,7 @@ impl End {
             Event::Response { call, result, held, .. } => {
                 self.answered(now, call, result.is_ok(), held);
             }
-            Event::OneWay { body, .. } => {
-                if let Some(receiver) = &mut self.app.receiver
-                    && !receiver.take(now, &mut self.machine, &body)
-                {
-                    return;
-                }
-                self.app.has_failed |= body[0] != self.app.heard;
-                self.app.heard += 1;
-                self.app.letters.push_back(body);
-            }
+            Event::OneWay { body, .. } => self.receive_one_way(now, body),
             Event::Chunk { stream, body, held, .. } => {
                 self.machine.release(now, held);
                 // The handler echoes the chunk. The caller only consumes the echo.
@@ -199,27 +200,47 @@ impl End {
                 self.app.sending.entry(stream).or_default().1 = true;
                 self.send(now, stream);
             }
-            Event::Cancelled(id) => {
-                self.app.running.retain(|(of, ..)| *of != id);
-                self.app.sending.remove(&StreamRef::Inbound(id));
-                // Cancel the nested calls that the handler has made.
-                let mine = |of: &(&CallId, &(InboundId, Bytes))| of.1.0 == id;
-                let calls: Vec<_> = self.app.nested.iter().filter(mine).map(|of| *of.0).collect();
-                for call in calls {
-                    self.app.nested.remove(&call);
-                    self.machine.cancel(now, call);
-                }
-            }
+            Event::Cancelled(id) => self.cancel_handler(now, id),
             Event::Sendable(stream) => self.send(now, stream),
             _ => {}
         }
     }
 
+    /// Queues a one-way message for its handler, unless the channel discards it.
+    fn receive_one_way(&mut self, now: Now, body: Bytes) {
+        if let Some(receiver) = &mut self.app.receiver
+            && !receiver.take(now, &mut self.machine, &body)
+        {
+            return;
+        }
+
+        // The first byte is the message's number, which shows a lost or reordered message.
+        self.app.has_failed |= body[0] != self.app.heard;
+        self.app.heard += 1;
+        self.app.letters.push_back(body);
+    }
+
+    /// Ends the handler of the call `id`, and cancels the nested calls that it has made.
+    fn cancel_handler(&mut self, now: Now, id: InboundId) {
+        self.app.running.retain(|(of, ..)| *of != id);
+        self.app.sending.remove(&StreamRef::Inbound(id));
+
+        let of_handler = self.app.nested.iter().filter(|(_, (handler, _))| *handler == id);
+        let calls: Vec<_> = of_handler.map(|(call, _)| *call).collect();
+        for call in calls {
+            self.app.nested.remove(&call);
+            self.machine.cancel(now, call);
+        }
+    }
+
+    /// Starts the handler of a request, whose first byte is the number of nested calls to make.
     fn handle(&mut self, now: Now, id: InboundId, bytes: Bytes, depth: u8) {
         if bytes[0] == 0 {
             let len = if bytes.len() == 2 { usize::from(bytes[1]) * 1_000 } else { 1 };
-            return self.app.running.push_back((id, bytes, len));
+            self.app.running.push_back((id, bytes, len));
+            return;
         }
+
         let further = body(bytes[0] - 1, bytes.len());
         match self.machine.request(now, Request { depth: depth + 1, ..request(further) }) {
             Ok(call) => drop(self.app.nested.insert(call, (id, bytes))),
@@ -230,10 +251,14 @@ impl End {
     fn answered(&mut self, now: Now, call: CallId, is_ok: bool, held: Held) {
         self.app.has_failed |= !is_ok && self.app.is_strict;
         self.app.sending.remove(&StreamRef::Call(call));
+
+        // The end of a nested call lets its handler answer.
         if let Some((id, bytes)) = self.app.nested.remove(&call) {
             self.machine.release(now, held);
-            return self.app.running.push_back((id, bytes, 1));
+            self.app.running.push_back((id, bytes, 1));
+            return;
         }
+
         match self.app.own.remove(&call) {
             Some((Ask::Fetch { is_taken: false, .. }, _)) if is_ok => {
                 self.app.untaken.push((call, held));
@@ -248,8 +273,10 @@ impl End {
 
     fn take(&mut self, now: Now) {
         if let Some((_, held)) = self.app.held.pop_front() {
-            return self.machine.release(now, held);
+            self.machine.release(now, held);
+            return;
         }
+
         self.app.is_asleep = !self.can_write();
         self.app.kept.pop_front();
     }
@@ -264,11 +291,17 @@ impl End {
                 Some(receiver) => receiver.settle(now, &mut self.machine, &letter),
                 None => self.machine.settle_one_ways(now, 1, 0),
             }
-            return self.app.kept.push_back(letter);
+            self.app.kept.push_back(letter);
+            return;
         }
-        if let Some(sender) = self.app.sender.as_mut().filter(|sender| sender.can_resume()) {
-            return sender.resume(now, &mut self.machine);
+
+        if let Some(sender) = &mut self.app.sender
+            && sender.can_resume()
+        {
+            sender.resume(now, &mut self.machine);
+            return;
         }
+
         let Some((id, _request, len)) = self.app.running.pop_front() else { return };
         let _ = self.machine.respond(now, id, Ok(Body::Owned(body(b'.', len))));
     }
@@ -291,6 +324,7 @@ impl End {
                 }
             }
         }
+
         if std::mem::take(is_last) {
             let _ = match stream {
                 StreamRef::Call(_) => self.machine.finish(now, stream).is_ok(),
@@ -324,12 +358,14 @@ impl End {
     fn has_ended(&self) -> bool {
         let App { own, nested, running, held, is_strict, has_failed, .. } = &self.app;
         let has_lost = *is_strict && self.machine.mailbox().lost > 0;
-        !(*has_failed || has_lost || self.machine.has_one_ways())
-            && self.app.sender.as_ref().is_none_or(ChannelSender::is_flushed)
-            && own.is_empty()
-            && nested.is_empty()
-            && running.is_empty()
-            && held.is_empty()
+        if *has_failed || has_lost || self.machine.has_one_ways() {
+            return false;
+        }
+
+        let is_flushed = self.app.sender.as_ref().is_none_or(ChannelSender::is_flushed);
+        let is_idle = own.is_empty() && nested.is_empty() && running.is_empty() && held.is_empty();
+        is_flushed
+            && is_idle
             && self.machine.calls_open() + self.machine.inbound_open() == 0
             && !self.machine.is_closed()
     }
@@ -341,6 +377,7 @@ impl Pair {
         let now = HostClock::right().read(0);
         let ends = [0, 1].map(|at| End::new(at, story, search, now));
         let mut pair = Self { ends, now };
+
         for at in [0, 1, 0, 1] {
             pair.act(Act::Write(at));
             while !pair.ends[1 - at].pipe.is_empty() {
@@ -348,8 +385,11 @@ impl Pair {
             }
             pair.act(Act::Hear(1 - at));
         }
+
         for (end, asks) in pair.ends.iter_mut().zip(story.asks) {
-            asks.iter().for_each(|&ask| end.ask(now, ask, 1));
+            for &ask in asks {
+                end.ask(now, ask, 1);
+            }
             end.finish_step(now);
         }
         pair
@@ -360,6 +400,7 @@ impl Pair {
         if let Act::Read(at) | Act::Hear(at) | Act::Answer(at) | Act::Drop(at) = act {
             self.ends[at].app.is_asleep = false;
         }
+
         match act {
             Act::Write(at) => {
                 let [one, other] = &mut self.ends;
@@ -371,23 +412,29 @@ impl Pair {
             Act::Answer(at) => self.ends[at].answer(now),
             Act::Take(at) => self.ends[at].take(now),
             Act::Drop(at) => self.ends[at].give_up(now),
-            Act::Pass => {
-                let timers = self.ends.each_ref().map(End::timer);
-                let by =
-                    next_timer(timers, now.mono).map_or(Duration::ZERO, |at| at.since(now.mono));
-                self.now = Now { mono: now.mono + by, wall: now.wall + by };
-                let now = self.now;
-                for end in &mut self.ends {
-                    end.app.is_asleep &= end.timer().is_none_or(|at| at > now.mono);
-                    end.machine.handle_timeout(now);
-                    if let Some(sender) = &mut end.app.sender {
-                        sender.handle_timeout(now);
-                    }
-                }
-            }
+            Act::Pass => self.pass_time(),
         }
+
         for end in &mut self.ends[act.ends()] {
             end.finish_step(self.now);
+        }
+    }
+
+    /// Advances the time to the next timer, and lets both ends handle their timeouts.
+    fn pass_time(&mut self) {
+        let before = self.now;
+        let timers = self.ends.each_ref().map(End::timer);
+        let by = next_timer(timers, before.mono).map_or(Duration::ZERO, |at| at.since(before.mono));
+        let now = Now { mono: before.mono + by, wall: before.wall + by };
+        self.now = now;
+
+        for end in &mut self.ends {
+            // A timer that is due wakes the connection's task.
+            end.app.is_asleep &= end.timer().is_none_or(|at| at > now.mono);
+            end.machine.handle_timeout(now);
+            if let Some(sender) = &mut end.app.sender {
+                sender.handle_timeout(now);
+            }
         }
     }
 
@@ -405,6 +452,7 @@ impl Pair {
         let end @ End { machine, receiver, app, .. } = &self.ends[at];
         let mut digest = Digest::default();
         digest.add(&format_args!("{at}|{:?}|{:?}|{app:?}", machine.state(), receiver.state()));
+
         let sender = app.sender.as_ref();
         EndSummary {
             digest: digest.value(),

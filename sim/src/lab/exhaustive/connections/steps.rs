@@ -42,14 +42,18 @@ impl<'a> Steps<'a> {
         if act == Act::Pass {
             state.pass_time();
         }
+
         for at in act.ends() {
             let cause = (act, state.ends[at].digest, state.now, pipe.map(|at| state.pipes[at]));
-            let (end, bytes) = self.known.get(&cause).copied().unwrap_or_else(|| {
+            let (end, bytes) = if let Some(&effect) = self.known.get(&cause) {
+                effect
+            } else {
                 self.play(way);
                 let effect = (self.pair.end(at), pipe.map(|at| self.pair.pipe(at)));
                 self.known.insert(cause, effect);
                 effect
-            });
+            };
+
             state.ends[at] = end;
             if let Some((at, bytes)) = pipe.zip(bytes) {
                 state.pipes[at] = bytes;

@@ -103,8 +103,11 @@ pub(super) struct Summary {
 
 impl Summary {
     pub(super) fn can(&self, act: Act) -> bool {
+        if self.is_settled_early() {
+            return false;
+        }
+
         match act {
-            _ if self.is_settled_early() => false,
             Act::Write(at) => self.pipes[1 - at].len < PIPE_LEN && self.ends[at].can_write,
             Act::Read(at) => self.pipes[at].len > 0,
             Act::Hear(at) => self.ends[at].can_hear,
@@ -136,7 +139,8 @@ impl Summary {
 
     /// Returns whether no step is possible, other than passing time or cancelling a call.
     fn is_at_rest(&self) -> bool {
-        !ACTS.iter().any(|&act| !matches!(act, Act::Pass | Act::Drop(_)) && self.can(act))
+        let mut work = ACTS.iter().filter(|act| !matches!(act, Act::Pass | Act::Drop(_)));
+        !work.any(|&act| self.can(act))
     }
 
     /// Returns whether no step is possible, other than cancelling a call.
