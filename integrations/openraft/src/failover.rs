@@ -60,23 +60,33 @@ async fn replace<C: RaftGroup, M: Machine<C>>(
     if before.current_leader != Some(gone) || before.id == gone {
         return Ok(());
     }
+
     let mut voters = preferred(before.membership_config.voter_ids(), member.shard);
     voters.retain(|&id| id != gone);
-    let Some(rank) = (0..).zip(&voters).find_map(|(rank, &id)| (id == before.id).then_some(rank))
-    else {
+    let Some(rank) = voters.iter().position(|&id| id == before.id) else {
+        // This member is no voter, so it takes no part in the election.
         return Ok(());
     };
+
     // A transfer that names another node as its target only ends the lease on this member.
     let transfer = TransferLeaderRequest::new(before.vote.clone(), gone, None);
     let _only_its_target_refuses = raft.handle_transfer_leader(transfer).await?;
 
-    let until = runtime.now().mono + Duration::from_millis(raft.config().election_timeout_min);
-    let mut round = TURN * u32::try_from(voters.len()).unwrap_or(u32::MAX);
-    runtime.sleep(TURN * rank).await;
+    let election_timeout = Duration::from_millis(raft.config().election_timeout_min);
+    let until = runtime.now().mono + election_timeout;
+    let mut round = turns(voters.len());
+    runtime.sleep(turns(rank)).await;
+
+    // The attempts end when the vote changes, because an election has then begun.
     while member.may_stand() && current().vote == before.vote && runtime.now().mono < until {
         raft.trigger().elect(true).await?;
         runtime.sleep(round).await;
         round *= 2;
     }
     Ok(())
+}
+
+/// Returns how long it takes until `count` voters have each had their first turn.
+fn turns(count: usize) -> Duration {
+    TURN * u32::try_from(count).unwrap_or(u32::MAX)
 }

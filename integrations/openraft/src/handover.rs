@@ -30,6 +30,7 @@ pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>
         };
         let _may_be_undecided = member.node.runtime().timeout(ASK_TIMEOUT, election).await;
     }
+
     let before = raft.metrics().borrow_watched().clone();
     let others = successors(&before, member.shard);
     if !before.state.is_leader() || others.is_empty() {
@@ -45,6 +46,7 @@ pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>
             return;
         }
     }
+
     // No voter took over. A transfer to itself stops this member's reads and writes. That is needed
     // because the followers end its lease when they learn of the leave, so a lease read could be
     // stale.
@@ -77,16 +79,19 @@ pub(crate) async fn transfer_or_resume<C: RaftGroup<Term = u64>, M: Machine<C>>(
         return Ok(());
     }
     raft.trigger().transfer_leader(target).await?;
+
     let timeout = Duration::from_millis(raft.config().election_timeout_min);
     // Only a greater vote makes a leader step down, so this one takes the target's. That is safe:
     // the answer goes to no candidate, and a real request has its log checked as usual.
     let candidate = C::LeaderId::new(before.current_term + 1, target);
     let mut metrics = raft.server_metrics();
+
     loop {
         let election = metrics.wait_until(|metrics| metrics.vote != before.vote);
         if member.node.runtime().timeout(timeout, election).await.is_ok() {
             return Ok(());
         }
+
         let vote = C::Vote::from_leader_id(candidate.clone(), false);
         let last_log_id = raft.data_metrics().borrow_watched().last_log.clone();
         let request = openraft::raft::VoteRequest { vote, last_log_id, leadership_transfer: true };
@@ -105,6 +110,7 @@ pub(crate) async fn abdicate<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>)
     if last.current_leader != Some(last.id) {
         return;
     }
+
     for id in successors(&last, member.shard) {
         if would_lead(member, id).await
             && let Some(client) = member.client(id)

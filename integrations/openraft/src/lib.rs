@@ -129,6 +129,7 @@ where
     let names = ServiceNames::of::<C>();
     let member = Member::start(node.downgrade(), names, config, log, machine, None, None).await;
     let member = member.map_err(StartError::Raft)?;
+
     let raft = member.raft.clone();
     if let Err(error) = node.add_service(member) {
         let _already_stopped = node.runtime().scope(raft.shutdown()).await;

@@ -60,14 +60,19 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         floor: Option<LogIdOf<C>>,
         sender: Option<Arc<dyn Sender<C>>>,
     ) -> Result<Arc<Self>, Fatal<C>> {
+        // A member with a floor starts no election until its log has reached that floor.
         let stands_later = config.enable_elect && floor.is_some();
-        config.enable_elect &= !stands_later;
+        if stands_later {
+            config.enable_elect = false;
+        }
         let may_stand = AtomicBool::new(config.enable_elect);
+
         let shard = sender.as_ref().and_then(|sender| sender.shard());
         let runtime = node.runtime();
         let network = Network::<C, M>::new(node.clone(), names, sender);
         let raft = Raft::new(runtime.id().get(), Arc::new(config), network, log, machine);
         let raft = runtime.scope(raft).await?;
+
         let member = Arc::new(Self { raft, node, names, shard, floor, may_stand });
         if let Some(node) = member.node.upgrade() {
             member.spawn_tasks(&node, stands_later);
@@ -104,6 +109,7 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
             let events = node.watch();
             node.spawn(async move { or(member.ended(), failover::watch(&member, events)).await });
         }
+
         match node.leave_guard(self.names.unnumbered) {
             Ok(guard) => {
                 let member = self.clone();
@@ -115,6 +121,8 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         }
     }
 
+    /// Withdraws the member when its node leaves. Until then, a member that `stands_later` may
+    /// start elections as soon as its log reaches its floor.
     async fn stand_until_leave(&self, guard: LeaveGuard, stands_later: bool) {
         let stand = async {
             if stands_later {
@@ -125,6 +133,7 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
             }
             pending::<()>().await;
         };
+
         or(guard.leaving(), stand).await;
         self.withdraw().await;
     }

@@ -135,12 +135,12 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
 
     async fn new_client(&mut self, target: u64, _: &C::Node) -> Peer<C, M> {
         let shard = self.sender.as_ref().and_then(|sender| sender.shard());
+        let client =
+            self.node.upgrade().map(|node| Callee::new(node.client(target), self.names, shard));
+
         Peer {
             id: target,
-            client: self
-                .node
-                .upgrade()
-                .map(|node| Callee::new(node.client(target), self.names, shard)),
+            client,
             sender: self.sender.clone(),
             confirmed: self.confirmed.entry(target).or_default().clone(),
             runtime: self.node.runtime(),
@@ -165,6 +165,13 @@ pub(crate) struct Peer<C: RaftGroup, M: Machine<C>> {
     /// Whether openraft sends only heartbeats through it, from a task of their own.
     is_for_heartbeats: bool,
     machine: PhantomData<fn(M)>,
+}
+
+/// Whether a call may pass the writes that fill its connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Urgency {
+    Urgent,
+    Ordinary,
 }
 
 impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
@@ -230,14 +237,16 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
         let session = self.confirmed.begin();
         let last = snapshot.meta.last_log_id.index();
         let request = Cbor::new((vote, snapshot.meta));
-        or(async { Err(cancel.await.into()) }, async {
-            let client = self.client(false).await.map_err(unreachable)?;
+
+        let cancelled = async { Err(cancel.await.into()) };
+        let installed = async {
+            let client = self.client(Urgency::Ordinary).await.map_err(unreachable)?;
             let sent = Self::stream::<Install<C>, _>(client, &request, snapshot.snapshot);
             let reply = sent.await.map_err(unreachable)?;
             session.confirm(last).map_err(unreachable)?;
             Ok(reply)
-        })
-        .await
+        };
+        or(cancelled, installed).await
     }
 }
 
@@ -258,13 +267,16 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             }
             answer
         };
+
         let answers = match self.sender.clone() {
             Some(sender) if self.is_for_heartbeats => {
-                Box::pin(ready(Ok(self.heartbeats(sender, requests, option.hard_ttl()))))
+                let heartbeats = self.heartbeats(sender, requests, option.hard_ttl());
+                Box::pin(ready(Ok(heartbeats)))
             }
             Some(sender) => Box::pin(ready(Ok(Pipeline::start(self, sender, requests)))),
             None => stream_append_sequential(self, requests, option),
         };
+
         Box::pin(async { Ok(Box::pin(answers.await?.map(checked)) as BoxStream<'_, _>) })
     }
 
@@ -295,7 +307,9 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             let rest = batch.split_off(C::BATCH_LEN_MAX);
             let Batch { request, encoded } = batch;
             let prev_log_id = request.prev_log_id.clone();
-            let too_late = self.fail_when_overdue(request.entries.first().map(RaftEntry::index));
+            let first_index = request.entries.first().map(RaftEntry::index);
+
+            let too_late = self.fail_when_overdue(first_index);
             let result = or(too_late, self.append(request, &encoded, len_ahead)).await;
 
             batch = match (result, rest) {
@@ -321,12 +335,13 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
 
     /// Returns a client with the headers for one call. Heartbeats and votes are urgent. Entries
     /// have a long timeout, and so do not compete with ordinary calls either.
-    async fn client(&self, is_urgent: bool) -> Result<Callee, Status> {
+    async fn client(&self, urgency: Urgency) -> Result<Callee, Status> {
         let ended = || Status::unsent(Code::Unavailable, "this node has ended");
         let mut client = self.client.clone().ok_or_else(ended)?;
-        if is_urgent {
+        if urgency == Urgency::Urgent {
             client = client.urgent();
         }
+
         if let Some(sender) = &self.sender {
             for (key, value) in sender.headers().await.map_err(unsent)? {
                 client = client.header(key, &value)?;
@@ -336,8 +351,8 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     }
 
     /// Returns a client for a batch that is sent behind `len_ahead` bytes of earlier ones.
-    async fn batch_client(&self, is_urgent: bool, len_ahead: usize) -> Result<Callee, Status> {
-        let client = self.client(is_urgent).await?;
+    async fn batch_client(&self, urgency: Urgency, len_ahead: usize) -> Result<Callee, Status> {
+        let client = self.client(urgency).await?;
         if len_ahead > 0 { client.header(FOLLOWS, &[]) } else { Ok(client) }
     }
 
@@ -346,8 +361,10 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         K: Method<Reply = Cbor<R>>,
         R: Serialize + DeserializeOwned + Send + Sync + 'static,
     {
-        let client = self.client(true).await.map_err(unreachable)?.timeout(option.hard_ttl());
-        Ok(owned(client.call_method::<K>(request).await.map_err(unreachable)?))
+        let client = self.client(Urgency::Urgent).await.map_err(unreachable)?;
+        let client = client.timeout(option.hard_ttl());
+        let reply = client.call_method::<K>(request).await.map_err(unreachable)?;
+        Ok(owned(reply))
     }
 
     /// Returns the bytes of each entry: as the log has saved them, if the sender can tell.
@@ -356,9 +373,13 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             let encode = |entry| CborCodec::encode(entry).map(Bytes::from).map_err(unsent);
             return entries.iter().map(encode).collect();
         };
+
         let indices = first.index()..first.index() + entries.len() as u64;
         let saved = sender.saved_entries(indices).await.map_err(unsent)?;
-        if saved.len() == entries.len() { Ok(saved) } else { Err(unsent("the log has lost them")) }
+        if saved.len() != entries.len() {
+            return Err(unsent("the log has lost them"));
+        }
+        Ok(saved)
     }
 
     /// Sends one batch, whose entries have the bytes `encoded`. A replica sends these very bytes,
@@ -372,6 +393,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         if self.sender.as_ref().is_some_and(|sender| sender.withholds_appends()) {
             return Err(Status::unsent(Code::Unavailable, "this leader steps aside"));
         }
+
         let len = encoded.iter().map(Bytes::len).sum();
         if self.sender.is_some() && !encoded.is_empty() {
             let body = verbatim::pack(&batch, encoded).map_err(unsent)?;
@@ -383,6 +405,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
                 reply => return reply,
             }
         }
+
         let body = match &self.sender {
             Some(sender) => sender.encode_append(batch),
             None => CborCodec::encode(&batch),
@@ -404,23 +427,37 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     {
         if len <= C::BATCH_LEN_MAX {
             let total = len_ahead + len;
-            let client = self.batch_client(total == 0, len_ahead).await?;
-            let timeout = TIME_PER_BYTE * u32::try_from(total).unwrap_or(u32::MAX);
-            let client = match &self.sender {
-                Some(sender) if self.is_for_heartbeats => client.timeout(sender.silence_max()),
-                // The follower answers after its running transaction and the next one.
-                Some(sender) if total > 0 => client.timeout(timeout + 2 * sender.stall_max()),
-                None if total > SHORT_LEN_MAX => client.timeout(timeout),
-                _ => client,
+            // A request without entries is urgent, unless it must stay behind earlier entries.
+            let urgency = if total == 0 { Urgency::Urgent } else { Urgency::Ordinary };
+            let client = self.batch_client(urgency, len_ahead).await?;
+            let client = match self.batch_timeout(total) {
+                Some(timeout) => client.timeout(timeout),
+                None => client,
             };
+
             match client.call_method::<K>(&body.clone().into()).await {
                 // The node's message limit is below the size of this batch, so stream it.
                 Err(status) if status.code == Code::TooLarge => {}
                 reply => return reply.map(owned),
             }
         }
-        let client = self.batch_client(false, len_ahead).await?;
+
+        let client = self.batch_client(Urgency::Ordinary, len_ahead).await?;
         Self::stream::<L, _>(client, &Cbor::new(()), body).await
+    }
+
+    /// Returns the timeout of a batch that has `len` bytes together with the batches ahead of it.
+    /// Returns `None` if the node's default applies.
+    fn batch_timeout(&self, len: usize) -> Option<Duration> {
+        let link_time = TIME_PER_BYTE * u32::try_from(len).unwrap_or(u32::MAX);
+        match &self.sender {
+            // The answer to a heartbeat counts even if a full link delays it.
+            Some(sender) if self.is_for_heartbeats => Some(sender.silence_max()),
+            // The follower answers after its running transaction and the next one.
+            Some(sender) if len > 0 => Some(link_time + 2 * sender.stall_max()),
+            None if len > SHORT_LEN_MAX => Some(link_time),
+            _ => None,
+        }
     }
 
     /// Opens a stream with `request`, sends `data` in chunks, and returns the reply. It has no
@@ -440,6 +477,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             if chunk.is_empty() {
                 return Ok(owned(call.reply().await?.body));
             }
+
             // Return a failed send at once. Asking for the reply would tell the peer that the data
             // is complete.
             call.send(&Raw(chunk)).await?;

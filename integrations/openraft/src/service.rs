@@ -70,11 +70,8 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
     ) -> Result<AppendEntriesResponse<C>, Status> {
         check_commit(&request)?;
         let leader = request.vote.leader_id().clone();
-        let is_synced = request.entries.is_empty()
-            && self.raft.watch_log_progress().get().is_some_and(|synced| {
-                (&synced.vote.leader_id, synced.vote.committed) == (&leader, true)
-                    && synced.last_log_id >= request.prev_log_id
-            });
+        let is_synced = request.entries.is_empty() && self.has_synced_up_to(&request);
+
         let early = async {
             // openraft runs this after the heartbeat, which has then renewed the leader's lease.
             let follows = move |state: &RaftState<C>| *state.vote_ref().leader_id() == leader;
@@ -84,6 +81,14 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
             pending().await
         };
         or(self.raft.append_entries(request), early).await.map_err(failed)
+    }
+
+    /// Returns whether the disk has the vote of the leader of `request`, and the log up to the
+    /// entry before that request.
+    fn has_synced_up_to(&self, request: &AppendEntriesRequest<C>) -> bool {
+        let Some(synced) = self.raft.watch_log_progress().get() else { return false };
+        let is_same_leader = synced.vote.leader_id == *request.vote.leader_id();
+        is_same_leader && synced.vote.committed && synced.last_log_id >= request.prev_log_id
     }
 
     /// Runs `read` on openraft's state, after all earlier requests. Returns `None` if openraft ends
@@ -110,11 +115,13 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
             entries: Vec::new(),
             leader_commit: last.clone(),
         };
+
         // openraft loses track of the entries after a snapshot that ends inside the log. It skips
         // such a snapshot if it knows that the snapshot's entries are committed.
         self.append(commit()).await?;
         let reply =
             self.raft.install_full_snapshot(vote.clone(), snapshot).await.map_err(failed)?;
+
         // openraft answers for a skipped snapshot before its entries are synced. It answers an
         // empty append only afterwards.
         match self.raft.append_entries(commit()).await.map_err(failed)? {
@@ -191,6 +198,7 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<Install<C>> for Member<C, M> {
     ) -> Result<<Install<C> as Method>::Reply, Status> {
         admit(cx)?;
         let (vote, meta) = owned(request);
+
         let mut chunks = Chunks::new(incoming, C::TRANSFER_LEN_MAX);
         let snapshot = M::SnapshotData::receive(&mut chunks).await.map_err(failed)?;
         self.install(vote, Snapshot { meta, snapshot }).await.map(Cbor::new)
@@ -200,26 +208,38 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<Install<C>> for Member<C, M> {
 /// Reads a whole stream into memory, if its sender may take part in a group.
 async fn collect<C: RaftGroup>(cx: &Context, incoming: Incoming<Raw>) -> Result<Bytes, Status> {
     admit(cx)?;
-    Bytes::receive(&mut Chunks::new(incoming, C::TRANSFER_LEN_MAX)).await.map_err(failed)
+    let mut chunks = Chunks::new(incoming, C::TRANSFER_LEN_MAX);
+    Bytes::receive(&mut chunks).await.map_err(failed)
 }
 
 /// Refuses a caller that cannot take part in a group: a guest, or a node that has left.
 pub(crate) fn admit(cx: &Context) -> Result<(), Status> {
-    let caller = cx.caller();
     // A guest chooses its own id, so it could pose as a voter.
-    if caller.is_guest {
+    if cx.caller().is_guest {
         return Err(Status::new(Code::AppError, "a guest cannot take part in a Raft group"));
     }
+
     // A leader that has left can still send while it drains, and its heartbeats would delay the
     // next election.
-    let view = cx.node().map(|node| node.members()).filter(|view| view.get(caller.id).is_none());
-    let mut gone = view.iter().flat_map(|view| view.gone()).map(|gone| &gone.member);
-    if gone.any(|member| {
-        (member.id, member.epoch, member.state) == (caller.id, caller.epoch, State::Left)
-    }) {
+    if has_caller_left(cx) {
         return Err(Status::new(Code::AppError, "the caller has left the cluster"));
     }
     Ok(())
+}
+
+/// Returns whether this node knows that the caller's process has left the cluster.
+fn has_caller_left(cx: &Context) -> bool {
+    let caller = cx.caller();
+    let Some(view) = cx.node().map(|node| node.members()) else { return false };
+    if view.get(caller.id).is_some() {
+        return false;
+    }
+
+    let mut gone = view.gone().iter().map(|gone| &gone.member);
+    gone.any(|member| {
+        let is_caller = member.id == caller.id && member.epoch == caller.epoch;
+        is_caller && member.state == State::Left
+    })
 }
 
 /// Refuses a request whose commit comes from a later leader than its vote. openraft reads the two

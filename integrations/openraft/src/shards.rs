@@ -123,10 +123,13 @@ impl Callee {
 /// with different voters, and those with the same first voter go on with different ones.
 pub(crate) fn preferred(voters: impl Iterator<Item = u64>, shard: Option<u64>) -> Vec<u64> {
     let mut voters = Vec::from_iter(voters);
+
+    // Each place takes one digit of the shard's number, whose base is the count of the voters left.
     let mut digits = shard.unwrap_or(0);
     for first in 0..voters.len() {
         let count = (voters.len() - first) as u64;
-        voters[first..].rotate_left(usize::try_from(digits % count).expect("it is below a length"));
+        let digit = usize::try_from(digits % count).expect("it is below a length");
+        voters[first..].rotate_left(digit);
         digits /= count;
     }
     voters

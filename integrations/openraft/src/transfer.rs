@@ -58,6 +58,7 @@ impl Chunks {
     /// [`TRANSFER_LEN_MAX`](crate::RaftGroup::TRANSFER_LEN_MAX). Discard what has arrived.
     pub async fn next(&mut self) -> io::Result<Option<Bytes>> {
         let chunk = self.incoming.next().await.transpose().map_err(io::Error::other)?;
+
         self.len += chunk.as_ref().map_or(0, |chunk| chunk.len() as u64);
         if self.len > self.len_max {
             let why = format!("it has over {} bytes (`RaftGroup::TRANSFER_LEN_MAX`)", self.len_max);

@@ -26,6 +26,7 @@ pub(crate) fn pack<C: RaftGroup>(
     let last = entries.last().map(RaftEntry::log_id);
     let head: Head<C> = (vote.clone(), prev_log_id.clone(), last, leader_commit.clone());
     let head = Bytes::from(CborCodec::encode(&head)?);
+
     let mut body = Vec::new();
     for part in [&head].into_iter().chain(saved) {
         body.extend_from_slice(&(part.len() as u64).to_le_bytes());
@@ -42,6 +43,7 @@ pub(crate) fn unpack<C: RaftGroup>(
 ) -> Result<(AppendEntriesRequest<C>, Vec<Bytes>), CodecError> {
     let (vote, prev_log_id, last, leader_commit): Head<C> =
         CborCodec::decode(take_part(&mut body)?)?;
+
     let mut entries = Vec::<C::Entry>::new();
     let mut saved = Vec::new();
     while !body.is_empty() {
@@ -49,6 +51,7 @@ pub(crate) fn unpack<C: RaftGroup>(
         entries.push(decode(bytes.clone())?);
         saved.push(bytes);
     }
+
     // The leader reads the bytes after openraft has chosen the entries. If the last ids agree, then
     // by Raft's log matching all entries do.
     if entries.last().map(RaftEntry::log_id) != last {

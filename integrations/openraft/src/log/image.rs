@@ -20,11 +20,14 @@ impl RedbLog {
     ) -> Result<Bytes, LogError> {
         let marks = marks.into_iter().map(|(mark, value)| Change::Mark(mark, value));
         let changes: Vec<Change> = marks.chain(snapshot.parts()).collect();
+
         let build = move || {
             let memory = Memory::default();
             drop(tables::create(memory.clone(), None, &changes)?);
-            Ok(std::mem::take(&mut *lock(&memory.0)).into())
+            let bytes = std::mem::take(&mut *lock(&memory.0));
+            Ok(bytes.into())
         };
+
         let built = match self.inner.executor {
             Executor::Pool => blocking::unblock(build).await,
             _ => build(),
@@ -38,11 +41,15 @@ impl RedbLog {
 struct Memory(Arc<Mutex<Vec<u8>>>);
 
 impl Memory {
+    /// Calls `access` with the `len` bytes at `offset`. Fails if they reach beyond the end.
     fn at(&self, offset: u64, len: usize, access: impl FnOnce(&mut [u8])) -> io::Result<()> {
         let start = usize::try_from(offset).map_err(io::Error::other)?;
         let mut bytes = lock(&self.0);
         let range = bytes.get_mut(start..).and_then(|rest| rest.get_mut(..len));
-        range.map(access).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+        let Some(range) = range else { return Err(io::ErrorKind::UnexpectedEof.into()) };
+
+        access(range);
+        Ok(())
     }
 }
 

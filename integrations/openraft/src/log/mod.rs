@@ -96,8 +96,12 @@ impl RedbLog {
             if let Err(error) = check_real_files_allowed("RedbLog::open_simulated") {
                 return Err(LogError { path, fault: error.into() });
             }
-            blocking::unblock(move || Self::new(file::open(&path, head), path, Executor::Pool))
-                .await
+
+            let open = move || {
+                let database = file::open(&path, head);
+                Self::new(database, path, Executor::Pool)
+            };
+            blocking::unblock(open).await
         })
     }
 
@@ -128,7 +132,8 @@ impl RedbLog {
         executor: Executor,
     ) -> Result<Self, LogError> {
         let log = database.and_then(|database| OpenLog::new(database, path.clone(), executor));
-        Ok(Self { inner: Arc::new(log.map_err(|fault| LogError { path, fault })?) })
+        let log = log.map_err(|fault| LogError { path, fault })?;
+        Ok(Self { inner: Arc::new(log) })
     }
 
     /// Returns the error with which every call fails, if the log has failed or is closed.
@@ -169,7 +174,8 @@ impl RedbLog {
         mark: Mark,
         value: T,
     ) -> io::Result<()> {
-        Ok(self.inner.write(Change::Mark(mark, encode(&value)?)).await?)
+        let change = Change::Mark(mark, encode(&value)?);
+        Ok(self.inner.write(change).await?)
     }
 
     pub(crate) async fn snapshot(&self) -> io::Result<Option<StoredSnapshot>> {

@@ -41,6 +41,7 @@ impl Files {
     ) -> Result<(), LogError> {
         let marks = marks.into_iter().map(|(mark, value)| Change::Mark(mark, value));
         let changes: Vec<Change> = marks.chain(snapshot.parts()).collect();
+
         let created = match self {
             Self::Real { source } => {
                 let path = path.clone();
@@ -81,10 +82,13 @@ fn open_newest(bytes: &[u8]) -> Result<Database, LogFault> {
     /// The offset of the flags in redb's header, and the flag of a two-phase commit.
     const FLAGS: u64 = 9;
     const TWO_PHASE: u8 = 4;
+
     drop(open_copy(copy_of(bytes)?)?);
+
     let copy = copy_of(bytes)?;
     let head = Head::read(&copy).map_err(LogFault::at_open)?;
     let offset = head.map_or(0, Head::database_offset) + FLAGS;
+
     let mut flags = [0];
     copy.read(offset, &mut flags)?;
     copy.write(offset, &[flags[0] & !TWO_PHASE])?;

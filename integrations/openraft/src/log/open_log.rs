@@ -72,6 +72,16 @@ struct Group {
     waiters: Vec<Done>,
 }
 
+/// A range of entries, as the tail had it at one moment.
+struct TailRead {
+    /// The indices that must be read from the file.
+    older: Range<u64>,
+    /// The entries after those.
+    recent: Vec<Bytes>,
+    /// The value of [`State::removals`] at that moment.
+    removals: u64,
+}
+
 impl OpenLog {
     pub(super) fn new(
         database: Database,
@@ -89,6 +99,8 @@ impl OpenLog {
             removals: 0,
             sync_times: [Duration::ZERO; 2],
         };
+        let snapshot_end = reader.snapshot_end()?;
+
         Ok(Self {
             path,
             executor,
@@ -96,7 +108,7 @@ impl OpenLog {
             state: Mutex::new(state),
             has_grown: Notify::new(),
             borrowers: Arc::default(),
-            snapshot_end: Arc::new(reader.snapshot_end()?.into()),
+            snapshot_end: Arc::new(snapshot_end.into()),
         })
     }
 
@@ -122,6 +134,7 @@ impl OpenLog {
 
     pub(super) async fn appended(&self, index: u64) {
         loop {
+            // The wait begins before the check, so that it misses no append between the two.
             let has_grown = self.has_grown.notified();
             if self.last_index() >= Some(index) {
                 return;
@@ -138,26 +151,34 @@ impl OpenLog {
         len_max: usize,
     ) -> Result<Vec<Bytes>, LogError> {
         let (saved, recent) = loop {
-            let (removals, (older, recent)) = {
-                let state = self.open_state()?;
-                (state.removals, state.tail.read(&range))
-            };
+            let TailRead { older, recent, removals } = self.read_tail(&range)?;
             if older.is_empty() {
                 break (Vec::new(), recent);
             }
+
             let saved = self.read(older, move |reader| reader.entries(len_max)).await?;
             // The file is read later than the tail. Only a removal can have changed these entries.
             if self.state().removals == removals {
                 break (saved, recent);
             }
         };
+
+        let mut entries = Vec::new();
         let mut len = 0;
-        let fits = |entry: &Bytes| {
-            let has_room = len < len_max;
+        for entry in saved.into_iter().chain(recent) {
+            if len >= len_max {
+                break;
+            }
             len += entry.len();
-            has_room
-        };
-        Ok(saved.into_iter().chain(recent).take_while(fits).collect())
+            entries.push(entry);
+        }
+        Ok(entries)
+    }
+
+    fn read_tail(&self, range: &Range<u64>) -> Result<TailRead, LogError> {
+        let state = self.open_state()?;
+        let (older, recent) = state.tail.read(range);
+        Ok(TailRead { older, recent, removals: state.removals })
     }
 
     /// Runs `work` on the executor. It sees only the saved entries with these `indices`.
@@ -167,7 +188,8 @@ impl OpenLog {
         work: impl FnOnce(Reader) -> Result<T, LogFault> + Send + 'static,
     ) -> Result<T, LogError> {
         let borrowed = self.borrowers.clone().read_owned().await;
-        let database = self.state().database.clone().map_err(|fault| self.error(fault))?;
+        let database = self.database()?;
+
         let read = move || {
             // Even this can wait for the disk: redb holds a lock while it extends the file.
             let reader = Reader::new(&database, indices)?;
@@ -189,16 +211,18 @@ impl OpenLog {
         if *saved_end >= Some(snapshot.end) {
             return Ok(false);
         }
+
+        // With a journal, all parts but the last bypass the queue.
         let mut parts = Vec::from_iter(snapshot.parts());
-        let has_journal =
-            self.state().database.as_ref().is_ok_and(|database| database.has_journal());
-        if has_journal && parts.len() > 1 {
+        if self.has_journal() && parts.len() > 1 {
             // A cancelled call may have queued its last part, which still needs the spare table.
             self.flush(None).await?;
             for part in parts.drain(..parts.len() - 1) {
-                saved_end = self.sharing_the_disk(self.write_aside(part, saved_end)).await?;
+                let write = self.write_aside(part, saved_end);
+                saved_end = self.sharing_the_disk(write).await?;
             }
         }
+
         for part in parts {
             self.write(part).await?;
         }
@@ -206,16 +230,23 @@ impl OpenLog {
         Ok(true)
     }
 
+    fn has_journal(&self) -> bool {
+        self.state().database.as_ref().is_ok_and(|database| database.has_journal())
+    }
+
     /// Awaits `work`. If the queue has used the disk meanwhile, leaves the disk to it for as long
     /// again.
     async fn sharing_the_disk<T>(&self, work: impl Future<Output = T>) -> T {
         let Some(runtime) = chinwag::NodeRuntime::try_current() else { return work.await };
+
         let began = runtime.now().mono;
-        let (earlier, _) = self.transactions();
+        let (begun_before, _) = self.transactions();
         let output = work.await;
+
         let (begun, is_running) = self.transactions();
-        if is_running || begun > earlier {
-            runtime.sleep(runtime.now().mono.since(began).min(PAUSE_MAX)).await;
+        if is_running || begun > begun_before {
+            let took = runtime.now().mono.since(began);
+            runtime.sleep(took.min(PAUSE_MAX)).await;
         }
         output
     }
@@ -228,13 +259,15 @@ impl OpenLog {
         saved_end: OwnedMutexGuard<Option<u64>>,
     ) -> Result<OwnedMutexGuard<Option<u64>>, LogError> {
         let borrowed = self.borrowers.clone().read_owned().await;
-        let database = self.state().database.clone().map_err(|fault| self.error(fault))?;
+        let database = self.database()?;
+
         let write = move || {
             let written = tables::commit_aside(&database, part);
             drop(database);
             drop(borrowed);
             written.map(|()| saved_end)
         };
+
         match self.executor.run(write).await {
             Ok(saved_end) => Ok(saved_end),
             Err(fault) => {
@@ -260,8 +293,12 @@ impl OpenLog {
     ) -> Result<(), LogError> {
         self.submit(Some(Change::Append(entries)), done)?;
         self.has_grown.notify_waiters();
+
         let is_behind = self.state().queued.len > QUEUED_LEN_MAX;
-        if is_behind { self.flush(None).await } else { Ok(()) }
+        if is_behind {
+            self.flush(None).await?;
+        }
+        Ok(())
     }
 
     /// Queues `change`, and waits until it is on the disk.
@@ -277,10 +314,17 @@ impl OpenLog {
     pub(super) async fn close(self: &Arc<Self>) -> Result<(), LogError> {
         let flushed = self.flush(None).await;
         let database = self.fail(&LogFault::Closed);
+
+        // The file closes with the last reference to the database, so the jobs must drop theirs
+        // first. Closing writes to the disk, and therefore runs on the executor.
         drop(self.borrowers.write().await);
         self.executor.run(move || drop(database)).await;
-        flushed
-            .or_else(|error| if let LogFault::Closed = error.fault { Ok(()) } else { Err(error) })
+
+        match flushed {
+            // Closing a log twice is no error.
+            Err(LogError { fault: LogFault::Closed, .. }) => Ok(()),
+            flushed => flushed,
+        }
     }
 
     /// Queues `change`, if any, and waits until it and all earlier changes are on the disk.
@@ -290,13 +334,17 @@ impl OpenLog {
         result.await.unwrap_or_else(|_| Err(self.error(LogFault::Closed)))
     }
 
+    /// Queues `change`, if any, and calls `done` at the end of the next transaction.
     fn submit(self: &Arc<Self>, change: Option<Change>, done: Done) -> Result<(), LogError> {
         let mut state = self.open_state()?;
         if let Some(change) = change {
             state.queue(change);
         }
         state.queued.waiters.push(done);
-        let needs_writer = !std::mem::replace(&mut state.has_writer, true);
+
+        let needs_writer = !state.has_writer;
+        state.has_writer = true;
+        // The writer takes the lock too, and may run in place.
         drop(state);
         if needs_writer {
             Writer { log: self.clone(), is_done: false }.start();
@@ -308,17 +356,32 @@ impl OpenLog {
     /// still open.
     fn fail(&self, fault: &LogFault) -> Option<Arc<Database>> {
         let mut state = self.state();
-        state.database.as_ref().ok()?;
+        // The first fault stays, because it is the cause.
+        if state.database.is_err() {
+            return None;
+        }
+
         let database = std::mem::replace(&mut state.database, Err(fault.clone()));
         let waiters = take(&mut state.queued).waiters;
         drop(state);
-        waiters.into_iter().for_each(|done| done(Err(self.error(fault.clone()))));
+
+        for done in waiters {
+            done(Err(self.error(fault.clone())));
+        }
         database.ok()
     }
 
+    /// Returns the database, unless the log has failed or is closed.
+    fn database(&self) -> Result<Arc<Database>, LogError> {
+        self.state().database.clone().map_err(|fault| self.error(fault))
+    }
+
+    /// Locks the state, unless the log has failed or is closed.
     fn open_state(&self) -> Result<MutexGuard<'_, State>, LogError> {
         let state = self.state();
-        state.database.as_ref().map_err(|fault| self.error(fault.clone()))?;
+        if let Err(fault) = &state.database {
+            return Err(self.error(fault.clone()));
+        }
         Ok(state)
     }
 
@@ -335,12 +398,18 @@ impl State {
     /// Records that the transaction of `group` has taken `time`, and is on the disk.
     fn saved(&mut self, group: &Group, time: Duration) {
         self.tail.saved(group.number);
-        if group.len <= MEDIUM_LEN_MAX && !group.has_snapshot {
-            let time = if group.len <= SMALL_LEN_MAX { time } else { time / 3 };
-            self.sync_times = [self.sync_times[1], time];
+
+        // The time of a large transaction says little about that of a vote.
+        if group.len > MEDIUM_LEN_MAX || group.has_snapshot {
+            return;
         }
+
+        let estimate = if group.len <= SMALL_LEN_MAX { time } else { time / 3 };
+        let [_, previous] = self.sync_times;
+        self.sync_times = [previous, estimate];
     }
 
+    /// Makes `change` visible to readers, and adds it to the next transaction.
     fn queue(&mut self, change: Change) {
         match &change {
             Change::Append(entries) => {
@@ -361,6 +430,7 @@ impl State {
             Change::Mark(mark, value) => drop(self.marks.insert(*mark, value.clone())),
             Change::SnapshotPart(_) => self.queued.has_snapshot = true,
         }
+
         self.queued.changes.push(change);
     }
 }
@@ -424,23 +494,37 @@ impl Writer {
                 return None;
             }
         };
+
         let mut group = take(&mut state.queued);
         state.queued.number = group.number + 1;
+
         let mut changes = take(&mut group.changes);
         // Every entry up to the commit index is in this transaction or in an earlier one.
-        changes.extend(state.committed.take().map(|id| Change::Mark(Mark::Committed, id)));
-        let commit =
-            move || if changes.is_empty() { Ok(()) } else { tables::commit(&database, &changes) };
+        if let Some(id) = state.committed.take() {
+            changes.push(Change::Mark(Mark::Committed, id));
+        }
+
+        let commit = move || {
+            // A flush without a change only waits for the earlier transactions.
+            if changes.is_empty() {
+                return Ok(());
+            }
+            tables::commit(&database, &changes)
+        };
         Some((group, commit))
     }
 
+    /// Records the `result` of the transaction of `group`, and passes it to the group's waiters.
     fn finish(&self, group: Group, result: Result<(), LogFault>, time: Duration) {
         match &result {
             Ok(()) => self.log.state().saved(&group, time),
             Err(fault) => drop(self.log.fail(fault)),
         }
+
         let result = result.map_err(|fault| self.log.error(fault));
-        group.waiters.into_iter().for_each(|done| done(result.clone()));
+        for done in group.waiters {
+            done(result.clone());
+        }
     }
 }
 

@@ -28,9 +28,13 @@ impl Originals {
         entries: &[C::Entry],
         bytes: Vec<Bytes>,
     ) -> io::Result<Arc<Batch>> {
-        let by_id =
-            entries.iter().zip(bytes).map(|(entry, bytes)| Ok((encode(&entry.log_id())?, bytes)));
-        let batch = Arc::new(Batch(by_id.collect::<io::Result<_>>()?));
+        let mut by_id = BTreeMap::new();
+        for (entry, original) in entries.iter().zip(bytes) {
+            let id = encode(&entry.log_id())?;
+            by_id.insert(id, original);
+        }
+        let batch = Arc::new(Batch(by_id));
+
         let mut batches = lock(&self.0);
         batches.retain(|batch| batch.strong_count() > 0);
         batches.push(Arc::downgrade(&batch));
@@ -43,6 +47,7 @@ impl Originals {
         if batches.is_empty() {
             return Ok(None);
         }
+
         let id = encode(&entry.log_id())?;
         Ok(batches.iter().find_map(|batch| batch.0.get(&id)).cloned())
     }

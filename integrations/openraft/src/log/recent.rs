@@ -43,21 +43,29 @@ impl Recent {
         let remaining = earlier.entries.range(self.kept.clone());
         self.entries.extend(remaining.map(|(index, entry)| (*index, entry.clone())));
         self.narrow(earlier.kept.clone());
+
+        // A later value of a mark replaces an earlier one.
         for (name, value) in &earlier.marks {
             self.marks.entry(name.clone()).or_insert_with(|| value.clone());
         }
     }
 
+    /// Removes the entries from the index `start` on.
     fn truncate(&mut self, start: u64) {
         self.narrow(0..start);
-        while let Some(last) = self.entries.last_entry().filter(|last| *last.key() >= start) {
+        while let Some(last) = self.entries.last_entry()
+            && *last.key() >= start
+        {
             last.remove();
         }
     }
 
+    /// Also hides the earlier entries outside of `kept`.
     fn narrow(&mut self, kept: Range<u64>) {
         let start = self.kept.start.max(kept.start);
-        self.kept = start..self.kept.end.min(kept.end).max(start);
+        let end = self.kept.end.min(kept.end);
+        // `BTreeMap::range` panics if a range ends before its start.
+        self.kept = start..end.max(start);
     }
 }
 
@@ -74,9 +82,13 @@ impl Changes for Recent {
                 APPEND => {
                     let index = body.try_get_u64_le().ok()?;
                     self.truncate(index);
-                    self.entries.insert(index, field::take(&mut body)?);
+                    let entry = field::take(&mut body)?;
+                    self.entries.insert(index, entry);
                 }
-                TRUNCATE => self.truncate(body.try_get_u64_le().ok()?),
+                TRUNCATE => {
+                    let start = body.try_get_u64_le().ok()?;
+                    self.truncate(start);
+                }
                 PURGE => {
                     let end = body.try_get_u64_le().ok()?;
                     self.narrow(end..u64::MAX);
@@ -84,7 +96,8 @@ impl Changes for Recent {
                 }
                 MARK => {
                     let name = field::take_text(&mut body)?;
-                    self.marks.insert(name, field::take(&mut body)?);
+                    let value = field::take(&mut body)?;
+                    self.marks.insert(name, value);
                 }
                 _ => return None,
             }
@@ -99,9 +112,11 @@ impl Changes for Recent {
             entries.retain_in(..self.kept.start, |_, _| false)?;
         }
         entries.retain_in(self.kept.end.., |_, _| false)?;
+
         for (index, entry) in &self.entries {
             entries.insert(index, &entry[..])?;
         }
+
         let mut marks = writes.open_table(MARKS)?;
         for (name, value) in &self.marks {
             marks.insert(name.as_str(), &value[..])?;

@@ -28,7 +28,8 @@ impl RedbLog {
     /// As [`RedbLog::open`].
     pub fn open_simulated(disk: &Disk, path: impl Into<PathBuf>) -> Result<Self, LogError> {
         let path = path.into();
-        Self::new(open(disk, &path, Some(Head::SIMULATED)), path, Executor::Simulated(disk.clone()))
+        let database = open(disk, &path, Some(Head::SIMULATED));
+        Self::new(database, path, Executor::Simulated(disk.clone()))
     }
 
     /// Like [`RedbLog::open_simulated`], but a new file gets the format of release 0.1.6.
@@ -38,7 +39,8 @@ impl RedbLog {
         path: impl Into<PathBuf>,
     ) -> Result<Self, LogError> {
         let path = path.into();
-        Self::new(open(disk, &path, None), path, Executor::Simulated(disk.clone()))
+        let database = open(disk, &path, None);
+        Self::new(database, path, Executor::Simulated(disk.clone()))
     }
 }
 
@@ -48,7 +50,9 @@ fn open(disk: &Disk, path: &Path, head: Option<Head>) -> Result<Database, LogFau
     if !disk.exists(path)? {
         create(disk, path, head, &[])?;
     }
-    let database = tables::open(medium(disk.clone(), Backend::lock(disk.open(path)?)?), CACHE_LEN)?;
+
+    let backend = Backend::lock(disk.open(path)?)?;
+    let database = tables::open(medium(disk.clone(), backend), CACHE_LEN)?;
     disk.sync_dir(directory(path))?;
     Ok(database)
 }
@@ -69,9 +73,12 @@ pub(super) fn create(
     if disk.exists(path)? {
         return Err(exists());
     }
+
     let mut new = path.as_os_str().to_owned();
     new.push(".new");
-    tables::create_and_close(Backend::lock(disk.create(&new)?)?, head, changes)?;
+    let backend = Backend::lock(disk.create(&new)?)?;
+    tables::create_and_close(backend, head, changes)?;
+
     disk.rename(&new, path)?;
     Ok(disk.sync_dir(directory(path))?)
 }
@@ -84,7 +91,11 @@ pub(super) fn read(disk: &Disk, path: &Path) -> Result<Vec<u8>, LogFault> {
 
 /// Returns the directory that holds `path`.
 fn directory(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        // The parent of a bare file name is the empty path.
+        _ => Path::new("."),
+    }
 }
 
 /// A simulated file as redb's storage. This process holds the file's lock.

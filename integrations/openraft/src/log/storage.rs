@@ -77,13 +77,18 @@ impl<C: RaftTypeConfig> RaftLogReader<C> for EntryLog<C> {
             Bound::Excluded(&end) => end,
             Bound::Unbounded => u64::MAX,
         };
+
         self.read(start..end, usize::MAX).await
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<C::Entry>> {
         let entries = self.read_request(start..end).await?;
+
         // A purge can overtake this read, and openraft would send the rest with a gap before it.
-        Ok(if entries.first().map(RaftEntry::index) == Some(start) { entries } else { Vec::new() })
+        if entries.first().map(RaftEntry::index) != Some(start) {
+            return Ok(Vec::new());
+        }
+        Ok(entries)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<C>>> {
@@ -96,9 +101,12 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for EntryLog<C> {
 
     async fn get_log_state(&mut self) -> io::Result<LogState<C>> {
         let purged: Option<LogIdOf<C>> = self.log.mark(Mark::Purged)?;
-        let last = self.log.inner.last_index().map_or(0..0, |index| index..index + 1);
-        let last = self.read(last, usize::MAX).await?.pop().map(|entry| entry.log_id());
-        Ok(LogState { last_log_id: last.or_else(|| purged.clone()), last_purged_log_id: purged })
+        let last_indices = self.log.inner.last_index().map_or(0..0, |index| index..index + 1);
+        let last = self.read(last_indices, usize::MAX).await?.pop().map(|entry| entry.log_id());
+
+        // A log without entries ends at the last entry that was purged.
+        let last_log_id = last.or_else(|| purged.clone());
+        Ok(LogState { last_log_id, last_purged_log_id: purged })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -121,12 +129,16 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for EntryLog<C> {
         let mut committed = self.log.mark::<Option<LogIdOf<C>>>(Mark::Committed)?.flatten();
         let mut next = committed.next_index();
         let mut last_change = None;
+
         loop {
             let entries = self.read(next..u64::MAX, READ_LEN_MAX).await?;
             let Some(last) = entries.last() else { return Ok(committed) };
             next = last.index() + 1;
+
             for change in entries.iter().filter(|entry| entry.get_membership().is_some()) {
-                committed = last_change.replace(change.log_id()).or(committed);
+                // A leader appends a change of the voters only after the previous one is committed.
+                let previous_change = last_change.replace(change.log_id());
+                committed = previous_change.or(committed);
             }
         }
     }
@@ -137,6 +149,7 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for EntryLog<C> {
     {
         let entries = entries.into_iter().map(|entry| self.encode(entry));
         let entries = entries.collect::<io::Result<_>>()?;
+
         let done =
             Box::new(|done: Result<(), _>| flushed.io_completed(done.map_err(io::Error::from)));
         Ok(self.log.inner.append(entries, done).await?)

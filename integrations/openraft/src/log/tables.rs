@@ -103,10 +103,15 @@ impl StoredSnapshot {
         let end = self.end;
         let meta = self.meta.clone();
         let data = self.data.clone();
+        // Even a snapshot without data needs a part, which carries its end and its metadata.
         let count = data.len().div_ceil(CHUNK_LEN).max(1);
+
         (1..=count).map(move |number| {
-            let chunk = data.slice((number - 1) * CHUNK_LEN..data.len().min(number * CHUNK_LEN));
-            let completes = (number == count).then(|| (end, meta.clone()));
+            let chunk_start = (number - 1) * CHUNK_LEN;
+            let chunk_end = data.len().min(number * CHUNK_LEN);
+            let chunk = data.slice(chunk_start..chunk_end);
+
+            let completes = if number == count { Some((end, meta.clone())) } else { None };
             Change::SnapshotPart(SnapshotPart { key: number as u64, chunk, completes })
         })
     }
@@ -143,12 +148,17 @@ pub(super) fn create(
     let database = chinwag_journal::create(backend, head, CACHE_LEN)?;
     let mut writes = database.begin_write()?;
     writes.set_two_phase_commit(true);
+
     writes.open_table(HEAD)?.insert(FORMAT_KEY, FORMAT)?;
+    // Opening the table creates it, so that the first snapshot can trade names with it.
     writes.open_table(SNAPSHOT)?;
+
     let mut recent = Recent::default();
-    recent.add(recent::encode(changes)?).expect("it was just encoded");
+    let body = recent::encode(changes)?;
+    recent.add(body).expect("it was just encoded");
     recent.save(&writes)?;
     write_parts(&writes, changes)?;
+
     writes.commit()?;
     Ok(database)
 }
@@ -184,8 +194,11 @@ pub(super) fn commit(database: &Database, changes: &[Change]) -> Result<(), LogF
     }
     // Otherwise a failed checkpoint would show only when the journal has no room left.
     database.check_space()?;
+
+    // The body of a record cannot hold the parts of a snapshot, so those go into the tables.
     let body = recent::encode(changes)?;
-    if changes.iter().any(|change| matches!(change, Change::SnapshotPart(_))) {
+    let has_snapshot = changes.iter().any(|change| matches!(change, Change::SnapshotPart(_)));
+    if has_snapshot {
         Ok(database.commit_with(body, |writes| write_parts(writes, changes))?)
     } else {
         Ok(database.commit(body)?)
@@ -212,9 +225,12 @@ fn write_part(writes: &WriteTransaction, part: &SnapshotPart) -> Result<(), redb
     let mut spare = writes.open_table(SPARE)?;
     spare.insert(part.key, &part.chunk[..])?;
     let Some((end, meta)) = &part.completes else { return Ok(()) };
+
     spare.insert(0, &meta[..])?;
+    // The table may still hold further chunks of an earlier, longer snapshot.
     spare.retain_in(part.key + 1.., |_, _| false)?;
     drop(spare);
+
     for (from, to) in [(SNAPSHOT, RETIRED), (SPARE, SNAPSHOT), (RETIRED, SPARE)] {
         writes.rename_table(from, to)?;
     }
@@ -293,6 +309,7 @@ impl Reader {
         let older = self.tables.open_table(ENTRIES)?.range(self.recent.kept.clone())?;
         let older =
             older.map(move |row| row.map(|(index, entry)| map(index.value(), entry.value())));
+
         let newer = self.recent.entries.iter().map(move |(index, entry)| Ok(map(*index, entry)));
         Ok(older.chain(newer))
     }
@@ -304,11 +321,16 @@ impl Reader {
     pub(super) fn snapshot(&self) -> Result<Option<StoredSnapshot>, LogFault> {
         let Some(end) = self.snapshot_end()? else { return Ok(None) };
         let table = self.tables.open_table(SNAPSHOT)?;
+
         let mut meta = Vec::new();
         let mut data = Vec::new();
         for found in table.iter()? {
             let (key, part) = found?;
-            if key.value() == 0 { &mut meta } else { &mut data }.extend_from_slice(part.value());
+            if key.value() == 0 {
+                meta.extend_from_slice(part.value());
+            } else {
+                data.extend_from_slice(part.value());
+            }
         }
         Ok(Some(StoredSnapshot { end, meta: meta.into(), data: data.into() }))
     }

@@ -31,9 +31,11 @@ impl Tail {
     pub(super) fn push(&mut self, index: u64, entry: Bytes, transaction: u64) {
         let start = if self.indices.is_empty() { index } else { self.indices.start };
         self.indices = start..index + 1;
+
         self.len += entry.len();
-        let replaced = self.entries.insert(index, (entry, transaction));
-        self.len -= replaced.map_or(0, |(entry, _)| entry.len());
+        if let Some((replaced, _)) = self.entries.insert(index, (entry, transaction)) {
+            self.len -= replaced.len();
+        }
     }
 
     /// Removes the entries outside of `kept`.
@@ -47,23 +49,34 @@ impl Tail {
     /// entries beyond `KEPT_LEN_MAX` bytes.
     pub(super) fn saved(&mut self, transaction: u64) {
         while self.len > KEPT_LEN_MAX
-            && let Some(first) =
-                self.entries.first_entry().filter(|entry| entry.get().1 <= transaction)
+            && let Some(first) = self.entries.first_entry()
         {
-            self.len -= first.remove().0.len();
+            // An entry that is not saved yet cannot be read from the file, so it must stay.
+            let &(_, saved_by) = first.get();
+            if saved_by > transaction {
+                break;
+            }
+
+            let (entry, _) = first.remove();
+            self.len -= entry.len();
         }
     }
 
     /// Returns the part of `wanted` that must be read from the file, and the entries after it.
     pub(super) fn read(&self, wanted: &Range<u64>) -> (Range<u64>, Vec<Bytes>) {
         let wanted = self.within(wanted);
-        let first = self.entries.first_key_value().map_or(u64::MAX, |(&index, _)| index);
+        let first_in_memory = self.entries.first_key_value().map_or(u64::MAX, |(&index, _)| index);
+        let older = wanted.start..wanted.end.min(first_in_memory);
+
         let recent = self.entries.range(wanted.clone()).map(|(_, (entry, _))| entry.clone());
-        (wanted.start..wanted.end.min(first), recent.collect())
+        (older, recent.collect())
     }
 
+    /// Returns the indices in `range` that the log has.
     fn within(&self, range: &Range<u64>) -> Range<u64> {
         let start = self.indices.start.max(range.start);
-        start..self.indices.end.min(range.end).max(start)
+        let end = self.indices.end.min(range.end);
+        // `BTreeMap::range` panics if a range ends before its start.
+        start..end.max(start)
     }
 }

@@ -38,5 +38,7 @@ pub(crate) fn first_batch(entries: &[Bytes], len_max: usize) -> usize {
         len += entry.len();
         len <= len_max
     };
-    entries.iter().take_while(fits).count().max(1).min(entries.len())
+    let fitting = entries.iter().take_while(fits).count();
+
+    fitting.max(1).min(entries.len())
 }

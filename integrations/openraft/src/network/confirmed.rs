@@ -48,7 +48,9 @@ impl Session {
     /// Records an answer that the follower lacks the entry at `index`.
     pub(super) fn record_conflict(&self, index: u64) {
         let mut state = lock(&self.confirmed.0);
-        if state.last.take_if(|last| index <= *last).is_some() {
+        let had_confirmed = state.last.is_some_and(|last| index <= last);
+        if had_confirmed {
+            state.last = None;
             state.losses += 1;
         }
     }

@@ -36,6 +36,7 @@ pub(super) async fn send<C: RaftGroup, M: Machine<C>>(
         };
         peer.append_all(Batch { request, encoded: Vec::new() }, 0)
     };
+
     let mut calls = FuturesUnordered::from_iter([call()]);
     loop {
         if let Ok(Some(reply)) = peer.runtime.timeout(interval, calls.next()).await {

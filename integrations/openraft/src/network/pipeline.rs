@@ -98,11 +98,14 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
             next_index: 0,
             batch_sent_at: None,
         };
+
         Box::pin(stream::unfold(pipeline, |mut pipeline| async {
-            Some((pipeline.next_answer().await?, pipeline))
+            let answer = pipeline.next_answer().await?;
+            Some((answer, pipeline))
         }))
     }
 
+    /// Sends requests until there is an answer for openraft. Returns `None` at the stream's end.
     async fn next_answer(&mut self) -> Option<Answer<C>> {
         while self.requests.is_some() || !self.in_flight.is_empty() {
             match self.next_event().await {
@@ -130,10 +133,12 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         let runtime = &self.peer.runtime;
         let count = self.in_flight.len();
         let has_room = count < IN_FLIGHT_MAX && self.window.has_room();
+
         let reply = async {
             let Some(reply) = self.calls.next().await else { return pending().await };
             Event::Reply(reply)
         };
+
         let request = async {
             let requests = match &mut self.requests {
                 Some(requests) if has_room => requests,
@@ -144,15 +149,18 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
             }
 
             if count > 0 {
+                // While a request is unanswered, only new entries are worth another call.
                 self.sender.appended(self.next_index).await;
                 if let Some(at) = self.batch_sent_at {
                     runtime.sleep_until(at + BATCH_INTERVAL).await;
                 }
             } else if self.batch_sent_at.is_some() {
+                // The latest batch is confirmed. Its commit waits for entries to travel with.
                 or(self.sender.appended(self.next_index), runtime.sleep(COMMIT_DELAY)).await;
             }
             Event::Request(requests.next().await)
         };
+
         or(reply, request).await
     }
 
@@ -166,10 +174,12 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         let prev = batch.request.prev_log_id.clone();
         let last = batch.request.entries.last().map(RaftEntry::log_id).or_else(|| prev.clone());
         self.next_index = last.next_index();
-        self.batch_sent_at = (last != prev).then_some(now);
+        let has_entries = last != prev;
+        self.batch_sent_at = if has_entries { Some(now) } else { None };
 
         let may_overtake = !self.in_flight.is_empty();
-        let flight = self.window.handle_send(batch.encoded.iter().map(Bytes::len).sum(), now);
+        let len = batch.encoded.iter().map(Bytes::len).sum();
+        let flight = self.window.handle_send(len, now);
         self.in_flight.push_back(Sent { prev, last, flight, may_overtake });
         self.calls.push_back(Box::pin(peer.append_all(batch, flight.len_ahead)));
     }
@@ -201,10 +211,14 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         let sent = self.in_flight.pop_front()?;
         if let Ok(AppendEntriesResponse::Success) = reply {
             self.window.handle_success(sent.flight, self.peer.runtime.now().mono);
+
             // openraft would take this answer for that of a later request without entries too, and
             // could confirm a read by it. That request's own answer covers both.
             let is_repeated = self.in_flight.front().is_some_and(|next| next.last == sent.last);
-            return (!is_repeated).then_some(Ok(Ok(sent.last)));
+            if is_repeated {
+                return None;
+            }
+            return Some(Ok(Ok(sent.last)));
         }
 
         self.end();

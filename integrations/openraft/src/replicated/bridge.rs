@@ -127,10 +127,11 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
             let output = match entry.payload {
                 EntryPayload::Normal(Proposal(command)) => {
                     let apply = || caught("apply", || self.state.apply(command));
-                    Some(match &mut self.timer {
+                    let output = match &mut self.timer {
                         Some(timer) => timer.measure(apply).await?,
                         None => apply()?,
-                    })
+                    };
+                    Some(output)
                 }
                 EntryPayload::Membership(voters) => {
                     self.applied.last_membership =
@@ -140,18 +141,27 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
                 EntryPayload::Blank => None,
             };
             self.applied.last_log_id = Some(entry.log_id);
+
             if let Some(replica) = &self.replica {
                 replica.identity.learn_from(entry.log_id.into()).await?;
+
+                let index = entry.log_id.index;
                 if lens.is_empty() {
-                    lens = self.log.entry_lens(entry.log_id.index).await?.into();
+                    lens = self.log.entry_lens(index).await?.into();
                 }
-                if replica.snapshots.count(entry.log_id.index, lens.pop_front().unwrap_or(0)) {
+                let len = lens.pop_front().unwrap_or(0);
+
+                // Replicas compare only snapshots of the same index, so the state is copied at
+                // this very entry.
+                let is_snapshot_due = replica.snapshots.count(index, len);
+                if is_snapshot_due {
                     // Free an unused copy first, since it is as large as the state.
                     self.due = None;
                     self.due = Some(Box::new(self.copy()));
-                    replica.snapshots.copied(entry.log_id.index);
+                    replica.snapshots.copied(index);
                 }
             }
+
             if let Some(responder) = responder {
                 responder.send(output);
             }
@@ -179,12 +189,14 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
         let bytes = data.clone();
         let codec = self.codec;
         let copy = self.log.unblock(move || codec.decode_saved(bytes)).await?;
+
         caught("restore", || self.state.restore(copy))?;
         self.applied = meta.clone();
         self.due = None;
         if let Some(replica) = &self.replica {
             replica.snapshots.restored();
         }
+
         save(&self.log, self.replica.as_deref(), meta, data).await
     }
 
@@ -209,6 +221,7 @@ impl<S: StateMachine> SnapshotBuilder<S> {
     pub(crate) async fn encode(&mut self) -> io::Result<Bytes> {
         let copy = self.copy.get_mut().take();
         let copy = copy.ok_or_else(|| io::Error::other("this snapshot was built already"))??;
+
         let codec = self.codec;
         let checked = move || {
             let data = codec.encode_to_save(copy)?;
@@ -239,10 +252,13 @@ fn save<'a>(
     data: Bytes,
 ) -> SyncFuture<'a, io::Result<()>> {
     Box::pin(async move {
-        let is_new = log.save_snapshot(stored(meta, data.clone())?).await?;
+        let snapshot = stored(meta, data.clone())?;
+        let is_new = log.save_snapshot(snapshot).await?;
+
         let Some((replica, last)) = replica.zip(meta.last_log_id) else { return Ok(()) };
         replica.metrics.snapshots.add(is_new.into());
-        replica.snapshots.saved(last.index, log.unblock(move || Summary::of(&data)).await);
+        let summary = log.unblock(move || Summary::of(&data)).await;
+        replica.snapshots.saved(last.index, summary);
         replica.identity.learn_from(last.into()).await
     })
 }
@@ -257,8 +273,11 @@ pub(crate) fn stored(meta: &SnapshotMetaOf<AnyTypes>, data: Bytes) -> io::Result
 pub(crate) fn caught<T>(method: &str, work: impl FnOnce() -> T) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
         chinwag::__private::simulated::record_caught_panic();
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
+
+        // `panic!` carries a `String` if it formats its message, and otherwise a `&str`.
+        let formatted = panic.downcast_ref::<String>().map(String::as_str);
+        let literal = panic.downcast_ref::<&str>().copied();
+        let text = formatted.or(literal).unwrap_or("no message");
         io::Error::other(format!("`StateMachine::{method}` has panicked: {text}"))
     })
 }

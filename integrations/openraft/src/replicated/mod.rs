@@ -30,7 +30,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chinwag::__private::Grace;
-use chinwag::{Cbor, Condition, Guest, MetricError, Node, NodeId, Status};
+use chinwag::{Cbor, Guest, MetricError, Node, NodeId, Status};
 
 use self::bridge::Types;
 pub use self::error::ReplicaError;
@@ -270,7 +270,9 @@ impl<S: StateMachine> Replicated<S> {
         if let Some(signals) = &self.signals {
             let _may_be_stopping = signals.stop.set(());
             signals.ended.wait().await;
-            signals.shard_condition.iter().for_each(Condition::remove);
+            if let Some(condition) = &signals.shard_condition {
+                condition.remove();
+            }
         }
     }
 
@@ -316,26 +318,35 @@ fn spawn_replica(
         let why = "a group needs at least one voter; to join one, use `may_found(false)`";
         return Err(ReplicaError::Invalid(why.into()));
     }
+
     let run = node.runtime().seed();
     let may_found = settings.may_found;
     let invalid = |why: MetricError| ReplicaError::Invalid(why.to_string());
     let metrics = Metrics::of(node).map_err(invalid)?;
+
     let would_found = may_found && voters.contains(&node.id().get());
-    let founders = Founders::new(if would_found { voters.clone() } else { Ids::new() });
+    let founder_ids = if would_found { voters.clone() } else { Ids::new() };
+    let founders = Founders::new(founder_ids);
     let shared = Shared::new(shell, node.runtime(), log.clone(), settings, metrics, founders);
     let name = shared.name;
     let series = GroupMetrics::of(node, name).map_err(invalid)?;
+
+    // Adding the service is the last step that can fail, so no error has to undo it.
     let replica = Arc::new(Replica::new(run, voters.clone(), shared));
     (shell.add_service)(node, replica.clone())?;
+
     let condition = node.condition(format!("raft {name}"));
     condition.set_grace(Grace::Usual);
     condition.set_waiting("the replica reads its log");
-    let shard_condition = name.shard.map(|_| condition.clone());
+    let shard_condition = if name.shard.is_some() { Some(condition.clone()) } else { None };
     let signals = Arc::new(Signals { shard_condition, ..Signals::default() });
+
+    // The router holds the replica weakly, because the handle goes on as a client after its end.
     let peers = Peers::new(Origin::Node(node.downgrade()), shell.names, name.shard);
     let router = Arc::new(Router::new(peers, voters.clone(), Arc::downgrade(&replica)));
     let operator = Arc::new(Operator(router.clone()));
     node.parts().add(format!("raft {name}"), &operator);
+
     let life = Life {
         node: node.downgrade(),
         replica,

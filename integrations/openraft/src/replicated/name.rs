@@ -26,7 +26,10 @@ impl GroupName {
 impl fmt::Display for GroupName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.machine)?;
-        self.shard.map_or(Ok(()), |shard| write!(f, "{SEPARATOR}{shard}"))
+        if let Some(shard) = self.shard {
+            write!(f, "{SEPARATOR}{shard}")?;
+        }
+        Ok(())
     }
 }
 

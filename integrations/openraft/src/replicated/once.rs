@@ -62,10 +62,12 @@ impl<S> Once<S> {
 }
 
 impl<S: StateMachine> Once<S> {
+    /// Applies `command`, unless the table shows that this attempt must not be applied.
     fn write(&mut self, id: WriteId, command: S::Command) -> SessionReply<S::Output> {
         match self.table.record(id) {
             Verdict::New { tick, previous } => {
                 let output = self.state.apply(command);
+                // A slot carries one write at a time, so no caller waits for its previous output.
                 self.outputs.remove(previous);
                 self.outputs.save(tick, &output);
                 SessionReply::Output(output)
@@ -93,7 +95,9 @@ impl<S: StateMachine> StateMachine for Once<S> {
             SessionCommand::OpenSession { random, sessions_max } => {
                 let id = self.table.open(random);
                 while let Some(forgotten) = self.table.forget_beyond(sessions_max) {
-                    forgotten.ticks().for_each(|tick| self.outputs.remove(tick));
+                    for tick in forgotten.ticks() {
+                        self.outputs.remove(tick);
+                    }
                 }
                 SessionReply::Opened(id)
             }

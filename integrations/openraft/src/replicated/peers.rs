@@ -57,7 +57,8 @@ impl Peers {
 
     pub(crate) async fn probe(&self, id: u64, timeout: Duration) -> Result<ProbeAnswer, Status> {
         let mut client = self.client(id)?.urgent().timeout(timeout);
-        if let Some((key, value)) = self.group.map(|id| Claim::Saved(id).header()) {
+        if let Some(group) = self.group {
+            let (key, value) = Claim::Saved(group).header();
             client = client.header(key, &value)?;
         }
         client.call_method::<Probe>(&Cbor::new(())).await.map(owned)
@@ -75,13 +76,17 @@ impl Peers {
 
     /// Returns whether one of these nodes is a live member in the local view of the cluster.
     pub(crate) fn sees_any(&self, ids: &Ids) -> bool {
-        self.view().is_some_and(|view| ids.iter().any(|&id| view.get(id.into()).is_some()))
+        let Some(view) = self.view() else { return false };
+        ids.iter().any(|&id| view.get(id.into()).is_some())
     }
 
     /// Returns the ids of all live members. They include this node, unless it is a guest.
     pub(crate) fn live(&self) -> Vec<u64> {
         let Some(view) = self.view() else { return Vec::new() };
-        let own = matches!(self.origin, Origin::Node(_)).then(|| view.local());
+        let own = match self.origin {
+            Origin::Node(_) => Some(view.local()),
+            Origin::Guest(_) => None,
+        };
         view.members().iter().chain(own).map(|member| member.id.get()).collect()
     }
 
@@ -95,8 +100,13 @@ impl Peers {
     pub(crate) fn shuffled(&self, known: &Ids) -> impl Iterator<Item = u64> {
         let mut others = self.live();
         others.retain(|id| !known.contains(id));
+
+        // The iterator is lazy, so a caller draws only as many random numbers as it takes members.
         let mut rng = self.runtime.rng();
-        (0..others.len()).map(move |_| others.swap_remove(rng.index(others.len())))
+        (0..others.len()).map(move |_| {
+            let pick = rng.index(others.len());
+            others.swap_remove(pick)
+        })
     }
 
     pub(crate) fn view(&self) -> Option<Members> {

@@ -123,11 +123,15 @@ impl Settings {
         let timeout = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         if !(10..=3_600_000).contains(&timeout) {
             return Err(invalid("`election_timeout` must be between 10 ms and an hour"));
-        } else if self.snapshot_every == Some(0) {
+        }
+        if self.snapshot_every == Some(0) {
             return Err(invalid("`snapshot_every` must be at least 1"));
         }
-        let (election_timeout_min, election_timeout_max) =
-            self.election_timeout.map_or(RANGE_DEFAULT, |_| (timeout, timeout * 2));
+
+        let (election_timeout_min, election_timeout_max) = match self.election_timeout {
+            Some(_) => (timeout, timeout * 2),
+            None => RANGE_DEFAULT,
+        };
         let config = Config {
             cluster_name: name.to_owned(),
             heartbeat_interval: timeout * 3 / 10,

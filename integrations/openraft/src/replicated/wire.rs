@@ -180,19 +180,27 @@ impl ProbeAnswer {
 
     /// Returns whether the replica runs, and may belong to `group`. An unknown id matches any.
     pub(crate) fn is_in(&self, group: Option<u64>) -> bool {
-        self.progress.is_some() && self.group().zip(group).is_none_or(|(own, id)| own == id)
+        let Some(progress) = self.progress else { return false };
+        match (progress.group, group) {
+            (Some(own), Some(id)) => own == id,
+            _ => true,
+        }
     }
 
     /// Returns whether the ids for which `counts` is true are a majority of this replica's voters.
     pub(crate) fn is_majority(&self, counts: impl Fn(&u64) -> bool) -> bool {
-        let suffices = |set: &Ids| set.iter().filter(|id| counts(id)).count() > set.len() / 2;
+        let suffices = |set: &Ids| {
+            let count = set.iter().filter(|id| counts(id)).count();
+            count > set.len() / 2
+        };
         !self.voters.is_empty() && self.voters.iter().all(suffices)
     }
 
     /// Returns whether the replica leads the group of `other`, and knows all its changes of voters.
     pub(crate) fn leads_past(&self, other: Progress) -> bool {
         let last = self.progress.and_then(|progress| progress.last);
-        self.leads && self.is_in(other.group) && last >= other.last.max(other.floor)
+        let other_reach = other.last.max(other.floor);
+        self.leads && self.is_in(other.group) && last >= other_reach
     }
 
     /// Returns an entry up to which a state must reach to hold all that the replica has applied. A

@@ -25,8 +25,12 @@ pub(crate) fn sleep_until(runtime: &NodeRuntime, deadline: Instant) -> Sleep {
 /// pause of a microsecond after each write stays short. It is a power of two, so that coarse grids
 /// lie on the finer ones.
 fn round_up(now: Instant, deadline: Instant) -> Instant {
-    let step = 1 << (nanos(deadline.since(now)) / 2).clamp(1, STEP_MAX).ilog2();
-    deadline + Duration::from_nanos(deadline.as_nanos().wrapping_neg() % step)
+    let half_wait = nanos(deadline.since(now)) / 2;
+    let step: u64 = 1 << half_wait.clamp(1, STEP_MAX).ilog2();
+
+    // The step divides 2^64, so this is the distance to the next multiple of the step.
+    let delay = deadline.as_nanos().wrapping_neg() % step;
+    deadline + Duration::from_nanos(delay)
 }
 
 #[cfg(test)]

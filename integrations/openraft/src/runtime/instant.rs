@@ -53,8 +53,14 @@ impl Instant {
     }
 
     fn nanos_since(self, other: Self) -> i128 {
+        let difference = self.mono - other.mono;
+        if self.clock == other.clock {
+            return difference;
+        }
+
+        // The two clocks have different origins, which only the wall clock relates.
         let origins = i128::from(self.wall_offset) - i128::from(other.wall_offset);
-        self.mono - other.mono + if self.clock == other.clock { 0 } else { origins }
+        difference + origins
     }
 }
 
@@ -65,10 +71,9 @@ fn duration(nanos: i128) -> Duration {
 
 impl openraft::Instant for Instant {
     fn now() -> Self {
-        NodeRuntime::try_current().map_or_else(Self::of_host, |runtime| {
-            let now = runtime.now();
-            Self::new(Clock::Node, now.mono.as_nanos(), now.wall.as_nanos())
-        })
+        let Some(runtime) = NodeRuntime::try_current() else { return Self::of_host() };
+        let now = runtime.now();
+        Self::new(Clock::Node, now.mono.as_nanos(), now.wall.as_nanos())
     }
 }
 

@@ -93,13 +93,18 @@ impl<T: Send + Sync> WatchReceiver<Watch, T> for Receiver<T> {
         loop {
             // This future is woken by every change from now on, even before its first poll.
             let changed = pin!(self.shared.changed.notified());
+
+            // The senders are counted first, so that the last change before their end is seen.
             let is_closed = self.shared.senders.load(SeqCst) == 0;
             let version = self.shared.version.load(SeqCst);
-            if std::mem::replace(&mut self.seen, version) != version {
+            if version != self.seen {
+                self.seen = version;
                 return Ok(());
-            } else if is_closed {
+            }
+            if is_closed {
                 return Err(RecvError(()));
             }
+
             changed.await;
         }
     }

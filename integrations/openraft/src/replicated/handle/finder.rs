@@ -124,6 +124,7 @@ impl Finder {
         if let Some(leader) = self.trusted() {
             return Some(Found { leader, is_foreign: false });
         }
+
         while !self.peers.runtime.has_ended() {
             if let Some(found) = self.join_search().wait().await {
                 return Some(*found);
@@ -135,7 +136,14 @@ impl Finder {
 
     /// Records that a node has just answered as the leader.
     pub(crate) fn confirm(&self, found: Found) {
-        lock(&self.known).leader = (!found.is_foreign).then(|| (found.leader, self.now()));
+        let leader = self.trust(found);
+        lock(&self.known).leader = leader;
+    }
+
+    /// Returns the value of [`Known::leader`] after `found` has answered. A foreign leader is not
+    /// kept, so that each request probes it.
+    fn trust(&self, found: Found) -> Option<(u64, Instant)> {
+        if found.is_foreign { None } else { Some((found.leader, self.now())) }
     }
 
     /// Makes the next request search, unless another leader than `leader` is known already.
@@ -146,7 +154,8 @@ impl Finder {
     /// Returns the leader, if it has answered in the second half of the wait since `began`.
     pub(crate) fn answering_since(&self, began: Instant) -> Option<u64> {
         let (leader, answered) = lock(&self.known).leader?;
-        (self.now().since(answered) < answered.since(began)).then_some(leader)
+        let is_recent = self.now().since(answered) < answered.since(began);
+        if is_recent { Some(leader) } else { None }
     }
 
     /// Returns why the running search has found no leader yet.
@@ -163,6 +172,7 @@ impl Finder {
             *lock(&search.joined_at) = now;
             return search.found.clone();
         }
+
         let found = SearchResult::default();
         let search = Arc::new(Search {
             began: now,
@@ -172,30 +182,40 @@ impl Finder {
         });
         *running = Arc::downgrade(&search);
         drop(running);
+
         self.peers.runtime.spawn(self.clone().run(search));
         found
     }
 
     /// Runs `search` until it finds the leader, or is no longer needed.
     async fn run(self: Arc<Self>, search: Arc<Search>) {
-        let unneeded = async {
-            loop {
-                self.peers.runtime.sleep(IDLE_PAUSE).await;
-                // Requests with short timeouts must not each begin at the highest rate of probes.
-                let is_recent = self.now().since(*lock(&search.joined_at)) < IDLE_PAUSE;
-                if !is_recent && !search.is_awaited() && self.dependent_replica().is_none() {
-                    return None;
-                }
-            }
-        };
         if let Some(replica) = self.dependent_replica() {
             replica.shared.leadership().contact.search_began = Some(search.began);
         }
+
+        let unneeded = async {
+            self.until_unneeded(&search).await;
+            None
+        };
         let found = or(self.search(&search), unneeded).await;
+
         if let Some(replica) = self.local() {
             replica.shared.leadership().contact.search_began = None;
         }
         let _is_the_first = search.found.set(found);
+    }
+
+    /// Waits until neither a request nor the local replica needs `search`.
+    async fn until_unneeded(&self, search: &Search) {
+        loop {
+            self.peers.runtime.sleep(IDLE_PAUSE).await;
+
+            // Requests with short timeouts must not each begin at the highest rate of probes.
+            let is_recent = self.now().since(*lock(&search.joined_at)) < IDLE_PAUSE;
+            if !is_recent && !search.is_awaited() && self.dependent_replica().is_none() {
+                return;
+            }
+        }
     }
 
     /// Returns the local replica if a long search makes it unready. Its node may then refuse all
@@ -206,13 +226,15 @@ impl Finder {
         let gets_log =
             replica.shared.is_learner || replica.voters().contains(&self.peers.runtime.id().get());
         let is_dependent = self.peers.shard.is_none() && (!gets_log || replica.shared.is_outside());
-        is_dependent.then_some(replica)
+        if is_dependent { Some(replica) } else { None }
     }
 
     /// Searches until it finds the leader. Returns `None` if this node has ended.
     async fn search(&self, search: &Search) -> Option<Found> {
         let (mut voters, mut round_time) = self.first_round();
+        // If none of these voters is a live member, the first round asks other members too.
         let mut looks_further = !self.peers.sees_any(&voters);
+
         while !self.peers.runtime.has_ended() {
             let sample = if looks_further { self.peers.sample(&voters) } else { Ids::new() };
             let asked = voters.iter().chain(&sample);
@@ -222,11 +244,13 @@ impl Finder {
                 self.pause(search).await;
                 continue;
             }
+
             let first = async { select_all(asked).await.0 };
             let finding = self.peers.runtime.timeout(round_time, first).await;
             match finding {
                 Ok(Finding::Leader(leader)) => return Some(leader),
                 Ok(Finding::Voters(more)) => voters.extend(more),
+                // The round has found no leader, so the voters may all have been replaced.
                 Err(_) => {
                     looks_further = true;
                     round_time = ROUND_TIME;
@@ -241,10 +265,15 @@ impl Finder {
         let local = self.local();
         let logged = local.as_ref().map(|replica| replica.voters()).unwrap_or_default();
         let with_reported = &logged | &lock(&self.known).voters;
+
+        // This node is no voter, so all its knowledge of the voters may be outdated.
         if !logged.contains(&self.peers.runtime.id().get()) {
-            (&with_reported | &self.named, FIRST_ROUND_TIME)
-        } else if local.is_some_and(|replica| replica.shared.leadership().hears_leader(self.now()))
-        {
+            return (&with_reported | &self.named, FIRST_ROUND_TIME);
+        }
+
+        let hears_leader =
+            local.is_some_and(|replica| replica.shared.leadership().hears_leader(self.now()));
+        if hears_leader {
             (logged, ROUND_TIME)
         } else {
             // The voters in the log may have been replaced while this replica was down.
@@ -256,23 +285,19 @@ impl Finder {
     /// `voters`. If it is not in `voters` itself, each probe goes to another random member.
     async fn keep_asking(&self, mut id: u64, voters: &Ids, search: &Search) -> Finding {
         loop {
+            // A request can time out before the first probe ends, and then needs a reason too.
             if voters.contains(&id) {
                 lock(&search.reasons).entry(id).or_insert_with(|| "it has not answered".into());
             }
+
             let reason = match self.peers.probe(id, ROUND_TIME).await {
                 Ok(answer) if self.is_of_rival(&answer) => "it is in another group".into(),
+                Ok(answer) if answer.leads => {
+                    return Finding::Leader(self.record_leader(id, &answer));
+                }
                 Ok(answer) => {
                     let theirs = answer.all_voters();
-                    if answer.leads {
-                        let own = self.group.get().copied();
-                        self.founders.observe(&answer, own);
-                        let is_foreign = self.founders.are_missing_from(&theirs)
-                            && (self.founders.are_awaited()
-                                || answer.group().is_some_and(|id| Some(id) != own));
-                        let leader = (!is_foreign).then(|| (id, self.now()));
-                        *lock(&self.known) = Known { leader, voters: theirs };
-                        return Finding::Leader(Found { leader: id, is_foreign });
-                    } else if !theirs.is_subset(voters) {
+                    if !theirs.is_subset(voters) {
                         return Finding::Voters(theirs);
                     }
                     match answer.progress {
@@ -283,11 +308,13 @@ impl Finder {
                 Err(status) if status.code == Code::UnknownService => "it runs no replica".into(),
                 Err(status) => format!("it cannot be reached ({})", status.code),
             };
+
             if voters.contains(&id) {
                 lock(&search.reasons).insert(id, reason);
             } else {
                 id = self.peers.shuffled(voters).next().unwrap_or(id);
             }
+
             self.pause(search).await;
             if self.peers.runtime.has_ended() {
                 return Finding::Voters(Ids::new());
@@ -295,23 +322,44 @@ impl Finder {
         }
     }
 
+    /// Records that the node `id` has answered a probe as the leader, and returns it as found.
+    fn record_leader(&self, id: u64, answer: &ProbeAnswer) -> Found {
+        let voters = answer.all_voters();
+        let own_group = self.group.get().copied();
+        self.founders.observe(answer, own_group);
+
+        // The founders may have been replaced since. So a group without them is foreign only if
+        // none was ever seen to vote, or if it is not the group of the local replica.
+        let is_other_group = answer.group().is_some_and(|group| Some(group) != own_group);
+        let is_foreign = self.founders.are_missing_from(&voters)
+            && (self.founders.are_awaited() || is_other_group);
+        let found = Found { leader: id, is_foreign };
+
+        let leader = self.trust(found);
+        *lock(&self.known) = Known { leader, voters };
+        found
+    }
+
     /// Returns whether `answer` is of a group that other voters have founded beside this one.
     fn is_of_rival(&self, answer: &ProbeAnswer) -> bool {
-        answer.group().zip(self.group.get().copied()).is_some_and(|(theirs, own)| theirs != own)
-            && self.founders.are_missing_from(&answer.all_voters())
+        let (Some(theirs), Some(&own)) = (answer.group(), self.group.get()) else { return false };
+        theirs != own && self.founders.are_missing_from(&answer.all_voters())
     }
 
     /// Returns the leader, if it has answered within [`TRUST_TIME`].
     pub(crate) fn trusted(&self) -> Option<u64> {
         let (leader, answered) = lock(&self.known).leader?;
-        (self.now() < answered + TRUST_TIME).then_some(leader)
+        if self.now() < answered + TRUST_TIME { Some(leader) } else { None }
     }
 
     /// Waits until the next probe is due.
     async fn pause(&self, search: &Search) {
         let idle_end = self.now() + IDLE_PAUSE;
         loop {
-            self.peers.runtime.sleep(pause_after(self.now().since(search.began))).await;
+            let elapsed = self.now().since(search.began);
+            self.peers.runtime.sleep(pause_after(elapsed)).await;
+
+            // An idle search pauses in short steps, so that a new request soon gets its probe.
             if search.is_awaited() || self.now() >= idle_end {
                 return;
             }

@@ -22,21 +22,22 @@ impl Part for Operator {
         let shared = &replica.shared;
         let id = self.0.peers.runtime.id().get();
         let now = self.0.peers.runtime.now().mono;
+
         let mut status = PartStatus::default();
         status.needs_leader = true;
         status.voters = answer.voters;
+
         // A replica that has lost its file is of no use until it has copied the log again.
         let lacks_log = answer.progress.is_none_or(|progress| progress.last < progress.floor);
         if lacks_log || shared.is_outside() || shared.is_disk_hung(now) {
             status.missing.insert(id);
         }
+
         let Some(member) = replica.member.get() else { return Some(status) };
         let metrics = member.raft.metrics().borrow_watched().clone();
         if let Some(voters_entry) = metrics.membership_config.log_id() {
-            let term = answer
-                .progress
-                .and_then(|progress| progress.last)
-                .map_or(0, |last| last.leader.term);
+            let last = answer.progress.and_then(|progress| progress.last);
+            let term = last.map_or(0, |last| last.leader.term);
             status.version = (term, voters_entry.index + 1);
             if !answer.leads && is_outgoing(id, &status.voters) {
                 // The change has probably ended. If not, a remaining voter's report takes priority.
@@ -44,14 +45,17 @@ impl Part for Operator {
                 status.version.1 -= 1;
             }
         } else {
+            // The log names no voters yet, so the status has those that the program has named.
             status.voters = replica.with_base_answer(|answer| answer.voters.clone());
         }
+
         if answer.leads {
             status.leader = Some(id);
             let facts = observe(&replica, member);
             status.missing = shared.leadership().missing_voters(&facts);
             status.lag = facts.entries_behind;
         } else if !shared.is_outside() {
+            // openraft goes on naming a leader that has fallen silent.
             let is_heard = shared.leadership().hears_leader(now);
             status.leader = metrics.current_leader.filter(|leader| is_heard && *leader != id);
             if answer.differs {

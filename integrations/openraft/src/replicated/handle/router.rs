@@ -56,6 +56,7 @@ impl Routers {
         if routers.len() >= IDLE_ROUTERS_MAX && !routers.contains_key(&shard) {
             routers.retain(|_, router| Arc::strong_count(router) > 1);
         }
+
         let new = || {
             let peers = Peers::new(like.peers.origin.clone(), like.peers.names, Some(shard));
             Arc::new(Router::new(peers, like.finder.named.clone(), Weak::new()))
@@ -91,8 +92,9 @@ impl Router {
         let gate = |count_max| Gate::new(peers.runtime.clone(), Limit::Count(count_max));
         let is_shard = peers.shard.is_some();
         let writes = gate(if is_shard { SHARD_REQUESTS_MAX } else { WRITES_MAX });
-        let reads = is_shard.then(|| gate(SHARD_REQUESTS_MAX));
+        let reads = if is_shard { Some(gate(SHARD_REQUESTS_MAX)) } else { None };
         let passing_reads = Semaphore::new(PASSING_READS_MAX);
+
         let peers = Arc::new(peers);
         let finder = Arc::new(Finder::new(peers.clone(), named, local));
         Self { peers, finder, writes, reads, passing_reads, slots: Slots::default() }
@@ -134,7 +136,8 @@ impl Router {
     {
         let send = |leader: Callee| -> Attempt<'_> {
             Box::pin(async move {
-                Ok(owned(leader.call_method::<K>(request).await?).map(AnyValue::new))
+                let reply = leader.call_method::<K>(request).await?;
+                Ok(owned(reply).map(AnyValue::new))
             })
         };
         let request = Request { kind: Kind::of::<K>(), is_idempotent: K::IDEMPOTENT, send: &send };
@@ -280,6 +283,7 @@ impl Router {
     ) -> Result<Outcome<AnyValue>, Status> {
         let client = self.peers.client(leader)?;
         let remaining = deadline.since(self.now());
+
         if matches!(request.kind, Kind::Read | Kind::Report)
             && let Ok(_permit) = self.passing_reads.try_acquire()
         {

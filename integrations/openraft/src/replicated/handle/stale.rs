@@ -43,27 +43,37 @@ fn read_stale(
         let refusal =
             |why| Status::never_ran(Code::Unavailable, format!("{name:?} was not read: {why}"));
         let no_replica = || refusal("this handle has no running replica; use the one from `start`");
+
         let read = async {
             loop {
                 let replica = router.local().ok_or_else(no_replica)?;
                 if replica.shared.is_outside() {
                     return Err(refusal("this replica is neither a voter nor a learner"));
-                } else if let Some(member) = replica.member.get() {
+                }
+
+                if let Some(member) = replica.member.get() {
                     if member.floor.is_some() && replica.shared.founders.are_awaited() {
                         return Err(replica.shared.founders.refusal(name));
                     }
+
+                    // A new replica has its copy once it has applied the entries up to its floor.
                     let applied = member.raft.watch_apply_progress().get();
-                    if applied.index() > Some(0) && applied >= member.floor {
-                        return match runtime.scope(query_state(member, query)).await? {
+                    let has_copy = applied.index() > Some(0) && applied >= member.floor;
+                    if has_copy {
+                        let outcome = runtime.scope(query_state(member, query)).await?;
+                        return match outcome {
                             Outcome::Done(answer) => Ok(answer),
                             _ => Err(no_replica()),
                         };
                     }
                 }
+
+                // The replica may end during the pause, and this read must not keep it alive.
                 drop(replica);
                 runtime.sleep(CHECK_EVERY).await;
             }
         };
+
         runtime.cooperate().await;
         let late =
             |_| refusal("this replica is busy or has no copy; only voters and learners get one");

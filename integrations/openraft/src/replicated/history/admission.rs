@@ -44,8 +44,8 @@ impl Applicant<'_> {
     /// describes the missing condition, and completes the sentence "the replica waits for".
     pub(crate) fn decide(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> Result<Admission, String> {
         // A founder saw this very run with an empty log, so this run has lost no promise.
-        if let Some(founder) =
-            answers.values().find(|answer| answer.founded_with.contains(&self.run))
+        let founder = answers.values().find(|answer| answer.founded_with.contains(&self.run));
+        if let Some(founder) = founder
             && self.may_found
         {
             return Ok(Admission::Found {
@@ -53,51 +53,79 @@ impl Applicant<'_> {
                 is_first: self.is_first(answers),
             });
         }
-        if reach(answers.values()).is_none_or(|reach| reach.index == 0) {
-            return self.found(answers);
+
+        // Entry 0 only names the founders, and is no history.
+        let has_history = reach(answers.values()).is_some_and(|reach| reach.index > 0);
+        if has_history { self.join_any(answers) } else { self.found(answers) }
+    }
+
+    /// Joins the first group, in the order of their ids, whose answers suffice. If there is none,
+    /// the error is that of the last group.
+    fn join_any(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> Result<Admission, String> {
+        let mut groups: BTreeSet<u64> = answers.values().filter_map(ProbeAnswer::group).collect();
+        // If no answer has an id, they all count as one group without an id.
+        let last = groups.pop_last();
+
+        for group in groups {
+            if let Ok(admission) = self.join_group(answers, Some(group)) {
+                return Ok(admission);
+            }
         }
+        self.join_group(answers, last)
+    }
+
+    /// Decides whether the answers of `group` suffice to join it.
+    fn join_group(
+        &self,
+        answers: &BTreeMap<u64, ProbeAnswer>,
+        group: Option<u64>,
+    ) -> Result<Admission, String> {
         // Answers of different groups never count together. One without an id counts for any.
-        let groups: BTreeSet<u64> = answers.values().filter_map(ProbeAnswer::group).collect();
-        let join_group = |group: Option<u64>| {
-            let mut own = answers.clone();
-            own.retain(|_, answer| answer.group().is_none_or(|id| Some(id) == group));
-            join(self.id, &own, group)
-        };
-        let attempts = groups.into_iter().map(|id| join_group(Some(id)));
-        attempts.reduce(|first, next| first.or(next)).unwrap_or_else(|| join_group(None))
+        let mut own = answers.clone();
+        own.retain(|_, answer| answer.group().is_none_or(|id| Some(id) == group));
+        join(self.id, &own, group)
     }
 
     /// Returns whether this replica is the preferred leader among the voters that have answered.
     fn is_first(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> bool {
         let voters = preferred(self.voters.iter().copied(), self.shard);
-        !voters.iter().take_while(|&&id| id != self.id).any(|id| answers.contains_key(id))
+        let mut more_preferred = voters.iter().take_while(|&&id| id != self.id);
+        !more_preferred.any(|id| answers.contains_key(id))
     }
 
+    /// Decides whether this replica may found the group, given `answers` without any history.
     fn found(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> Result<Admission, String> {
         let voters = self.voters;
         if !self.may_found {
             return Err(
                 "a replica of the existing group to answer, since `may_found` is off".into()
             );
-        } else if !voters.contains(&self.id) {
+        }
+        if !voters.contains(&self.id) {
             return Err(format!("the voters {voters:?} to form the group"));
         }
         if let Some((id, _)) = answers.iter().find(|(_, answer)| answer.waits_for == LOADING) {
             return Err(format!("node {id} to read its log, which may hold an existing group"));
         }
+
+        // Founders must name the same voters, because they all write the same entry 0.
         let (agreeing, others): (Vec<_>, Vec<_>) = answers
             .iter()
             .filter(|(id, _)| voters.contains(id))
             .filter(|(_, answer)| answer.may_found)
             .partition(|(_, answer)| answer.voters == std::slice::from_ref(voters));
+
+        // This replica agrees too, and is not among the answers.
         let count = agreeing.len() + 1;
-        if count == voters.len() || (count > voters.len() / 2 && self.has_waited) {
+        let is_majority = count > voters.len() / 2;
+        if count == voters.len() || (is_majority && self.has_waited) {
             let with = agreeing.iter().map(|(_, answer)| answer.run).chain([self.run]).collect();
             return Ok(Admission::Found { with, is_first: self.is_first(answers) });
         }
+
         Err(match others.first() {
-            Some((id, it)) => {
-                let theirs: Ids = it.voters.iter().flatten().copied().collect();
+            Some((id, answer)) => {
+                let theirs = answer.all_voters();
                 format!("node {id} to name the voters {voters:?}, and not {theirs:?}")
             }
             None => format!("more of the voters {voters:?} to start; {count} did"),
@@ -116,7 +144,10 @@ fn join(
     let newest = answers
         .values()
         .find(|answer| answer.progress.is_some_and(|progress| progress.last == floor));
-    for voters in &newest.ok_or("an answer from a voter that has caught up")?.voters {
+    let newest = newest.ok_or("an answer from a voter that has caught up")?;
+
+    // Half of a set intersects every majority of it. During a change, both sets must suffice.
+    for voters in &newest.voters {
         let is_admitted =
             |id: &&u64| answers.get(id).is_some_and(|answer| answer.progress.is_some());
         let heard = voters.iter().filter(is_admitted).count();
@@ -130,9 +161,10 @@ fn join(
             ));
         }
     }
-    let vote =
-        answers.values().filter_map(|answer| answer.progress).map(|progress| progress.vote).max();
-    Ok(Admission::Join { vote: vote.unwrap_or_default(), floor, group })
+
+    let logs = answers.values().filter_map(|answer| answer.progress);
+    let vote = logs.map(|progress| progress.vote).max().unwrap_or_default();
+    Ok(Admission::Join { vote, floor, group })
 }
 
 /// Returns whether `id` is no voter in the most recent log among `answers`. Returns false if that

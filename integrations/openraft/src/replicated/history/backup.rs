@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::Bytes;
 use chinwag::node_runtime::JoinError;
 use chinwag::part::Backup;
+use chinwag::{Bytes, NodeRuntime};
 use futures_lite::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::LogIdOptionExt;
@@ -60,6 +60,7 @@ pub(crate) fn backup(
         let replica = router.local().ok_or(BackupError::NoReplica)?;
         let member = replica.member.get().ok_or(BackupError::NoReplica)?;
         let runtime = member.node.runtime();
+
         let survey = Survey::until_leader(&replica, member).await;
         if !survey.has_leader()
             && let Some(leader) = survey.foreign_leader
@@ -68,13 +69,7 @@ pub(crate) fn backup(
         }
         check(&replica, member, &survey.answers).await?;
 
-        let lock = member.node.upgrade().map(|node| node.parts().shared::<Mutex<Turn>>());
-        let turn = lock.ok_or(BackupError::NoReplica)?.lock_owned();
-        let turn = match runtime.timeout(TURN_TIMEOUT, turn).await {
-            Ok(turn) => turn,
-            Err(_) if runtime.has_ended() => return Err(BackupError::NoReplica),
-            Err(_) => return Err(BackupError::Busy),
-        };
+        let turn = take_turn(member, &runtime).await?;
         // Work on a blocking thread cannot be cancelled, so a task holds the turn until it ends.
         let written = runtime.spawn(write(replica.clone(), path, turn));
         let mut backup = match written.await {
@@ -84,6 +79,7 @@ pub(crate) fn backup(
             }
             Err(_) => return Err(BackupError::NoReplica),
         };
+
         backup.is_confirmed = survey.has_leader();
         if !backup.is_confirmed {
             tracing::warn!(
@@ -94,6 +90,20 @@ pub(crate) fn backup(
         }
         Ok(backup)
     })
+}
+
+/// Waits until the node's earlier backups have ended, for at most [`TURN_TIMEOUT`].
+async fn take_turn(
+    member: &RaftMember,
+    runtime: &NodeRuntime,
+) -> Result<OwnedMutexGuard<Turn>, BackupError> {
+    let lock = member.node.upgrade().map(|node| node.parts().shared::<Mutex<Turn>>());
+    let turn = lock.ok_or(BackupError::NoReplica)?.lock_owned();
+    match runtime.timeout(TURN_TIMEOUT, turn).await {
+        Ok(turn) => Ok(turn),
+        Err(_) if runtime.has_ended() => Err(BackupError::NoReplica),
+        Err(_) => Err(BackupError::Busy),
+    }
 }
 
 /// The right to hold a backup in memory. Each node has one.
@@ -120,11 +130,14 @@ async fn write(
 ) -> Result<Backup, BackupError> {
     let member = replica.member.get().ok_or(BackupError::NoReplica)?;
     let log = &replica.shared.log;
+
     let copy =
         member.raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.copy())));
     let mut copy = copy.await.map_err(|_| BackupError::NoReplica)?;
     let last = last_of(&copy.meta)?;
     let data = copy.encode().await?;
+
+    // The mark `Backup` keeps a replica from starting on this file.
     let shared = &replica.shared;
     let owner = Owner::new(shared.shell, shared.name, member.node.runtime().id());
     let marks = vec![
@@ -133,6 +146,7 @@ async fn write(
         (Mark::Purged, encode(&last)?),
     ];
     let snapshot = stored(&copy.meta, data)?;
+
     let mut backup = Backup::default();
     backup.index = last.index;
     if let Some(path) = path {
@@ -176,6 +190,7 @@ impl Survey {
         let voters = replica.voters();
         let answers = BTreeMap::from([(peers.runtime.id().get(), replica.answer())]);
         let mut survey = Self { answers, foreign_leader: None };
+
         let others = &Ids::from_iter(peers.live()) - &voters;
         for ids in [voters, others] {
             let probe = |id| async move { (id, peers.probe(id, shared.timing.silence_max).await) };
@@ -184,10 +199,10 @@ impl Survey {
                 && let Some((id, answer)) = probes.next().await
             {
                 match answer {
-                    Ok(it) if it.is_in(shared.identity.saved()) => {
-                        survey.answers.insert(id, it);
+                    Ok(answer) if answer.is_in(shared.identity.saved()) => {
+                        survey.answers.insert(id, answer);
                     }
-                    Ok(it) if it.leads => survey.foreign_leader = Some(id),
+                    Ok(answer) if answer.leads => survey.foreign_leader = Some(id),
                     _ => {}
                 }
             }
@@ -213,33 +228,39 @@ async fn check(
 ) -> Result<(), BackupError> {
     let runtime = member.node.runtime();
     let progress = member.raft.watch_apply_progress();
-    let behind = |needed: Position| match progress.get().index() {
-        None | Some(0) => BackupError::Empty,
-        Some(applied) => BackupError::Behind { applied, needed: needed.index },
-    };
-    let longest = {
-        let mut seen = lock(&replica.longest_seen);
-        let longest = [&*seen]
-            .into_iter()
-            .chain(answers.values())
-            .max_by_key(|answer| answer.progress.map(|progress| progress.last));
-        *seen = longest.cloned().unwrap_or_default();
-        seen.clone()
-    };
+    let longest = update_longest_seen(replica, answers);
+
     // The log of a removed voter can end in the middle of the change, so only the new set counts.
     let voters = longest.voters.last().cloned().unwrap_or_default();
     let is_voter = voters.contains(&runtime.id().get());
-    if !is_voter && progress.get().index() <= Some(0) {
-        return Err(BackupError::Empty);
-    } else if !is_voter {
-        return Err(BackupError::NotAVoter { voters });
+    if !is_voter {
+        let is_empty = progress.get().index() <= Some(0);
+        return Err(if is_empty { BackupError::Empty } else { BackupError::NotAVoter { voters } });
     }
+
     // A replica that has lost its file knows by its floor how long the log was, also when alone.
     let floor = member.floor.map(Position::from);
     let committed = answers.values().chain([&longest]).filter_map(ProbeAnswer::committed);
     let Some(needed) = committed.chain(floor).max() else {
         return Ok(());
     };
+
     let caught_up = runtime.timeout(replica.shared.timing.silence_max, applied(member, needed));
-    caught_up.await.map_err(|_| behind(needed))
+    if caught_up.await.is_ok() {
+        return Ok(());
+    }
+    match progress.get().index() {
+        None | Some(0) => Err(BackupError::Empty),
+        Some(applied) => Err(BackupError::Behind { applied, needed: needed.index }),
+    }
+}
+
+/// Returns the answer with the longest log, among `answers` and those of earlier backups. The
+/// replica keeps it for the next backup.
+fn update_longest_seen(replica: &Replica, answers: &BTreeMap<u64, ProbeAnswer>) -> ProbeAnswer {
+    let mut seen = lock(&replica.longest_seen);
+    let candidates = [&*seen].into_iter().chain(answers.values());
+    let longest = candidates.max_by_key(|answer| answer.progress.map(|progress| progress.last));
+    *seen = longest.cloned().unwrap_or_default();
+    seen.clone()
 }

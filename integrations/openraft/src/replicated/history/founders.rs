@@ -46,11 +46,15 @@ impl Founders {
 
     /// Drops the answers of groups without a founder, if a group with one has answered too.
     pub(crate) fn prefer_own_group(&self, answers: &mut BTreeMap<u64, ProbeAnswer>) {
-        let own = answers.values().filter(|answer| !self.are_missing_from(&answer.all_voters()));
-        let own: BTreeSet<u64> = own.filter_map(ProbeAnswer::group).collect();
-        answers.retain(|_, answer| {
-            own.is_empty() || answer.group().is_none_or(|id| own.contains(&id))
-        });
+        let with_founder =
+            answers.values().filter(|answer| !self.are_missing_from(&answer.all_voters()));
+        let own_groups: BTreeSet<u64> = with_founder.filter_map(ProbeAnswer::group).collect();
+        if own_groups.is_empty() {
+            return;
+        }
+
+        // An answer without an id may be of any group, and so stays.
+        answers.retain(|_, answer| answer.group().is_none_or(|id| own_groups.contains(&id)));
     }
 
     /// Ends the wait if `answer` names a founder as a voter of `group`, which is this replica's.
@@ -64,7 +68,9 @@ impl Founders {
     /// Reads from `log` whether an earlier run has ended the wait. A log with entries and no mark
     /// is a founder's, or was written by release 0.1.5 or earlier.
     pub(crate) fn load(&self, log: &RedbLog, has_entries: bool) -> io::Result<()> {
-        if !log.mark::<bool>(Mark::AwaitsFounder)?.unwrap_or(!has_entries) {
+        let saved = log.mark::<bool>(Mark::AwaitsFounder)?;
+        let awaits = saved.unwrap_or(!has_entries);
+        if !awaits {
             let _may_be_set = self.was_voter.set(());
         }
         Ok(())
@@ -94,7 +100,10 @@ impl Founders {
                 let _may_be_set = self.was_voter.set(());
             }
         };
-        or(async { *self.was_voter.wait().await }, in_log).await;
+        let observed = async { *self.was_voter.wait().await };
+        or(observed, in_log).await;
+
+        // Only a replica that has joined an existing group has a floor, and saves the mark.
         if member.floor.is_some() {
             self.save(log).await?;
         }

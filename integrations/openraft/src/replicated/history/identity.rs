@@ -116,7 +116,8 @@ impl Identity {
     pub(crate) async fn learn_from(&self, applied: Position) -> io::Result<()> {
         let index = applied.index;
         let id = id_of(applied.leader.term);
-        if self.saved().is_none() && (index == 1 || (index > 1 && id == 0)) {
+        let reveals_id = index == 1 || (index > 1 && id == 0);
+        if self.saved().is_none() && reveals_id {
             self.save(id).await?;
         }
         Ok(())
@@ -128,20 +129,26 @@ impl Identity {
         if let Some(id) = self.saved() {
             return Ok(Some(Claim::Saved(id)));
         }
+
         let mut log = EntryLog::<AnyTypes>::new(self.log.clone(), shell.entries);
         let first = log.try_get_log_entries(1..2).await?.pop();
-        let is_purged = self.log.mark::<LogId>(Mark::Purged)?.is_some_and(|last| last.index >= 1);
+        let purged = self.log.mark::<LogId>(Mark::Purged)?;
+        let is_purged = purged.is_some_and(|last| last.index >= 1);
+
         Ok(match first {
             Some(first) => Some(Claim::Unsaved(id_of(first.log_id.leader_id.term))),
-            None => (!is_purged).then_some(Claim::NoneYet),
+            None if is_purged => None,
+            None => Some(Claim::NoneYet),
         })
     }
 
     /// Returns whether this replica may serve a call with `claim`.
     pub(crate) fn accepts(&self, claim: Option<Claim>) -> bool {
         match (self.saved(), claim) {
+            // A comparison needs both a saved id and a claim.
             (None, _) | (_, None) => true,
             (Some(own), Some(Claim::Saved(id) | Claim::Unsaved(id))) => own == id,
+            // The caller lacks entry 1, which this replica's group has committed.
             (Some(_), Some(Claim::NoneYet)) => false,
         }
     }

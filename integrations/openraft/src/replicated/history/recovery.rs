@@ -196,28 +196,29 @@ fn recover(
     random: u64,
 ) -> SyncFuture<'static, Result<Recovered, BackupError>> {
     Box::pin(async move {
-        let machine = shell.names.unnumbered;
         let log = files.load(from).await.map_err(source_error)?;
-        let name = match log.mark::<Owner>(Mark::Owner)? {
-            Some(owner) => GroupName::parse(machine, owner.group())
-                .ok_or_else(|| BackupError::OtherName(owner.group().into()))?,
-            None => GroupName { machine, shard: None },
-        };
+        let name = group_name(shell, &log)?;
         if is_other_kind(shell, &log)? {
             return Err(BackupError::OtherKind { needs_once: !shell.is_in_once });
         }
+
         let mut copy = replay(shell, state, log.clone()).await?.copy();
         let last = last_of(&copy.meta)?;
         let data = copy.encode().await?;
 
-        // The snapshot ends with one more entry, which has the new term and names the only voter.
-        let voted = log.mark::<VoteOf<AnyTypes>>(Mark::Vote)?.map_or(0, |vote| vote.leader_id.term);
+        // The new term is also the id of the new group.
+        let vote = log.mark::<VoteOf<AnyTypes>>(Mark::Vote)?;
+        let voted = vote.map_or(0, |vote| vote.leader_id.term);
         let term = recovery_term(voted.max(last.leader_id.term), random);
+
+        // The snapshot ends with one more entry, which has the new term and names the only voter.
         let leader = Ballot { term, node: node.get() };
         let end = LogId::from(Position { leader, index: last.index + 1 });
         let voters = Membership::new_with_defaults(vec![Ids::from([node.get()])], []);
         let last_membership = StoredMembership::new(Some(end), voters);
         let meta = SnapshotMetaOf::<AnyTypes> { last_log_id: Some(end), last_membership };
+
+        // A saved floor, although it is empty, tells the replica that it is admitted already.
         let marks = vec![
             (Mark::Owner, encode(&Owner::new(shell, name, node))?),
             (Mark::Vote, encode(&VoteOf::<AnyTypes>::new(term, node.get()))?),
@@ -227,6 +228,7 @@ fn recover(
         ];
         let floor = log.mark::<Option<Position>>(Mark::Floor)?.flatten();
         files.create(to, marks, stored(&meta, data)?).await?;
+
         let was_catching_up = floor > Some(last.into());
         Ok(Recovered {
             term: last.leader_id.term,
@@ -235,6 +237,18 @@ fn recover(
             shard: name.shard,
         })
     })
+}
+
+/// Returns the name of the group that has written `log`. Fails if it is of another state machine.
+fn group_name(shell: &Shell, log: &RedbLog) -> Result<GroupName, BackupError> {
+    let machine = shell.names.unnumbered;
+    let Some(owner) = log.mark::<Owner>(Mark::Owner)? else {
+        // The log was written under `crate::start`, which saves no owner and has no shards.
+        return Ok(GroupName { machine, shard: None });
+    };
+
+    let name = GroupName::parse(machine, owner.group());
+    name.ok_or_else(|| BackupError::OtherName(owner.group().into()))
 }
 
 /// Replaces the advice of a [`LogError`] to remove the file: the source may be the last copy.
@@ -254,14 +268,18 @@ async fn replay(shell: &Shell, state: AnyMachine, log: RedbLog) -> io::Result<Ma
     if let Some(snapshot) = machine.get_current_snapshot().await? {
         machine.install_snapshot(&snapshot.meta, snapshot.snapshot).await?;
     }
+
     loop {
-        let next = machine.applied_state().await?.0.next_index();
+        let (last_applied, _) = machine.applied_state().await?;
+        let next = last_applied.next_index();
         let entries = log.limited_get_log_entries(next, u64::MAX).await?;
         match entries.first().map(|first| first.log_id.index) {
             None => return Ok(machine),
             Some(first) if first == next => {}
             Some(_) => return Err(io::Error::other(format!("the file lacks entry {next}"))),
         }
+
+        // No writer waits for the outputs, so the entries have no responders.
         let entries = entries.into_iter().map(|entry| Ok((entry, None)));
         machine.apply(futures_lite::stream::iter(entries)).await?;
     }

@@ -61,6 +61,13 @@ enum Finding {
     Silent,
 }
 
+/// One lifetime of a member's process: the id of the member, and its epoch.
+type MemberRun = (u64, Epoch);
+
+/// For each run of a live member, the latest finding and its time.
+#[derive(Default)]
+struct Findings(BTreeMap<MemberRun, (Finding, Instant)>);
+
 impl Rivals {
     /// Records that `leader`, of another group, has sent entries, a snapshot or a heartbeat.
     pub(crate) fn called_by(&self, leader: u64) {
@@ -87,7 +94,8 @@ impl Rivals {
             for leader in callers {
                 if examine(member, shared, leader).await == Finding::Rival {
                     return leader;
-                } else if logged.insert(leader) {
+                }
+                if logged.insert(leader) {
                     tracing::warn!(
                         target: TARGET, group = shared.name.machine, shard = member.shard, leader,
                         "a leader of another group of the same name is refused; it has no majority"
@@ -101,44 +109,77 @@ impl Rivals {
     pub(crate) async fn search(&self, member: &RaftMember, shared: &Shared) -> Infallible {
         let peers = Peers::of(member);
         let role = member.raft.server_metrics();
-        // For each run of a live member, the latest finding and its time.
-        let mut found = BTreeMap::<(u64, Epoch), (Finding, Instant)>::new();
+        let mut findings = Findings::default();
         loop {
+            // Only a leader with a saved id searches. Any other replica has no member to probe,
+            // and so forgets its findings.
             let leads = role.borrow_watched().state.is_leader();
             let view = if leads && shared.identity.saved().is_some() { peers.view() } else { None };
-            let live = view.iter().flat_map(|view| view.members());
-            let mut due: Vec<_> = live.map(|member| (member.id.get(), member.epoch)).collect();
-            found = due.iter().filter_map(|run| found.remove_entry(run)).collect();
+            let members = view.iter().flat_map(|view| view.members());
+            let live: Vec<MemberRun> =
+                members.map(|member| (member.id.get(), member.epoch)).collect();
+
+            findings.keep_only(&live);
             let probers = take(&mut lock(&self.state).probers);
-            found.retain(|(id, _), (finding, _)| {
-                *finding == Finding::Rival || !probers.contains(id)
-            });
+            findings.forget_probers(&probers);
 
-            due.retain(|run| {
-                found.get(run).is_none_or(|(finding, _)| *finding != Finding::NoRival)
-            });
-            due.sort_by_key(|run| found.get(run).map(|(_, at)| *at));
-            due.truncate(ROUND_LEN_MAX);
-            let findings = join_all(due.iter().map(|(id, _)| examine(member, shared, *id))).await;
+            let due = findings.next_round(live);
+            let results = join_all(due.iter().map(|(id, _)| examine(member, shared, *id))).await;
             let now = peers.runtime.now().mono;
-            for (run, finding) in due.into_iter().zip(findings) {
-                let finding = match found.get(&run) {
-                    Some((earlier, _)) if finding == Finding::Silent => *earlier,
-                    _ => finding,
-                };
-                found.insert(run, (finding, now));
+            for (run, finding) in due.into_iter().zip(results) {
+                findings.record(run, finding, now);
             }
 
-            let rival = found.iter().find(|(_, (finding, _))| *finding == Finding::Rival);
-            let rival = rival.map(|((id, _), _)| *id);
-            let before = std::mem::replace(&mut lock(&self.state).leader, rival);
-            if let (None, Some(leader)) = (before, rival) {
-                let shard = member.shard;
-                let group = shared.name.machine;
-                tracing::error!(target: TARGET, group, shard, "{}", complaint(leader));
-            }
+            self.set_leader(member, shared, findings.rival());
             grid::sleep(&peers.runtime, ROUND_PAUSE).await;
         }
+    }
+
+    /// Records the `rival` that the search sees now, and logs it if the search saw none before.
+    fn set_leader(&self, member: &RaftMember, shared: &Shared, rival: Option<u64>) {
+        let before = std::mem::replace(&mut lock(&self.state).leader, rival);
+        if let (None, Some(leader)) = (before, rival) {
+            let shard = member.shard;
+            let group = shared.name.machine;
+            tracing::error!(target: TARGET, group, shard, "{}", complaint(leader));
+        }
+    }
+}
+
+impl Findings {
+    /// Forgets all runs that are not `live`.
+    fn keep_only(&mut self, live: &[MemberRun]) {
+        self.0 = live.iter().filter_map(|run| self.0.remove_entry(run)).collect();
+    }
+
+    /// Forgets the findings about `probers`, so that they are probed again. A known rival stays.
+    fn forget_probers(&mut self, probers: &Ids) {
+        self.0.retain(|(id, _), (finding, _)| *finding == Finding::Rival || !probers.contains(id));
+    }
+
+    /// Returns those of the live `runs` that the next round probes.
+    fn next_round(&self, mut runs: Vec<MemberRun>) -> Vec<MemberRun> {
+        runs.retain(|run| self.0.get(run).is_none_or(|(finding, _)| *finding != Finding::NoRival));
+
+        // Runs without a finding come first, and then those with the oldest ones.
+        runs.sort_by_key(|run| self.0.get(run).map(|(_, at)| *at));
+        runs.truncate(ROUND_LEN_MAX);
+        runs
+    }
+
+    /// Records the result of a probe. Silence only renews the time of an earlier finding.
+    fn record(&mut self, run: MemberRun, finding: Finding, now: Instant) {
+        let finding = match self.0.get(&run) {
+            Some((earlier, _)) if finding == Finding::Silent => *earlier,
+            _ => finding,
+        };
+        self.0.insert(run, (finding, now));
+    }
+
+    /// Returns the lowest id of a member that leads another group with a majority.
+    fn rival(&self) -> Option<u64> {
+        let rival = self.0.iter().find(|(_, (finding, _))| *finding == Finding::Rival);
+        rival.map(|((id, _), _)| *id)
     }
 }
 
@@ -155,6 +196,7 @@ pub(crate) fn complaint(leader: u64) -> String {
 async fn examine(member: &RaftMember, shared: &Shared, id: u64) -> Finding {
     let mut peers = Peers::of(member);
     peers.group = shared.identity.saved();
+
     let leader = match peers.probe(id, shared.timing.silence_max).await {
         Ok(answer) if answer.is_in(peers.group) => return Finding::NoRival,
         Ok(answer) if answer.leads => answer,
@@ -164,10 +206,11 @@ async fn examine(member: &RaftMember, shared: &Shared, id: u64) -> Finding {
         Ok(_) => return Finding::Open,
         Err(_) => return Finding::Silent,
     };
+
     // A leader believes in its majority for a while after it has lost it, so ask its voters too.
     for voters in &leader.voters {
-        let answers =
-            join_all(voters.iter().map(|&id| peers.probe(id, shared.timing.silence_max))).await;
+        let probes = join_all(voters.iter().map(|&id| peers.probe(id, shared.timing.silence_max)));
+        let answers = probes.await;
         let count = answers.iter().flatten().filter(|answer| answer.is_in(leader.group())).count();
         if count <= voters.len() / 2 {
             return Finding::Open;

@@ -89,12 +89,14 @@ impl<S: StateMachine> Sessions<S> {
     /// is applied at most once, perhaps later. Another call is another write.
     pub async fn write(&self, command: S::Command) -> Result<S::Output, Status> {
         let mut forgotten = Forgotten::default();
-        self.write_in_any_session(command, &mut forgotten).await.map_err(|mut status| {
-            if forgotten.is_table_too_small() {
-                status.message.insert_str(0, TABLE_TOO_SMALL);
-            }
-            status
-        })
+        let mut result = self.write_in_any_session(command, &mut forgotten).await;
+
+        if let Err(status) = &mut result
+            && forgotten.is_table_too_small()
+        {
+            status.message.insert_str(0, TABLE_TOO_SMALL);
+        }
+        result
     }
 
     /// Writes `command`, in a new session each time that it has certainly not run in the last one.
@@ -105,15 +107,19 @@ impl<S: StateMachine> Sessions<S> {
     ) -> Result<S::Output, Status> {
         let began = self.runtime().now().mono;
         let slot = self.group.router.slots.take();
+
         loop {
             let session = self.session_id(slot.session(), forgotten, began).await?;
             let request = Cbor::new(SessionCommand::InSession(slot.write_id(session), command));
+
             match self.repeat(&request, began).await? {
                 SessionReply::Output(output) => return Ok(output),
                 SessionReply::NoOutput => return Err(unknown(NO_OUTPUT)),
                 SessionReply::UnknownSession => forgotten.0.push(session),
                 SessionReply::Opened(_) => return Err(wrong_reply()),
             }
+
+            // A command need not be `Clone`, so the next session takes it out of this request.
             command = match owned(request) {
                 SessionCommand::InSession(_, command) => command,
                 SessionCommand::OpenSession { .. } => unreachable!("the request is a write"),
@@ -131,6 +137,7 @@ impl<S: StateMachine> Sessions<S> {
         if let Some(id) = forgotten.usable_id(session) {
             return Ok(id);
         }
+
         // Wait in a task: a caller that stops polling would keep the lock from the other writes.
         let (mut sender, receiver) = oneshot::channel();
         let handle = self.clone();
@@ -138,10 +145,12 @@ impl<S: StateMachine> Sessions<S> {
         let forgotten = forgotten.clone();
         self.runtime().spawn(async move {
             let opened = handle.open_shared(&session, &forgotten, began).map(Some);
-            if let Some(result) = or(sender.closed().map(|()| None), opened).await {
+            let abandoned = sender.closed().map(|()| None);
+            if let Some(result) = or(abandoned, opened).await {
                 let _wanted_or_not = sender.send(result);
             }
         });
+
         let result = receiver.await;
         // After the node has ended, nothing above waits.
         self.runtime().cooperate().await;
@@ -155,11 +164,15 @@ impl<S: StateMachine> Sessions<S> {
         forgotten: &Forgotten,
         began: Instant,
     ) -> Result<SessionId, Status> {
-        let locked = self.runtime().timeout_at(began + self.group.timeout, session.opening.lock());
+        let deadline = began + self.group.timeout;
+        let locked = self.runtime().timeout_at(deadline, session.opening.lock());
         let _opening = locked.await.map_err(|_| self.no_session())?;
+
+        // The write that has held the lock before may have opened the session.
         if let Some(id) = forgotten.usable_id(session) {
             return Ok(id);
         }
+
         if forgotten.is_table_too_small() {
             self.back_off(began).await;
         }
@@ -173,7 +186,10 @@ impl<S: StateMachine> Sessions<S> {
     async fn back_off(&self, began: Instant) {
         let runtime = self.runtime();
         let elapsed = runtime.now().mono.since(began);
-        let pause_max = elapsed.min(self.group.timeout.saturating_sub(elapsed) / 2);
+        let remaining = self.group.timeout.saturating_sub(elapsed);
+        // At least half of the remaining time stays for the write itself.
+        let pause_max = elapsed.min(remaining / 2);
+
         let percent = runtime.rng().below(100);
         runtime.sleep(pause_max / 100 * percent).await;
     }
@@ -187,6 +203,7 @@ impl<S: StateMachine> Sessions<S> {
             Ok(_) => wrong_reply(),
             Err(status) => status,
         };
+
         if failure.code == Code::SchemaMismatch {
             failure.message.insert_str(0, "the group seems to run without `Once`: ");
         }
@@ -205,19 +222,21 @@ impl<S: StateMachine> Sessions<S> {
     ) -> Result<SessionReply<S::Output>, Status> {
         let Replicated { router, timeout, .. } = &self.group;
         let mut may_have_run = false;
+
         loop {
-            let failure = match router
-                .ask_since::<Write<Once<S>>, _>(request, began, *timeout)
-                .await
-            {
+            let attempt = router.ask_since::<Write<Once<S>>, _>(request, began, *timeout);
+            let failure = match attempt.await {
+                // The group may have applied an earlier attempt before it forgot the session.
                 Ok(SessionReply::UnknownSession) if may_have_run => return Err(unknown(FORGOTTEN)),
                 Ok(reply) => return Ok(reply),
+                // The result is unknown, and the session makes it safe to ask again.
                 Err(status) if status.may_have_run() && is_passing(status.code) => status,
                 // An attempt that never ran says nothing about the earlier ones.
                 Err(status) if may_have_run => return Err(status.having_run()),
                 Err(status) => return Err(status),
             };
             may_have_run = true;
+
             let elapsed = self.runtime().now().mono.since(began);
             let pause = pause_after(elapsed);
             if elapsed + pause >= *timeout {
@@ -232,6 +251,7 @@ impl<S: StateMachine> Sessions<S> {
         if self.runtime().has_ended() {
             return ended();
         }
+
         let name = self.group.router.name();
         let timeout = self.group.timeout;
         let why =

@@ -36,7 +36,8 @@ impl Outputs {
     }
 
     pub(super) fn get<O: Serialize + DeserializeOwned>(&self, tick: Tick) -> Option<O> {
-        decode(self.encoded.get(&tick)?.clone()).ok()
+        let bytes = self.encoded.get(&tick)?;
+        decode(bytes.clone()).ok()
     }
 
     pub(super) fn remove(&mut self, tick: Tick) {
@@ -51,15 +52,20 @@ impl Outputs {
 
     pub(super) fn restore(&mut self, saved: Vec<SavedOutput>) {
         *self = Self::new(self.len_max);
-        saved.into_iter().for_each(|SavedOutput(tick, bytes)| self.insert(tick, bytes));
+        // The snapshot may come from a replica with a higher bound, so `insert` applies this one's.
+        for SavedOutput(tick, bytes) in saved {
+            self.insert(tick, bytes);
+        }
     }
 
     fn insert(&mut self, tick: Tick, bytes: Bytes) {
         if bytes.len() > self.len_max {
             return;
         }
+
         self.len += bytes.len();
         self.encoded.insert(tick, bytes);
+
         while self.len > self.len_max {
             let (_, oldest) = self.encoded.pop_first().expect("`len` counts only saved outputs");
             self.len -= oldest.len();

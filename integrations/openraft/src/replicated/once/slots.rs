@@ -39,6 +39,7 @@ impl Slots {
             let slot = |number| Slot { session: session.clone(), number, sequence: 0 };
             free.extend((0..SLOTS_PER_SESSION).rev().map(slot));
         }
+
         let mut slot = free.pop().expect("slots were just added");
         // A write uses its number up even if it is cancelled, since a copy of it can still arrive.
         slot.sequence += 1;

@@ -78,10 +78,13 @@ impl Table {
     /// Decides about an attempt, and records a new write as applied.
     pub(super) fn record(&mut self, WriteId(id, slot, sequence): WriteId) -> Verdict {
         let Some(session) = self.sessions.get_mut(&id) else { return Verdict::UnknownSession };
+
+        // A slot without a write has the sequence number 0, so its first write counts as new.
         let slot = usize::from(slot);
         if session.slots.len() <= slot {
             session.slots.resize(slot + 1, (0, Tick::default()));
         }
+
         let (last_sequence, last_tick) = session.slots[slot];
         match sequence.cmp(&last_sequence) {
             Ordering::Less => Verdict::Late,
@@ -89,9 +92,12 @@ impl Table {
             Ordering::Greater => {
                 self.counter.0 += 1;
                 session.slots[slot] = (sequence, self.counter);
+
+                // The session becomes the last one to be forgotten.
                 self.by_age.remove(&session.written_at);
                 session.written_at = self.counter;
                 self.by_age.insert(session.written_at, id);
+
                 Verdict::New { tick: self.counter, previous: last_tick }
             }
         }
@@ -110,7 +116,9 @@ impl Table {
 impl From<SavedTable> for Table {
     fn from(saved: SavedTable) -> Self {
         let mut table = Self { counter: saved.counter, ..Self::default() };
-        saved.sessions.into_iter().for_each(|session| table.insert(session));
+        for session in saved.sessions {
+            table.insert(session);
+        }
         table
     }
 }

@@ -2,11 +2,12 @@
 //! the rest to openraft.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use chinwag::{
-    Bytes, Cbor, Code, Context, Handler, Incoming, Method, Never, Outgoing, Raw, Received, Status,
-    StreamHandler,
+    Bytes, Cbor, Code, Context, Handler, Incoming, Method, Never, NodeRuntime, Outgoing, Raw,
+    Received, Status, StreamHandler,
 };
 use futures_lite::future::poll_once;
 use openraft::Snapshot;
@@ -16,7 +17,7 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::VoteOf;
 
-use super::service::Replica;
+use super::service::{RaftMember, Replica};
 use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, CborBytes, Install, MayStand,
     PreVote, Transfer, Vote,
@@ -47,32 +48,17 @@ impl Replica {
             // openraft would take the old call for a sign of the leader, and delay an election.
             return Ok(Cbor::new(AppendEntriesResponse::Conflict));
         }
+
         let vote = request.vote;
-        let ids =
-            request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
-        let ids: Vec<LogId> = ids.collect();
-        let append = async {
-            if originals.is_empty() {
-                return member.append(request).await;
-            }
-            let batch =
-                self.shared.log.originals().register::<AnyTypes>(&request.entries, originals);
-            let batch = batch.map_err(failed)?;
-            let member = member.clone();
-            let mut append = Box::pin(async move {
-                let _registered = batch;
-                member.append(request).await
-            });
-            // The first poll queues the request, in the order of arrival. openraft then appends the
-            // entries even if this handler is cancelled, so a task holds their bytes.
-            match poll_once(&mut append).await {
-                Some(reply) => reply,
-                None => runtime.spawn(append).await.map_err(failed)?,
-            }
-        };
+        let entry_ids = request.entries.iter().map(|entry| entry.log_id);
+        let ids: Vec<LogId> = request.prev_log_id.into_iter().chain(entry_ids).collect();
+        let append = self.pass_to_openraft(member, &runtime, request, originals);
         let reply = self.follow(cx, vote, &ids, append, AppendEntriesResponse::is_success).await?;
+
+        // Any other reply, also a conflict, shows that openraft takes the caller for its leader.
         if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
-            if self.shared.leadership().handle_leader_heard(runtime.now().mono) {
+            let has_returned = self.shared.leadership().handle_leader_heard(runtime.now().mono);
+            if has_returned {
                 self.shared.leader_returned.notify_one();
             }
             self.shared.snapshots.compare(cx, self.shared.name);
@@ -80,12 +66,43 @@ impl Replica {
         Ok(Cbor::new(reply))
     }
 
+    /// Passes `request` to openraft. The log can use the `originals` until openraft has answered.
+    async fn pass_to_openraft(
+        &self,
+        member: &Arc<RaftMember>,
+        runtime: &NodeRuntime,
+        request: AppendEntriesRequest<AnyTypes>,
+        originals: Vec<Bytes>,
+    ) -> Result<AppendEntriesResponse<AnyTypes>, Status> {
+        if originals.is_empty() {
+            return member.append(request).await;
+        }
+
+        let batch = self.shared.log.originals().register::<AnyTypes>(&request.entries, originals);
+        let batch = batch.map_err(failed)?;
+        let member = member.clone();
+        let mut append = Box::pin(async move {
+            let _registered = batch;
+            member.append(request).await
+        });
+
+        // The first poll queues the request, in the order of arrival. openraft then appends the
+        // entries even if this handler is cancelled, so a task holds their bytes.
+        match poll_once(&mut append).await {
+            Some(reply) => reply,
+            None => runtime.spawn(append).await.map_err(failed)?,
+        }
+    }
+
     /// Waits for the entry at `index`, if the call may have overtaken it. Returns `false` if that
     /// entry has not come in time.
     async fn await_overtaken(&self, cx: &Context, index: u64) -> Result<bool, Status> {
-        if cx.headers().get(FOLLOWS).is_none() || !self.shared.identity.accepts(Claim::of(cx)) {
+        // A call of another group need not wait, because `follow` refuses it.
+        let may_overtake = cx.headers().get(FOLLOWS).is_some();
+        if !may_overtake || !self.shared.identity.accepts(Claim::of(cx)) {
             return Ok(true);
         }
+
         admit(cx)?;
         let runtime = self.member()?.node.runtime();
         let appended = self.shared.log.appended(index);
@@ -126,17 +143,23 @@ impl Replica {
         let claim = Claim::of(cx);
         let _turn = identity.lock_while_unsaved().await;
         let saved_by_leader = if let Some(Claim::Saved(id)) = claim { Some(id) } else { None };
+
         if !identity.accepts(claim) {
             // A caller without a saved id may be a founder of this group whose entry 1 has lost.
             if saved_by_leader.is_some() {
                 self.shared.rivals.called_by(cx.caller().id.get());
             }
             return Err(other_group());
-        } else if self.contradicts_commit(vote, ids).await? {
+        }
+        if self.contradicts_commit(vote, ids).await? {
             let _the_first_one_counts = self.foreign_leader.set(cx.caller().id.get());
             return Err(other_group());
         }
+
         let reply = change.await?;
+
+        // A replica that has copied entry 1 or a later one shares the history of this leader, and
+        // so adopts the id of its group.
         if let Some(id) = saved_by_leader
             && is_copied(&reply)
             && ids.last().is_some_and(|last| last.index >= 1)
@@ -158,6 +181,8 @@ impl Replica {
         let Some(committed) = raft.data_metrics().borrow_watched().local_committed else {
             return Ok(false);
         };
+
+        // Ids rise along one log, so an id must compare with the committed one as its index does.
         let contradicts = |id: &LogId| match id.index.cmp(&committed.index) {
             Ordering::Less => *id > committed,
             Ordering::Equal => *id != committed,
@@ -166,9 +191,11 @@ impl Replica {
         if !ids.iter().any(contradicts) {
             return Ok(false);
         }
+
         // A deposed leader may rightly have such entries. openraft refuses it by its vote.
         let own = self.member()?.with_state(|state| state.vote_ref().leader_id).await;
-        Ok(own.map_err(failed)?.is_some_and(|own| vote.leader_id >= own))
+        let own = own.map_err(failed)?;
+        Ok(own.is_some_and(|own| vote.leader_id >= own))
     }
 }
 
@@ -191,7 +218,8 @@ impl StreamHandler<AppendLarge<AnyTypes>> for Replica {
     ) -> AppendReply {
         self.member()?;
         let bytes = self.collect(cx, incoming).await?;
-        self.append(cx, self.shared.shell.decode_append(bytes).map_err(failed)?, Vec::new()).await
+        let request = self.shared.shell.decode_append(bytes).map_err(failed)?;
+        self.append(cx, request, Vec::new()).await
     }
 }
 
@@ -212,7 +240,8 @@ impl StreamHandler<AppendVerbatimLarge<AnyTypes>> for Replica {
         _: Outgoing<Never>,
     ) -> AppendReply {
         self.member()?;
-        self.append_verbatim(cx, &self.collect(cx, incoming).await?).await
+        let bytes = self.collect(cx, incoming).await?;
+        self.append_verbatim(cx, &bytes).await
     }
 }
 
@@ -228,6 +257,7 @@ impl StreamHandler<Install<AnyTypes>> for Replica {
         let (vote, meta) = owned(request);
         let last = meta.last_log_id;
         let snapshot = Snapshot { meta, snapshot: self.collect(cx, incoming).await? };
+
         let install = member.install(vote, snapshot);
         let is_installed = |reply: &SnapshotResponse<_>| reply.vote == vote;
         self.follow(cx, vote, last.as_slice(), install, is_installed).await.map(Cbor::new)
@@ -264,11 +294,14 @@ impl Handler<Transfer<AnyTypes>> for Replica {
             return Err(other_group());
         }
         let member = self.member()?;
+
         // The preferred voter of a shard may have begun to leave since the leader has asked it.
         let is_target = *request.to_node_id() == member.node.runtime().id().get();
         if is_target && member.shard.is_some() && !member.may_stand() {
             return Err(failed("it is stopping, or has not caught up"));
         }
+
+        // The monitor reads this term, so that it does not count a hand-over as an election.
         self.shared.handed_over.fetch_max(request.from_leader().leader_id.term, Relaxed);
         Handler::<Transfer<AnyTypes>>::handle(&**member, cx, request).await
     }

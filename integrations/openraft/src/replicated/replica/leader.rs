@@ -30,7 +30,8 @@ pub(crate) struct Leader(pub(crate) Arc<RaftMember>);
 impl Leader {
     pub(crate) fn of(member: &Arc<RaftMember>, silence_max: Duration) -> Option<Self> {
         let metrics = member.raft.metrics();
-        can_serve(member, &metrics.borrow_watched(), silence_max).then(|| Self(member.clone()))
+        let serves = can_serve(member, &metrics.borrow_watched(), silence_max);
+        if serves { Some(Self(member.clone())) } else { None }
     }
 
     /// Waits for the next answer of a majority, if openraft's lease has ended. Only that answer
@@ -40,11 +41,13 @@ impl Leader {
         let mut metrics = self.0.raft.metrics();
         let answered_at = metrics.borrow_watched().last_quorum_acked;
         let silence = unheard_for(&metrics.borrow_watched(), &runtime);
-        if silence >= Duration::from_millis(self.0.raft.config().election_timeout_max) {
-            let answer = metrics.wait_until(|now| now.last_quorum_acked != answered_at);
-            let _may_be_cut_off =
-                runtime.timeout(silence_max.saturating_sub(silence), answer).await;
+        let lease = Duration::from_millis(self.0.raft.config().election_timeout_max);
+        if silence < lease {
+            return;
         }
+
+        let answer = metrics.wait_until(|now| now.last_quorum_acked != answered_at);
+        let _may_be_cut_off = runtime.timeout(silence_max.saturating_sub(silence), answer).await;
     }
 
     /// Answers `query`, if a majority confirms the leadership within `silence_max`.
@@ -67,11 +70,15 @@ impl Leader {
         let before = self.metrics();
         let voters: Ids = before.membership_config.voter_ids().collect();
         let ready = those(&voters, |id| self.is_ready(id, before.local_committed));
-        let (ready, differing) = zip(ready, those(&voters, |id| self.differs(id))).await;
+        let differing = those(&voters, |id| self.differs(id));
+        let (ready, differing) = zip(ready, differing).await;
+
+        // The replica may have lost the leadership while it has waited for the voters.
         let now = self.metrics();
         if !now.state.is_leader() {
             return Ok(deposed());
         }
+
         let leader = now.id;
         let term = now.current_term;
         let behind = behind(&now);
@@ -83,7 +90,8 @@ impl Leader {
     /// caught up, and confirms the entry `committed`.
     pub(crate) async fn is_ready(&self, id: u64, committed: Option<LogId>) -> bool {
         let has_confirmed = |now: &RaftDataMetrics<AnyTypes>| {
-            now.replication.as_ref().and_then(|all| *all.get(&id)?) >= committed
+            let confirmed = now.replication.as_ref().and_then(|all| *all.get(&id)?);
+            confirmed >= committed
         };
         let peers = Peers::of(&self.0);
         let caught_up = async {
@@ -91,9 +99,10 @@ impl Leader {
                 peers.runtime.sleep(ASK_TIMEOUT / 10).await;
             }
         };
+
         let is_ready = async {
-            zip(would_lead(&self.0, id), caught_up).await.0
-                && self.0.raft.data_metrics().wait_until(has_confirmed).await.is_ok()
+            let (is_willing, ()) = zip(would_lead(&self.0, id), caught_up).await;
+            is_willing && self.0.raft.data_metrics().wait_until(has_confirmed).await.is_ok()
         };
         self.0.node.runtime().timeout(ASK_TIMEOUT, is_ready).await.unwrap_or(false)
     }
@@ -117,16 +126,20 @@ impl Leader {
         if wanted.is_empty() {
             return Ok(Outcome::Refused("a group needs at least one voter".into()));
         }
+
         let runtime = self.0.node.runtime();
         // Give up a little early, so that the caller still learns which replicas were missing.
         let deadline = remaining.map(|time| runtime.now().mono + (time - time / 10));
+
         // Concurrent changes would remove each other's learners.
         let turn = turn.lock_owned().await;
         let change = runtime.spawn(async move {
             let outcome = self.change_voters(&wanted, deadline).await;
+
             // New replicas that are late go on copying, so that a later call can succeed.
             let live = Ids::from_iter(Peers::of(&self.0).live());
-            self.remove_learners(&(&wanted - &live)).await;
+            let dead = &wanted - &live;
+            self.remove_learners(&dead).await;
             drop(turn);
             outcome
         });
@@ -144,43 +157,50 @@ impl Leader {
             // The entry that names these voters may be uncommitted. A blank entry commits it.
             return raft.write_blank().await.map(|_| Outcome::Done(())).map_err(unknown);
         }
+
         // New replicas first copy the log without a vote, so that they never slow the group down.
-        let new = wanted - &voters.voter_ids().collect();
+        let present: Ids = voters.voter_ids().collect();
+        let new = wanted - &present;
         let learners = new.iter().map(|&id| (id, EmptyNode::default())).collect::<BTreeMap<_, _>>();
         let goal = match raft.change_membership(ChangeMembers::AddNodes(learners), true).await {
             Ok(added) => Some(added.log_id),
             Err(why) => return Ok(Outcome::NotNow(why.to_string())),
         };
-        let late = |now: &RaftMetrics<AnyTypes>| -> Ids {
-            let confirmed = |id| now.replication.as_ref().and_then(|all| *all.get(id)?);
-            wanted.iter().filter(|id| confirmed(id) < goal).copied().collect()
-        };
+
+        // The change waits for every new replica, and for a majority of the wanted voters.
         let is_settled = |now: &RaftMetrics<AnyTypes>| {
-            let late = late(now);
+            let late = late_replicas(now, wanted, goal);
             let is_ready = late.is_disjoint(&new) && 2 * late.len() < wanted.len();
             is_ready || !now.state.is_leader()
         };
         let patience = deadline.map(|deadline| deadline.since(self.0.node.runtime().now().mono));
         let settled = raft.wait(patience).metrics(is_settled, "the new voters").await;
+
         let now = self.metrics();
         if !now.state.is_leader() {
             return Ok(deposed());
-        } else if settled.is_err() {
-            let late = late(&now);
+        }
+        if settled.is_err() {
+            let late = late_replicas(&now, wanted, goal);
             return Ok(Outcome::Refused(format!(
                 "the voters are unchanged: the replicas {late:?} have not caught up in time; start \
                  them, and repeat the call or allow a longer timeout"
             )));
         }
-        let changed =
-            raft.change_membership(ChangeMembers::ReplaceAllVoters(wanted.clone()), false);
+
+        let change = ChangeMembers::ReplaceAllVoters(wanted.clone());
+        let keeps_removed_as_learners = false;
+        let changed = raft.change_membership(change, keeps_removed_as_learners);
         changed.await.map(|_| Outcome::Done(())).map_err(unknown)
     }
 
     /// Begins to send the log to the replica `id`, unless it gets the log already.
     pub(crate) async fn add_learner(self, id: u64) -> Result<Outcome<()>, Status> {
-        if self.metrics().membership_config.membership().get_node(&id).is_none() {
-            self.0.raft.add_learner(id, EmptyNode::default(), false).await.map_err(unknown)?;
+        let gets_log = self.metrics().membership_config.membership().get_node(&id).is_some();
+        if !gets_log {
+            let waits_for_copy = false;
+            let added = self.0.raft.add_learner(id, EmptyNode::default(), waits_for_copy);
+            added.await.map_err(unknown)?;
         }
         Ok(Outcome::Done(()))
     }
@@ -214,11 +234,13 @@ pub(crate) async fn query_state(
     let (answer, answered) = tokio::sync::oneshot::channel();
     let asked = member.raft.external_state_machine_request(|machine| {
         if !answer.is_closed() {
-            let _may_have_given_up = answer.send(caught("query", || machine.state().query(query)));
+            let result = caught("query", || machine.state().query(query));
+            let _may_have_given_up = answer.send(result);
         }
         Box::pin(std::future::ready(()))
     });
     let _drops_the_sender_if_stopped = asked.await;
+
     match answered.await {
         Ok(Ok(answer)) => Ok(Outcome::Done(answer)),
         Ok(Err(panic)) => Err(Status::new(Code::Internal, panic.to_string())),
@@ -229,7 +251,14 @@ pub(crate) async fn query_state(
 /// Runs `test` for all `ids` at once, and returns those for which it is true.
 async fn those<F: Future<Output = bool>>(ids: &Ids, test: impl Fn(u64) -> F) -> Ids {
     let results = join_all(ids.iter().copied().map(test)).await;
-    ids.iter().zip(results).filter_map(|(&id, is_true)| is_true.then_some(id)).collect()
+    let passed = ids.iter().zip(results).filter(|(_, is_true)| *is_true);
+    passed.map(|(&id, _)| id).collect()
+}
+
+/// Returns those of the replicas `ids` that have not confirmed the entry `goal` to the leader.
+fn late_replicas(leader: &RaftMetrics<AnyTypes>, ids: &Ids, goal: Option<LogId>) -> Ids {
+    let confirmed = |id: u64| leader.replication.as_ref().and_then(|all| *all.get(&id)?);
+    ids.iter().copied().filter(|&id| confirmed(id) < goal).collect()
 }
 
 /// Returns whether the member is the leader, has heard a majority within `silence_max`, and is
@@ -258,6 +287,7 @@ pub(crate) fn behind(leader: &RaftMetrics<AnyTypes>) -> BTreeMap<u64, u64> {
 /// Returns the time since a majority last acknowledged the leader. It reads the clock, because the
 /// metrics stand still while openraft waits for the disk, which can be for ever.
 pub(crate) fn unheard_for(leader: &RaftMetrics<AnyTypes>, runtime: &NodeRuntime) -> Duration {
+    // A lone voter is its own majority.
     if leader.membership_config.voter_ids().eq([leader.id]) {
         return Duration::ZERO;
     }

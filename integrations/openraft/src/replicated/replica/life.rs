@@ -71,9 +71,12 @@ impl Signals {
             self.started.wait().await;
             Ok(())
         };
-        let started = or(started, async { Err(self.ended.wait().await.clone()) }).await;
+        let ended = async { Err(self.ended.wait().await.clone()) };
+        let result = or(started, ended).await;
+
+        // The wait was not cancelled, so the guard must not stop the replica.
         std::mem::forget(guard);
-        started
+        result
     }
 }
 
@@ -98,7 +101,16 @@ impl Drop for Life {
     }
 }
 
+/// The terms on which a replica takes part in its group.
+struct Admitted {
+    /// See [`Member::floor`](crate::member::Member::floor).
+    floor: Option<Position>,
+    /// The group's first term, if this replica starts the first election.
+    elects_at: Option<u64>,
+}
+
 impl Life {
+    /// Runs the replica until it is stopped or fails, and then reports its end to the handles.
     pub(crate) async fn run(self, state: AnyMachine, config: Config, series: GroupMetrics) {
         let GroupName { machine: group, shard } = self.replica.shared.name;
         let stop = async {
@@ -109,25 +121,13 @@ impl Life {
             Err(ReplicaError::Stopped)
         };
         let Err(end) = or(stop, self.serve(state, config, series)).await;
+
         if !matches!(end, ReplicaError::Stopped) {
             tracing::error!(target: TARGET, group, shard, "{end}");
             self.replica.shared.metrics.failures.add(1);
         }
-        match end {
-            // There is no handle whose `stop` could remove the shard's condition later.
-            _ if shard.is_some() && !self.signals.started.initialized() => self.condition.remove(),
-            ReplicaError::Failed(_) if self.signals.started.initialized() => {
-                self.condition.set_failed_fatally(end.to_string());
-            }
-            ReplicaError::Failed(_) | ReplicaError::OtherGroup { .. } => {
-                self.condition.set_failed(end.to_string());
-            }
-            ReplicaError::Stopped if self.signals.started.initialized() && shard.is_none() => {
-                self.condition.set_waiting("the replica was stopped, and not started again");
-            }
-            // A shard was stopped, or the call to start the replica has failed or was dropped.
-            _ => self.condition.remove(),
-        }
+        self.set_final_condition(&end);
+
         if let Some(node) = self.node.upgrade() {
             (self.replica.shared.shell.remove_service)(&node, shard);
         }
@@ -138,9 +138,35 @@ impl Life {
         if !matches!(end, ReplicaError::OtherOwner { .. }) {
             let _the_end_names_the_failure = self.log.close().await;
         }
+
+        // The signal comes last, so that a caller of `stop` can start the replica again at once.
         let _is_the_first = self.signals.ended.set(end);
     }
 
+    /// Sets or removes the condition of a replica that has come to this `end`.
+    fn set_final_condition(&self, end: &ReplicaError) {
+        let is_shard = self.replica.shared.name.shard.is_some();
+        let has_started = self.signals.started.initialized();
+
+        match end {
+            // There is no handle whose `stop` could remove the shard's condition later.
+            _ if is_shard && !has_started => self.condition.remove(),
+            // The call to start the replica has returned already, and so cannot report the failure.
+            ReplicaError::Failed(_) if has_started => {
+                self.condition.set_failed_fatally(end.to_string());
+            }
+            ReplicaError::Failed(_) | ReplicaError::OtherGroup { .. } => {
+                self.condition.set_failed(end.to_string());
+            }
+            ReplicaError::Stopped if has_started && !is_shard => {
+                self.condition.set_waiting("the replica was stopped, and not started again");
+            }
+            // A shard was stopped, or the call to start the replica has failed or was dropped.
+            _ => self.condition.remove(),
+        }
+    }
+
+    /// Gets the replica admitted, and runs it. Returns only with the reason for its end.
     async fn serve(
         &self,
         state: AnyMachine,
@@ -151,55 +177,53 @@ impl Life {
         let id = self.node.runtime().id().get();
         shared.leadership().contact.is_named_voter = self.voters.contains(&id);
         let mut monitor = Monitor::new(shared.clone(), series, self.condition.clone());
+
         self.claim_log().await?;
-        let last = shared.entry_log().get_log_state().await?.last_log_id;
-        shared.founders.load(&self.log, last.is_some_and(|last| last.index > 0))?;
         let mut known = self.voters.clone();
+        let Admitted { floor, elects_at } = self.admit(&mut known).await?;
+        if floor.is_some() {
+            shared.founders.save(&self.log).await?;
+        }
+
+        let member = self.start_member(state, config, floor).await?;
+        let _may_be_set = self.signals.started.set(());
+        shared.leadership().contact.known = known;
+
+        let end = or(self.until_other_group(&member), self.until_failure(&member, elects_at));
+        let guards = or(shared.rivals.search(&member, shared), pause_ticks(&member));
+        let endless = or(drive(&self.replica, &member, &mut monitor), guards);
+        Err(or(end, async { match endless.await {} }).await)
+    }
+
+    /// Reads the admission of an earlier run from the log, or else waits for a new one. It adds the
+    /// voters that other replicas report to `known`.
+    async fn admit(&self, known: &mut Ids) -> io::Result<Admitted> {
+        let shared = &self.replica.shared;
+        let last = shared.entry_log().get_log_state().await?.last_log_id;
+        let has_entries = last.is_some_and(|last| last.index > 0);
+        shared.founders.load(&self.log, has_entries)?;
+
+        // A floor is a history too, although the replica may not have copied any entry yet.
         let saved_floor = self.log.mark::<Option<Position>>(Mark::Floor)?;
         let reach = last.map(Position::from).max(saved_floor.flatten());
         let has_history = reach.is_some_and(|reach| reach.index > 0);
         self.replica.with_base_answer(|answer| answer.may_found = self.may_found && !has_history);
-        let (floor, first_term) = match saved_floor {
-            Some(floor) => (floor, None),
-            // The log was written under `crate::start`, which has no admission and saves no floor.
-            None if has_history => (None, None),
-            None => {
-                self.replica.with_base_answer(|answer| {
-                    answer.waits_for = "the other replicas to answer".into();
-                });
-                let _is_the_first = self.signals.started.set(());
-                self.enter(self.apply_for_admission(&mut known).await).await?
-            }
-        };
-        if floor.is_some() {
-            shared.founders.save(&self.log).await?;
+
+        if let Some(floor) = saved_floor {
+            return Ok(Admitted { floor, elects_at: None });
         }
-        let member = self.start_member(state, config, floor).await?;
-        let _may_be_set = self.signals.started.set(());
-        let foreign = async {
-            let contradicting = async { *self.replica.foreign_leader.wait().await };
-            let leader = or(contradicting, shared.rivals.caller_with_majority(&member, shared));
-            ReplicaError::OtherGroup { leader: leader.await }
-        };
-        let ended = async {
-            if let Some(term) = first_term {
-                self.stand_first(&member, term).await;
-            }
-            let compact = async {
-                let founders = shared.founders.track(&member, &self.log);
-                let Err(error) = or(shared.snapshots.compact(&member, &self.log), founders).await;
-                Some(error)
-            };
-            let ended = async {
-                member.ended().await;
-                None
-            };
-            self.failure(&member, or(ended, compact).await).await
-        };
-        shared.leadership().contact.known = known;
-        let guards = or(shared.rivals.search(&member, shared), pause_ticks(&member));
-        let endless = or(drive(&self.replica, &member, &mut monitor), guards);
-        Err(or(or(foreign, ended), async { match endless.await {} }).await)
+        if has_history {
+            // The log was written under `crate::start`, which has no admission and saves no floor.
+            return Ok(Admitted { floor: None, elects_at: None });
+        }
+
+        self.replica.with_base_answer(|answer| {
+            answer.waits_for = "the other replicas to answer".into();
+        });
+        // `Replicated::start` does not wait for other nodes, so it returns before the admission.
+        let _is_the_first = self.signals.started.set(());
+        let admission = self.apply_for_admission(known).await;
+        self.enter(admission).await
     }
 
     /// Starts openraft, which applies the committed entries, and then lets the service use it.
@@ -214,15 +238,49 @@ impl Life {
         let log = shared.entry_log();
         let names = shared.shell.names;
         shared.identity.load()?;
+
         let machine = machine_of(shared.clone(), state, node.runtime());
         let floor = floor.map(Into::into);
         let member =
             RaftMember::start(node, names, config, log, machine, floor, Some(shared.clone()));
         let member = member.await.map_err(io::Error::other)?;
+
         // The handlers read openraft's metrics, which show an empty log until it has answered this.
         let answer = member.with_state(|_| ()).await.map_err(io::Error::other)?;
         answer.ok_or_else(|| io::Error::other("openraft has stopped during its start"))?;
         Ok(self.replica.member.get_or_init(|| member).clone())
+    }
+
+    /// Waits until the leader of another group has called, and returns the replica's end. That
+    /// leader has contradicted a committed entry, or has another group's id and a majority.
+    async fn until_other_group(&self, member: &RaftMember) -> ReplicaError {
+        let shared = &self.replica.shared;
+        let contradicting = async { *self.replica.foreign_leader.wait().await };
+        let with_majority = shared.rivals.caller_with_majority(member, shared);
+        let leader = or(contradicting, with_majority).await;
+        ReplicaError::OtherGroup { leader }
+    }
+
+    /// Starts the first election if `elects_at` names its term, and then compacts the log and
+    /// tracks the founders. Returns the replica's end when either fails, or openraft ends.
+    async fn until_failure(&self, member: &RaftMember, elects_at: Option<u64>) -> ReplicaError {
+        if let Some(term) = elects_at {
+            self.stand_first(member, term).await;
+        }
+
+        let shared = &self.replica.shared;
+        let compact = async {
+            let founders = shared.founders.track(member, &self.log);
+            let Err(error) = or(shared.snapshots.compact(member, &self.log), founders).await;
+            Some(error)
+        };
+        let ended = async {
+            member.ended().await;
+            None
+        };
+        let error = or(ended, compact).await;
+
+        self.failure(member, error).await
     }
 
     /// Returns why the replica ends, after openraft has ended or compaction has failed with
@@ -232,38 +290,48 @@ impl Life {
         if self.node.runtime().has_ended() {
             return ReplicaError::Stopped;
         }
-        let cause = member.raft.metrics().borrow_watched().running_state.clone().err();
-        let cause = cause.map(io::Error::other).or(error);
+
+        let fatal = member.raft.metrics().borrow_watched().running_state.clone().err();
+        let cause = fatal.map(io::Error::other).or(error);
         let cause = cause.unwrap_or_else(|| io::Error::other("openraft has panicked"));
         handover::abdicate(member).await;
+
         // Prefer the log's own error, which is clearer than openraft's wrapping of it.
-        self.log.failure().map_or(cause, io::Error::from).into()
+        match self.log.failure() {
+            Some(failure) => io::Error::from(failure).into(),
+            None => cause.into(),
+        }
     }
 
+    /// Checks that the log belongs to this replica, and saves that if the log has no owner yet.
     async fn claim_log(&self) -> Result<(), ReplicaError> {
         if self.log.mark::<bool>(Mark::Backup)?.is_some() {
             let why = "its file is a backup; make a new group of it with `Replicated::recover`";
             return Err(ReplicaError::Invalid(why.into()));
         }
+
         let name = self.replica.shared.name;
         let shell = self.replica.shared.shell;
         let own = Owner::new(shell, name, self.node.runtime().id());
-        match self.log.mark::<Owner>(Mark::Owner)? {
-            Some(owner) if owner.group() != own.group() || owner.node() != own.node() => {
-                Err(ReplicaError::OtherOwner { group: owner.group().into(), node: owner.node() })
-            }
-            _ if is_other_kind(shell, &self.log)? => {
-                Err(ReplicaError::OtherKind { needs_once: !shell.is_in_once })
-            }
-            // The log was written under `crate::start`, which saves no owner and has no shards.
-            None if name.shard.is_some()
-                && self.log.mark::<VoteOf<AnyTypes>>(Mark::Vote)?.is_some() =>
-            {
-                Err(ReplicaError::Invalid("its file is of a group without a number".into()))
-            }
-            None => Ok(self.log.save_mark(Mark::Owner, own).await?),
-            Some(_) => Ok(()),
+        let saved = self.log.mark::<Owner>(Mark::Owner)?;
+        if let Some(owner) = &saved
+            && (owner.group() != own.group() || owner.node() != own.node())
+        {
+            let group = owner.group().into();
+            return Err(ReplicaError::OtherOwner { group, node: owner.node() });
         }
+        if is_other_kind(shell, &self.log)? {
+            return Err(ReplicaError::OtherKind { needs_once: !shell.is_in_once });
+        }
+        if saved.is_some() {
+            return Ok(());
+        }
+
+        // A log with a vote and no owner was written under `crate::start`, which has no shards.
+        if name.shard.is_some() && self.log.mark::<VoteOf<AnyTypes>>(Mark::Vote)?.is_some() {
+            return Err(ReplicaError::Invalid("its file is of a group without a number".into()));
+        }
+        Ok(self.log.save_mark(Mark::Owner, own).await?)
     }
 
     /// Probes the other replicas until their answers admit this one. It adds the voters that they
@@ -276,7 +344,7 @@ impl Life {
         let run = self.replica.with_base_answer(|answer| answer.run);
         let id = runtime.id().get();
         let began = runtime.now().mono;
-        let founders = &shared.founders;
+
         let mut warn_after = WARN_EVERY;
         // Any member may hold the group, so only a round that has asked all of them may found one.
         let mut asks_all = false;
@@ -287,10 +355,8 @@ impl Life {
             asked.extend(&*known);
             asked.remove(&id);
             let (mut answers, silent) = probe_all(&peers, &asked).await;
-            founders.prefer_own_group(&mut answers);
-            let is_named =
-                answers.values().any(|answer| answer.leads && answer.all_voters().contains(&id));
-            shared.leadership().contact.is_named_voter |= is_named;
+            shared.founders.prefer_own_group(&mut answers);
+
             let applicant = Applicant {
                 id,
                 run,
@@ -300,22 +366,21 @@ impl Life {
                 has_waited: waited >= FOUNDING_WAIT,
             };
             let decision = applicant.decide(&answers);
-            if let Ok(Admission::Join { group, .. }) = decision {
-                answers.values().for_each(|answer| founders.observe(answer, group));
-            }
             let is_moved = shard.is_some() && !shared.is_learner && is_left_out(id, &answers);
-            // A replica that was ready while it waited stays so when it is admitted.
-            let is_outside = is_moved && (decision.is_err() || shared.is_outside());
-            shared.leadership().contact.is_outside = is_outside;
+            self.record_round(id, &answers, &decision, is_moved);
+
             let would_found = matches!(decision, Ok(Admission::Found { .. }));
             let was_founded = answers.values().any(|answer| answer.founded_with.contains(&run));
             let is_unasked = |member: &u64| *member != id && !asked.contains(member);
             let missing = match decision {
+                // A group exists already, so there is no risk of founding a second one.
                 Ok(admission) if !would_found || was_founded => return admission,
+                // This round has left out a member, which may hold the group.
                 Ok(_) if !asks_all && peers.live().iter().any(is_unasked) => {
                     asks_all = true;
                     continue;
                 }
+                // A silent member may hold the group too, but delays a founding only for a while.
                 Ok(_) if !silent.is_empty() && runtime.now().mono.since(began) < FOUNDING_WAIT => {
                     format!("the nodes {silent:?} to say whether they hold an existing group")
                 }
@@ -323,24 +388,58 @@ impl Life {
                 Err(missing) => missing,
             };
             asks_all = would_found;
+
             if waited >= warn_after {
                 warn_after += WARN_EVERY;
                 tracing::warn!(target: TARGET, group, shard, "the replica waits for {missing}");
             }
-            if is_moved {
-                self.condition.set_ready();
-            } else {
-                self.condition.set_waiting(format!("the replica waits for {missing}"));
-            }
-            self.replica.with_base_answer(|answer| answer.waits_for = missing);
-            known.extend(answers.into_values().flat_map(|answer| answer.voters).flatten());
-            runtime.sleep((waited / 8).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+            self.publish_wait(missing, is_moved);
+
+            let reported_sets = answers.into_values().flat_map(|answer| answer.voters);
+            known.extend(reported_sets.flatten());
+            let pause = (waited / 8).clamp(PAUSE_MIN, PAUSE_MAX);
+            runtime.sleep(pause).await;
         }
     }
 
-    /// Saves an admission in the log. Returns the floor, and the group's first term if this replica
-    /// starts the first election.
-    async fn enter(&self, admission: Admission) -> io::Result<(Option<Position>, Option<u64>)> {
+    /// Records the place in the group that one round's `answers` give the replica `id`. `is_moved`
+    /// tells whether its shard has other voters now, and so does not need it.
+    fn record_round(
+        &self,
+        id: u64,
+        answers: &BTreeMap<u64, ProbeAnswer>,
+        decision: &Result<Admission, String>,
+        is_moved: bool,
+    ) {
+        let shared = &self.replica.shared;
+        let is_named =
+            answers.values().any(|answer| answer.leads && answer.all_voters().contains(&id));
+        shared.leadership().contact.is_named_voter |= is_named;
+
+        if let Ok(Admission::Join { group, .. }) = decision {
+            for answer in answers.values() {
+                shared.founders.observe(answer, *group);
+            }
+        }
+
+        // A replica that was ready while it waited stays so when it is admitted.
+        let is_outside = is_moved && (decision.is_err() || shared.is_outside());
+        shared.leadership().contact.is_outside = is_outside;
+    }
+
+    /// Shows in the condition and in the answers to probes that the replica waits for `missing`.
+    fn publish_wait(&self, missing: String, is_moved: bool) {
+        // A shard that was moved away does not count for the readiness of its node.
+        if is_moved {
+            self.condition.set_ready();
+        } else {
+            self.condition.set_waiting(format!("the replica waits for {missing}"));
+        }
+        self.replica.with_base_answer(|answer| answer.waits_for = missing);
+    }
+
+    /// Saves an admission in the log.
+    async fn enter(&self, admission: Admission) -> io::Result<Admitted> {
         if let Admission::Join { .. } = admission {
             // This replica knows of a history now, but cannot report it until openraft runs.
             self.replica.with_base_answer(|answer| {
@@ -348,28 +447,36 @@ impl Life {
                 answer.waits_for = LOADING.into();
             });
         }
+
         let mut log = self.replica.shared.entry_log();
         // An earlier run may have died after it wrote entry 0 and before it saved the floor.
         log.truncate_after(None).await?;
-        let (vote, floor, group, elects_at) = match admission {
+
+        let (vote, group, admitted) = match admission {
             Admission::Found { with, is_first } => {
                 // All founders write the same entry, so any of them can win the first election.
                 let voters = Membership::new_with_defaults(vec![self.voters.clone()], []);
                 let first = EntryOf::<AnyTypes>::new_membership(Position::default().into(), voters);
                 log.blocking_append([first]).await.map_err(io::Error::other)?;
-                let term = first_term(with.iter().copied().max().unwrap_or_default());
+
+                // Runs are random numbers, so the greatest one gives the group a random first term.
+                let random = with.iter().copied().max().unwrap_or_default();
+                let term = first_term(random);
                 self.replica.with_base_answer(|answer| answer.founded_with = with);
-                (Vote::new(term, 0), None, None, is_first.then_some(term))
+
+                let elects_at = if is_first { Some(term) } else { None };
+                (Vote::new(term, 0), None, Admitted { floor: None, elects_at })
             }
             Admission::Join { vote, floor, group } => {
-                (Vote::new(vote.term, vote.node), floor, group, None)
+                (Vote::new(vote.term, vote.node), group, Admitted { floor, elects_at: None })
             }
         };
+
         log.save_vote(&vote).await?;
         self.log.save_mark(Mark::Group, group).await?;
         // The floor comes last, because it tells the next run that the admission is complete.
-        self.log.save_mark(Mark::Floor, floor).await?;
-        Ok((floor, elects_at))
+        self.log.save_mark(Mark::Floor, admitted.floor).await?;
+        Ok(admitted)
     }
 
     /// Asks for pre-votes repeatedly while the other founders start, so that the first election
@@ -377,12 +484,14 @@ impl Life {
     async fn stand_first(&self, member: &RaftMember, first_term: u64) {
         let runtime = self.node.runtime();
         let metrics = member.raft.metrics();
+
         let mut pause = PAUSE_MIN;
         while pause < 2 * PAUSE_MAX
             && member.may_stand()
             && metrics.borrow_watched().current_term == first_term
         {
-            let _has_stopped = member.raft.trigger().elect(true).await;
+            let with_pre_vote = true;
+            let _has_stopped = member.raft.trigger().elect(with_pre_vote).await;
             runtime.sleep(pause).await;
             pause += pause / 2;
         }
@@ -393,6 +502,7 @@ impl Life {
 /// nor said that they run no replica.
 async fn probe_all(peers: &Peers, ids: &Ids) -> (BTreeMap<u64, ProbeAnswer>, Ids) {
     let results = join_all(ids.iter().map(|&id| peers.probe(id, PROBE_TIMEOUT))).await;
+
     let mut answers = BTreeMap::new();
     let mut silent = Ids::new();
     for (&id, result) in ids.iter().zip(results) {

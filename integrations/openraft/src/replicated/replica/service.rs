@@ -74,45 +74,53 @@ impl Replica {
         let answer = self.with_base_answer(|answer| answer.clone());
         let answer = ProbeAnswer { is_learner: shared.is_learner, ..answer };
         let Some(member) = self.member.get() else { return answer };
+
         let leads = self.leader().is_some();
         let now = member.node.runtime().now().mono;
         let is_catching_up = !leads && !shared.leadership().is_caught_up(now);
+
         let vote = member.raft.server_metrics().borrow_watched().vote.leader_id.into();
         let last = member.raft.data_metrics().borrow_watched().last_log.map(Into::into);
         let voters = member.raft.server_metrics().borrow_watched().membership_config.clone();
         let floor = member.floor.map(Into::into);
         let group = shared.identity.saved();
+        let progress = Progress { vote, last, floor, group, committed: shared.committed() };
+
+        let differs = shared.snapshots.differs();
+        let lag = shared.gate.backlog(|backlog| backlog.lag(now, shared.timing.stall_max));
+        let activity = Activity {
+            transactions: shared.log.transactions(),
+            received_len: self.received_len.load(Ordering::Relaxed),
+        };
+
         ProbeAnswer {
             leads,
             voters: voters.get_joint_config().clone(),
-            progress: Some(Progress { vote, last, floor, group, committed: shared.committed() }),
+            progress: Some(progress),
             waits_for: String::new(),
-            differs: shared.snapshots.differs(),
+            differs,
             is_catching_up,
-            lag: shared.gate.backlog(|backlog| backlog.lag(now, shared.timing.stall_max)),
-            activity: Some(Activity {
-                transactions: shared.log.transactions(),
-                received_len: self.received_len.load(Ordering::Relaxed),
-            }),
+            lag,
+            activity: Some(activity),
             ..answer
         }
     }
 
     /// Returns the voters that this replica's log names.
     pub(crate) fn voters(&self) -> Ids {
-        let metrics = self.member.get().map(|member| member.raft.server_metrics());
-        metrics.map_or_else(Ids::new, |metrics| {
-            metrics.borrow_watched().membership_config.voter_ids().collect()
-        })
+        let Some(member) = self.member.get() else { return Ids::new() };
+        let metrics = member.raft.server_metrics();
+        metrics.borrow_watched().membership_config.voter_ids().collect()
     }
 
     /// Returns the running member, or an error that says why the replica has none yet.
     pub(crate) fn member(&self) -> Result<&Arc<RaftMember>, Status> {
-        self.member.get().ok_or_else(|| {
-            let why = self
-                .with_base_answer(|answer| format!("this replica waits for {}", answer.waits_for));
-            Status::new(Code::Unavailable, why)
-        })
+        if let Some(member) = self.member.get() {
+            return Ok(member);
+        }
+        let why =
+            self.with_base_answer(|answer| format!("this replica waits for {}", answer.waits_for));
+        Err(Status::new(Code::Unavailable, why))
     }
 
     /// Returns this replica as the leader, if it takes requests.
@@ -178,6 +186,7 @@ impl Handler<Probe> for Replica {
         if !self.shared.identity.accepts(Claim::of(cx)) {
             self.shared.rivals.probed_by(cx.caller().id.get());
         }
+
         // A leader that is cut off must not draw the handles away from its successor.
         if let Some(leader) = self.leader() {
             leader.await_late_answer(self.shared.timing.silence_max).await;

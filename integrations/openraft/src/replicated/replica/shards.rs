@@ -27,6 +27,8 @@ impl Shards {
             let why = format!("this node runs shard {shard} of {name:?} already");
             return Err(ReplicaError::Invalid(why));
         }
+
+        // Shards share their connections, so they also share one account of bytes in flight.
         replica.shared.borrowed.get_or_init(|| self.borrowed.clone());
         shards.insert(shard, replica);
         Ok(())
@@ -40,6 +42,7 @@ impl Shards {
         let shard = cx.headers().get(HEADER).and_then(|value| value.first_chunk().copied());
         let shard = shard.ok_or_else(|| Status::new(Code::AppError, "the call names no shard"))?;
         let shard = u64::from_le_bytes(shard);
+
         let found =
             self.replicas.read().unwrap_or_else(PoisonError::into_inner).get(&shard).cloned();
         found.ok_or_else(|| Status::new(Code::UnknownService, format!("it runs no shard {shard}")))

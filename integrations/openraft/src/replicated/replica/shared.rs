@@ -89,7 +89,8 @@ impl Shared {
     /// Returns the last entry that this replica knows as committed. The log learns of it before the
     /// writer gets its answer, and openraft's metrics only afterwards.
     pub(crate) fn committed(&self) -> Option<Position> {
-        self.log.mark::<Option<LogId>>(Mark::Committed).ok()??.map(Into::into)
+        let mark = self.log.mark::<Option<LogId>>(Mark::Committed).ok()?;
+        mark.flatten().map(Into::into)
     }
 
     pub(crate) fn leadership(&self) -> MutexGuard<'_, Leadership> {
@@ -140,7 +141,9 @@ impl Sender<AnyTypes> for Shared {
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>> {
         Box::pin(async {
             let claim = self.identity.claim(self.shell).await?;
-            Ok(claim.map(Claim::header).into_iter().chain(self.snapshots.header()).collect())
+            let group = claim.map(Claim::header);
+            let snapshot = self.snapshots.header();
+            Ok(group.into_iter().chain(snapshot).collect())
         })
     }
 

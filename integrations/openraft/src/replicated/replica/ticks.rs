@@ -16,9 +16,13 @@ pub(crate) async fn pause_ticks(member: &RaftMember) -> Infallible {
     let runtime = member.node.runtime();
     let interval = CHECK_HEARTBEATS * member.raft.config().heartbeat_interval;
     let interval = Duration::from_millis(interval);
+
     loop {
         runtime.sleep(interval).await;
-        if runtime.timeout(interval, member.with_state(|_| ())).await.is_err() {
+
+        // openraft answers this empty request only when it reads its queue.
+        let is_stuck = runtime.timeout(interval, member.with_state(|_| ())).await.is_err();
+        if is_stuck {
             member.raft.runtime_config().tick(false);
             let _may_have_ended = member.with_state(|_| ()).await;
             member.raft.runtime_config().tick(true);

@@ -38,6 +38,7 @@ pub(crate) async fn write(
         }
     };
 
+    // The wait at the gate ends before the deadline, so that the caller learns of a refusal.
     let wait_max = remaining - REFUSAL_TIME.min(remaining / 10);
     let runtime = member.node.runtime();
     let silence_max = time_to_election(&member);
@@ -49,7 +50,10 @@ pub(crate) async fn write(
         None
     };
     let turn = or(replica.shared.gate.enter(len, wait_max), loses_leadership).await;
-    if let (Some(leader), Some(_)) = (leader(), &turn) {
+
+    if let Some(leader) = leader()
+        && turn.is_some()
+    {
         // openraft would refuse the write without its lease.
         leader.await_late_answer(silence_max).await;
     }
@@ -57,6 +61,7 @@ pub(crate) async fn write(
         return Ok(deposed());
     }
     let Some(Turn { caller, permit }) = turn else { return Ok(Outcome::NotNow(OVERLOADED.into())) };
+
     let (responder, committed, applied) = ProgressResponder::new();
     member.raft.client_write_ff(Proposal(command), Some(responder)).await.map_err(unknown)?;
 
@@ -72,6 +77,7 @@ pub(crate) async fn write(
     });
     let result = run_to_end(member.node.runtime(), in_backlog).await;
     caller.finish();
+
     match result {
         Ok(Ok(written)) => Ok(Outcome::Done(written.data.expect("a command has an output"))),
         Ok(Err(ClientWriteError::ForwardToLeader(_))) => Ok(deposed()),
@@ -90,7 +96,9 @@ fn time_to_election(member: &RaftMember) -> Duration {
 
 fn is_lone_voter(member: &RaftMember) -> bool {
     let metrics = member.raft.server_metrics();
-    metrics.borrow_watched().membership_config.get_joint_config().iter().all(|set| set.len() == 1)
+    let now = metrics.borrow_watched();
+    let sets = now.membership_config.get_joint_config();
+    sets.iter().all(|set| set.len() == 1)
 }
 
 /// Awaits `future`. If this wait is cancelled, the future goes on as a task.

@@ -32,18 +32,21 @@ impl ApplyTimer {
         let began = self.runtime.now().mono;
         self.gate.backlog(|backlog| backlog.handle_apply_start(began));
         let output = apply();
+
         let mut now = self.runtime.now().mono;
         // A simulated clock advances only between polls.
         if cfg!(feature = "sim") && now == began {
             yield_now().await;
             now = self.runtime.now().mono;
         }
+
         self.busy += now.since(began);
         if self.busy >= SLICE {
             self.busy = Duration::ZERO;
             self.runtime.sleep(PAUSE).await;
             now = self.runtime.now().mono;
         }
+
         self.gate.backlog(|backlog| backlog.handle_apply_end(now));
         output
     }

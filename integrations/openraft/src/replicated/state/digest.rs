@@ -21,21 +21,31 @@ fn item(rest: &mut &[u8]) -> Option<u64> {
     let initial = *rest.split_off_first()?;
     let major = initial >> 5;
     let info = initial & 31;
+
     // A number, a length or a tag. `None` stands for an indefinite length.
     let argument = match info {
         0..24 => Some(u64::from(info)),
-        24..28 => Some(word(rest.split_off(..1 << (info - 24))?)),
+        24..28 => {
+            let len: usize = 1 << (info - 24);
+            Some(word(rest.split_off(..len)?))
+        }
         31 => None,
         _ => return None,
     };
+
     let content = match (major, argument) {
+        // An integer, a float, or a simple value such as `true`.
         (0 | 1 | 7, Some(number)) => number,
+        // A string of bytes or of text.
         (2 | 3, Some(len)) => {
             let text = rest.split_off(..usize::try_from(len).ok()?)?;
             text.chunks(8).fold(len, |hash, chunk| mix(hash, word(chunk)))
         }
+        // A list, or the chunks of a string of indefinite length.
         (2..=4, count) => sum(rest, count, item)?,
+        // A map.
         (5, count) => sum(rest, count, map_entry)?,
+        // A tag, and the item that it marks.
         (6, Some(tag)) => mix(tag, item(rest)?),
         _ => return None,
     };
@@ -45,8 +55,9 @@ fn item(rest: &mut &[u8]) -> Option<u64> {
 /// Removes a key and its value from the front of `rest`, and returns their hash.
 fn map_entry(rest: &mut &[u8]) -> Option<u64> {
     let is_ignored = rest.starts_with(OUTPUTS_KEY);
-    let hash = mix(item(rest)?, item(rest)?);
-    Some(if is_ignored { 0 } else { hash })
+    let key = item(rest)?;
+    let value = item(rest)?;
+    Some(if is_ignored { 0 } else { mix(key, value) })
 }
 
 /// Removes `count` elements from `rest`, or all up to a [`BREAK`], and adds their hashes up.
@@ -57,14 +68,24 @@ fn sum(
 ) -> Option<u64> {
     let mut total = 0_u64;
     let mut done = 0;
-    while count.map_or(rest.first() != Some(&BREAK), |count| done < count) {
+    while has_element(rest, count, done) {
         total = total.wrapping_add(element(rest)?);
         done += 1;
     }
+
+    // The `BREAK` belongs to this item too.
     if count.is_none() {
         rest.split_off_first()?;
     }
     Some(total)
+}
+
+/// Returns whether `rest` begins with a further element of an item, after `done` of its `count`.
+fn has_element(rest: &[u8], count: Option<u64>, done: u64) -> bool {
+    match count {
+        Some(count) => done < count,
+        None => rest.first() != Some(&BREAK),
+    }
 }
 
 /// Reads up to eight bytes as a big-endian number.

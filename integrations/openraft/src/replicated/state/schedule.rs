@@ -36,31 +36,40 @@ pub(crate) struct Kept {
 
 impl Schedule {
     pub(crate) fn new(every: Option<u64>) -> Self {
-        every.map_or_else(|| Self::ByBytes(Box::new([0; LEVELS])), Self::Every)
+        match every {
+            Some(every) => Self::Every(every),
+            None => Self::ByBytes(Box::new([0; LEVELS])),
+        }
     }
 
     /// Counts the entry at `index`, which has `len` bytes, and returns whether a snapshot is due
     /// after it. The latest snapshot has `snapshot_len` bytes.
     pub(crate) fn count(&mut self, index: u64, len: usize, snapshot_len: usize) -> bool {
+        if index == 0 {
+            return false;
+        }
         let lens = match self {
-            _ if index == 0 => return false,
             Self::Every(every) => return index.is_multiple_of(*every),
             Self::ByBytes(lens) => lens,
         };
+
         // Find the largest block that ends here, and add its bytes to the block around it.
         let mut entries = 1;
         let mut block_len = len as u64;
         for outer_len in lens.iter_mut() {
-            let outer = entries * if entries < 625 { 5 } else { 2 };
+            let growth = if entries < 625 { 5 } else { 2 };
+            let outer_entries = entries * growth;
             *outer_len += block_len;
-            if !index.is_multiple_of(outer) {
+            if !index.is_multiple_of(outer_entries) {
                 break;
             }
-            entries = outer;
+            entries = outer_entries;
             block_len = std::mem::take(outer_len);
         }
-        let is_due = block_len >= snapshot_len as u64 / 2
-            && (entries >= USUAL_INTERVAL || block_len >= SHORT_BLOCK_LEN_MIN);
+
+        let is_worth_its_cost = block_len >= snapshot_len as u64 / 2;
+        let is_large = entries >= USUAL_INTERVAL || block_len >= SHORT_BLOCK_LEN_MIN;
+        let is_due = is_worth_its_cost && is_large;
         if is_due {
             self.restart();
         }

@@ -108,6 +108,7 @@ fn check_command<S: StateMachine>(command: AnyValue) -> io::Result<(AnyValue, us
     let nested = [[[[command.downcast::<S::Command>()]]]];
     let bytes = encode(&nested)?;
     let len = bytes.len();
+
     decode::<[[[[S::Command; 1]; 1]; 1]; 1]>(bytes)?;
     let [[[[command]]]] = nested;
     Ok((AnyValue::new(command), len))

@@ -106,7 +106,9 @@ impl Snapshots {
     /// Returns the header that describes the latest snapshot, if there is one.
     pub(crate) fn header(&self) -> Option<Header> {
         let (index, summary) = lock(&self.state).latest?;
-        Some((HEADER, [index.to_le_bytes(), summary.hash?.to_le_bytes()].concat()))
+        let hash = summary.hash?;
+        let value = [index.to_le_bytes(), hash.to_le_bytes()].concat();
+        Some((HEADER, value))
     }
 
     /// Compares the latest snapshot with the one that the leader's call describes, if both have the
@@ -114,12 +116,19 @@ impl Snapshots {
     pub(crate) fn compare(&self, cx: &Context, name: GroupName) {
         let Some((index, hash)) = described_by(cx) else { return };
         let mut state = lock(&self.state);
-        let Some((_, own)) = state.latest.filter(|(latest, _)| *latest == index) else { return };
-        let differs = own.hash != Some(hash);
-        if std::mem::replace(&mut state.differs, differs) == differs {
+        let Some((own_index, own)) = state.latest else { return };
+        if own_index != index {
             return;
         }
+
+        // Every call of the leader repeats the comparison, so only a change is logged.
+        let differs = own.hash != Some(hash);
+        if differs == state.differs {
+            return;
+        }
+        state.differs = differs;
         drop(state);
+
         let leader = cx.caller().id.get();
         let GroupName { machine: group, shard } = name;
         if differs {
@@ -161,10 +170,13 @@ impl Snapshots {
     ) -> io::Result<Infallible> {
         let raft = &member.raft;
         let runtime = member.node.runtime();
+        // The last entry that the previous round has asked openraft to purge.
         let mut requested = None;
+
         loop {
             self.has_copy.notified().await;
             let copied = lock(&self.state).copied;
+
             let mut metrics = raft.data_metrics();
             loop {
                 raft.trigger().snapshot().await.map_err(io::Error::other)?;
@@ -173,19 +185,20 @@ impl Snapshots {
                     break;
                 }
             }
+
+            // Both the number and the bytes of the entries that stay must reach their minimum.
             let Some((index, summary)) = lock(&self.state).latest else { continue };
             let kept = lock(&self.state).schedule.kept(summary.len);
             let by_len = log.last_outweighing(index, kept.len).await?;
-            let Some(last) = by_len.min(index.checked_sub(kept.entries)) else { continue };
-            let mut next = metrics.borrow_watched().purged.next_index();
-            let is_delayed = Some(next) <= requested.replace(last);
-            while next <= last {
-                next = (next + PURGE_STEP).min(last + 1);
-                raft.trigger().purge_log(next - 1).await.map_err(io::Error::other)?;
-                // openraft has queued the purge when it answers this.
-                member.with_state(|_| ()).await.map_err(io::Error::other)?;
-                log.flush().await?;
-            }
+            let by_count = index.checked_sub(kept.entries);
+            let Some(last) = by_len.min(by_count) else { continue };
+
+            // openraft delays a purge while a follower lacks the entries.
+            let next = metrics.borrow_watched().purged.next_index();
+            let is_delayed = requested.is_some_and(|earlier: u64| next <= earlier);
+            requested = Some(last);
+
+            purge_in_steps(member, log, next, last).await?;
             if is_delayed {
                 lock(&self.state).overdue = Some(last);
                 self.has_overdue.notify_waiters();
@@ -194,8 +207,27 @@ impl Snapshots {
     }
 }
 
+/// Asks openraft to purge the entries from `next` to `last`, and waits for the disk after each
+/// [`PURGE_STEP`] of them.
+async fn purge_in_steps(
+    member: &RaftMember,
+    log: &RedbLog,
+    mut next: u64,
+    last: u64,
+) -> io::Result<()> {
+    while next <= last {
+        next = (next + PURGE_STEP).min(last + 1);
+        member.raft.trigger().purge_log(next - 1).await.map_err(io::Error::other)?;
+        // openraft has queued the purge when it answers this.
+        member.with_state(|_| ()).await.map_err(io::Error::other)?;
+        log.flush().await?;
+    }
+    Ok(())
+}
+
 /// Returns the index and the hash in a call's header.
 fn described_by(cx: &Context) -> Option<(u64, u64)> {
     let (index, rest) = cx.headers().get(HEADER)?.split_first_chunk()?;
-    Some((u64::from_le_bytes(*index), u64::from_le_bytes(*rest.first_chunk()?)))
+    let hash = rest.first_chunk()?;
+    Some((u64::from_le_bytes(*index), u64::from_le_bytes(*hash)))
 }

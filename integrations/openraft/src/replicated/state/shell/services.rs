@@ -22,6 +22,7 @@ pub(super) fn add<S: StateMachine>(node: &Node, replica: Arc<Replica>) -> Result
         let service = Named::<S, Replica>(replica, PhantomData);
         return node.add_service(service).map_err(ReplicaError::Service);
     };
+
     // From the second shard on, this fails because the service is there.
     let refusal = node.add_service(Named::<S, Shards>(Arc::default(), PhantomData)).err();
     match node.service::<Named<S, Shards>>() {
