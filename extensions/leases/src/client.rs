@@ -97,19 +97,23 @@ impl<S: Service> SlotClient<S> {
         let runtime = &set.shared.runtime;
         let pause_max = set.shared.term.window() / 8;
         let deadline = runtime.now().mono + self.timeout;
+
         let mut hint = None;
         let mut pause = Duration::from_millis(1);
         let mut has_run = false;
         let mut last = String::new();
+
         // The voters name a holder whose host is lost until its grants have expired.
         let is_alive =
             |id: &_| set.shared.member(*id).is_some_and(|member| member.state == State::Alive);
+
         let failure = loop {
             let own = set.held(slot).map(|_| runtime.id());
             // Follow at most one redirect in a row, so that nodes with outdated member lists cannot
             // redirect the call in a circle.
             let hinted = hint.take().filter(is_alive);
             let first = self.slots.holder(slot);
+
             if let Some(peer) = own.or(hinted).or(first) {
                 let Ok(client) = set.shared.client::<S>(peer) else { break ended() };
                 let client = client.with_options(self.options.clone()).until(deadline);
@@ -117,6 +121,7 @@ impl<S: Service> SlotClient<S> {
                     Ok(reply) => return Ok(reply),
                     Err(status) => status,
                 };
+
                 match status.app_error::<NotHolder>() {
                     Some(not_holder) => {
                         hint = if hinted.is_none() { not_holder.hint } else { None };
@@ -126,9 +131,11 @@ impl<S: Service> SlotClient<S> {
                 }
                 last = format!("; the last attempt was at node {peer}: {status}");
             }
+
             // Stop if too little time is left for a reply. After a timeout, the caller could not
             // know whether the call has run.
-            if runtime.now().mono + pause + pause_max.min(self.timeout / 4) >= deadline {
+            let reply_time = pause_max.min(self.timeout / 4);
+            if runtime.now().mono + pause + reply_time >= deadline {
                 let message = format!(
                     "no holder of slot {slot} of {:?} was found: one needs a node that competes \
                      with this count, and a majority of the voters (see `Leases::ready`){last}",
@@ -136,9 +143,11 @@ impl<S: Service> SlotClient<S> {
                 );
                 break Status::never_ran(Code::Unavailable, message);
             }
+
             runtime.sleep(pause).await;
             pause = (pause * 2).min(pause_max);
         };
+
         runtime.cooperate().await;
         Err(if has_run { failure.having_run() } else { failure })
     }
@@ -168,6 +177,7 @@ impl<S: Service> RouteViews for SlotClient<S> {
     }
 }
 
+/// Returns whether a call of `M` that has failed with `status` is tried again.
 fn is_repeated<M: Method>(status: &Status) -> bool {
     let is_lost = matches!(status.code, Code::PeerGone | Code::ConnectionLost);
     let is_absent = matches!(status.code, Code::Unavailable | Code::UnknownService);

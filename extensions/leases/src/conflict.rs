@@ -43,7 +43,12 @@ impl Conflicts {
     /// task [`check`].
     pub(crate) fn follow(&mut self, others: &Competitors) -> bool {
         self.found.retain(|hash, _| others.foreign.contains_key(hash));
-        !others.foreign.is_empty() && !std::mem::replace(&mut self.is_checked, true)
+        if others.foreign.is_empty() || self.is_checked {
+            return false;
+        }
+
+        self.is_checked = true;
+        true
     }
 }
 
@@ -55,8 +60,10 @@ pub(crate) async fn check(set: Arc<Set>) {
     let mut turn = shared.runtime.rng().index(1 << 16);
     loop {
         let foreign = set.read(|state, _| {
-            state.conflicts.is_checked = !state.others.foreign.is_empty() && state.users > 0;
-            state.conflicts.is_checked.then(|| state.others.foreign.clone())
+            // The task decides under the lock, so `Conflicts::follow` knows when to start another.
+            let goes_on = !state.others.foreign.is_empty() && state.users > 0;
+            state.conflicts.is_checked = goes_on;
+            if goes_on { Some(state.others.foreign.clone()) } else { None }
         });
         let Some(foreign) = foreign else { return };
         if shared.is_leaving() {
@@ -83,11 +90,13 @@ fn compare(set: &Arc<Set>, (hash, member): (u64, NodeId), theirs: &Settings) {
     let shared = &set.shared;
     let has_contact = lock(&shared.quorum).has_contact(shared.runtime.now().mono);
     let own = shared.settings_in_force();
+
     let is_listed = |id| shared.voters.0.contains(id);
     let has_common_voter = theirs.lists.first().is_some_and(|list| list.0.iter().any(is_listed));
     let is_shared = has_common_voter
         && own.term_nanos == theirs.term_nanos
         && own.lists.iter().any(|list| theirs.lists.contains(list));
+
     let has_changed = if is_shared {
         set.state().conflicts.found.remove(&hash).is_some()
     } else if (has_contact || !has_common_voter) && theirs.is_stable {
@@ -100,6 +109,7 @@ fn compare(set: &Arc<Set>, (hash, member): (u64, NodeId), theirs: &Settings) {
              voter in common",
             theirs.lists, own.lists, shared.term.0
         );
+
         let is_new = set.state().conflicts.found.insert(hash, text.clone()).is_none();
         if is_new {
             error!(target: LOG, local = %shared.runtime.id(), name, "{text}");
@@ -108,6 +118,7 @@ fn compare(set: &Arc<Set>, (hash, member): (u64, NodeId), theirs: &Settings) {
     } else {
         false
     };
+
     if has_changed && let Some(node) = shared.node.upgrade() {
         set.follow(&node);
         shared.recheck.notify_one();

@@ -14,7 +14,7 @@ use crate::error::LeasesError;
 use crate::limits::{NAME_LEN_MAX, SLOTS_MAX, TERM_DEFAULT, TERM_RANGE};
 use crate::machine::{Term, VoterList};
 use crate::operator::Operator;
-use crate::readiness::{self, Monitor, Survey};
+use crate::readiness::{self, Monitor, Questions, Survey};
 use crate::service::Voting;
 use crate::set::{Placement, Set};
 use crate::shared::{Shared, ended, lock};
@@ -76,11 +76,13 @@ impl LeasesExtension {
         if !TERM_RANGE.contains(&self.term) {
             return Err(LeasesError::Term(self.term));
         }
+
         let shared = Arc::new(Shared::new(node, voters, Term(self.term))?);
         let monitor = Monitor::new(node, shared.clone())?;
         node.add_service(Voting(shared.clone()))?;
         node.add_service(Operator(shared.clone()))?;
         node.parts().add("leases", &shared);
+
         let condition = node.condition("leases");
         condition.set_grace(Grace::Usual);
         node.spawn(monitor.run(condition, node.watch()));
@@ -160,20 +162,27 @@ impl Leases {
         if !(1..=SLOTS_MAX).contains(&count) {
             return Err(LeasesError::Count(count));
         }
+
         let node = self.shared.node.upgrade().ok_or(LeasesError::Leaving)?;
         let mut sets = lock(&self.shared.sets);
         let is_over = self.shared.is_drained.load(Relaxed)
             && sets.values().all(|set| set.is_settled(&set.state()));
+        // A leaving node may still observe slots, but may not begin to compete.
         if is_over || self.shared.runtime.has_ended() || (placement.is_some() && node.is_leaving())
         {
             return Err(LeasesError::Leaving);
         }
+
         let known = sets.get(name).cloned();
         let set = known.clone().unwrap_or_else(|| Set::new(self.shared.clone(), name, count));
         if set.count != count {
             return Err(LeasesError::CountDiffers(set.count));
         }
-        if let Some(placement) = placement.filter(|wanted| set.state().placement != Some(*wanted)) {
+
+        if let Some(placement) = placement
+            && set.state().placement != Some(placement)
+        {
+            // The announcement can fail, so it comes before the change of the state.
             let role = set.state().role_with(placement);
             self.shared.announce(&node, &sets, Some((&set, role)))?;
             set.update(|state, _| {
@@ -183,11 +192,13 @@ impl Leases {
                 set.rank(state);
             });
         }
+
         let slots = Slots::new(set.clone());
         let watch = node.watch(); // before the view is read, so that no change is missed
         set.follow(&node);
         sets.insert(name.to_owned(), set.clone());
         drop(sets);
+
         self.shared.recheck.notify_one();
         if known.is_none() {
             node.spawn(task::run(set, watch));
@@ -213,14 +224,16 @@ impl Leases {
         Box::pin(async move {
             let Shared { runtime, term, .. } = &*self.shared;
             runtime.cooperate().await;
+
             let deadline = runtime.now().mono + term.0 * 3;
             while !runtime.has_ended() {
-                let survey = Survey::take(&self.shared, true).await;
+                let survey = Survey::take(&self.shared, Questions::StateAndCounts).await;
                 let conflict = readiness::conflict(&self.shared);
                 let conflict = conflict.map(|why| Status::new(Code::AppError, why));
                 if let Some(refusal) = survey.refusal().or(conflict) {
                     return Err(refusal);
                 }
+
                 let Some(missing) = survey.missing(&self.shared) else { return Ok(()) };
                 if runtime.now().mono >= deadline {
                     let message = format!("leases are not ready: {missing}");
@@ -228,6 +241,7 @@ impl Leases {
                 }
                 runtime.sleep(term.window() / 4).await;
             }
+
             Err(ended())
         })
     }

@@ -64,15 +64,19 @@ impl Passing {
         let (signal, resigns, now) = set.update(|state, now| {
             let is_held = state.holder.held(now, ticket.slot) == Some(ticket);
             state.holder.pass(ticket);
+
             let signal = state.signals.remove(&ticket);
             if signal.is_some() {
                 state.active_until = Some(now.mono + set.shared.term.0);
             }
-            (signal, is_held && mem::take(&mut state.leads), now.mono)
+
+            let resigns = is_held && mem::take(&mut state.leads);
+            (signal, resigns, now.mono)
         });
         if let Some(signal) = signal {
             signal.raise(None);
         }
+
         let transfer = Transfer { name: set.name.clone(), count: set.count, ticket, inheritance };
         let deadline = now + set.shared.term.ending_max();
         Self {
@@ -95,6 +99,7 @@ impl Passing {
         let set = self.set.clone();
         let slot = self.transfer.ticket.slot;
         self.first = first;
+
         if self.state_len().is_some() {
             set.shared.runtime.spawn(async move {
                 let set = self.set.clone();
@@ -120,12 +125,15 @@ impl Passing {
         if let Some(end) = self.offer_until_deadline().await {
             return report(&self.set, self.transfer.ticket, end);
         }
+
+        // The renewals stop. When the grants expire, a node can win the slot without the state.
         let set = self.set.clone();
         let ticket = self.transfer.ticket;
         set.update(|state, _| state.holder.unreserve(ticket));
         if set.shared.is_leaving() {
             return self.offer_to_the_end().await;
         }
+
         let (heir, mut status) = self.failure.clone().unwrap_or_else(|| {
             let why = "no competing node reaches a majority of the voters";
             (set.shared.runtime.id(), Status::new(Code::Unavailable, why))
@@ -168,6 +176,7 @@ impl Passing {
         if set.is_closed() {
             return Some(Err(HandOverError::Lapsed));
         }
+
         let local = set.shared.runtime.id();
         let named = self.first.take();
         let mut may_succeed_later = false;
@@ -180,17 +189,21 @@ impl Passing {
             }
             let Some(heir) = queue.pop_front() else { break };
             tried.insert(heir);
+
             let began = set.shared.runtime.now().mono;
             let outcome = if heir != local {
-                self.offer_to(heir, self.resigns || named == Some(heir)).await
+                let may_be_new = self.resigns || named == Some(heir);
+                self.offer_to(heir, may_be_new).await
             } else if self.state_len().is_some() {
                 self.take_back().await.map(Some)
             } else {
                 // A program that drops each lease at once would get the next one without a pause.
                 return Some(Err(HandOverError::NoSuccessor));
             };
+
             let took = set.shared.runtime.now().mono.since(began);
             self.stay += took.saturating_sub(self.reply_time()) * STAY_FACTOR;
+
             match outcome {
                 Ok(Some(Outcome::Taken)) => return Some(Ok(heir)),
                 Ok(Some(Outcome::Superseded)) => return Some(self.fail(HandOverError::Lapsed)),
@@ -208,6 +221,7 @@ impl Passing {
                 }
             }
         }
+
         // While this node competes, it can still take the slot back itself.
         if may_succeed_later || set.state().placement.is_some() {
             return None;
@@ -227,19 +241,24 @@ impl Passing {
     fn heirs(&self, tried: &BTreeSet<NodeId>) -> VecDeque<NodeId> {
         let local = self.set.shared.runtime.id();
         let (heirs, is_stalled) = self.set.read(|state, _| {
-            let mut owners =
-                Vec::from_iter(self.set.owners(state, self.transfer.ticket.slot, usize::MAX));
+            let slot = self.transfer.ticket.slot;
+            let mut owners = Vec::from_iter(self.set.owners(state, slot, usize::MAX));
             if self.resigns {
                 // By rank, two failing candidates would pass the slot between them for ever.
                 owners.sort_by_key(|id| (*id <= local, *id));
             }
+
             let heirs = owners.into_iter().chain(state.others.reserves_of(local));
-            (VecDeque::from_iter(heirs.filter(|id| !tried.contains(id))), state.holder.is_stalled())
+            let untried = VecDeque::from_iter(heirs.filter(|id| !tried.contains(id)));
+            (untried, state.holder.is_stalled())
         });
+
         if is_stalled {
             // Many heirs may be out of reach. Their timeouts must pass together, because the
             // voters' grants expire meanwhile.
-            heirs.iter().for_each(|heir| _ = peers::poll(&self.set, *heir));
+            for heir in &heirs {
+                _ = peers::poll(&self.set, *heir);
+            }
         }
         heirs
     }
@@ -249,6 +268,7 @@ impl Passing {
         let Transfer { name, ticket, inheritance, .. } = &self.transfer;
         let set = &self.set;
         let outcome = set.inherit(*ticket, inheritance.clone()).await?;
+
         let local = set.shared.runtime.id();
         let slot = ticket.slot;
         let time = self.stay;
@@ -271,6 +291,7 @@ impl Passing {
         let set = self.set.clone();
         let shared = &set.shared;
         let Peer { candidacy, is_legacy } = peers::ask(&set, heir).await?;
+
         // After announcing its leave, a voter answers only the nodes that it is calling.
         let brings_vote = shared.is_leaving() && shared.voters.0.contains(&shared.runtime.id());
         match candidacy {
@@ -280,6 +301,7 @@ impl Passing {
             Candidacy::New if !may_be_new && set.state().is_candidate() => return Ok(None),
             Candidacy::CutOff | Candidacy::New | Candidacy::Stable => {}
         }
+
         self.queue_and_send(heir, is_legacy).await
     }
 
@@ -292,19 +314,23 @@ impl Passing {
     ) -> Result<Option<Outcome>, Status> {
         let set = self.set.clone();
         let shared = &set.shared;
+
         let queued_at = shared.runtime.now().mono;
         let lane = shared.lane(heir);
         let len = self.state_len().unwrap_or(0);
         let permits = u32::try_from(len).unwrap_or(u32::MAX).min(OFFERS_LEN_MAX);
         let permit = lane.acquire_many(permits).await;
+
         let waited = shared.runtime.now().mono.since(queued_at);
         self.deadline = self.deadline + waited;
         let late = || Status::new(Code::DeadlineExceeded, "the heir or its link is too slow");
         let _permit = permit.map_err(|_| late())?;
+
         // An heir may have begun to leave during a long wait.
         if waited > shared.term.window() && !set.state().others.candidates.contains(&heir) {
             return Ok(None);
         }
+
         let is_hurried = shared.is_leaving() && set.state().others.candidates.len() > 1;
         let rate = if is_hurried && self.failure.is_none() { RATE_MIN_HURRIED } else { RATE_MIN };
         let timeout = async {
@@ -314,6 +340,7 @@ impl Passing {
             lane.close(); // the waiting offers go to other heirs
             Err(late().having_run())
         };
+
         let outcome = or(self.send(heir, is_legacy), timeout).await;
         if let Err(status) = &outcome
             && status.code != Code::AppError
@@ -335,6 +362,7 @@ impl Passing {
         if !is_legacy {
             return Ok(client.call(&self.transfer).await?.into_owned()?);
         }
+
         let Transfer { name, ticket, inheritance, .. } = &self.transfer;
         let mark = self.set.marks.competes.clone();
         let cargo = inheritance.cargo.clone();
@@ -377,6 +405,7 @@ fn log_loss(set: &Set, slot: u32, error: &HandOverError) {
     let local = set.shared.runtime.id();
     let name = &set.name;
     let kind = mem::discriminant(error);
+
     let is_first = set.read(|State { loss_warnings, .. }, now| {
         loss_warnings.retain(|(_, at)| now.mono.since(*at) < set.shared.term.0);
         let is_first = loss_warnings.iter().all(|(other, _)| *other != kind);
@@ -385,6 +414,7 @@ fn log_loss(set: &Set, slot: u32, error: &HandOverError) {
         }
         is_first
     });
+
     if is_first {
         warn!(target: LOG, %local, name, slot, "{error} (further slots are logged at DEBUG)");
     } else {

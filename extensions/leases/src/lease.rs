@@ -197,7 +197,9 @@ impl Drop for Lease {
                 Some(next) if self.signal.is_seen.load(Relaxed) => *next,
                 _ => None,
             };
-            self.pass(if next.is_some() { Cargo::Pushed } else { Cargo::Nothing }).finish(next);
+            // A program that knows the next holder may have sent the state there itself.
+            let cargo = if next.is_some() { Cargo::Pushed } else { Cargo::Nothing };
+            self.pass(cargo).finish(next);
         }
     }
 }

@@ -68,6 +68,7 @@ impl Vote {
             };
             (ask, ticket)
         };
+
         Request { run: None, is_stable: true, asks: self.asks.iter().map(convert).collect() }
     }
 }
@@ -93,6 +94,7 @@ impl From<machine::Answer> for Answer {
             machine::Verdict::Refused | machine::Verdict::HeldBy(_) => Verdict::Refused,
             machine::Verdict::Token(token) => Verdict::Token(token),
         };
+
         let is_ready = answer.state == VoterState::Ready;
         Self { is_ready, verdicts: answer.verdicts.into_iter().map(convert).collect() }
     }
@@ -109,6 +111,7 @@ impl Answer {
             Verdict::Refused => machine::Verdict::Refused,
             Verdict::Token(token) => machine::Verdict::Token(token),
         };
+
         machine::Answer {
             run: None,
             state: if self.is_ready { VoterState::Ready } else { VoterState::Starting },

@@ -54,8 +54,12 @@ impl Marks {
     /// Returns the part of the metadata entry that announces `role`.
     pub(crate) fn of(&self, role: Role) -> String {
         let first = if role.is_candidate { &self.competes } else { STALLED };
-        let second = role.leads.map(|leads| if leads { &self.leads } else { FOLLOWER });
-        [first, second.unwrap_or_default()].concat()
+        let second = match role.leads {
+            Some(true) => self.leads.as_str(),
+            Some(false) => FOLLOWER,
+            None => "",
+        };
+        [first, second].concat()
     }
 }
 
@@ -64,9 +68,14 @@ pub(crate) fn announce(node: &Node, settings: u64, names: &[String]) -> Result<(
     let marks = names.concat();
     match names.len() {
         0 => Ok(node.remove_metadata_entry(KEY)?),
-        1..=NAMES_MAX => Ok(node
-            .pin_metadata_entry(KEY, &format!("{marks}:{settings:016x}"))
-            .or_else(|_| node.pin_metadata_entry(KEY, &marks))?),
+        1..=NAMES_MAX => {
+            // If the metadata is too full for the hash, the marks alone may still fit.
+            let with_hash = format!("{marks}:{settings:016x}");
+            if node.pin_metadata_entry(KEY, &with_hash).is_err() {
+                node.pin_metadata_entry(KEY, &marks)?;
+            }
+            Ok(())
+        }
         _ => Err(LeasesError::TooManyNames),
     }
 }
@@ -99,12 +108,15 @@ impl Competitors {
         let mut known = BTreeMap::new();
         for member in members {
             let Some(entry) = member.metadata.get(KEY) else { continue };
+
+            // A member that announces no hash is assumed to have this node's settings.
             let (entry, hash) = entry.split_once(':').unwrap_or((entry, ""));
             let hash = u64::from_str_radix(hash, 16).unwrap_or(settings);
             let marks = known.entry(hash).or_insert_with(|| Marks::new(hash, name, count));
             let has = |mark: &str| {
                 entry.as_bytes().chunks(MARK_LEN).any(|listed| listed == mark.as_bytes())
             };
+
             let competes = has(&marks.competes);
             let is_conflict = conflicts.contains(&hash);
             if is_conflict || (competes && hash != settings) {
@@ -113,9 +125,12 @@ impl Competitors {
             if is_conflict {
                 continue;
             }
+
             if competes && member.state == State::Alive {
                 found.candidates.push(member.id);
-                found.leader = found.leader.or(has(&marks.leads).then_some(member.id));
+                if found.leader.is_none() && has(&marks.leads) {
+                    found.leader = Some(member.id);
+                }
             } else if competes || has(STALLED) {
                 found.reserves.push(member.id);
             }
@@ -126,8 +141,8 @@ impl Competitors {
     /// Returns the reserves to which the node `local` offers its slots: those whose ids follow its
     /// own, so that different nodes call different ones.
     pub(crate) fn reserves_of(&self, local: NodeId) -> impl Iterator<Item = NodeId> {
-        let (lower, higher) =
-            self.reserves.split_at(self.reserves.partition_point(|id| *id < local));
+        let first_higher = self.reserves.partition_point(|id| *id < local);
+        let (lower, higher) = self.reserves.split_at(first_higher);
         higher.iter().chain(lower).copied().take(RESERVES_MAX)
     }
 }

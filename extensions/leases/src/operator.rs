@@ -55,11 +55,16 @@ impl Operator {
     async fn describe(&self, _request: View<Describe>) -> Report {
         let voter = lock(&self.0.voter);
         let state = voter.as_ref().map(|voter| voter.state(self.0.runtime.now()));
-        let problem = state.map_or(NO_MAJORITY, describe);
+        let problem = match state {
+            None => Some(NO_MAJORITY),
+            Some(VoterState::Ready) => None,
+            Some(state) => Some(describe(state)),
+        };
+
         let names = voter.iter().flat_map(Voter::names);
         Report {
             voters: self.0.voters.0.clone(),
-            problem: (state != Some(VoterState::Ready)).then(|| problem.to_owned()),
+            problem: problem.map(str::to_owned),
             names: names.map(|(name, count)| (name.to_owned(), count)).collect(),
         }
     }

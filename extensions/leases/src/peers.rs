@@ -39,20 +39,27 @@ pub(crate) fn poll(set: &Arc<Set>, peer: NodeId) -> Option<Result<Peer, Status>>
     if runtime.has_ended() {
         return Some(Err(ended()));
     }
+
     let now = runtime.now().mono;
     let mut answers = lock(&set.peers.answers);
     let is_fresh = |answer: &Entry| answer.as_ref().is_none_or(|(_, until)| now < *until);
-    if let Some(known) = answers.get(&peer).filter(|answer| is_fresh(answer)) {
+    if let Some(known) = answers.get(&peer)
+        && is_fresh(known)
+    {
         return known.as_ref().map(|(answer, _)| answer.clone());
     }
+
     answers.retain(|_, answer| is_fresh(answer));
+    // The empty entry keeps other callers from asking the peer while the call is open.
     answers.insert(peer, None);
     drop(answers);
+
     let set = set.clone();
     runtime.spawn(async move {
         let answer = call(&set, peer).await;
         let until = set.shared.runtime.now().mono + set.shared.term.window() / 2;
         lock(&set.peers.answers).insert(peer, Some((answer, until)));
+
         set.peers.arrivals.notify_waiters();
         set.task_waker.notify_one();
     });
@@ -73,11 +80,11 @@ pub(crate) async fn ask(set: &Arc<Set>, peer: NodeId) -> Result<Peer, Status> {
 
 async fn call(set: &Set, peer: NodeId) -> Result<Peer, Status> {
     let client = set.shared.urgent(peer, 2)?;
-    let (candidacy, is_legacy) =
-        match client.call(&AskCandidacy { name: set.name.clone(), count: set.count }).await {
-            Ok(candidacy) => (candidacy.into_owned()?, false),
-            Err(status) if status.code == Code::UnknownMethod => (Candidacy::Stable, true),
-            Err(status) => return Err(status),
-        };
-    Ok(Peer { candidacy, is_legacy })
+    match client.call(&AskCandidacy { name: set.name.clone(), count: set.count }).await {
+        Ok(candidacy) => Ok(Peer { candidacy: candidacy.into_owned()?, is_legacy: false }),
+        Err(status) if status.code == Code::UnknownMethod => {
+            Ok(Peer { candidacy: Candidacy::Stable, is_legacy: true })
+        }
+        Err(status) => Err(status),
+    }
 }

@@ -19,24 +19,42 @@ pub(crate) const NO_MAJORITY: &str = "has not yet reached a majority of its own 
 /// The answer of each voter in force to one question.
 pub(crate) struct Survey(BTreeMap<NodeId, Result<VoterState, Status>>);
 
+/// The questions that a [`Survey`] asks each voter.
+#[derive(Clone, Copy)]
+pub(crate) enum Questions {
+    /// The voter is only asked for its state.
+    State,
+    /// The voter is also asked whether it accepts the count of each name that this node competes
+    /// for.
+    StateAndCounts,
+}
+
 impl Survey {
-    /// Asks every voter for its state. With `checks_counts`, also asks whether it accepts the count
-    /// of each name that this node competes for.
-    pub(crate) async fn take(shared: &Arc<Shared>, checks_counts: bool) -> Self {
+    /// Asks every voter the `questions`.
+    pub(crate) async fn take(shared: &Arc<Shared>, questions: Questions) -> Self {
+        let checks_counts = matches!(questions, Questions::StateAndCounts);
         let sets = lock(&shared.sets).clone().into_values();
         let sets = sets.filter(|set| checks_counts && set.state().placement.is_some());
         let names: Vec<_> = sets.map(|set| (set.name.clone(), set.count)).collect();
+
         let mut answers = BTreeMap::new();
         // An answer can bring further voters into force, and those bring none.
         for _ in 0..2 {
             let voters: Vec<_> = lock(&shared.quorum).voters().collect();
-            let ask = |id| (id, shared.runtime.spawn(ask(shared.clone(), id, names.clone())));
-            let calls: Vec<_> =
-                voters.into_iter().filter(|id| !answers.contains_key(id)).map(ask).collect();
+            let mut calls = Vec::new();
+            for id in voters {
+                if !answers.contains_key(&id) {
+                    let call = shared.runtime.spawn(ask(shared.clone(), id, names.clone()));
+                    calls.push((id, call));
+                }
+            }
+
             for (id, call) in calls {
                 answers.insert(id, call.await.unwrap_or_else(|_| Err(ended())));
             }
         }
+
+        // The answers may also have taken voters out of force.
         let quorum = lock(&shared.quorum);
         answers.retain(|id, _| quorum.voters().any(|voter| voter == *id));
         Self(answers)
@@ -52,26 +70,37 @@ impl Survey {
     pub(crate) fn missing(&self, shared: &Shared) -> Option<String> {
         let is_ready = |id| matches!(self.0.get(&id), Some(Ok(VoterState::Ready)));
         let local = shared.runtime.id();
-        if lock(&shared.quorum).agreed(is_ready)
-            && (is_ready(local) || !self.0.contains_key(&local))
-        {
+        let has_quorum = lock(&shared.quorum).agreed(is_ready);
+        let is_voter = self.0.contains_key(&local);
+        if has_quorum && (is_ready(local) || !is_voter) {
             return None;
         }
-        let missing =
-            self.0.iter().filter(|(id, _)| !is_ready(**id)).map(|(id, answer)| match answer {
-                Ok(state) => format!("voter {id} {}", describe(*state)),
-                Err(status) if status.code == Code::UnknownService => {
-                    format!("voter {id}: it has not added the extension `Leases`")
-                }
-                Err(_) if *id != local && shared.member(*id).is_none() => {
-                    format!("voter {id}: it is not a live member")
-                }
-                Err(status) => format!("voter {id}: {status}"),
-            });
+
         let lists = lock(&shared.quorum).lists().clone();
-        let differ = format!("the nodes have different voters, {lists:?}, and need each list");
-        let missing = missing.chain((lists.len() > 1).then_some(differ));
-        Some(missing.collect::<Vec<_>>().join("; "))
+        let mut missing = Vec::new();
+        for (id, answer) in &self.0 {
+            if !is_ready(*id) {
+                missing.push(describe_missing(shared, *id, answer));
+            }
+        }
+        if lists.len() > 1 {
+            missing.push(format!("the nodes have different voters, {lists:?}, and need each list"));
+        }
+        Some(missing.join("; "))
+    }
+}
+
+/// Returns the reason why the voter `id`, which has given `answer`, grants no new leases.
+fn describe_missing(shared: &Shared, id: NodeId, answer: &Result<VoterState, Status>) -> String {
+    match answer {
+        Ok(state) => format!("voter {id} {}", describe(*state)),
+        Err(status) if status.code == Code::UnknownService => {
+            format!("voter {id}: it has not added the extension `Leases`")
+        }
+        Err(_) if id != shared.runtime.id() && shared.member(id).is_none() => {
+            format!("voter {id}: it is not a live member")
+        }
+        Err(status) => format!("voter {id}: {status}"),
     }
 }
 
@@ -99,12 +128,16 @@ async fn ask(
     if lock(&shared.voter).is_none() {
         reach(&shared, voter).await?;
     }
+
     loop {
         let (name, count) = names.pop().unwrap_or_default();
         let asked = shared.runtime.now().mono;
         let request = lock(&shared.quorum).request(asked, voter, Vec::new());
         let answer = vote(&shared, voter, (&name, count), request).await?;
-        if !lock(&shared.quorum).handle_answer(shared.runtime.now().mono, (voter, asked), &answer) {
+
+        let is_valid =
+            lock(&shared.quorum).handle_answer(shared.runtime.now().mono, (voter, asked), &answer);
+        if !is_valid {
             return Err(Status::new(Code::AppError, "its list of voters is invalid"));
         }
         if names.is_empty() {
@@ -117,8 +150,10 @@ async fn ask(
 async fn reach(shared: &Shared, id: NodeId) -> Result<(), Status> {
     match shared.urgent(id, 2)?.call(&AskSettings).await {
         Err(status) if status.code != Code::UnknownMethod => return Err(status),
+        // A node of release 0.1.3 has leases, but does not know this method.
         _ => lock(&shared.reached).insert(id),
     };
+
     if shared.voters.agreed(&|id| lock(&shared.reached).contains(&id)) {
         let Shared { runtime, voter, term, .. } = shared;
         lock(voter).get_or_insert_with(|| Voter::new(runtime.now(), *term, runtime.seed()));
@@ -131,10 +166,12 @@ fn note_evictions(Shared { node, quorum, term, runtime, .. }: &Shared) {
     let Some(view) = node.upgrade().map(|node| node.view()) else { return };
     let gone = |id| view.gone().iter().find(|gone| gone.member.id == id);
     let is_evicted = |id| {
-        let gone = gone(id).filter(|gone| gone.age(runtime.now()) >= term.ending_max() * 2);
-        gone.and_then(|gone| gone.member.death.as_ref())
-            .is_some_and(|death| death.cause == Cause::Evicted)
+        let Some(gone) = gone(id) else { return false };
+        let has_had_time = gone.age(runtime.now()) >= term.ending_max() * 2;
+        let death = gone.member.death.as_ref();
+        has_had_time && death.is_some_and(|death| death.cause == Cause::Evicted)
     };
+
     lock(quorum).retire(is_evicted, |id| view.get(id).is_some() || gone(id).is_some());
 }
 
@@ -142,7 +179,7 @@ fn note_evictions(Shared { node, quorum, term, runtime, .. }: &Shared) {
 pub(crate) fn conflict(shared: &Shared) -> Option<String> {
     lock(&shared.sets).values().find_map(|set| {
         let state = set.state();
-        state.placement.and_then(|_| state.conflicts.first())
+        if state.placement.is_some() { state.conflicts.first() } else { None }
     })
 }
 
@@ -187,21 +224,30 @@ impl Monitor {
     /// Runs until the node leaves.
     pub(crate) async fn run(mut self, condition: Condition, mut watch: Watch) {
         let shared = self.shared.clone();
-        let mut checks_counts = true;
+        let mut questions = Questions::StateAndCounts;
         let runtime = &shared.runtime;
         let term = shared.term;
+
         while let Some(runs) = voter_runs(&shared) {
             let began = runtime.now().mono;
             note_evictions(&shared);
-            let survey = Survey::take(&shared, checks_counts).await;
+            let survey = Survey::take(&shared, questions).await;
             self.record(&survey);
+
             let missing = conflict(&shared).or_else(|| survey.missing(&shared));
             let missing = missing.or_else(|| stalled(&shared));
+
+            // While the node is ready, the next survey is due within half a term of its contact.
             let contact_at =
                 if missing.is_none() { lock(&shared.quorum).contact_at() } else { None };
             let due = contact_at.map(|at| at.min(began) + term.0 / 2).unwrap_or_default();
-            checks_counts = missing.is_some() || survey.refusal().is_some();
-            missing.map_or_else(|| condition.set_ready(), |why| condition.set_waiting(why));
+
+            let has_problem = missing.is_some() || survey.refusal().is_some();
+            questions = if has_problem { Questions::StateAndCounts } else { Questions::State };
+            match missing {
+                Some(why) => condition.set_waiting(why),
+                None => condition.set_ready(),
+            }
 
             let timer = runtime.sleep_until(due.max(runtime.now().mono + term.window() / 2));
             let change_of_voters = async {
@@ -209,10 +255,11 @@ impl Monitor {
             };
             let change_of_sets = async {
                 shared.recheck.notified().await;
-                checks_counts = true;
+                questions = Questions::StateAndCounts;
             };
             or(change_of_sets, or(change_of_voters, timer)).await;
         }
+
         // The process may outlive its membership, and old values would hide a later outage.
         for gauge in [&self.voters, &self.answering, &self.ready, &self.margin, &self.lists] {
             gauge.set(0);
@@ -220,51 +267,77 @@ impl Monitor {
     }
 
     /// Sets the gauges, and logs each new problem of a voter.
-    fn record(&mut self, Survey(answers): &Survey) {
-        let Shared { runtime, quorum, term, .. } = &*self.shared;
-        let local = runtime.id();
-        let now = runtime.now().mono;
-        let lists = lock(quorum).lists().clone();
+    fn record(&mut self, survey: &Survey) {
+        let now = self.shared.runtime.now().mono;
+        self.record_lists(survey);
+
+        let before = std::mem::take(&mut self.problems);
+        for (id, answer) in &survey.0 {
+            let known = before.get(id).copied();
+            if let Some(problem) = self.diagnose(now, *id, answer, known) {
+                self.problems.insert(*id, problem);
+            }
+        }
+    }
+
+    /// Sets the gauges and the granting voters, and warns when the nodes' lists begin to differ.
+    fn record_lists(&self, Survey(answers): &Survey) {
+        let lists = lock(&self.shared.quorum).lists().clone();
         if lists.len() > 1 && self.lists.get() <= 1 {
+            let local = self.shared.runtime.id();
             let why = "a lease needs a majority of each until all nodes have the same";
             warn!(target: LOG, %local, "the nodes have different voters, {lists:?}: {why}");
         }
+
+        // A lease needs a majority of every list, so the weakest list sets the margin.
         let granting = answers.iter().filter(|(_, answer)| matches!(answer, Ok(VoterState::Ready)));
         let margins = lists.iter().map(|list| {
             let ready = granting.clone().filter(|(id, _)| list.0.contains(id));
             ready.count().saturating_sub(list.0.len() / 2)
         });
         self.margin.set(margins.min().unwrap_or(0) as u64);
+
         self.lists.set(lists.len() as u64);
         self.voters.set(answers.len() as u64);
         self.answering.set(answers.values().flatten().count() as u64);
         self.ready.set(granting.clone().count() as u64);
         *lock(&self.shared.granting) = granting.map(|(id, _)| *id).collect();
-        let before = std::mem::take(&mut self.problems);
-        for (id, answer) in answers {
-            let problem = match (answer, before.get(id).copied()) {
-                (Ok(VoterState::Starting | VoterState::Ready), _) => continue,
-                (Ok(state @ VoterState::ClockSetBack), known) => {
-                    if known != Some(Problem::ClockSetBack) {
-                        warn!(target: LOG, %local, "voter {id} {}", describe(*state));
-                    }
-                    Problem::ClockSetBack
+    }
+
+    /// Returns the problem that `answer` shows for the voter `id`, if any, and logs it once.
+    /// `known` is the voter's problem in the survey before.
+    fn diagnose(
+        &self,
+        now: Instant,
+        id: NodeId,
+        answer: &Result<VoterState, Status>,
+        known: Option<Problem>,
+    ) -> Option<Problem> {
+        let local = self.shared.runtime.id();
+        let term = self.shared.term;
+
+        match (answer, known) {
+            (Ok(VoterState::Starting | VoterState::Ready), _) => None,
+            (Ok(state @ VoterState::ClockSetBack), _) => {
+                if known != Some(Problem::ClockSetBack) {
+                    warn!(target: LOG, %local, "voter {id} {}", describe(*state));
                 }
-                (Err(status), known) if refusal(answer).is_some() => {
-                    if known != Some(Problem::Refuses) {
-                        error!(target: LOG, %local, "voter {id} refuses this node: {status}");
-                    }
-                    Problem::Refuses
+                Some(Problem::ClockSetBack)
+            }
+            (Err(status), _) if refusal(answer).is_some() => {
+                if known != Some(Problem::Refuses) {
+                    error!(target: LOG, %local, "voter {id} refuses this node: {status}");
                 }
-                (Err(status), Some(Problem::SilentSince(at))) if now.since(at) >= term.0 * 3 => {
-                    let why = format!("so fewer of the others may fail: {status}");
-                    warn!(target: LOG, %local, "voter {id} has been silent for three terms, {why}");
-                    Problem::Silent
-                }
-                (Err(_), Some(known @ (Problem::SilentSince(_) | Problem::Silent))) => known,
-                (Err(_), _) => Problem::SilentSince(now),
-            };
-            self.problems.insert(*id, problem);
+                Some(Problem::Refuses)
+            }
+            (Err(status), Some(Problem::SilentSince(at))) if now.since(at) >= term.0 * 3 => {
+                let why = format!("so fewer of the others may fail: {status}");
+                warn!(target: LOG, %local, "voter {id} has been silent for three terms, {why}");
+                Some(Problem::Silent)
+            }
+            // The silence is too short for a warning, or has had one.
+            (Err(_), Some(Problem::SilentSince(_) | Problem::Silent)) => known,
+            (Err(_), _) => Some(Problem::SilentSince(now)),
         }
     }
 }

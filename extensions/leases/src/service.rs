@@ -143,7 +143,9 @@ impl Voting {
         if vote.settings != self.0.settings {
             return Err(self.settings_differ());
         }
-        Ok(self.decide(from, (&vote.name, vote.count), |voter| vote.to_request(voter))?.into())
+
+        let answer = self.decide(from, (&vote.name, vote.count), |voter| vote.to_request(voter))?;
+        Ok(answer.into())
     }
 
     async fn offer(&self, cx: &Context, offer: View<Offer>) -> Result<bool, Status> {
@@ -152,8 +154,9 @@ impl Voting {
         let Some(set) = self.set(&name).filter(|set| set.marks.competes == mark) else {
             return Ok(false);
         };
+
         // Without cargo, the lease may be one that no program has used.
-        let predecessor = (!matches!(cargo, Cargo::Nothing)).then_some(ticket.token);
+        let predecessor = if matches!(cargo, Cargo::Nothing) { None } else { Some(ticket.token) };
         Ok(set.inherit(ticket, Inheritance { predecessor, cargo }).await? == Outcome::Taken)
     }
 }
@@ -170,9 +173,11 @@ impl Voting {
         request: impl FnOnce(&Voter) -> Request,
     ) -> Result<Answer, Status> {
         let mut voter = lock(&self.0.voter);
-        let voter = voter.as_mut().ok_or_else(|| {
-            Status::new(Code::Unavailable, format!("it {NO_MAJORITY}, {:?}", self.0.voters))
-        })?;
+        let Some(voter) = voter.as_mut() else {
+            let message = format!("it {NO_MAJORITY}, {:?}", self.0.voters);
+            return Err(Status::new(Code::Unavailable, message));
+        };
+
         let now = self.0.runtime.now();
         let quorum = lock(&self.0.quorum);
         let answer = voter.handle_request(now, &quorum, from, slots, &request(voter));
@@ -206,19 +211,27 @@ pub(crate) async fn vote(
 ) -> Result<Answer, Status> {
     let client = shared.urgent(voter, 3)?;
     let ballot = Ballot { term_nanos: nanos(shared.term.0), name: name.to_owned(), count, request };
+
+    // A voter that has restarted may run a later release, so only its present run counts.
     let run = shared.member(voter).map(|member| member.epoch);
-    if run.is_none() || lock(&shared.legacy_voters).get(&voter) != run.as_ref() {
+    let is_legacy = run.is_some() && lock(&shared.legacy_voters).get(&voter) == run.as_ref();
+    if !is_legacy {
         match client.call(&ballot).await {
             Ok(answer) => return Ok(answer.into_owned()?),
             Err(status) if status.code == Code::UnknownMethod => {
-                lock(&shared.legacy_voters).extend(run.map(|run| (voter, run)));
+                if let Some(run) = run {
+                    lock(&shared.legacy_voters).insert(voter, run);
+                }
             }
             Err(status) => return Err(status),
         }
     }
+
+    // The voter knows only the messages of release 0.1.3.
     let asks = ballot.request.asks.iter().map(|&(ask, ticket)| (ask.into(), ticket)).collect();
     let vote = Vote { settings: shared.settings, name: ballot.name, count, asks };
-    Ok(client.call(&vote).await?.into_owned()?.upgrade(shared.voters.clone()))
+    let answer = client.call(&vote).await?.into_owned()?;
+    Ok(answer.upgrade(shared.voters.clone()))
 }
 
 #[cfg(test)]

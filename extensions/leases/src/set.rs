@@ -100,9 +100,11 @@ impl State {
         let is_known = self.has_held || self.others.leader.is_some();
         let begins = is_known && self.active_until == Some(Instant::FAR_FUTURE);
         let hands_over = self.active_until.is_some() && self.holder.is_reserved(0);
-        if begins || hands_over || (self.leads && self.untaken.is_empty()) {
+        let is_leading = self.leads && self.untaken.is_empty();
+        if begins || hands_over || is_leading {
             self.active_until = Some(now + term.0);
         }
+
         self.active_until.take_if(|until| now >= *until);
     }
 
@@ -134,10 +136,12 @@ impl State {
 
     /// Returns the role that this node has if it competes with `placement`.
     pub(crate) fn role_with(&self, placement: Placement) -> Role {
-        Role {
-            is_candidate: (self.placement.is_none() && self.needs.are_met()) || self.is_candidate(),
-            leads: (placement == Placement::Election).then_some(self.leads),
-        }
+        let can_begin = self.placement.is_none() && self.needs.are_met();
+        let leads = match placement {
+            Placement::Election => Some(self.leads),
+            Placement::ByRank => None,
+        };
+        Role { is_candidate: can_begin || self.is_candidate(), leads }
     }
 }
 
@@ -148,7 +152,7 @@ impl Set {
             placement: None,
             needs: Needs::default(),
             others: Competitors::default(),
-            ranking: topology(shared.runtime.id(), false, &[]),
+            ranking: topology(shared.runtime.id(), &[]).without_local(),
             conflicts: Conflicts::default(),
             has_held: false,
             leads: false,
@@ -160,6 +164,7 @@ impl Set {
             offers: BTreeMap::new(),
             loss_warnings: Vec::new(),
         });
+
         let marks = Marks::new(shared.settings, name, count);
         let peers = Peers::default();
         let name = name.to_owned();
@@ -204,8 +209,13 @@ impl Set {
 
     /// Returns whether the background task has ended, so that nothing updates the state any more.
     pub(crate) fn is_closed(self: &Arc<Self>) -> bool {
-        self.shared.runtime.has_ended()
-            || !lock(&self.shared.sets).get(&self.name).is_some_and(|set| Arc::ptr_eq(set, self))
+        if self.shared.runtime.has_ended() {
+            return true;
+        }
+
+        // The name may have been opened again since, with another set.
+        let sets = lock(&self.shared.sets);
+        !sets.get(&self.name).is_some_and(|set| Arc::ptr_eq(set, self))
     }
 
     pub(crate) fn held(&self, slot: u32) -> Option<Ticket> {
@@ -217,16 +227,19 @@ impl Set {
     /// winner of an election in front. The first one should hold the slot.
     pub(crate) fn owners(&self, state: &State, slot: u32, count: usize) -> Picks {
         let key = fnv1a_from(fnv1a(self.name.as_bytes()), &slot.to_le_bytes());
-        let on = &state.ranking;
+        let ranking = &state.ranking;
+        let count = count.min(ranking.len() + usize::from(ranking.has_local()));
         let mut owners = Picks::new();
-        let count = count.min(on.len() + usize::from(on.has_local()));
-        Rendezvous::from_hash(key).owners(on, count, &mut owners).expect("there are that many");
-        let leader = state.leads.then(|| self.shared.runtime.id()).or(state.others.leader);
+        Rendezvous::from_hash(key)
+            .owners(ranking, count, &mut owners)
+            .expect("there are that many");
+
+        let leader = if state.leads { Some(self.shared.runtime.id()) } else { state.others.leader };
         let Some(leader) = leader else { return owners };
+
+        let followers = owners.into_iter().filter(|id| *id != leader);
         let mut led = Picks::new();
-        led.extend(
-            iter::once(leader).chain(owners.into_iter().filter(|id| *id != leader)).take(count),
-        );
+        led.extend(iter::once(leader).chain(followers).take(count));
         led
     }
 
@@ -244,14 +257,17 @@ impl Set {
             let conflicts = state.conflicts.hashes();
             let others =
                 Competitors::read(node.view().members(), slots, self.shared.settings, &conflicts);
+
             let before = mem::replace(&mut state.others, others);
-            if (&before.candidates, before.leader)
-                != (&state.others.candidates, state.others.leader)
-            {
+            let has_changed = before.candidates != state.others.candidates
+                || before.leader != state.others.leader;
+            if has_changed {
                 self.rank(state);
             }
+
             state.conflicts.follow(&state.others)
         });
+
         if begins_check {
             self.shared.runtime.spawn(conflict::check(self.clone()));
         }
@@ -260,7 +276,9 @@ impl Set {
     /// Ranks the candidates anew, and tells the `Holder` which slots this node should request.
     pub(crate) fn rank(&self, state: &mut State) {
         let is_candidate = state.is_candidate();
-        state.ranking = topology(self.shared.runtime.id(), is_candidate, &state.others.candidates);
+        let all = topology(self.shared.runtime.id(), &state.others.candidates);
+        state.ranking = if is_candidate { all } else { all.without_local() };
+
         if state.wants_leases() {
             let is_own = |slot| is_candidate && self.next_owner(state, slot).is_none();
             let own: Vec<_> = (0..self.count).map(is_own).collect();
@@ -283,6 +301,7 @@ impl Set {
             }
             stops
         });
+
         if has_stopped && let Some(node) = &node {
             _ = self.shared.announce(node, &sets, None); // fails only on a node that has left
             self.shared.recheck.notify_one();
@@ -314,12 +333,17 @@ impl Set {
     ) -> Result<Outcome, Status> {
         let (sender, outcome) = oneshot::channel();
         let takeover = self.update(|state, now| {
-            let takeover = state.wants_leases().then(|| state.holder.inherit(now.mono, before))?;
+            if !state.wants_leases() {
+                return None;
+            }
+
+            let takeover = state.holder.inherit(now.mono, before);
             if takeover == Takeover::Begun {
                 state.offers.insert(before.slot, (inheritance, sender));
             }
             Some(takeover)
         });
+
         let failed = |why| Status::new(Code::AppError, why);
         match takeover {
             None => Ok(Outcome::Declined),
@@ -333,7 +357,7 @@ impl Set {
     }
 }
 
-fn topology(local: NodeId, has_local: bool, others: &[NodeId]) -> Topology {
-    let all = Topology::new(0, local, "", others.iter().map(|id| (*id, "")));
-    if has_local { all } else { all.without_local() }
+/// Returns the topology of the nodes `local` and `others`, all in one zone.
+fn topology(local: NodeId, others: &[NodeId]) -> Topology {
+    Topology::new(0, local, "", others.iter().map(|id| (*id, "")))
 }

@@ -61,10 +61,13 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(node: &Node, voters: VoterList, term: Term) -> Result<Self, MetricError> {
         let add = |hash, id: &NodeId| fnv1a_from(hash, &id.get().to_le_bytes());
+        let term_hash = fnv1a(&nanos(term.0).to_le_bytes());
+        let settings = voters.0.iter().fold(term_hash, add);
+
         let runtime = node.runtime();
         Ok(Self {
             node: node.downgrade(),
-            settings: voters.0.iter().fold(fnv1a(&nanos(term.0).to_le_bytes()), add),
+            settings,
             sets: Mutex::default(),
             voter: Mutex::default(),
             reached: Mutex::default(),
@@ -134,10 +137,20 @@ impl Shared {
         sets: &Sets,
         planned: Option<(&Set, Role)>,
     ) -> Result<(), LeasesError> {
-        let others =
-            sets.values().filter(|set| planned.is_none_or(|(changed, _)| changed.name != set.name));
-        let roles = others.filter_map(|set| Some((&**set, set.state().role()?))).chain(planned);
-        let names: Vec<_> = roles.map(|(set, role)| set.marks.of(role)).collect();
+        let mut names = Vec::new();
+        for set in sets.values() {
+            let is_planned = planned.is_some_and(|(changed, _)| changed.name == set.name);
+            if is_planned {
+                continue;
+            }
+
+            let Some(role) = set.state().role() else { continue };
+            names.push(set.marks.of(role));
+        }
+        if let Some((set, role)) = planned {
+            names.push(set.marks.of(role));
+        }
+
         marks::announce(node, self.settings, &names)
     }
 }

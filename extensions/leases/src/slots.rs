@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use chinwag::protocol::id::fnv1a;
 use chinwag::protocol::rng::mix;
+use chinwag::protocol::time::Now;
 use chinwag::{NodeId, Service};
 
 use crate::client::SlotClient;
 use crate::error::{LeasesError, NotHolder};
 use crate::lease::Lease;
-use crate::set::Set;
+use crate::set::{Set, State};
 
 /// A handle for the slots of one lease name, from [`Leases::spread`](crate::Leases::spread). It is
 /// cheap to clone, and does not keep the node alive. The node stops competing for the slots when
@@ -74,11 +75,13 @@ impl Slots {
         let node = self.set().shared.node.upgrade().ok_or(LeasesError::Leaving)?;
         let known =
             Vec::from_iter(node.stats().conditions.into_iter().map(|condition| condition.name));
+
         // The condition of a set-up that has ended is met, but no longer listed.
         let is_unknown = |name: &&String| !known.contains(name) && node.check_need(name).is_err();
         if let Some(name) = conditions.iter().find(is_unknown) {
             return Err(LeasesError::UnknownCondition { name: name.clone(), known });
         }
+
         self.set().update(|state, _| state.needs.conditions.extend(conditions));
         Ok(())
     }
@@ -99,24 +102,38 @@ impl Slots {
         Box::pin(async move {
             let set = self.set();
             let lease = set.wait_for(|state, now| {
-                if state.active_until.replace(now.mono + set.shared.term.0).is_none() {
+                let was_inactive = state.active_until.is_none();
+                state.active_until = Some(now.mono + set.shared.term.0);
+                if was_inactive {
                     set.task_waker.notify_one();
                 }
-                let Some((ticket, inheritance)) = state.untaken.pop_first() else {
-                    return (!state.is_open).then_some(None);
-                };
-                let signal = state.signals.entry(ticket).or_default().clone();
-                if state.holder.is_ending(now, ticket) {
-                    signal.raise(set.next_owner(state, ticket.slot));
+
+                match self.take_lease(state, now) {
+                    Some(lease) => Some(Some(lease)),
+                    // The wait goes on only while further leases can come.
+                    None if state.is_open => None,
+                    None => Some(None),
                 }
-                Some(Some(Lease::new(self.clone(), ticket, inheritance, signal)))
             });
+
             let lease = lease.await;
             if lease.is_none() {
                 set.shared.runtime.cooperate().await;
             }
             lease
         })
+    }
+
+    /// Removes the first queued lease, if any, and returns it for the program.
+    fn take_lease(&self, state: &mut State, now: Now) -> Option<Lease> {
+        let (ticket, inheritance) = state.untaken.pop_first()?;
+
+        // A lease that began to end in the queue had no signal to raise then.
+        let signal = state.signals.entry(ticket).or_default().clone();
+        if state.holder.is_ending(now, ticket) {
+            signal.raise(self.set().next_owner(state, ticket.slot));
+        }
+        Some(Lease::new(self.clone(), ticket, inheritance, signal))
     }
 
     /// Returns the number of slots. They are numbered from 0.
@@ -126,7 +143,8 @@ impl Slots {
 
     /// Returns the slot of `key`. It depends only on the key and the count, in every version.
     pub fn slot_of(&self, key: impl AsRef<[u8]>) -> u32 {
-        u32::try_from(mix(fnv1a(key.as_ref())) % u64::from(self.count())).expect("below the count")
+        let hash = mix(fnv1a(key.as_ref()));
+        u32::try_from(hash % u64::from(self.count())).expect("below the count")
     }
 
     /// Returns the node that should hold `slot` according to this node's member list, if any node
@@ -147,14 +165,16 @@ impl Slots {
     pub fn check(&self, key: impl AsRef<[u8]>) -> Result<Held, NotHolder> {
         let set = self.set();
         let slot = self.slot_of(key);
-        set.held(slot).map(|ticket| Held { slot, token: ticket.token }).ok_or_else(|| {
-            // If the first-ranked node still waits for the slot, a voter has usually named the
-            // holder. Until then, the second-ranked node is the best guess.
-            let state = set.state();
-            let mut hints =
-                state.holder.held_by(slot).into_iter().chain(set.owners(&state, slot, 2));
-            NotHolder { hint: hints.find(|id| *id != set.shared.runtime.id()) }
-        })
+        if let Some(ticket) = set.held(slot) {
+            return Ok(Held { slot, token: ticket.token });
+        }
+
+        // If the first-ranked node still waits for the slot, a voter has usually named the holder.
+        // Until then, the second-ranked node is the best guess.
+        let state = set.state();
+        let mut hints = state.holder.held_by(slot).into_iter().chain(set.owners(&state, slot, 2));
+        let hint = hints.find(|id| *id != set.shared.runtime.id());
+        Err(NotHolder { hint })
     }
 
     /// Returns a client for the service `S` of whichever node holds the slot of `key`.

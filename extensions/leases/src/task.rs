@@ -5,7 +5,7 @@ use std::mem;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
-use chinwag::protocol::time::Instant;
+use chinwag::protocol::time::{Instant, Now};
 use chinwag::{NodeId, Status, Watch};
 use futures_lite::future::or;
 use tracing::{info, warn};
@@ -63,23 +63,30 @@ pub(crate) fn run(set: Arc<Set>, mut watch: Watch) -> impl Future<Output = ()> {
         asking_since: None,
         was_unused: false,
     };
+
     async move {
         let mut alarm = set.shared.runtime.sleep_until(Instant::FAR_FUTURE);
         loop {
-            alarm.reset(task.step().unwrap_or(Instant::FAR_FUTURE));
+            let due = task.step().unwrap_or(Instant::FAR_FUTURE);
+            alarm.reset(due);
+
             if set.is_settled(&set.state()) {
+                // `Leases::open` adds a user under this lock, so it cannot get a removed set.
                 let mut sets = lock(&set.shared.sets);
                 if set.state().users == 0 {
                     sets.remove(&set.name);
                     return;
                 }
             }
+
+            // Only `view` notices the end of the node, and returns `false` then.
             let view = async {
                 let is_alive = watch.next().await.is_some();
                 while watch.try_next().is_some() {}
                 if !is_alive {
                     return false;
                 }
+
                 let Some(node) = set.shared.node.upgrade() else { return false };
                 set.follow(&node);
                 true
@@ -112,39 +119,24 @@ impl Task {
     /// time at which the next step is due.
     fn step(&mut self) -> Option<Instant> {
         self.check_needs();
+
         let set = self.set.clone();
-        let mut effects = Effects::default();
         let shared = &set.shared;
         let is_leaving = shared.is_leaving();
+        let mut effects = Effects::default();
+
+        // The clock is read under the lock, for the reason given at `Set::read`.
         let mut state = set.state();
         let now = shared.runtime.now();
-        let was_stalled = state.holder.is_stalled();
-        if is_leaving {
-            // A program that has seen its lease ending may prepare a hand-over without a guard.
-            let State { holder, signals, .. } = &mut *state;
-            let is_seen =
-                |ticket| signals.get(&ticket).is_some_and(|signal| signal.is_seen.load(Relaxed));
-            holder.extend(now.mono, |ticket| !shared.is_drained.load(Relaxed) || is_seen(ticket));
-        }
-        state.update_activity(now.mono, shared.term);
-        let is_unused = state.active_until.is_none() && !state.untaken.is_empty();
-        effects.has_unused_lease = is_unused && !self.was_unused;
-        self.was_unused = is_unused;
 
-        let quorum = lock(&shared.quorum);
-        state.holder.handle_timeout(now, &quorum);
-        effects.requests.extend(std::iter::from_fn(|| state.holder.poll_request(now, &quorum)));
-        drop(quorum);
-        effects.has_stalled = state.holder.is_stalled() && !was_stalled;
-        state.leads = state.placement == Some(Placement::Election)
-            && state.holder.held(now, 0).is_some_and(|ticket| !state.holder.is_ending(now, ticket));
-        let role = state.role();
-        effects.has_new_role = role != self.role;
-        self.role = role;
-        if effects.has_new_role {
-            set.rank(&mut state);
+        if is_leaving {
+            self.extend_ending_leases(&mut state, now.mono);
         }
+        self.update_activity(&mut state, now.mono, &mut effects);
+        self.advance_holder(&mut state, now, &mut effects);
+        self.update_role(&mut state, now, &mut effects);
         state.is_open = state.placement.is_some();
+
         while let Some(event) = state.holder.poll_event() {
             self.apply(&mut state, event, &mut effects);
         }
@@ -153,17 +145,16 @@ impl Task {
                 effects.misplaced.push((slot, owner));
             }
         }
-        let deadline = state.holder.poll_timeout();
+
+        let due = self.next_step_at(&state, now.mono);
         let (held, asking) = state.holder.counts();
-        // Each step makes a waiting `Slots::next` renew `active_until`.
-        let renewal = state.active_until.map(|at| at.min(now.mono + shared.term.0 / 2));
-        let next_check = state.needs.next_check(now.mono);
         drop(state);
+
         self.set_held(held);
         self.warn_of_vacancies(now.mono, asking);
         self.warn_of(&effects);
         self.perform(effects);
-        deadline.into_iter().chain(renewal).chain(next_check).min()
+        due
     }
 
     /// Stops or resumes competing if the conditions that the slots need have changed.
@@ -174,8 +165,10 @@ impl Task {
         if state.placement.is_none() {
             return;
         }
+
         self.set.rank(&mut state);
         drop(state);
+
         let name = &self.set.name;
         match change {
             Change::Met => info!(target: LOG, name, "this node competes for its slots again"),
@@ -183,6 +176,55 @@ impl Task {
             Change::Unmet(error) => {
                 warn!(target: LOG, name, %error, "this node gives up its slots");
             }
+        }
+    }
+
+    /// Keeps the ending leases of a leaving node from becoming overdue while they may be in use.
+    fn extend_ending_leases(&self, state: &mut State, now: Instant) {
+        let shared = &self.set.shared;
+        let State { holder, signals, .. } = state;
+
+        // A program that has seen its lease ending may prepare a hand-over without a guard.
+        let is_seen =
+            |ticket| signals.get(&ticket).is_some_and(|signal| signal.is_seen.load(Relaxed));
+        holder.extend(now, |ticket| !shared.is_drained.load(Relaxed) || is_seen(ticket));
+    }
+
+    /// Updates whether the program asks for leases, and notes when a lease begins to wait in vain.
+    fn update_activity(&mut self, state: &mut State, now: Instant, effects: &mut Effects) {
+        state.update_activity(now, self.set.shared.term);
+
+        let is_unused = state.active_until.is_none() && !state.untaken.is_empty();
+        effects.has_unused_lease = is_unused && !self.was_unused;
+        self.was_unused = is_unused;
+    }
+
+    /// Runs the timers of the `Holder`, and collects its requests to the voters.
+    fn advance_holder(&self, state: &mut State, now: Now, effects: &mut Effects) {
+        let was_stalled = state.holder.is_stalled();
+
+        let quorum = lock(&self.set.shared.quorum);
+        state.holder.handle_timeout(now, &quorum);
+        while let Some(request) = state.holder.poll_request(now, &quorum) {
+            effects.requests.push(request);
+        }
+        drop(quorum);
+
+        effects.has_stalled = state.holder.is_stalled() && !was_stalled;
+    }
+
+    /// Updates whether this node leads, and ranks the candidates anew if its role has changed.
+    fn update_role(&mut self, state: &mut State, now: Now, effects: &mut Effects) {
+        let is_election = state.placement == Some(Placement::Election);
+        let holder = &mut state.holder;
+        state.leads =
+            is_election && holder.held(now, 0).is_some_and(|ticket| !holder.is_ending(now, ticket));
+
+        let role = state.role();
+        effects.has_new_role = role != self.role;
+        self.role = role;
+        if effects.has_new_role {
+            self.set.rank(state);
         }
     }
 
@@ -231,6 +273,7 @@ impl Task {
         if let Some(signal) = state.signals.get(&ticket) {
             effects.signals.push((signal.clone(), next));
         }
+
         let Some(inheritance) = state.untaken.get(&ticket) else { return };
         let stays_queued = match inheritance.cargo {
             Cargo::Nothing => false,
@@ -247,6 +290,17 @@ impl Task {
         }
     }
 
+    /// Returns the time at which the step after the one at `now` is due, if any is.
+    fn next_step_at(&self, state: &State, now: Instant) -> Option<Instant> {
+        let deadline = state.holder.poll_timeout();
+        // Each step makes a waiting `Slots::next` renew `active_until`.
+        let renewal = state.active_until.map(|at| at.min(now + self.set.shared.term.0 / 2));
+        let next_check = state.needs.next_check(now);
+
+        [deadline, renewal, next_check].into_iter().flatten().min()
+    }
+
+    /// Carries out the actions of a step. The state must be unlocked, because they lock it again.
     fn perform(&self, effects: Effects) {
         let Set { shared, arrivals, task_waker, .. } = &*self.set;
         if effects.has_new_role
@@ -256,23 +310,19 @@ impl Task {
             shared.recheck.notify_one();
             task_waker.notify_one(); // the slots that this node should request have changed
         }
+
         arrivals.notify_waiters();
-        effects.signals.into_iter().for_each(|(signal, next)| signal.raise(next));
+        for (signal, next) in effects.signals {
+            signal.raise(next);
+        }
         for (ticket, inheritance) in effects.unused {
             Passing::new(self.set.clone(), ticket, inheritance).finish(None);
         }
+
         for (voter, request) in effects.requests {
-            let set = self.set.clone();
-            let replies = self.replies.clone();
-            shared.runtime.spawn(async move {
-                let answer = vote(&set.shared, voter, (&set.name, set.count), request).await;
-                lock(&replies).insert(voter, describe_reply(&answer));
-                set.update(|state, now| {
-                    let quorum = &mut lock(&set.shared.quorum);
-                    state.holder.handle_answer(now, quorum, voter, answer.as_ref().ok());
-                });
-            });
+            self.call_voter(voter, request);
         }
+
         for (slot, owner) in effects.misplaced {
             // The view alone moves no slot: the new owner may be unreachable, or may crash again.
             let answer = peers::poll(&self.set, owner).and_then(Result::ok);
@@ -280,6 +330,21 @@ impl Task {
                 self.set.update(|state, now| state.holder.vacate(now.mono, slot));
             }
         }
+    }
+
+    /// Spawns a task that sends `request` to `voter`, and gives the result to the `Holder`.
+    fn call_voter(&self, voter: NodeId, request: Request) {
+        let set = self.set.clone();
+        let replies = self.replies.clone();
+
+        self.set.shared.runtime.spawn(async move {
+            let answer = vote(&set.shared, voter, (&set.name, set.count), request).await;
+            lock(&replies).insert(voter, describe_reply(&answer));
+            set.update(|state, now| {
+                let quorum = &mut lock(&set.shared.quorum);
+                state.holder.handle_answer(now, quorum, voter, answer.as_ref().ok());
+            });
+        });
     }
 
     fn set_held(&mut self, held: usize) {
@@ -292,18 +357,21 @@ impl Task {
     fn warn_of(&self, effects: &Effects) {
         let Set { shared, name, .. } = &*self.set;
         let local = shared.runtime.id();
-        for (slots, how) in [
+
+        let losses = [
             (&effects.lapsed, "no majority of the voters has renewed them"),
             (
                 &effects.overdue,
                 "they were ending, and were neither dropped nor handed over in time",
             ),
-        ] {
+        ];
+        for (slots, how) in losses {
             let Some(first) = slots.first() else { continue };
             let count = slots.len();
             shared.lost.add(count as u64);
             warn!(target: LOG, %local, name, count, first, "leases are lost: {how}");
         }
+
         if effects.has_stalled {
             let why = self.describe_replies();
             warn!(target: LOG, %local, name, "this node reaches no majority of the voters: {why}");
@@ -321,6 +389,7 @@ impl Task {
             self.asking_since = None;
             return;
         }
+
         let since = *self.asking_since.get_or_insert(now);
         if now.since(since) >= shared.term.0 * 3 {
             self.asking_since = Some(now + shared.term.0 * 12);
@@ -334,7 +403,9 @@ impl Task {
         let quorum = lock(&self.set.shared.quorum);
         let replies = lock(&self.replies);
         let said = |id| replies.get(&id).map_or("has not answered", String::as_str);
-        quorum.voters().map(|id| format!("voter {id} {}", said(id))).collect::<Vec<_>>().join("; ")
+
+        let parts: Vec<_> = quorum.voters().map(|id| format!("voter {id} {}", said(id))).collect();
+        parts.join("; ")
     }
 }
 
@@ -343,12 +414,14 @@ impl Drop for Task {
     /// `Lease::hand_over`, because their tasks can outlive the node.
     fn drop(&mut self) {
         lock(&self.set.shared.sets).retain(|_, set| !Arc::ptr_eq(set, &self.set));
+
         let (signals, _offers) = self.set.read(|state, _| {
             state.placement = None;
             state.is_open = false;
             state.untaken.clear();
             (mem::take(&mut state.signals), mem::take(&mut state.offers))
         });
+
         signals.values().for_each(|signal| signal.raise(None));
         self.set.arrivals.notify_waiters();
         self.set_held(0);
@@ -363,6 +436,7 @@ fn describe_reply(answer: &Result<Answer, Status>) -> String {
         Verdict::Refused => Some("keeps the slot for another holder".to_owned()),
         Verdict::Granted | Verdict::Outranked | Verdict::Superseded => None,
     };
+
     match answer {
         Err(status) => format!("fails: {status}"),
         Ok(Answer { state, verdicts, .. }) => {

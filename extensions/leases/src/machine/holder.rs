@@ -58,7 +58,9 @@ impl Holder {
     /// `is_first_owner` returns `true`. This ends no lease: see [`Holder::vacate`].
     pub fn compete(&mut self, mut is_first_owner: impl FnMut(u32) -> bool) {
         self.common.is_competing = true;
-        (0..).zip(&mut self.slots).for_each(|(at, slot)| slot.want(is_first_owner(at)));
+        for (number, slot) in (0..).zip(&mut self.slots) {
+            slot.want(is_first_owner(number));
+        }
     }
 
     /// Stops requesting slots. The next `handle_timeout` marks all held leases as ending.
@@ -86,17 +88,22 @@ impl Holder {
     /// quarter of the term (rule 8).
     pub fn inherit(&mut self, now: Instant, before: Ticket) -> Takeover {
         let Some(slot) = self.slots.get_mut(before.slot as usize) else { return Takeover::Busy };
-        match slot.latest {
-            (_, Some(inherited)) if inherited == before => return Takeover::Done,
-            (token, _) if token > before.token => return Takeover::Superseded,
-            _ => {}
+
+        let (latest_token, inherited_from) = slot.latest;
+        if inherited_from == Some(before) {
+            return Takeover::Done;
         }
+        if latest_token > before.token {
+            return Takeover::Superseded;
+        }
+
         // An unread event about the last offer would be mistaken for the outcome of this one.
         let outcomes = [Event::Superseded(before.slot), Event::NotInherited(before.slot)];
         let is_unread = self.common.events.iter().any(|event| outcomes.contains(event));
         if is_unread || slot.heir_of.is_some() || !slot.leases.iter().all(Tenure::is_passed) {
             return Takeover::Busy;
         }
+
         slot.undo(now, &mut self.common);
         slot.heir_of = Some((before, now + self.common.term.window() * 2));
         slot.ask_at = now;
@@ -127,7 +134,9 @@ impl Holder {
     /// Gives each ending lease for which `is_used` returns `true` at least a window from now.
     pub fn extend(&mut self, now: Instant, is_used: impl Fn(Ticket) -> bool) {
         for lease in self.slots.iter_mut().flat_map(|slot| &mut slot.leases) {
-            if let (Phase::Ending(at), true) = (&mut lease.phase, is_used(lease.ticket)) {
+            if is_used(lease.ticket)
+                && let Phase::Ending(at) = &mut lease.phase
+            {
                 *at = (*at).max(now + self.common.term.window());
             }
         }
@@ -158,26 +167,33 @@ impl Holder {
         let term = self.common.term;
         let Some(line) = self.common.lines.get_mut(&voter) else { return };
         let Some((sent, asks)) = line.sent.take() else { return };
+
         // The answer's lists come into force before its grants are counted (rule 12).
-        let answer = answer.filter(|answer| {
+        let is_valid = answer.is_some_and(|answer| {
             answer.verdicts.len() == asks.len()
                 && quorum.handle_answer(now.mono, (voter, sent.mono), answer)
         });
+        let answer = if is_valid { answer } else { None };
+
+        // An invalid answer counts as a failed call, and a late one does not end a silence.
         line.is_failing = answer.is_none();
         if line.is_failing {
             line.repeat_undos(&asks);
         } else if now.mono < sent.mono + shortened(term.window()) {
             line.silent_since = None;
         }
+
         for (at, (ask, ticket)) in asks.into_iter().enumerate() {
             let slot = &mut self.slots[ticket.slot as usize];
             let mut tenures = slot.leases.iter_mut().chain(&mut slot.attempt);
             let Some(tenure) = tenures.find(|tenure| tenure.ticket == ticket) else { continue };
-            if !matches!(ask, Ask::Undo | Ask::Release) {
-                let reply = answer.map_or(Reply::Lost, |answer| Reply::Said(answer.verdicts[at]));
-                tenure.count(now, (term, quorum), (voter, sent), reply);
-                self.conclude(now.mono, ticket, reply);
+            if matches!(ask, Ask::Undo | Ask::Release) {
+                continue;
             }
+
+            let reply = answer.map_or(Reply::Lost, |answer| Reply::Said(answer.verdicts[at]));
+            tenure.count(now, (term, quorum), (voter, sent), reply);
+            self.conclude(now.mono, ticket, reply);
         }
     }
 
@@ -187,18 +203,28 @@ impl Holder {
         if slot.attempt.as_ref().is_none_or(|attempt| attempt.ticket != ticket) {
             return;
         }
+
+        // An attempt that a quorum has granted in time becomes a lease (rule 1).
         if let Some(lease) = slot.attempt.take_if(|attempt| attempt.phase == Phase::Held) {
             let before = slot.heir_of.take().map(|(before, _)| before);
             slot.leases.push(lease);
             slot.latest = (ticket.token, before);
-            let event = if before.is_some() { Event::Inherited } else { Event::Won };
-            self.common.events.push_back(event(ticket));
-        } else if let Reply::Said(Verdict::HeldBy(holder)) = reply {
-            slot.held_by = Some(holder);
-        } else if matches!(reply, Reply::Said(Verdict::Superseded)) && slot.heir_of.take().is_some()
-        {
-            slot.undo(now, &mut self.common);
-            self.common.events.push_back(Event::Superseded(ticket.slot));
+
+            let event =
+                if before.is_some() { Event::Inherited(ticket) } else { Event::Won(ticket) };
+            self.common.events.push_back(event);
+            return;
+        }
+
+        match reply {
+            Reply::Said(Verdict::HeldBy(holder)) => slot.held_by = Some(holder),
+            // A later lease has begun, so no further attempt can inherit the offered one (rule 8).
+            Reply::Said(Verdict::Superseded) if slot.heir_of.is_some() => {
+                slot.heir_of = None;
+                slot.undo(now, &mut self.common);
+                self.common.events.push_back(Event::Superseded(ticket.slot));
+            }
+            _ => {}
         }
     }
 
@@ -206,13 +232,19 @@ impl Holder {
     /// this node is stalled (cut off from a quorum).
     pub fn handle_timeout(&mut self, now: Now, quorum: &Quorum) {
         self.advanced = now.mono;
+
         let lines = &mut self.common.lines;
         // A line stays until its call has ended, or a later call could get its answer.
         lines.retain(|id, line| line.sent.is_some() || quorum.voters().any(|voter| voter == *id));
-        quorum.voters().for_each(|voter| _ = lines.entry(voter).or_default());
+        for voter in quorum.voters() {
+            lines.entry(voter).or_default();
+        }
+
         for (number, slot) in (0..).zip(&mut self.slots) {
             slot.advance(now, number, quorum, &mut self.common);
         }
+
+        // A node is not stalled while it still has a healthy lease (rule 11).
         let Common { lines, term, is_competing, .. } = &self.common;
         let answers = |id| lines[&id].silent_at(*term).is_none_or(|at| now.mono < at);
         let mut leases = self.slots.iter().flat_map(|slot| &slot.leases);
@@ -224,25 +256,28 @@ impl Holder {
     /// Returns the next message to send, with its voter, and includes the renewals that are due. A
     /// voter gets no other message until [`Holder::handle_answer`] has completed this one.
     pub fn poll_request(&mut self, now: Now, quorum: &Quorum) -> Option<(NodeId, Request)> {
-        for (voter, line) in self.common.lines.iter_mut().filter(|(_, line)| line.sent.is_none()) {
+        for (voter, line) in &mut self.common.lines {
+            if line.sent.is_some() {
+                continue;
+            }
+
             let mut is_due = false;
             if now.mono >= line.renew_at {
-                is_due = line.silent_since.is_some(); // even an empty message shows if it is back
-                for lease in self.slots.iter_mut().flat_map(|slot| &mut slot.leases) {
-                    if lease.phase != Phase::Unreserved && lease.lasts(now) {
-                        let ask = if lease.is_passed() { Ask::Reserve } else { Ask::Renew };
-                        line.queued.entry(lease.ticket).or_insert(ask);
-                        is_due = true;
-                    }
-                }
+                let has_renewals = queue_renewals(now, &mut self.slots, line);
+                // Even an empty message shows whether a silent voter is back.
+                is_due = has_renewals || line.silent_since.is_some();
             }
             if is_due {
                 line.renew_at = now.mono + self.common.term.window(); // rule 3
             }
+
+            // Other requests go out at once, but a failing voter gets one message per window.
             if is_due || (!line.queued.is_empty() && !line.is_failing) {
-                return Some((*voter, quorum.request(now.mono, *voter, line.send(now))));
+                let asks = line.send(now);
+                return Some((*voter, quorum.request(now.mono, *voter, asks)));
             }
         }
+
         None
     }
 
@@ -268,12 +303,8 @@ impl Holder {
     /// Returns the unexpired lease that this node holds on `slot`, if any. A lease that is being
     /// handed over does not count.
     pub fn held(&mut self, now: Now, slot: u32) -> Option<Ticket> {
-        let lease = self
-            .slots
-            .get_mut(slot as usize)?
-            .leases
-            .iter_mut()
-            .find(|tenure| !tenure.is_passed())?;
+        let slot = self.slots.get_mut(slot as usize)?;
+        let lease = slot.leases.iter_mut().find(|tenure| !tenure.is_passed())?;
         lease.lasts(now).then_some(lease.ticket)
     }
 
@@ -296,8 +327,9 @@ impl Holder {
     /// the number that it is trying to acquire.
     pub fn counts(&self) -> (usize, usize) {
         let leases = self.slots.iter().flat_map(|slot| &slot.leases);
-        let asking = self.slots.iter().filter(|slot| slot.is_asking());
-        (leases.filter(|lease| !lease.is_passed() && !lease.has_lapsed).count(), asking.count())
+        let held = leases.filter(|lease| !lease.is_passed() && !lease.has_lapsed).count();
+        let asking = self.slots.iter().filter(|slot| slot.is_asking()).count();
+        (held, asking)
     }
 
     /// Returns whether this node has a lease that it has not given up.
@@ -316,4 +348,18 @@ impl Holder {
     fn lease(&mut self, ticket: Ticket) -> Option<&mut Tenure> {
         self.slots[ticket.slot as usize].leases.iter_mut().find(|lease| lease.ticket == ticket)
     }
+}
+
+/// Queues a renewal in `line` for each lease of `slots` that is still renewed. Returns whether
+/// there is such a lease.
+fn queue_renewals(now: Now, slots: &mut [Slot], line: &mut Line) -> bool {
+    let mut has_renewals = false;
+    for lease in slots.iter_mut().flat_map(|slot| &mut slot.leases) {
+        if lease.phase != Phase::Unreserved && lease.lasts(now) {
+            let ask = if lease.is_passed() { Ask::Reserve } else { Ask::Renew };
+            line.queued.entry(lease.ticket).or_insert(ask);
+            has_renewals = true;
+        }
+    }
+    has_renewals
 }

@@ -30,8 +30,10 @@ impl Line {
         let queued = mem::take(&mut self.queued).into_iter();
         let mut asks: Vec<_> = queued.map(|(ticket, ask)| (ask, ticket)).collect();
         asks.sort_unstable();
+
         self.silent_since.get_or_insert(now.mono);
-        self.sent.insert((now, asks)).1.clone()
+        self.sent = Some((now, asks.clone()));
+        asks
     }
 
     /// Queues the undos of a failed message again. A voter that kept the attempt would refuse every

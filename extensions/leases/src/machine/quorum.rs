@@ -27,7 +27,10 @@ impl VoterList {
     pub fn agreed<T: Ord + Copy + Default>(&self, value: &impl Fn(NodeId) -> T) -> T {
         let mut values = [T::default(); VOTERS_MAX];
         let values = &mut values[..self.0.len()];
-        values.iter_mut().zip(&self.0).for_each(|(entry, id)| *entry = value(*id));
+        for (entry, id) in values.iter_mut().zip(&self.0) {
+            *entry = value(*id);
+        }
+
         values.sort_unstable();
         values[(values.len() - 1) / 2]
     }
@@ -105,17 +108,23 @@ impl Quorum {
         if !(1..=LISTS_MAX).contains(&lists.len()) || !lists.iter().all(VoterList::is_valid) {
             return false;
         }
+
+        // Only the voters of this node's own list bring other lists into force (rule 12).
         if self.own.0.contains(&voter) && self.hear(now, (voter, asked), lists) {
             self.update_lists();
         }
+
         let Some(contact) = self.voters.get_mut(&voter) else { return true };
         contact.run = answer.run;
-        if now < asked + shortened(self.term.window()) {
+
+        let is_prompt = now < asked + shortened(self.term.window());
+        if is_prompt {
             contact.answered = Some(now);
             if !self.has_contact(now) {
                 self.stable_at = now + self.term.0; // rule 10
             }
-            self.contact_at = self.contact_at.max(self.agreed(|id| self.voters[&id].answered));
+            let answered_at = self.agreed(|id| self.voters[&id].answered);
+            self.contact_at = self.contact_at.max(answered_at);
         }
         true
     }
@@ -131,12 +140,17 @@ impl Quorum {
             self.heard.insert(voter, Heard { asked, lists: lists.to_vec(), replaced: None });
             return true;
         };
+
         let has_expired = heard.replaced.take_if(|(_, until)| now >= *until).is_some();
+
+        // The answer to an earlier request can arrive later, and must not restore older lists.
         heard.asked = heard.asked.max(asked);
         if asked < heard.asked || heard.lists == lists {
             return has_expired;
         }
+
         if heard.lists[0] != lists[0] {
+            // The voter has restarted with another list, and its earlier grants may still last.
             heard.replaced = Some((heard.lists[0].clone(), now + stretched(self.term.0)));
         }
         heard.lists = lists.to_vec();
@@ -149,22 +163,28 @@ impl Quorum {
         let may_vote = |id| !evicted(id) && (known(id) || self.voters[&id].answered.is_some());
         let stays =
             |list: &VoterList| !list.0.iter().any(|id| evicted(*id)) || list.agreed(&may_vote);
+
         self.heard.retain(|id, heard| !evicted(*id) || heard.lists[0].agreed(&may_vote));
         for Heard { lists, replaced, .. } in self.heard.values_mut() {
+            // The first list is the voter's own.
             lists.extract_if(1.., |list| !stays(list)).for_each(drop);
             replaced.take_if(|(list, _)| !stays(list));
         }
+
         self.update_lists();
     }
 
     fn update_lists(&mut self) {
         let passed_on = self.heard.values().flat_map(|heard| &heard.lists[1..]);
         self.in_force = self.first_hand().chain(passed_on).cloned().collect();
+
+        // A voter that stays in force keeps its contact.
         let ids = self.in_force.iter().flat_map(|list| &list.0);
-        self.voters =
-            ids.map(|id| (*id, self.voters.get(id).copied().unwrap_or_default())).collect();
+        let contact_of = |id: &NodeId| self.voters.get(id).copied().unwrap_or_default();
+        self.voters = ids.map(|id| (*id, contact_of(id))).collect();
     }
 
+    /// Returns this node's own list, and the present and replaced own lists of its voters.
     fn first_hand(&self) -> impl Iterator<Item = &VoterList> {
         let present = self.heard.values().map(|heard| &heard.lists[0]);
         let replaced = self.heard.values().filter_map(|heard| Some(&heard.replaced.as_ref()?.0));

@@ -45,6 +45,15 @@ pub(super) struct Circumstances {
     pub(super) is_stable: bool,
 }
 
+/// The effect of a renewal, beside extending the grant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Renewal {
+    /// The renewal also confirms the lease (rule 9).
+    Confirming,
+    /// The renewal confirms nothing.
+    Plain,
+}
+
 impl Record {
     pub(super) fn new(floor: u64) -> Self {
         Self { grants: Vec::new(), begun: 0, released: 0, dropped: 0, floor, is_confirmed: false }
@@ -77,6 +86,7 @@ impl Record {
         if !given.has_waited {
             return Verdict::Refused; // rule 5
         }
+
         self.add(grant, 0, given)
     }
 
@@ -85,10 +95,12 @@ impl Record {
         if self.begun > of.token {
             return Verdict::Superseded;
         }
+
         let holder = self.holder(given.now.mono);
         if holder.is_some_and(|holder| holder.ticket != of) || self.highest() > of.token {
             return Verdict::Refused; // rules 2 and 8
         }
+
         // A holder of release 0.1.3 cannot confirm its lease, so its unexpired grant has to do.
         let is_legacy = holder.is_some_and(|holder| holder.to.is_legacy);
         if of.token <= self.floor && !is_legacy {
@@ -97,6 +109,7 @@ impl Record {
         if !given.has_waited && !self.is_confirmed {
             return Verdict::Refused; // rules 5 and 9
         }
+
         self.add(grant, of.token, given)
     }
 
@@ -108,31 +121,38 @@ impl Record {
             // Rule 6: the asker can retry with this token.
             return Verdict::Token(above.saturating_add(1).max(given.now.wall.as_micros()));
         }
+
         self.push(grant);
         Verdict::Granted
     }
 
     fn push(&mut self, grant: Grant) {
         if self.grants.len() == GRANTS_MAX {
-            self.dropped = self.dropped.max(self.grants.remove(0).ticket.token);
+            let oldest = self.grants.remove(0);
+            self.dropped = self.dropped.max(oldest.ticket.token);
         }
         self.grants.push(grant);
     }
 
-    /// Decides a renewal. `confirms` says whether it also confirms the lease (rule 9).
-    pub(super) fn renew(&mut self, now: Instant, grant: Grant, confirms: bool) -> Verdict {
+    /// Decides a renewal.
+    pub(super) fn renew(&mut self, now: Instant, grant: Grant, renewal: Renewal) -> Verdict {
         let token = grant.ticket.token;
         if token < self.begun || token <= self.released {
             return Verdict::Superseded;
         }
+
+        // Only a lease is renewed, so this one has begun even if the renewal is refused.
         self.begun = token;
         if self.holder(now).is_some_and(|holder| holder.ticket != grant.ticket) {
             return Verdict::Refused; // rule 2
         }
-        if confirms {
+
+        if renewal == Renewal::Confirming {
             self.is_confirmed = true;
             self.floor = self.floor.min(token - 1);
         }
+
+        // The new grant replaces the last one of this lease, and those with lower tokens.
         self.grants.retain(|other| other.ticket.token > token);
         self.push(grant);
         if self.highest() > token { Verdict::Outranked } else { Verdict::Granted }
@@ -147,6 +167,7 @@ impl Record {
     pub(super) fn release(&mut self, ticket: Ticket) -> Verdict {
         self.begun = self.begun.max(ticket.token);
         self.released = self.released.max(ticket.token);
+
         if let Some(at) = self.grants.iter().position(|grant| grant.ticket == ticket) {
             let ended = self.grants.drain(..=at).map(|grant| grant.ticket.token); // rule 4
             self.dropped = ended.fold(self.dropped, u64::max);

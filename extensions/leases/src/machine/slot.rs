@@ -80,20 +80,28 @@ impl Slot {
     /// due. `number` is the slot's number.
     pub(super) fn advance(&mut self, now: Now, number: u32, quorum: &Quorum, common: &mut Common) {
         self.leases.retain_mut(|lease| advance_lease(lease, now, quorum, common));
-        let is_late = |(_, until): &mut (Ticket, Instant)| now.mono >= *until;
-        if self.heir_of.take_if(|heir| is_late(heir) || !common.is_competing).is_some() {
+
+        // A takeover ends at its deadline, or when this node stops competing.
+        if let Some((_, until)) = self.heir_of
+            && (now.mono >= until || !common.is_competing)
+        {
+            self.heir_of = None;
             self.undo(now.mono, common);
             common.events.push_back(Event::NotInherited(number));
         }
+
+        // A successful attempt has become a lease, so one that all voters have answered has failed.
         let has_failed = |attempt: &mut Tenure| !attempt.lasts(now) || attempt.is_answered();
         if !self.is_asking() || self.attempt.as_mut().is_some_and(has_failed) {
             self.undo(now.mono, common);
         }
-        if mem::take(&mut self.is_newly_wanted) && self.heir_of.is_none() && !self.leases.is_empty()
-        {
+
+        let is_newly_wanted = mem::take(&mut self.is_newly_wanted);
+        if is_newly_wanted && self.heir_of.is_none() && !self.leases.is_empty() {
             // This node may still have state to offer to itself, which a plain attempt would lose.
             self.ask_at = now.mono + common.term.window();
         }
+
         if !self.is_asking() {
             self.held_by = None;
         } else if self.attempt.is_none() && now.mono >= self.ask_at {
@@ -110,11 +118,13 @@ impl Slot {
         };
         let token = self.offered.take().unwrap_or(now.wall.as_micros()).max(least);
         let ticket = Ticket { slot: number, id: common.rng.next_u64(), token };
+
         let mut voters = Vec::new();
         for (voter, line) in common.lines.iter_mut().filter(|(_, line)| !line.is_failing) {
             line.queued.insert(ticket, ask);
             voters.push(*voter);
         }
+
         self.attempt = Some(Tenure::attempt(now, common.term, ticket, &voters));
     }
 
@@ -139,6 +149,7 @@ impl Slot {
     /// it, and schedules the next attempt.
     pub(super) fn undo(&mut self, now: Instant, common: &mut Common) {
         let Some(attempt) = self.attempt.take() else { return };
+
         let mut offers = Vec::new();
         for vote in &attempt.votes {
             match (vote.reply, common.lines.get_mut(&vote.voter)) {
@@ -149,10 +160,16 @@ impl Slot {
                 _ => {}
             }
         }
-        self.offered = (!offers.is_empty()).then(|| offers[common.rng.index(offers.len())]);
-        // Retry a hand-over quickly: no other node competes, and the slot is unused meanwhile.
-        let soon = self.heir_of.map(|_| now + common.term.window() / 16);
-        self.ask_at = soon.unwrap_or_else(|| common.pause(now));
+
+        self.offered =
+            if offers.is_empty() { None } else { Some(offers[common.rng.index(offers.len())]) };
+
+        self.ask_at = if self.heir_of.is_some() {
+            // Retry a hand-over quickly: no other node competes, and the slot is unused meanwhile.
+            now + common.term.window() / 16
+        } else {
+            common.pause(now)
+        };
     }
 
     /// Returns the times at which [`Slot::advance`] should run. Some may be in the past.
@@ -165,9 +182,11 @@ impl Slot {
             };
             own.into_iter().chain([lease.until])
         };
+
         let asks = self.is_asking().then_some(self.ask_at).into_iter();
         let tenures = self.leases.iter().chain(&self.attempt).flat_map(of_lease);
-        asks.chain(self.heir_of.map(|(_, until)| until)).chain(tenures)
+        let takeover = self.heir_of.map(|(_, until)| until);
+        asks.chain(takeover).chain(tenures)
     }
 }
 
@@ -177,15 +196,22 @@ impl Slot {
 fn advance_lease(lease: &mut Tenure, now: Now, quorum: &Quorum, common: &mut Common) -> bool {
     let ticket = lease.ticket;
     let lasts = lease.lasts(now);
-    let is_failing = now.mono + common.term.0 / 4 >= lease.until || lease.is_outranked(quorum);
+
+    let expires_soon = now.mono + common.term.0 / 4 >= lease.until;
+    let is_failing = expires_soon || lease.is_outranked(quorum);
     if lease.phase == Phase::Held && (is_failing || !common.is_competing) {
         common.end(now.mono, lease);
     }
+
     if !lasts && !lease.has_lapsed {
         lease.has_lapsed = true;
         // A lease that is being handed over expires once the next holder has won. That is no loss.
-        common.events.extend((!lease.is_passed()).then_some(Event::Lapsed(ticket)));
+        if !lease.is_passed() {
+            common.events.push_back(Event::Lapsed(ticket));
+        }
     }
+
+    // An overdue lease that has lapsed is removed without a release (rule 4).
     let is_overdue = matches!(lease.phase, Phase::Ending(at) if now.mono >= at);
     if is_overdue && lasts {
         common.release(ticket);

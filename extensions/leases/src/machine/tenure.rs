@@ -81,17 +81,17 @@ impl Tenure {
         (voter, sent): (NodeId, Now),
         reply: Reply,
     ) {
-        let at = self.votes.iter().position(|vote| vote.voter == voter).unwrap_or_else(|| {
-            self.votes.push(Vote { voter, reply, granted: None });
-            self.votes.len() - 1
-        });
+        let at = self.vote_index(voter);
         self.votes[at].reply = reply;
+
         let is_granted = matches!(reply, Reply::Said(Verdict::Granted | Verdict::Outranked));
         if !is_granted || !self.lasts(now) {
             return; // rules 1 and 3
         }
+
         self.votes[at].granted = Some((sent.mono, sent.wall)); // rule 3
         let Some((mono, wall)) = quorum.agreed(|id| self.vote(id)?.granted) else { return };
+
         let length = shortened(term.0);
         if mono + length > self.until {
             self.until = mono + length;
@@ -100,6 +100,16 @@ impl Tenure {
                 self.phase = Phase::Held;
             }
         }
+    }
+
+    /// Returns the index of the vote of `voter`. Adds a vote if there is none yet.
+    fn vote_index(&mut self, voter: NodeId) -> usize {
+        if let Some(at) = self.votes.iter().position(|vote| vote.voter == voter) {
+            return at;
+        }
+
+        self.votes.push(Vote { voter, reply: Reply::Awaited, granted: None });
+        self.votes.len() - 1
     }
 
     /// Returns whether the deadline is ahead on both clocks. An expiry by the wall clock is

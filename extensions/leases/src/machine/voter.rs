@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chinwag::NodeId;
 use chinwag::protocol::time::{Instant, Now, WallTime};
 
-use super::record::{Circumstances, Grant, Record};
+use super::record::{Circumstances, Grant, Record, Renewal};
 use super::{Answer, Ask, Quorum, Request, Term, Ticket, Verdict, VoterState, stretched};
 use crate::limits::{NAME_LEN_MAX, SLOTS_MAX, VOTER_NAMES_MAX};
 
@@ -96,6 +96,7 @@ impl Voter {
                 verdicts = self.decide(now, from, (name, count), request);
             }
         }
+
         let run = self.can_renew(now.mono).then_some(self.run);
         Ok(Answer { run, state: self.state(now), lists: quorum.lists_to_pass_on(), verdicts })
     }
@@ -108,39 +109,54 @@ impl Voter {
         request: &Request,
     ) -> Vec<Verdict> {
         let can_renew = self.can_renew(now.mono);
-        let has_waited = self.has_waited(now.mono);
-        self.wall_max = self.wall_max.max(now.wall);
-        if has_waited {
-            self.wall_max = self.wall_max.max(self.started.wall + self.term.0);
-        }
-        let token_max = (self.wall_max + self.term.0 / 2).as_micros();
-        let given = Circumstances { now, has_waited, token_max, is_stable: request.is_stable };
+        let given = self.circumstances(now, request);
         let until = now.mono + stretched(self.term.0);
         let names_run = request.run == Some(self.run);
+        let renewal = if names_run { Renewal::Confirming } else { Renewal::Plain }; // rule 9
+
         let new = || Records { count, floor: self.floor, slots: BTreeMap::new() };
         let Records { floor, slots, .. } = self.names.entry(name.to_owned()).or_insert_with(new);
-        let decide = |&(ask, ticket): &(Ask, Ticket)| {
+
+        let mut verdicts = Vec::with_capacity(request.asks.len());
+        for &(ask, ticket) in &request.asks {
             if ticket.slot >= count {
-                return Verdict::Refused;
+                verdicts.push(Verdict::Refused);
+                continue;
             }
+
             let record = slots.entry(ticket.slot).or_insert_with(|| Record::new(*floor));
             let grant = Grant { ticket, to: from, until };
             if matches!(ask, Ask::Release | Ask::Renew | Ask::Reserve) {
                 self.begun = self.begun.max(ticket.token);
             }
-            match ask {
+
+            let verdict = match ask {
                 Ask::Undo => record.undo(ticket),
                 Ask::Release => record.release(ticket),
                 Ask::Renew | Ask::Reserve if !can_renew => Verdict::Refused,
-                Ask::Renew => record.renew(now.mono, grant, names_run),
-                Ask::Reserve => record.renew(now.mono, grant, false),
+                Ask::Renew => record.renew(now.mono, grant, renewal),
+                Ask::Reserve => record.renew(now.mono, grant, Renewal::Plain),
                 Ask::Attempt => record.attempt(grant, given),
                 Ask::Inherit { id, token } => {
                     record.inherit(Ticket { id, token, ..ticket }, grant, given)
                 }
-            }
-        };
-        request.asks.iter().map(decide).collect()
+            };
+            verdicts.push(verdict);
+        }
+        verdicts
+    }
+
+    /// Advances `wall_max`, and returns the facts that decide the attempts of `request`.
+    fn circumstances(&mut self, now: Now, request: &Request) -> Circumstances {
+        let has_waited = self.has_waited(now.mono);
+        self.wall_max = self.wall_max.max(now.wall);
+        if has_waited {
+            // Tokens above the floor must be possible, even if the wall clock was set back.
+            self.wall_max = self.wall_max.max(self.started.wall + self.term.0);
+        }
+
+        let token_max = (self.wall_max + self.term.0 / 2).as_micros(); // rule 6
+        Circumstances { now, has_waited, token_max, is_stable: request.is_stable }
     }
 
     /// Checks that the voter can track the lease `name` with `count` slots. To make that possible,
@@ -150,23 +166,31 @@ impl Voter {
         if name.len() > NAME_LEN_MAX || count > SLOTS_MAX {
             return Err(VoterError::TooLarge);
         }
-        let has_room = |names: &BTreeMap<String, Records>| match names.get(name) {
+        let Err(error) = self.check_room(name, count) else { return Ok(()) };
+
+        let is_full = error == VoterError::TooManyNames;
+        self.names.retain(|other, Records { slots, .. }| {
+            let may_evict = is_full || other == name;
+            if !may_evict || slots.values().any(|record| record.holder(now).is_some()) {
+                return true;
+            }
+
+            // The voter forgets the name's tokens, so later ones must exceed them all (rule 6).
+            self.floor = slots.values().map(Record::highest).fold(self.floor, u64::max);
+            self.run = self.run.wrapping_add(1); // rule 9
+            false
+        });
+
+        self.check_room(name, count)
+    }
+
+    /// Checks that the voter can track the lease `name` with `count` slots without an eviction.
+    fn check_room(&self, name: &str, count: u32) -> Result<(), VoterError> {
+        match self.names.get(name) {
             Some(records) if records.count != count => Err(VoterError::CountDiffers(records.count)),
-            None if names.len() >= VOTER_NAMES_MAX => Err(VoterError::TooManyNames),
+            None if self.names.len() >= VOTER_NAMES_MAX => Err(VoterError::TooManyNames),
             _ => Ok(()),
-        };
-        has_room(&self.names).or_else(|error| {
-            self.names.retain(|other, Records { slots, .. }| {
-                let is_kept = (other != name && error != VoterError::TooManyNames)
-                    || slots.values().any(|record| record.holder(now).is_some());
-                if !is_kept {
-                    self.floor = slots.values().map(Record::highest).fold(self.floor, u64::max);
-                    self.run = self.run.wrapping_add(1); // rule 9
-                }
-                is_kept
-            });
-            has_room(&self.names)
-        })
+        }
     }
 
     fn can_renew(&self, now: Instant) -> bool {
@@ -179,7 +203,9 @@ impl Voter {
 
     /// Returns whether the voter grants new leases.
     pub fn state(&self, now: Now) -> VoterState {
-        let is_behind = (self.wall_max.max(now.wall) + self.term.0).as_micros() < self.begun;
+        let wall_max = self.wall_max.max(now.wall);
+        let is_behind = (wall_max + self.term.0).as_micros() < self.begun;
+
         if !self.has_waited(now.mono) {
             VoterState::Starting
         } else if is_behind || now.wall < self.started.wall + self.term.0 / 2 {
@@ -201,10 +227,8 @@ impl Voter {
 
     /// Returns the unexpired grants of `name` with their nodes, in the order of the slots.
     pub fn grants(&self, now: Instant, name: &str) -> Vec<(Ticket, NodeId)> {
-        let slots = self.names.get(name).into_iter().flat_map(|records| records.slots.values());
-        slots
-            .filter_map(|record| record.holder(now))
-            .map(|grant| (grant.ticket, grant.to.id))
-            .collect()
+        let Some(records) = self.names.get(name) else { return Vec::new() };
+        let grants = records.slots.values().filter_map(|record| record.holder(now));
+        grants.map(|grant| (grant.ticket, grant.to.id)).collect()
     }
 }

@@ -60,22 +60,33 @@ impl<P: Protocol> Feeds<P> {
         let is_live = member.state.is_live();
         let is_wanted = is_live && announces::<P>(member);
         effects.note_progress();
+
         if let Some(feed) = self.all.get_mut(&run.id) {
             let is_same = feed.ticket.run == run;
-            match feed.phase {
-                _ if !is_same && !is_live => return None,
-                Phase::Attached if is_same && member.state == State::Left && P::READS_LEAVERS => {
-                    feed.phase = Phase::Draining;
-                    return None;
-                }
-                phase if is_same && is_wanted && phase != Phase::Draining => return None,
-                _ if is_same && member.state == State::Left => {
-                    self.remove(run.id, Detached::Left, effects);
-                }
-                _ => self.remove(run.id, Detached::Gone, effects),
+            let has_left = is_same && member.state == State::Left;
+
+            // The end of another run of the member does not affect this stream.
+            if !is_same && !is_live {
+                return None;
             }
+            // A leaver can still send updates, so its open stream is read to the end.
+            if has_left && feed.phase == Phase::Attached && P::READS_LEAVERS {
+                feed.phase = Phase::Draining;
+                return None;
+            }
+            // The present reader task goes on.
+            if is_same && is_wanted && feed.phase != Phase::Draining {
+                return None;
+            }
+
+            let how = if has_left { Detached::Left } else { Detached::Gone };
+            self.remove(run.id, how, effects);
         }
-        let ticket = is_wanted.then(|| self.tickets.issue(run, TaskWaker::default()))?;
+
+        if !is_wanted {
+            return None;
+        }
+        let ticket = self.tickets.issue(run, TaskWaker::default());
         self.all.insert(run.id, Feed { ticket: ticket.clone(), phase: Phase::Opening });
         Some(ticket)
     }
@@ -83,15 +94,15 @@ impl<P: Protocol> Feeds<P> {
     /// Cancels the streams of members that are missing from `view` or have restarted, after
     /// membership events were lost.
     pub(super) fn handle_lost_events(&mut self, view: &Snapshot, effects: &mut Effects) {
-        let is_gone =
-            |feed: &Feed| view.get(feed.ticket.run.id).map(Run::of) != Some(feed.ticket.run);
-        let gone =
-            self.all.iter().filter(|(_, feed)| is_gone(feed)).map(|(_, feed)| feed.ticket.run);
-        for run in gone.collect::<Vec<_>>() {
+        let runs = self.all.values().map(|feed| feed.ticket.run);
+        let gone: Vec<_> = runs.filter(|run| view.get(run.id).map(Run::of) != Some(*run)).collect();
+
+        for run in gone {
             let mut former = view.gone().iter().map(|gone| &gone.member);
             let has_left =
                 former.any(|member| Run::of(member) == run && member.state == State::Left);
-            self.remove(run.id, if has_left { Detached::Left } else { Detached::Gone }, effects);
+            let how = if has_left { Detached::Left } else { Detached::Gone };
+            self.remove(run.id, how, effects);
         }
     }
 
@@ -129,9 +140,12 @@ impl<P: Protocol> Feeds<P> {
     pub(super) fn handle_broken(&mut self, ticket: &Ticket, effects: &mut Effects) {
         let Some(feed) = self.all.get_mut(&ticket.run.id) else { return };
         let before = std::mem::replace(&mut feed.phase, Phase::Broken);
-        self.broken.add(matches!(before, Phase::Attached | Phase::Draining).into());
+        let was_open = matches!(before, Phase::Attached | Phase::Draining);
+        self.broken.add(was_open.into());
+
         match before {
             Phase::Broken => {}
+            // A member that has left accepts no new stream.
             Phase::Draining => self.remove(ticket.run.id, Detached::Left, effects),
             _ => self.sink.detach(ticket.run, Detached::Broken, effects),
         }
@@ -141,9 +155,11 @@ impl<P: Protocol> Feeds<P> {
     /// Records that the member has sent all its data and is leaving.
     pub(super) fn handle_finished(&mut self, ticket: &Ticket, effects: &mut Effects) {
         let Some(feed) = self.all.get_mut(&ticket.run.id) else { return };
-        if std::mem::replace(&mut feed.phase, Phase::Finished) == Phase::Draining {
+        let before = std::mem::replace(&mut feed.phase, Phase::Finished);
+        if before == Phase::Draining {
             self.all.remove(&ticket.run.id);
         }
+
         self.sink.detach(ticket.run, Detached::Finished, effects);
         effects.note_progress();
     }

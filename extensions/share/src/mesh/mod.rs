@@ -70,10 +70,13 @@ impl<P: Protocol> Mesh<P> {
         sink: P::Sink,
         broken: Counter,
     ) -> Result<Arc<Self>, InitError> {
-        let sessions = Sessions::new(source);
-        let feeds = Feeds::new(sink, broken);
-        let (silent, is_closed, is_finished) = Default::default();
-        let state = State { sessions, feeds, silent, is_closed, is_finished };
+        let state = State {
+            sessions: Sessions::new(source),
+            feeds: Feeds::new(sink, broken),
+            silent: BTreeSet::new(),
+            is_closed: false,
+            is_finished: false,
+        };
         let mesh = Arc::new(Self {
             node: node.downgrade(),
             runtime: node.runtime(),
@@ -81,6 +84,7 @@ impl<P: Protocol> Mesh<P> {
             state: Mutex::new(state),
             progress: Notify::new(),
         });
+
         // Watch before announcing: if the announcement succeeds, the node has not left yet, so the
         // watch cannot miss `LeaveCompleted`.
         let watch = node.watch();
@@ -92,6 +96,7 @@ impl<P: Protocol> Mesh<P> {
             node.remove_service::<Server<P>>();
             return Err(error.into());
         }
+
         // A leave that has begun gives out no guard. The source then ends with the readers.
         let guard = node.work_guard(P::NAME).ok();
         node.spawn(roster::follow_view(mesh.clone(), watch, guard));
@@ -106,6 +111,7 @@ impl<P: Protocol> Mesh<P> {
             let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
             work(&mut state, &mut effects)
         };
+
         effects.wakers.iter().for_each(TaskWaker::wake);
         if effects.has_progress {
             self.progress.notify_waiters();

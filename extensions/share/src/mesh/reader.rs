@@ -35,7 +35,9 @@ const WARN_AFTER: Duration = Duration::from_secs(3);
 /// Reads the stream from the member that `ticket` names, and reopens it after failures. Returns
 /// when the member finishes the stream, or `Feeds` invalidates the ticket.
 pub(super) async fn read<P: Protocol>(mesh: Arc<Mesh<P>>, ticket: Ticket) {
-    let is_withdrawn = |state: &mut State<P>, _: &mut _| (!state.feeds.has(&ticket)).then_some(());
+    let is_withdrawn = |state: &mut State<P>, _: &mut _| {
+        if state.feeds.has(&ticket) { None } else { Some(()) }
+    };
     let reader = Reader { mesh: &mesh, ticket: &ticket };
     or(mesh.until(&ticket.waker, is_withdrawn), reader.run()).await;
 }
@@ -63,19 +65,30 @@ impl<P: Protocol> Reader<'_, P> {
                 return;
             };
             self.with(|feeds, effects| feeds.handle_broken(self.ticket, effects));
+
+            // A stream that has worked for a while begins a new outage, with the shortest pause.
             let now = runtime.now().mono;
-            outage.take_if(|_| attached_at.is_some_and(|at| now.since(at) > PAUSE_MAX));
+            if attached_at.is_some_and(|at| now.since(at) > PAUSE_MAX) {
+                outage = None;
+            }
             let outage =
                 outage.get_or_insert(Outage { since: now, pause: PAUSE_MIN, is_logged: false });
-            if !outage.is_logged && now.since(outage.since) >= WARN_AFTER && !self.mesh.is_leaving()
-            {
-                outage.is_logged = true;
-                let id = self.ticket.run.id;
-                self.mesh.warn(&format!("the stream from member {id} keeps failing: {status}"));
-            }
+            self.warn_if_lasting(outage, now, &status);
+
             let pause = outage.pause / 1_000 * (501 + runtime.rng().below(500));
             outage.pause = PAUSE_MAX.min(2 * outage.pause);
             runtime.sleep(pause).await;
+        }
+    }
+
+    /// Logs one warning for an `outage` that has lasted for [`WARN_AFTER`], unless this node is
+    /// leaving. `status` is the latest failure.
+    fn warn_if_lasting(&self, outage: &mut Outage, now: Instant, status: &Status) {
+        let is_due = !outage.is_logged && now.since(outage.since) >= WARN_AFTER;
+        if is_due && !self.mesh.is_leaving() {
+            outage.is_logged = true;
+            let id = self.ticket.run.id;
+            self.mesh.warn(&format!("the stream from member {id} keeps failing: {status}"));
         }
     }
 
@@ -93,9 +106,11 @@ impl<P: Protocol> Reader<'_, P> {
                 *attached_at = Some(runtime.now().mono);
                 self.with(|feeds, _| feeds.handle_attached(self.ticket));
             }
+
             let replaced = call.replaced();
             let (mut requests, mut updates) = call.split();
             or(self.send_requests(&mut requests, replaced), self.apply(&mut updates)).await?;
+
             match updates.reply().await?.body.into_owned()? {
                 Ending::Moved(number) => resumes = Some(number),
                 Ending::Finished => return Ok(()),
@@ -108,12 +123,14 @@ impl<P: Protocol> Reader<'_, P> {
     /// still move the call to another connection.
     async fn open(&self, resumes: Option<u64>) -> Result<StreamCall<Attach<P>>, Status> {
         let source = self.ticket.run;
+        // The block drops the handle of the node, which would keep it alive during the call.
         let (client, open) = {
             let ended = || Status::new(Code::Cancelled, "this node has ended");
             let node = self.mesh.node.upgrade().ok_or_else(ended)?;
             let open = Open { reader: node.epoch(), source: source.epoch, resumes };
             (node.client::<Server<P>>(source.id).without_timeout(), open)
         };
+
         let mut call = client.open_with::<Attach<P>>(&open, &[]).await?;
         let empty = || Status::new(Code::Internal, "the stream has ended before its first chunk");
         call.next().await.ok_or_else(empty)??;
@@ -133,9 +150,14 @@ impl<P: Protocol> Reader<'_, P> {
             while !self.can_move().await {}
             None
         });
+
+        // Each request gets a second `Some`, because `must_move` ends the loop below with `None`.
         let next = |state: &mut State<P>, _: &mut _| {
             let feeds = &mut state.feeds;
-            feeds.has(self.ticket).then(|| feeds.sink.poll_request(self.ticket.run))?.map(Some)
+            if !feeds.has(self.ticket) {
+                return None;
+            }
+            feeds.sink.poll_request(self.ticket.run).map(Some)
         };
         while let Some(request) =
             or(&mut must_move, self.mesh.until(&self.ticket.waker, next)).await
@@ -144,6 +166,7 @@ impl<P: Protocol> Reader<'_, P> {
                 return pending().await;
             }
         }
+
         requests.finish();
         pending().await
     }
@@ -164,6 +187,7 @@ impl<P: Protocol> Reader<'_, P> {
             let update = update?;
             self.with(|feeds, effects| feeds.sink.handle_update(self.ticket.run, &update, effects))
                 .transpose()?;
+
             // Let subscribers on this thread read before their queues fill.
             yield_now().await;
         }
@@ -174,7 +198,10 @@ impl<P: Protocol> Reader<'_, P> {
     /// it if this reader task has been cancelled or replaced.
     fn with<T>(&self, work: impl FnOnce(&mut Feeds<P>, &mut Effects) -> T) -> Option<T> {
         self.mesh.with(|state, effects| {
-            state.feeds.has(self.ticket).then(|| work(&mut state.feeds, effects))
+            if !state.feeds.has(self.ticket) {
+                return None;
+            }
+            Some(work(&mut state.feeds, effects))
         })
     }
 }

@@ -32,6 +32,7 @@ pub(super) fn follow_view<P: Protocol>(
             watch.members().members().iter().for_each(|member| roster.see(member));
             roster.follow(&mut watch).await;
             roster.close();
+
             // Handlers still read the registry, whereas messages have no subscription left.
             if let Some(guard) = &guard
                 && !P::READS_LEAVERS
@@ -40,12 +41,14 @@ pub(super) fn follow_view<P: Protocol>(
             }
             roster.0.with(|state, effects| state.feeds.cancel_all(effects));
         };
+
         let serve = async {
             let Some(guard) = &guard else { return };
             guard.leaving().await;
             P::prepare_leave(&roster.0, SETTLE_TIMEOUT).await;
             guard.drained_last().await;
         };
+
         zip(read, serve).await;
         roster.finish();
         drop(guard);
@@ -66,14 +69,21 @@ impl<P: Protocol> Roster<P> {
                     let Some(node) = self.0.node.upgrade() else { return };
                     *watch = node.watch();
                     let view = watch.members();
+
                     self.0.with(|state, effects| state.feeds.handle_lost_events(view, effects));
                     view.members().iter().for_each(|member| self.see(member));
-                    if view.local().state == State::Left && !self.0.with(|state, _| state.is_closed)
-                    {
+
+                    // The end of this node's own leave may have been among the lost events.
+                    let has_left = view.local().state == State::Left;
+                    if has_left && !self.0.with(|state, _| state.is_closed) {
                         return;
                     }
                 }
-                event => event.member().into_iter().for_each(|member| self.see(member)),
+                event => {
+                    if let Some(member) = event.member() {
+                        self.see(member);
+                    }
+                }
             }
         }
     }
@@ -87,6 +97,7 @@ impl<P: Protocol> Roster<P> {
             }
             state.feeds.handle_member(member, effects)
         });
+
         if let Some(ticket) = ticket {
             drop(mesh.runtime.spawn(reader::read(mesh.clone(), ticket)));
         }

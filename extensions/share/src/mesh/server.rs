@@ -53,6 +53,8 @@ impl<P: Protocol> StreamHandler<Attach<P>> for Server<P> {
     ) -> Result<Ending, Status> {
         let stream = self.admit(cx, &open.into_owned()?)?;
         let ending = or(stream.read(requests), or(stream.write(updates), stream.cut())).await?;
+
+        // Dropping the stream would end the session, which the reader is about to resume.
         if let Ending::Moved(_) = ending {
             let mesh = &self.0;
             let wait = mesh.runtime.sleep(PARKED_TIMEOUT);
@@ -74,11 +76,16 @@ impl<P: Protocol> Server<P> {
         if cx.node().map(|node| node.epoch()) != Some(open.source) {
             return Err(unavailable("another run of the member has answered"));
         }
+
         let reader = Run { id: cx.caller().id, epoch: open.reader };
-        let ticket = self.0.with(|state, effects| match open.resumes {
-            _ if state.is_finished => Err(unavailable("the member has left")),
-            Some(number) => state.sessions.resume(reader, number, effects).ok_or_else(dropped),
-            None => Ok(state.sessions.begin(reader, effects)),
+        let ticket = self.0.with(|state, effects| {
+            if state.is_finished {
+                return Err(unavailable("the member has left"));
+            }
+            match open.resumes {
+                Some(number) => state.sessions.resume(reader, number, effects).ok_or_else(dropped),
+                None => Ok(state.sessions.begin(reader, effects)),
+            }
         })?;
         Ok(Stream { mesh: self.0.clone(), ticket, is_moving: AtomicBool::new(false) })
     }
@@ -116,12 +123,15 @@ impl<P: Protocol> Stream<P> {
                 Ok(state.sessions.source.handle_request(self.ticket.run, &request, effects)?)
             })?;
         }
+
         self.is_moving.store(true, Ordering::Relaxed);
         pending().await
     }
 
     async fn write(&self, mut updates: Outgoing<P::Update>) -> Result<Ending, Status> {
+        // The empty first chunk confirms the stream to the reader.
         updates.send(&P::Update::default()).await?;
+
         loop {
             let next = |state: &mut _, effects: &mut _| self.poll_step(state, effects);
             match self.mesh.until(&self.ticket.waker, next).await {
@@ -132,25 +142,33 @@ impl<P: Protocol> Stream<P> {
         }
     }
 
+    /// Returns the next thing for `write` to do, or `None` if it has to wait.
     fn poll_step(&self, state: &mut State<P>, effects: &mut Effects) -> Option<Step> {
         let sessions = &mut state.sessions;
         if !sessions.has(&self.ticket) {
             return None;
         }
+
         // A leaving node would refuse the next stream, so it keeps this one to the end.
         if self.is_moving.load(Ordering::Relaxed) && !self.mesh.is_leaving() {
             sessions.park(self.ticket.run);
             return Some(Step::End(Ending::Moved(self.ticket.number)));
         }
-        let update = sessions.source.poll_update(self.ticket.run, effects);
-        update.map(Step::Send).or(state.is_finished.then_some(Step::End(Ending::Finished)))
+
+        match sessions.source.poll_update(self.ticket.run, effects) {
+            Some(update) => Some(Step::Send(update)),
+            // The stream finishes only after the last queued update.
+            None if state.is_finished => Some(Step::End(Ending::Finished)),
+            None => None,
+        }
     }
 
     /// Waits until the session has ended, and returns an error. This aborts the stream even while
     /// `write` is blocked by flow control.
     async fn cut(&self) -> Result<Ending, Status> {
-        let has_ended =
-            |state: &mut State<P>, _: &mut _| (!state.sessions.has(&self.ticket)).then(dropped);
+        let has_ended = |state: &mut State<P>, _: &mut _| {
+            if state.sessions.has(&self.ticket) { None } else { Some(dropped()) }
+        };
         Err(self.mesh.until(&self.ticket.waker, has_ended).await)
     }
 }

@@ -47,6 +47,7 @@ impl<P: Protocol> Sessions<P> {
         if !session.is_parked || session.ticket.number != number {
             return None;
         }
+
         let ticket = self.tickets.issue(reader, session.ticket.waker.clone());
         *session = Session { ticket: ticket.clone(), is_parked: false };
         effects.note_progress();

@@ -49,15 +49,19 @@ impl<P: Protocol> Mesh<P> {
         while self.node.upgrade().is_some_and(|node| node.health() == Health::Joining) {
             self.runtime.sleep(JOINING_INTERVAL).await;
         }
+
         let late = loop {
             let Some(late) = self.wait(probing, TIMEOUT_DEFAULT, is_done).await else { return };
             let Some(view) = self.node.upgrade().map(|node| node.view()) else { return };
+
             // A node that hears none of several members is at fault itself.
-            if late.len() < self.with(|state, _| state.members(&view, &[]).count()).max(2) {
+            let member_count = self.with(|state, _| state.members(&view, &[]).count());
+            if late.len() < member_count.max(2) {
                 break late;
             }
             condition.set_waiting(timed_out(&late, TIMEOUT_DEFAULT).to_string());
         };
+
         for run in late {
             self.warn(&format!("readiness no longer waits to hear from member {}", run.id));
             self.with(|state, effects| state.feeds.give_up(run, effects));
@@ -104,8 +108,13 @@ impl<P: Protocol> Mesh<P> {
             // Created before the state is read, so that no notification is missed.
             let progress = self.progress.notified();
             let view = self.node.upgrade()?.view();
-            let missing =
-                self.with(|state, _| (!state.is_closed).then(|| missing(state, &view)))?;
+            let missing = self.with(|state, _| {
+                if state.is_closed {
+                    return None;
+                }
+                Some(missing(state, &view))
+            })?;
+
             if missing.is_empty() || self.runtime.now().mono >= deadline {
                 return Some(missing);
             }
@@ -122,17 +131,22 @@ impl<P: Protocol> Mesh<P> {
             Probing::WhileStarting if is_starting() => self.with(|state, _| state.silent.clone()),
             Probing::WhileStarting | Probing::Never => return Vec::new(),
         };
+
         let Some(view) = self.node.upgrade().map(|node| node.view()) else { return Vec::new() };
         let unknown = view.members().iter().filter(|member| member.metadata.get(P::NAME).is_none());
         let asked = unknown.map(Run::of).filter(|run| !skipped.contains(run));
+
         let answers = asked.map(|run| async move {
             let answer = self.client(run)?.timeout(timeout).call(&Probe).await;
+
+            // A member counts as silent only if it has had the full time to answer.
             let is_silent =
                 answer.as_ref().is_err_and(|status| status.code == Code::DeadlineExceeded);
             if is_silent && timeout == MEMBER_WAIT_MAX && probing == Probing::WhileStarting {
                 self.with(|state, _| state.silent.insert(run));
             }
-            answer.ok().map(|_| run)
+
+            if answer.is_ok() { Some(run) } else { None }
         });
         join_all(answers).await.into_iter().flatten().collect()
     }

@@ -64,6 +64,7 @@ impl Stream for Changes {
         let (change, is_closed) = self
             .mesh
             .with(|state, _| (state.feeds.sink.table.poll_change(&self.id), state.is_closed));
+
         match change {
             None if is_closed => self.mesh.runtime.poll_cooperate(cx).map(|()| None),
             None => Poll::Pending,

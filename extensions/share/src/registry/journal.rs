@@ -105,9 +105,11 @@ impl Journal {
             if entry_len > ENTRY_LEN_MAX {
                 return Err(SetError::TooLarge { len: entry_len });
             }
+
             len += entry_len;
             len -= self.by_key.get(key).map_or(0, |old| key.len() + old.value.len());
         }
+
         if len > self.len_max {
             return Err(SetError::Full { len, len_max: self.len_max });
         }
@@ -121,10 +123,12 @@ impl Journal {
         if old.as_ref().is_some_and(|old| old.value == value) {
             return false;
         }
+
         self.advance(effects);
         let version = self.version;
         let since = old.as_ref().map_or(self.version, |old| old.since);
         let record = Arc::new(Record { key: key.clone(), value: value.clone(), version, since });
+
         if let Some(old) = old {
             self.by_version.remove(&old.version);
             self.len -= key.len() + old.value.len();
@@ -142,6 +146,7 @@ impl Journal {
         self.by_version.remove(&old.version);
         self.len -= key.len() + old.value.len();
         self.advance(effects);
+
         for reader in self.readers.values_mut().filter(|reader| reader.cut_at >= Some(old.since)) {
             reader.removed.push(old.key.clone());
         }
@@ -179,36 +184,52 @@ impl Source<Entries> for Journal {
 
     fn poll_update(&mut self, reader: Run, _: &mut Effects) -> Option<Bytes> {
         let reader = self.readers.get_mut(&reader)?;
+
+        // The next cut begins only when the last one is sent, and has all changes since that one.
         if reader.unsent.is_empty() {
             let before = reader.cut_at.replace(self.version);
             if before == Some(self.version) {
                 return None;
             }
+
+            // Removals go first, because a removed key may have been set again.
             let removed = std::mem::take(&mut reader.removed).into_iter().map(Unsent::Removed);
-            let set = self.by_version.range(before.unwrap_or(0) + 1..);
-            reader.unsent =
-                removed.chain(set.map(|(_, entry)| Unsent::Set(entry.clone()))).collect();
+            let newer = self.by_version.range(before.unwrap_or(0) + 1..);
+            let set = newer.map(|(_, record)| Unsent::Set(record.clone()));
+            reader.unsent = removed.chain(set).collect();
         }
-        let mut items = Vec::new();
-        let mut len = 0;
-        while len < CHUNK_LEN
-            && let Some(unsent) = reader.unsent.pop_front()
-        {
-            let item = match unsent {
-                Unsent::Removed(key) => Item { key: key.to_string(), value: None },
-                Unsent::Set(it) => Item { key: it.key.to_string(), value: Some(it.value.to_vec()) },
-            };
-            len += ITEM_LEN + item.key.len() + item.value.as_ref().map_or(0, Vec::len);
-            items.push(item);
-        }
+
+        let items = reader.pop_items();
         if !reader.unsent.is_empty() {
             return Some(encode(&Update { items, completes: None }));
         }
+
         reader.unsent.shrink_to_fit();
         Some(encode(&Update { items, completes: reader.cut_at }))
     }
 
     fn detach(&mut self, reader: Run, _: &mut Effects) {
         self.readers.remove(&reader);
+    }
+}
+
+impl Reader {
+    /// Removes unsent items until they fill a chunk, and returns them.
+    fn pop_items(&mut self) -> Vec<Item> {
+        let mut items = Vec::new();
+        let mut len = 0;
+        while len < CHUNK_LEN
+            && let Some(unsent) = self.unsent.pop_front()
+        {
+            let item = match unsent {
+                Unsent::Removed(key) => Item { key: key.to_string(), value: None },
+                Unsent::Set(record) => {
+                    Item { key: record.key.to_string(), value: Some(record.value.to_vec()) }
+                }
+            };
+            len += ITEM_LEN + item.key.len() + item.value.as_ref().map_or(0, Vec::len);
+            items.push(item);
+        }
+        items
     }
 }

@@ -59,10 +59,8 @@ impl Mirrors {
     /// Returns whether the stream from `run` is open, and has delivered its initial copy of all
     /// entries.
     pub(super) fn is_current(&self, run: Run) -> bool {
-        self.all
-            .get(&run)
-            .and_then(|mirror| mirror.stream.as_ref())
-            .is_some_and(|stream| stream.has_first_cut)
+        let Some(mirror) = self.all.get(&run) else { return false };
+        mirror.stream.as_ref().is_some_and(|stream| stream.has_first_cut)
     }
 }
 
@@ -80,18 +78,27 @@ impl Sink<Entries> for Mirrors {
         let Some(Mirror { lens, len, stream: Some(stream) }) = self.all.get_mut(&source) else {
             return Ok(());
         };
+
+        // The table changes only when the last chunk of a cut has arrived.
         stream.stage(update, self.len_max)?;
         let Some(version) = update.completes.as_ref() else { return Ok(()) };
+
         let mut cut = std::mem::take(&mut stream.staged);
         if !stream.has_first_cut {
-            lens.keys().for_each(|key| _ = cut.entry(key.clone()).or_default());
+            // A stream's first cut has all entries, so any other known key has been removed.
+            for key in lens.keys() {
+                cut.entry(key.clone()).or_default();
+            }
         }
+
         let old_len: usize = cut.keys().filter_map(|key| lens.get(key)).sum();
         let new_len: usize = cut.iter().filter_map(|(key, value)| entry_len(key, value)).sum();
-        if *len - old_len + new_len > self.len_max {
+        let len_after = *len - old_len + new_len;
+        if len_after > self.len_max {
             return Err(too_large(self.len_max));
         }
-        *len = *len - old_len + new_len;
+
+        *len = len_after;
         for (key, value) in cut {
             match entry_len(&key, &value) {
                 Some(len) => lens.insert(key.clone(), len),
@@ -100,6 +107,7 @@ impl Sink<Entries> for Mirrors {
             self.table.put(key, source, value, effects);
         }
         self.table.set_stale(source.id, false, effects);
+
         stream.staged_len = 0;
         stream.has_first_cut = true;
         stream.unsent_ack = Some(version.to_native());
@@ -109,23 +117,28 @@ impl Sink<Entries> for Mirrors {
     }
 
     fn poll_request(&mut self, source: Run) -> Option<Ack> {
-        self.all.get_mut(&source)?.stream.as_mut()?.unsent_ack.take().map(Ack)
+        let stream = self.all.get_mut(&source)?.stream.as_mut()?;
+        stream.unsent_ack.take().map(Ack)
     }
 
     fn detach(&mut self, source: Run, how: Detached, effects: &mut Effects) {
+        // The entries stay while the member may still run.
         if how == Detached::Broken {
             self.all.entry(source).or_default().stream = None;
             self.table.set_stale(source.id, true, effects);
-        } else if let Some(mirror) = self.all.remove(&source) {
-            let has_left = matches!(how, Detached::Finished | Detached::Left);
-            for key in mirror.lens.into_keys() {
-                if has_left && let Some(entry) = self.table.entry(&key, source.id) {
-                    self.table.watchers.keep_if_unread(&entry);
-                }
-                self.table.put(key, source, None, effects);
-            }
-            self.table.set_stale(source.id, false, effects);
+            return;
         }
+
+        let Some(mirror) = self.all.remove(&source) else { return };
+        let has_left = matches!(how, Detached::Finished | Detached::Left);
+        for key in mirror.lens.into_keys() {
+            // A slow watch still reports the last values of a member that has left.
+            if has_left && let Some(entry) = self.table.entry(&key, source.id) {
+                self.table.watchers.keep_if_unread(&entry);
+            }
+            self.table.put(key, source, None, effects);
+        }
+        self.table.set_stale(source.id, false, effects);
     }
 
     fn handle_late(&mut self, source: Run, effects: &mut Effects) {
@@ -146,11 +159,13 @@ impl Stream {
             if len > ENTRY_LEN_MAX {
                 return Err(Refusal(format!("an entry has {len} bytes, over {ENTRY_LEN_MAX}")));
             }
+
             // Allow twice the limit: one batch can remove all entries and add as many new ones.
             self.staged_len += len;
             if self.staged_len > len_max.saturating_mul(2) {
                 return Err(too_large(len_max));
             }
+
             // Copy the value, because a slice would keep the whole chunk in memory.
             self.staged.insert(item.key.as_str().into(), value.map(Bytes::copy_from_slice));
         }

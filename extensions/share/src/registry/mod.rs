@@ -87,22 +87,23 @@ impl RegistryExtension {
     #[inline(never)]
     fn start(self, node: &Node) -> Result<Registry, InitError> {
         self.warn_of_zeros(node);
+
         let gauges = Gauges {
             entries: node.gauge("chinwag_registry_entries", "Entries of all members.")?,
             stale: node.gauge("chinwag_registry_stale_members", "Members that cannot be read.")?,
         };
         let broken =
             node.counter("chinwag_registry_broken_streams_total", "Streams that have broken.")?;
+
         let sink = Mirrors::new(Table::new(gauges), self.member_len_max);
         let mesh = Mesh::start(node, Journal::new(self.member_len_max), sink, broken)?;
+
         let condition = node.condition("registry");
         condition.set_grace(Grace::Usual);
         node.spawn(mesh.clone().report_first_sync(condition, Probing::Never, is_ready));
-        Ok(Registry {
-            mesh,
-            own: Run { id: node.id(), epoch: node.epoch() },
-            timeout: self.timeout,
-        })
+
+        let own = Run { id: node.id(), epoch: node.epoch() };
+        Ok(Registry { mesh, own, timeout: self.timeout })
     }
 }
 
@@ -144,7 +145,9 @@ impl Registry {
             if state.is_closed {
                 return Err(SetError::Closed);
             }
-            if state.sessions.source.set(&key, &value, effects)? {
+
+            let has_changed = state.sessions.source.set(&key, &value, effects)?;
+            if has_changed {
                 state.feeds.sink.table.put(key, self.own, Some(value), effects);
             }
             Ok(())
@@ -156,8 +159,11 @@ impl Registry {
     pub fn remove(&self, key: impl AsRef<str>) -> bool {
         let key = key.as_ref();
         self.mesh.with(|state, effects| {
-            let removed = (!state.is_closed).then(|| state.sessions.source.remove(key, effects));
-            let Some(key) = removed.flatten() else { return false };
+            if state.is_closed {
+                return false;
+            }
+
+            let Some(key) = state.sessions.source.remove(key, effects) else { return false };
             state.feeds.sink.table.put(key, self.own, None, effects);
             true
         })
@@ -186,12 +192,16 @@ impl Registry {
             let value = value.map(|value| Bytes::copy_from_slice(value.as_ref()));
             by_key.insert(Arc::<str>::from(key.as_ref()), value);
         }
+
+        // All changes are made under one lock, so that no cut has only some of them.
         self.mesh.with(|state, effects| {
             if state.is_closed {
                 return Err(SetError::Closed);
             }
+
             let journal = &mut state.sessions.source;
             journal.check(by_key.iter().map(|(key, value)| (key, value.as_ref())))?;
+
             for (key, value) in by_key {
                 let has_changed = match &value {
                     Some(value) => journal.store(&key, value, effects),
@@ -225,6 +235,7 @@ impl Registry {
         let Some(run) = view.and_then(|view| view.get(member.into()).map(Run::of)) else {
             return Vec::new();
         };
+
         self.mesh.with(|state, _| {
             let mirrors = &state.feeds.sink;
             let entry = |key| Some(Entry { epoch: run.epoch, ..mirrors.table.entry(key, run.id)? });
@@ -284,6 +295,7 @@ impl Registry {
         let Some(view) = self.mesh.node.upgrade().map(|node| node.view()) else {
             return Vec::new();
         };
+
         self.mesh.with(|state, _| {
             let mirrors = &state.feeds.sink;
             let mut entries = if state.is_finished { Vec::new() } else { select(&mirrors.table) };
@@ -327,6 +339,7 @@ impl Protocol for Entries {
         if version == 0 {
             return;
         }
+
         let behind = |state: &State<Self>, view: &Snapshot| {
             let journal = &state.sessions.source;
             let runs = view.members().iter().map(Run::of);

@@ -28,8 +28,12 @@ pub(super) struct Gauges {
 
 impl Table {
     pub(super) fn new(gauges: Gauges) -> Self {
-        let (values, stale, watchers) = Default::default();
-        Self { values, stale, watchers, gauges }
+        Self {
+            values: BTreeMap::new(),
+            stale: BTreeSet::new(),
+            watchers: Watchers::default(),
+            gauges,
+        }
     }
 
     /// Sets the value that `member` has for `key`, or removes it if `value` is `None`. Notifies the
@@ -46,7 +50,9 @@ impl Table {
         let found = values.binary_search_by_key(&member.id, |(run, _)| run.id);
         let existed = found.is_ok();
         let exists = value.is_some();
-        let is_changed = found.ok().map(|at| &values[at].1) != value.as_ref();
+        let old_value = found.ok().map(|at| &values[at].1);
+        let is_changed = old_value != value.as_ref();
+
         match (found, value) {
             (Ok(at), Some(value)) => values[at].1 = value,
             (Ok(at), None) => drop(values.remove(at)),
@@ -56,6 +62,7 @@ impl Table {
         if values.is_empty() {
             self.values.remove(&key);
         }
+
         if is_changed {
             let entries = &self.gauges.entries;
             entries.set((entries.get() + u64::from(exists)).saturating_sub(existed.into()));
@@ -64,7 +71,9 @@ impl Table {
     }
 
     pub(super) fn set_stale(&mut self, member: NodeId, is_stale: bool, effects: &mut Effects) {
-        if if is_stale { self.stale.insert(member) } else { self.stale.remove(&member) } {
+        let is_changed =
+            if is_stale { self.stale.insert(member) } else { self.stale.remove(&member) };
+        if is_changed {
             self.gauges.stale.set(self.stale.len() as u64);
             self.watchers.note_staleness(member, is_stale, effects);
         }

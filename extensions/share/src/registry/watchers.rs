@@ -68,6 +68,7 @@ impl Watchers {
                 same.remove();
             }
         }
+
         self.lengths.entry(id.prefix.len()).and_modify(|count| *count -= 1);
         self.lengths.retain(|_, count| *count > 0);
     }
@@ -87,20 +88,11 @@ impl Watchers {
         effects: &mut Effects,
     ) {
         for prefix in self.lengths.keys().filter_map(|&len| place.0.get(..len)) {
-            for watcher in self.by_prefix.get_mut(prefix).into_iter().flat_map(BTreeMap::values_mut)
-            {
-                if self.is_closed && !watcher.changed.contains_key(place) {
-                    continue;
-                }
-                if exists {
-                    watcher.last_values.remove(place);
-                }
-                if watcher.changed.is_empty() {
-                    effects.wake(&watcher.waker);
-                }
-                let was_reported = *watcher.changed.entry(place.clone()).or_insert(existed);
-                if !was_reported && !exists {
-                    watcher.changed.remove(place);
+            let Some(watchers) = self.by_prefix.get_mut(prefix) else { continue };
+            for watcher in watchers.values_mut() {
+                // After the close, a watch takes no further entries, so that it comes to an end.
+                if !self.is_closed || watcher.changed.contains_key(place) {
+                    watcher.note(place, existed, exists, effects);
                 }
             }
         }
@@ -111,10 +103,11 @@ impl Watchers {
     pub(super) fn keep_if_unread(&mut self, entry: &Entry) {
         let place = (entry.key.clone(), entry.member);
         for prefix in self.lengths.keys().filter_map(|&len| entry.key.get(..len)) {
-            let watchers =
-                self.by_prefix.get_mut(prefix).into_iter().flat_map(BTreeMap::values_mut);
-            for watcher in watchers.filter(|watcher| watcher.changed.contains_key(&place)) {
-                watcher.last_values.insert(&place, entry);
+            let Some(watchers) = self.by_prefix.get_mut(prefix) else { continue };
+            for watcher in watchers.values_mut() {
+                if watcher.changed.contains_key(&place) {
+                    watcher.last_values.insert(&place, entry);
+                }
             }
         }
     }
@@ -133,10 +126,9 @@ impl Watchers {
     /// Records changes of no further entry, so that each watch ends after those that it has.
     pub(super) fn close(&mut self, effects: &mut Effects) {
         self.is_closed = true;
-        self.by_prefix
-            .values()
-            .flat_map(BTreeMap::values)
-            .for_each(|watcher| effects.wake(&watcher.waker));
+        for watcher in self.by_prefix.values().flat_map(BTreeMap::values) {
+            effects.wake(&watcher.waker);
+        }
     }
 }
 
@@ -152,19 +144,42 @@ impl Watcher {
         Self { waker, changed, last_values: LastValues::default(), cursor: None, staleness }
     }
 
+    /// Records a change of the entry `place`, as [`Watchers::note`] describes.
+    fn note(&mut self, place: &Place, existed: bool, exists: bool, effects: &mut Effects) {
+        // A new value replaces the one that was kept from before the member's leave.
+        if exists {
+            self.last_values.remove(place);
+        }
+        if self.changed.is_empty() {
+            effects.wake(&self.waker);
+        }
+
+        let was_reported = *self.changed.entry(place.clone()).or_insert(existed);
+        if !was_reported && !exists {
+            self.changed.remove(place);
+        }
+    }
+
+    /// Removes and returns the next event. Stale members come first, and fresh members last.
     fn pop(&mut self) -> Option<Due> {
         if let Some((&member, _)) = self.staleness.iter().find(|(_, is_stale)| **is_stale) {
             self.staleness.remove(&member);
             return Some(Due::Stale(member));
         }
+
         if let Some((place, entry)) = self.last_values.pop() {
+            // The watch now knows the entry, so it must report the removal too.
             self.changed.insert(place, true);
             return Some(Due::LastValue(entry));
         }
+
+        // The search goes on at the cursor, and then wraps around to the first entry.
         let after = self.cursor.take().and_then(|at| self.changed.range(at..).next());
-        let Some(place) = after.or(self.changed.first_key_value()).map(|(at, _)| at.clone()) else {
+        let next = after.or(self.changed.first_key_value());
+        let Some(place) = next.map(|(place, _)| place.clone()) else {
             return self.staleness.pop_first().map(|(member, _)| Due::Fresh(member));
         };
+
         self.changed.remove(&place);
         self.cursor = self.changed.range(&place..).next().map(|(next, _)| next.clone());
         Some(Due::Changed(place))

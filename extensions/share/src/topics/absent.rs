@@ -120,6 +120,7 @@ impl Absent {
             due.extend(gone.filter_map(|gone| self.insert(gone, now)));
             self.forget(view, &mut due);
         }
+
         for (run, absence) in &mut self.runs {
             let Absence::Ending(member, until) = absence else { continue };
             // Two processes cannot have one address.
@@ -130,6 +131,7 @@ impl Absent {
                 due.push(*run);
             }
         }
+
         due.into_iter().filter(|run| !is_read(run)).map(|run| run.id).collect()
     }
 
@@ -139,23 +141,23 @@ impl Absent {
         let run = Run::of(&gone.member);
         let age = gone.age(now);
         let cause = member.death.as_ref().map(|death| death.cause);
-        let announced = member.metadata.get(DRAIN_KEY).and_then(|seconds| seconds.parse().ok());
-        let lasts = match member.state {
-            State::Left => Some(announced.map_or(self.drain_time, Duration::from_secs)),
-            _ => (cause == Some(Cause::Evicted)).then_some(EVICTION_TIME),
-        };
+        let lasts = self.publishing_time(member);
         let is_old =
             age.saturating_sub(lasts.unwrap_or_default()) > now.mono.since(self.started_at);
         let until = lasts.map(|lasts| now.mono + lasts.saturating_sub(age));
+
         let is_news = match self.runs.get(&run) {
             // A process that has ended before this node began is no loss.
             None if is_old && (lasts.is_some() || cause == Some(Cause::Refused)) => return None,
             None => true,
+            // The end of the stream has given a gap already.
             Some(Absence::Broken) => false,
             Some(Absence::Dead { member: known, .. }) => known != member,
+            // The time of the last gap only moves to an earlier one.
             Some(Absence::Ending(_, known)) if until.is_some_and(|until| until < *known) => false,
             Some(_) => return None,
         };
+
         let absence = match until {
             Some(until) => Absence::Ending(member.clone(), until),
             None => Absence::Dead { member: member.clone(), is_old },
@@ -164,27 +166,52 @@ impl Absent {
         is_news.then_some(run)
     }
 
+    /// Returns for how long a gone `member` can publish after its leave or its eviction. Returns
+    /// `None` for any other death, after which it may run on behind a partition.
+    fn publishing_time(&self, member: &Member) -> Option<Duration> {
+        if member.state == State::Left {
+            let announced = member.metadata.get(DRAIN_KEY).and_then(|seconds| seconds.parse().ok());
+            return Some(announced.map_or(self.drain_time, Duration::from_secs));
+        }
+
+        let is_evicted = member.death.as_ref().is_some_and(|death| death.cause == Cause::Evicted);
+        if is_evicted { Some(EVICTION_TIME) } else { None }
+    }
+
     /// Gives up the publishers that `view` no longer has, and adds those that need a gap to `due`.
     fn forget(&mut self, view: &Snapshot, due: &mut Vec<Run>) {
         let known = view.members().iter().chain(view.gone().iter().map(|gone| &gone.member));
         let known: BTreeMap<_, _> = known.map(|member| (member.id, member.epoch)).collect();
+
         let mut forgotten = Vec::new();
         self.runs.retain(|run, absence| {
+            // The view still has this run.
+            if known.get(&run.id) == Some(&run.epoch) {
+                return true;
+            }
+
+            let has_restarted = known.contains_key(&run.id);
             match absence {
-                _ if known.get(&run.id) == Some(&run.epoch) => {}
-                Absence::Ending(..) if known.contains_key(&run.id) => {}
-                Absence::Ended => return false,
-                Absence::Forgotten => forgotten.push(*run),
+                // The earlier process may still be draining.
+                Absence::Ending(..) if has_restarted => true,
+                Absence::Ended => false,
+                Absence::Forgotten => {
+                    forgotten.push(*run);
+                    true
+                }
                 _ => {
                     *absence = Absence::Forgotten;
                     due.push(*run);
                     // After a restart, this gap is the last.
-                    return !known.contains_key(&run.id);
+                    !has_restarted
                 }
             }
-            true
         });
+
+        // Of too many forgotten runs, those that have started last are kept.
         forgotten.sort_by_key(|run| run.epoch);
-        forgotten.iter().rev().skip(FORGOTTEN_MAX).for_each(|run| _ = self.runs.remove(run));
+        for run in forgotten.iter().rev().skip(FORGOTTEN_MAX) {
+            self.runs.remove(run);
+        }
     }
 }

@@ -79,11 +79,13 @@ impl Backlog {
         let mut records = Vec::<Record>::new();
         let mut len = 0;
         while let Some(next) = self.records.front() {
+            // The first record is always taken. An encoded chunk cannot join other records.
             len += next.len;
             let fits = len <= CHUNK_LEN_MAX && matches!(next.contents, Contents::Small(_));
             if !fits && !records.is_empty() {
                 break;
             }
+
             let next = self.records.pop_front()?;
             self.lens[next.when_full as usize] -= next.len;
             if let (Contents::Small(record), Some(last)) = (&next.contents, records.last_mut())
@@ -96,9 +98,10 @@ impl Backlog {
                 Contents::Small(record) => records.push(record),
             }
         }
+
         if self.records.is_empty() {
             self.records.shrink_to(KEPT_CAPACITY);
         }
-        (!records.is_empty()).then(|| encode(&Update { records }))
+        if records.is_empty() { None } else { Some(encode(&Update { records })) }
     }
 }

@@ -60,17 +60,29 @@ pub(super) struct Inbox {
 
 impl Inbox {
     pub(super) fn new(topic: Arc<str>, layout: u64, waker: TaskWaker, terms: Arc<Terms>) -> Self {
-        let (queue, gapped, logged) = Default::default();
-        Self { waker, opened_at: None, topic, layout, terms, queue, len: 0, gapped, logged }
+        Self {
+            waker,
+            opened_at: None,
+            topic,
+            layout,
+            terms,
+            queue: VecDeque::new(),
+            len: 0,
+            gapped: BTreeSet::new(),
+            logged: Vec::new(),
+        }
     }
 
     pub(super) fn push(&mut self, batch: &Arc<Batch>, effects: &mut Effects) {
         if batch.layout != self.layout {
-            return self.push_gap(batch.from, GapReason::OtherLayout, effects);
+            self.push_gap(batch.from, GapReason::OtherLayout, effects);
+            return;
         }
         if self.len > self.terms.len_max {
-            return self.push_gap(batch.from, GapReason::Overflow, effects);
+            self.push_gap(batch.from, GapReason::Overflow, effects);
+            return;
         }
+
         self.len += batch.len();
         self.gapped.remove(&batch.from);
         self.enqueue(Queued::Batch(batch.clone()), effects);
@@ -87,6 +99,7 @@ impl Inbox {
     /// reason that the application causes: overflow, a type mismatch, or a malformed message.
     pub(super) fn note_gap(&mut self, from: NodeId, reason: GapReason, effects: &mut Effects) {
         self.terms.gaps.add(1);
+
         let is_of_cluster = matches!(reason, GapReason::Disconnected | GapReason::Late);
         if !is_of_cluster && !self.logged.contains(&reason) {
             self.logged.push(reason);

@@ -118,11 +118,13 @@ impl TopicsExtension {
     #[inline(never)]
     fn start(self, node: &Node) -> Result<Topics, InitError> {
         self.warn_of_zeros(node);
+
         let published = node.counter("chinwag_topics_published_total", "Messages published.")?;
         let gaps = node.counter("chinwag_topics_gaps_total", "Gaps given to subscriptions.")?;
         let broken =
             node.counter("chinwag_topics_broken_streams_total", "Streams that have broken.")?;
         let count = node.gauge("chinwag_topics_subscribed", "Topics with a subscription here.")?;
+
         let absent = Absent::new(node.now().mono, node.drain_timeout());
         let sink = Subscribers::new(Terms { len_max: self.queue_len_max, gaps }, absent, count);
         let mesh = Mesh::start(node, Publisher::new(self.lag_len_max), sink, broken)?;
@@ -130,7 +132,9 @@ impl TopicsExtension {
             mesh.warn(&format!("subscribers cannot learn this node's `drain_timeout`: {error}"));
         }
         node.spawn(monitor::run(mesh.clone(), node.watch()));
+
         let outlet = Arc::new(Outlet::new(mesh.clone(), published, self));
+
         let condition = node.condition("topics");
         condition.set_grace(Grace::Usual);
         let probing = Probing::WhileStarting;
@@ -202,6 +206,7 @@ impl Topics {
         Box::pin(async move {
             let deadline = self.mesh.runtime.now().mono + MEMBER_WAIT_MAX;
             let unannounced = self.mesh.probe(Probing::WhileStarting, MEMBER_WAIT_MAX).await;
+
             let unsettled = |state: &State<Messages>, view: &Snapshot| {
                 // A member that has announced its leave can publish until its stream ends.
                 let publishers = state.members(view, &unannounced).chain(state.feeds.leavers());
@@ -209,10 +214,14 @@ impl Topics {
             };
             let late = self.mesh.wait_for_none(deadline, unsettled).await;
             let late = late.ok_or(SubscribeError::Closed)?;
+
             // Members that have ended before now are no loss to this subscription.
             _ = self.mesh.runtime.timeout_at(deadline, monitor::check_leavers(&self.mesh)).await;
+
             self.mesh.with(|State { feeds, .. }, effects| {
-                late.into_iter().for_each(|run| feeds.give_up(run, effects));
+                for run in late {
+                    feeds.give_up(run, effects);
+                }
                 feeds.sink.open(id, self.mesh.runtime.now(), effects);
             });
             Ok(())
@@ -259,7 +268,8 @@ impl Topics {
     ) -> Result<(), PublishError> {
         let topic = topic.as_ref();
         let layout = body::fingerprint::<T>();
-        self.outlet.publish_now(Message { topic, layout, bytes: &encode(topic, message)? })
+        let bytes = encode(topic, message)?;
+        self.outlet.publish_now(Message { topic, layout, bytes: &bytes })
     }
 
     /// Returns the publishers whose messages cannot arrive now, sorted by id.
@@ -274,8 +284,10 @@ impl Topics {
         self.mesh.with(|State { feeds, .. }, _| {
             let live = view.members().iter().filter(|member| announces::<Messages>(member));
             let missing = live.chain(feeds.sink.absent.recent_members()).filter(|member| {
-                !feeds.has_finished(Run::of(member)) && !feeds.sink.hears(Run::of(member))
+                let run = Run::of(member);
+                !feeds.has_finished(run) && !feeds.sink.hears(run)
             });
+
             let mut missing: Vec<_> = missing.cloned().collect();
             missing.sort_by_key(|member| member.id);
             missing.dedup_by_key(|member| member.id);

@@ -36,6 +36,7 @@ pub(super) async fn run(mesh: Arc<Mesh<Messages>>, watch: Watch) {
         while let Some(latest) = review(&mesh).map(|view| view.version()) {
             quiet = if version == latest { quiet + 1 } else { 0 };
             version = latest;
+
             mesh.runtime.sleep(INTERVAL).await;
             let asks_all = quiet < QUIET_INTERVALS || quiet % QUIET_INTERVALS == 0;
             ask(&mesh, |member| asks_all || member.state == State::Left).await;
@@ -52,27 +53,36 @@ async fn follow(mesh: &Mesh<Messages>, mut watch: Watch) {
     let start_of =
         |member: &Member| WallTime::UNIX_EPOCH + Duration::from_millis(member.epoch.get());
     let is_joining = || mesh.node.upgrade().is_some_and(|node| node.health() == Health::Joining);
+
     let started_at = now();
+    // This is the last time at which this node was still joining, long after its start.
     let mut alone_at = None;
     while review(mesh).is_some() {
         if !is_recent(started_at) && is_joining() {
             alone_at = Some(now());
         }
+
         let Ok(event) = mesh.runtime.timeout(INTERVAL / 2, watch.next()).await else { continue };
         alone_at.take_if(|at| !is_recent(*at));
+
+        // `end` is the end of the outage, if it is known, and `met` has its publishers.
         let (end, met) = match event {
             None => return,
             // This node has found no seed until just now.
-            Some(Event::Joined(it) | Event::Updated(it)) if alone_at.is_some() => {
-                (alone_at, vec![it])
+            Some(Event::Joined(member) | Event::Updated(member)) if alone_at.is_some() => {
+                (alone_at, vec![member])
             }
             // The member has run for a while without this node knowing it.
-            Some(Event::Joined(it)) if !is_recent(start_of(&it)) => (Some(start_of(&it)), vec![it]),
+            Some(Event::Joined(member)) if !is_recent(start_of(&member)) => {
+                (Some(start_of(&member)), vec![member])
+            }
+            // The lost events may have reported any member.
             Some(Event::Lost(_)) => {
                 (None, review(mesh).map_or(vec![], |view| view.members().to_vec()))
             }
             _ => continue,
         };
+
         for member in met.into_iter().filter(announces::<Messages>) {
             mesh.with(|state, effects| state.feeds.sink.report_outage(member.id, end, effects));
         }
@@ -84,7 +94,11 @@ pub(super) fn review(mesh: &Mesh<Messages>) -> Option<Members> {
     let node = mesh.node.upgrade()?;
     // The view is read under the lock, so that it is no older than the last one.
     mesh.with(|state, effects| {
-        let view = (!state.is_closed).then(|| node.view())?;
+        if state.is_closed {
+            return None;
+        }
+
+        let view = node.view();
         state.feeds.sink.review(&view, node.now(), effects);
         Some(view)
     })
@@ -95,7 +109,9 @@ pub(super) async fn check_leavers(mesh: &Mesh<Messages>) {
     let is_new = |gone: &GoneMember| gone.age(mesh.runtime.now()) < SHORT_LEAVE;
     for count in 1.. {
         match ask(mesh, |member| member.state == State::Left).await {
+            // The member that was asked may not know, so the next question follows at once.
             _ if count < QUESTIONS => {}
+            // A leave that has just begun may be over in a moment.
             Some(view) if view.gone().iter().any(is_new) => {
                 mesh.runtime.sleep(SHORT_LEAVE / 10).await;
             }
@@ -112,11 +128,15 @@ async fn ask(mesh: &Mesh<Messages>, is_wanted: impl Fn(&Member) -> bool) -> Opti
         let sink = &state.feeds.sink;
         let absent = sink.absent.members().filter(|member| is_wanted(member)).map(Run::of);
         let absent = Vec::from_iter(absent.filter(|run| !sink.hears(*run)));
+        if absent.is_empty() {
+            return None;
+        }
+
         let heard = view.members().iter().map(Run::of).filter(|run| sink.hears(*run));
-        let asked =
-            absent.first().and_then(|_| heard.min_by_key(|_| mesh.runtime.rng().next_u64()));
-        Some((absent, asked?))
+        let asked = heard.min_by_key(|_| mesh.runtime.rng().next_u64())?;
+        Some((absent, asked))
     })?;
+
     let ended = mesh.client(asked)?.timeout(INTERVAL).call(&WhichEnded(absent)).await.ok()?;
     for run in ended.into_owned().ok()? {
         mesh.with(|state, _| state.feeds.sink.absent.handle_ended(run, mesh.runtime.now().mono));

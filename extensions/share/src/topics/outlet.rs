@@ -50,8 +50,15 @@ impl Outlet {
         published: Counter,
         settings: TopicsExtension,
     ) -> Self {
-        let (turn_len, waits, introduces_until, is_introduced) = Default::default();
-        Self { mesh, settings, turn_len, waits, published, introduces_until, is_introduced }
+        Self {
+            mesh,
+            settings,
+            turn_len: AtomicUsize::new(0),
+            waits: AtomicU64::new(0),
+            published,
+            introduces_until: OnceLock::new(),
+            is_introduced: AtomicBool::new(false),
+        }
     }
 
     /// Queues `message` for all subscribers, after ending the streams of those that are more than
@@ -63,6 +70,7 @@ impl Outlet {
                     Push::Done(result) => return result,
                     Push::Full(runs) => runs,
                 };
+
                 for run in full {
                     state.sessions.end(run, effects);
                     effects.warn(format!(
@@ -82,11 +90,13 @@ impl Outlet {
         if !self.is_introduced.load(Ordering::Relaxed) {
             self.introduce().await;
         }
+
         let len = OVERHEAD_LEN + message.bytes.len();
         if self.turn_len.fetch_add(len, Ordering::Relaxed) > TURN_LEN {
             self.turn_len.store(len, Ordering::Relaxed);
             yield_now().await;
         }
+
         match self.mesh.with(|state, effects| self.push(state, message, WhenFull::Wait, effects)) {
             Push::Done(result) => result,
             Push::Full(_) => self.publish_with_space(message).await,
@@ -102,8 +112,12 @@ impl Outlet {
             if self.mesh.node.upgrade().is_none_or(|node| node.view().members().is_empty()) {
                 return;
             }
+
+            // All calls share one deadline, so a call that is dropped does not restart the wait.
             let now = self.mesh.runtime.now().mono;
-            let left = self.introduces_until.get_or_init(|| now + MEMBER_WAIT_MAX).since(now);
+            let deadline = *self.introduces_until.get_or_init(|| now + MEMBER_WAIT_MAX);
+            let left = deadline.since(now);
+
             let has_attached = |state: &State<Messages>, run| state.sessions.source.has_begun(run);
             _ = self.mesh.wait(Probing::WhileStarting, left, has_attached).await;
             self.is_introduced.store(true, Ordering::Relaxed);
@@ -125,6 +139,7 @@ impl Outlet {
         if let Err(full) = state.sessions.source.push(message, when_full, effects) {
             return Push::Full(full);
         }
+
         if !state.is_closed {
             state.feeds.sink.deliver_own(self.mesh.runtime.id(), message, effects);
         }
@@ -142,6 +157,8 @@ impl Outlet {
             let waker = TaskWaker::default();
             let mut call =
                 WaitingCall { outlet: self, number, waker: waker.clone(), waits_for: None };
+
+            // A stalled queue wakes no call, so the timeout makes this one check for a stall.
             loop {
                 let attempt =
                     self.mesh.until(&waker, |state, effects| call.poll(state, message, effects));
@@ -167,6 +184,7 @@ impl Outlet {
         if waiters.count_stall(now, self.check_interval(), divisor) < timeout {
             return false;
         }
+
         state.sessions.end(run, effects);
         effects.warn(format!(
             "member {} has taken no messages for {timeout:?}, so its subscriptions get a gap: it \
@@ -204,6 +222,8 @@ impl WaitingCall<'_> {
         effects: &mut Effects,
     ) -> Option<Result<(), PublishError>> {
         self.unregister(state);
+
+        // If every full queue was stalled, their streams have ended, and the next push can succeed.
         while self.waits_for.is_none() {
             let mut full = match self.outlet.push(state, message, WhenFull::Wait, effects) {
                 Push::Done(result) => return Some(result),
@@ -212,14 +232,18 @@ impl WaitingCall<'_> {
             full.retain(|run| !self.outlet.end_if_stalled(state, *run, effects));
             self.waits_for = full.first().copied();
         }
+
         let waiters = state.sessions.source.waiters(self.waits_for?)?;
         waiters.insert(self.number, self.waker.clone(), OVERHEAD_LEN + message.bytes.len());
         None
     }
 
     fn unregister(&mut self, state: &mut State<Messages>) {
-        let waiters = self.waits_for.take().and_then(|run| state.sessions.source.waiters(run));
-        waiters.into_iter().for_each(|waiters| waiters.remove(self.number));
+        if let Some(run) = self.waits_for.take()
+            && let Some(waiters) = state.sessions.source.waiters(run)
+        {
+            waiters.remove(self.number);
+        }
     }
 }
 

@@ -42,8 +42,13 @@ struct Reader {
 
 impl Publisher {
     pub(super) fn new(lag_len_max: usize) -> Self {
-        let (readers, by_topic, published) = Default::default();
-        Self { readers, by_topic, batch: None, published, lag_len_max }
+        Self {
+            readers: BTreeMap::new(),
+            by_topic: BTreeMap::new(),
+            batch: None,
+            published: TopicFilter::default(),
+            lag_len_max,
+        }
     }
 
     /// Queues `message` for all members that subscribe to its topic.
@@ -63,6 +68,7 @@ impl Publisher {
             return Ok(());
         }
         self.queue_batch();
+
         let len_max = match when_full {
             WhenFull::Wait => BACKLOG_LEN_MAX,
             WhenFull::Disconnect => self.lag_len_max.max(1),
@@ -74,10 +80,12 @@ impl Publisher {
         if !full.is_empty() {
             return Err(full);
         }
+
         // The other streams reach the batch when they have sent their queues.
         let idle = readers().filter(|(_, reader)| reader.backlog.is_empty());
         idle.for_each(|(_, reader)| effects.wake(&reader.waker));
-        self.batch = (!runs.is_empty()).then(|| (message.into(), when_full));
+
+        self.batch = if runs.is_empty() { None } else { Some((message.into(), when_full)) };
         self.published.insert(message.topic);
         Ok(())
     }
@@ -86,6 +94,7 @@ impl Publisher {
     fn queue_batch(&mut self) {
         let Some((record, when_full)) = self.batch.take() else { return };
         let Some(runs) = record.topic().and_then(|topic| self.by_topic.get(topic)) else { return };
+
         let record = SharedRecord::new(record, when_full);
         for (run, record) in runs.iter().zip(std::iter::repeat_n(record, runs.len())) {
             if let Some(reader) = self.readers.get_mut(run) {
@@ -125,14 +134,17 @@ impl Source<Messages> for Publisher {
     ) -> Result<(), Refusal> {
         // The batch belongs to the subscribers that its topic has had until now.
         self.queue_batch();
+
         let Some(reader) = self.readers.get_mut(&run) else { return Ok(()) };
         if reader.backlog.len(WhenFull::Wait) > CONFIRMED_LEN_MAX {
             return Err(Refusal("the reader subscribes, and reads no confirmations".into()));
         }
+
         for topic in request.dropped.iter() {
             reader.topics.remove(topic.as_str());
             Self::forget(&mut self.by_topic, topic, run);
         }
+
         let mut number = 0;
         let mut published = Vec::new();
         for added in request.added.iter() {
@@ -140,19 +152,28 @@ impl Source<Messages> for Publisher {
                 let why = format!("the limit is {TOPICS_MAX} topics of {TOPIC_LEN_MAX} bytes");
                 return Err(Refusal(why));
             }
-            let known = self.by_topic.get_key_value(added.topic.as_str());
-            let topic =
-                known.map_or_else(|| added.topic.as_str().into(), |(topic, _)| topic.clone());
+
+            // All readers of a topic share one copy of its name.
+            let topic = match self.by_topic.get_key_value(added.topic.as_str()) {
+                Some((topic, _)) => topic.clone(),
+                None => Arc::<str>::from(added.topic.as_str()),
+            };
+
             number = added.number.to_native();
-            published.extend(self.published.may_have(&topic).then_some(number));
+            if self.published.may_have(&topic) {
+                published.push(number);
+            }
             if reader.topics.insert(topic.clone()) {
                 self.by_topic.entry(topic).or_insert_with(|| Vec::with_capacity(1)).push(run);
             }
         }
         reader.has_named_all |= request.is_complete;
+
         let confirmed = Record::Confirmed { number, published };
         reader.backlog.push(SharedRecord::new(confirmed, WhenFull::Wait));
         effects.wake(&reader.waker);
+
+        // A waiting call may publish to a dropped topic, and then no longer needs this queue.
         if !request.dropped.is_empty() {
             reader.waiters.wake(usize::MAX, effects);
         }
@@ -164,9 +185,11 @@ impl Source<Messages> for Publisher {
         if self.readers.get(&reader)?.backlog.is_empty() {
             self.queue_batch();
         }
+
         let Reader { backlog, waiters, .. } = self.readers.get_mut(&reader)?;
         let chunk = backlog.pop_chunk();
         waiters.reset_stall();
+
         // A woken call may never be polled, and then uses no space. An empty queue will wake nobody
         // later, so it wakes all calls.
         let space = match backlog.len(WhenFull::Wait) {

@@ -69,9 +69,16 @@ struct Stream {
 
 impl Subscribers {
     pub(super) fn new(terms: Terms, absent: Absent, topic_count: Gauge) -> Self {
-        let (numbers, topics, last_number, streams, late) = Default::default();
-        let terms = terms.into();
-        Self { numbers, topics, last_number, streams, late, absent, terms, topic_count }
+        Self {
+            numbers: BTreeMap::new(),
+            topics: BTreeMap::new(),
+            last_number: 0,
+            streams: BTreeMap::new(),
+            late: BTreeSet::new(),
+            absent,
+            terms: Arc::new(terms),
+            topic_count,
+        }
     }
 
     pub(super) fn add(
@@ -85,13 +92,17 @@ impl Subscribers {
             if self.topics.len() >= TOPICS_MAX {
                 return Err(SubscribeError::TooManyTopics);
             }
+            // Every publisher must be told of the new topic.
             self.streams.values().for_each(|stream| effects.wake(&stream.waker));
         }
+
+        // A new topic gets the number of its first subscription.
         self.last_number += 1;
         let topic = *self.numbers.entry(name.clone()).or_insert(self.last_number);
         let inbox = Inbox::new(name.clone(), layout, waker, self.terms.clone());
         let entry = self.topics.entry(topic).or_insert(Topic { name, inboxes: BTreeMap::new() });
         entry.inboxes.insert(self.last_number, inbox);
+
         self.topic_count.set(self.topics.len() as u64);
         Ok(InboxId { topic, inbox: self.last_number })
     }
@@ -101,11 +112,14 @@ impl Subscribers {
     pub(super) fn remove(&mut self, id: InboxId, effects: &mut Effects) -> Option<Inbox> {
         let topic = self.topics.get_mut(&id.topic)?;
         let inbox = topic.inboxes.remove(&id.inbox);
+
         if topic.inboxes.is_empty() {
+            // Only the publishers that were sent the topic need to drop it.
             for stream in self.streams.values_mut().filter(|stream| stream.sent >= Some(id.topic)) {
                 stream.dropped.push(topic.name.clone());
                 effects.wake(&stream.waker);
             }
+
             self.numbers.remove(&topic.name);
             self.topics.remove(&id.topic);
             self.topic_count.set(self.topics.len() as u64);
@@ -125,7 +139,8 @@ impl Subscribers {
 
     /// Returns whether `publisher` has confirmed all topics that this node subscribes to.
     pub(super) fn is_current(&self, publisher: Run) -> bool {
-        self.confirmed(publisher) >= Some(self.topics.last_key_value().map_or(0, |(last, _)| *last))
+        let last_topic = self.topics.last_key_value().map_or(0, |(number, _)| *number);
+        self.confirmed(publisher) >= Some(last_topic)
     }
 
     /// Returns whether the stream from `publisher` works, and the publisher is not late.
@@ -152,9 +167,12 @@ impl Subscribers {
         effects: &mut Effects,
     ) {
         let inboxes = self.topics.values_mut().flat_map(|topic| topic.inboxes.values_mut());
-        let open = inboxes
-            .filter(|inbox| inbox.opened_at.is_some() && (end.is_none() || inbox.opened_at < end));
-        open.for_each(|inbox| inbox.push_gap(from, GapReason::Disconnected, effects));
+        for inbox in inboxes {
+            let Some(opened_at) = inbox.opened_at else { continue };
+            if end.is_none_or(|end| opened_at < end) {
+                inbox.push_gap(from, GapReason::Disconnected, effects);
+            }
+        }
     }
 
     /// Marks the subscription `id` as established. Queues a `Late` gap (a notice that messages may
@@ -162,9 +180,12 @@ impl Subscribers {
     pub(super) fn open(&mut self, id: InboxId, now: Now, effects: &mut Effects) {
         let late = self.late.iter().filter(|run| self.confirmed(**run) < Some(id.topic));
         let late: Vec<_> = late.map(|run| run.id).collect();
+
         let Some(inbox) = self.inbox(id) else { return };
         inbox.opened_at = Some(now.wall);
-        late.into_iter().for_each(|from| inbox.push_gap(from, GapReason::Late, effects));
+        for from in late {
+            inbox.push_gap(from, GapReason::Late, effects);
+        }
     }
 
     /// Queues a message that this node has published for the local subscriptions to its topic.
@@ -176,6 +197,7 @@ impl Subscribers {
     ) {
         let number = self.numbers.get(message.topic);
         let Some(topic) = number.and_then(|number| self.topics.get_mut(number)) else { return };
+
         let lens = vec![message.len()];
         let bytes = Bytes::copy_from_slice(message.bytes);
         topic.deliver(Batch { from, layout: message.layout, lens, bytes }, effects);
@@ -211,30 +233,35 @@ impl Sink<Messages> for Subscribers {
         if self.confirmed(source).is_none() && self.absent.handle_return(source) {
             self.report_outage(source.id, None, effects);
         }
+
         let Some(stream) = self.streams.get_mut(&source) else { return Ok(()) };
         for record in update.records.iter() {
             match record {
                 ArchivedRecord::Messages { topic, layout, lens, bytes } => {
                     // Skip messages that arrive before the topic is confirmed. They belong to an
                     // earlier subscription to the same name.
-                    let number = self.numbers.get(topic.as_str());
-                    let number = number.filter(|number| Some(**number) <= stream.confirmed);
-                    let Some(topic) = number.and_then(|number| self.topics.get_mut(number)) else {
+                    let Some(&number) = self.numbers.get(topic.as_str()) else { continue };
+                    if Some(number) > stream.confirmed {
                         continue;
-                    };
+                    }
+                    let Some(topic) = self.topics.get_mut(&number) else { continue };
+
                     let lens: Vec<_> = lens.iter().map(|len| len.to_native()).collect();
                     check_lens(&lens, bytes.len())?;
-                    // Copy the bytes, because a slice would keep the whole chunk in memory.
                     let layout = layout.to_native();
+
+                    // Copy the bytes, because a slice would keep the whole chunk in memory.
                     let bytes = Bytes::copy_from_slice(bytes);
                     topic.deliver(Batch { from: source.id, layout, lens, bytes }, effects);
                 }
                 ArchivedRecord::Confirmed { number, published } => {
+                    // The publisher may have published to these topics before it confirmed them.
                     for number in published.iter() {
                         if let Some(topic) = self.topics.get_mut(&number.to_native()) {
                             topic.report_gap(source.id, GapReason::Late, effects);
                         }
                     }
+
                     stream.confirmed = stream.confirmed.max(Some(number.to_native()));
                     if stream.is_complete && stream.confirmed >= stream.sent {
                         self.late.remove(&source);
@@ -252,6 +279,8 @@ impl Sink<Messages> for Subscribers {
         if stream.is_complete && stream.dropped.is_empty() && unsent.peek().is_none() {
             return None;
         }
+
+        // All dropped names go first, because an added topic can have the same name.
         let mut dropped = Vec::new();
         let mut added = Vec::new();
         let mut len = 0;
@@ -266,7 +295,9 @@ impl Sink<Messages> for Subscribers {
                 break;
             }
         }
-        stream.sent = stream.sent.max(Some(added.last().map_or(0, |last| last.number)));
+
+        let last_added = added.last().map_or(0, |last| last.number);
+        stream.sent = stream.sent.max(Some(last_added));
         stream.is_complete = unsent.peek().is_none();
         Some(Request { dropped, added, is_complete: stream.is_complete })
     }
@@ -277,6 +308,8 @@ impl Sink<Messages> for Subscribers {
             self.late.remove(&source);
         }
         self.absent.handle_detached(source, how);
+
+        // A publisher that has finished its stream has sent every message of the confirmed topics.
         let is_clean = how == Detached::Finished;
         let reason = if is_clean { GapReason::Late } else { GapReason::Disconnected };
         for (number, topic) in &mut self.topics {
@@ -304,8 +337,11 @@ impl Sink<Messages> for Subscribers {
 
 /// Checks that messages of the lengths `lens`, with alignment padding, fill exactly `len` bytes.
 fn check_lens(lens: &[u32], len: usize) -> Result<(), Refusal> {
-    let end =
-        lens.iter().fold(0, |end: u64, &part| end.next_multiple_of(ALIGN as u64) + u64::from(part));
+    let mut end: u64 = 0;
+    for &part in lens {
+        end = end.next_multiple_of(ALIGN as u64) + u64::from(part);
+    }
+
     if end == len as u64 {
         return Ok(());
     }

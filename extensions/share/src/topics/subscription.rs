@@ -73,6 +73,8 @@ impl<T: Body> Subscription<T> {
                 return Poll::Ready(Some(self.decode(from, bytes)));
             }
             self.reading = None;
+
+            // The waker is registered before the queue is read, so that no item is missed.
             register(&self.waker);
             let queued = self.mesh.with(|state, _| {
                 match state.feeds.sink.inbox(self.id).and_then(|inbox| inbox.pop()) {
@@ -80,6 +82,7 @@ impl<T: Body> Subscription<T> {
                     queued => Poll::Ready(queued),
                 }
             });
+
             match ready!(queued) {
                 Some(Queued::Batch(batch)) => {
                     self.reading = Some(Reading { batch, count: 0, end: 0 });
@@ -96,9 +99,12 @@ impl<T: Body> Subscription<T> {
         if let Ok(body) = body::decode::<T>(bytes) {
             return Item::Message { from, body };
         }
+
         let reason = GapReason::Malformed;
         self.mesh.with(|state, effects| {
-            state.feeds.sink.inbox(self.id).map(|inbox| inbox.note_gap(from, reason, effects))
+            if let Some(inbox) = state.feeds.sink.inbox(self.id) {
+                inbox.note_gap(from, reason, effects);
+            }
         });
         Item::Gap { from, reason }
     }

@@ -61,13 +61,13 @@ pub(super) struct WhichEnded(pub(super) Vec<Run>);
 impl Record {
     /// Returns an upper bound on the record's encoded size, in bytes.
     pub(super) fn len(&self) -> usize {
-        OVERHEAD_LEN
-            + match self {
-                Self::Messages { topic, lens, bytes, .. } => {
-                    topic.len() + size_of_val(&lens[..]) + bytes.len()
-                }
-                Self::Confirmed { published, .. } => size_of_val(&published[..]),
+        let contents_len = match self {
+            Self::Messages { topic, lens, bytes, .. } => {
+                topic.len() + size_of_val(&lens[..]) + bytes.len()
             }
+            Self::Confirmed { published, .. } => size_of_val(&published[..]),
+        };
+        OVERHEAD_LEN + contents_len
     }
 
     /// Returns the topic of a batch of messages, or `None` for a confirmation.
@@ -94,6 +94,7 @@ impl Record {
         if len > CHUNK_LEN_MAX || (topic.as_str(), *layout) != (to, of) {
             return false;
         }
+
         bytes.resize(bytes.len().next_multiple_of(ALIGN), 0);
         bytes.extend_from_slice(more_bytes);
         lens.extend_from_slice(more_lens);
