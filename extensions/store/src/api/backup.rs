@@ -8,12 +8,14 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{Code, Consistency, Status};
+use chinwag::{Bytes, Code, Consistency, Status};
 use futures_lite::{AsyncRead, AsyncWrite, StreamExt as _};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 
 use super::store::Store;
+use crate::model::document::Document;
+use crate::model::key::Key;
 use crate::model::limits::BATCH_MAX;
 use crate::replica::error::{ReadError, TooFew, WriteError};
 use crate::roster::census::Census;
@@ -52,9 +54,11 @@ impl Store {
     pub async fn export(&self, output: impl AsyncWrite + Unpin) -> Result<u64, ExportError> {
         let replica = &self.shared.replica;
         drop(replica.node_for_user().await.map_err(ReadError::from)?);
+
         let dropped = replica.counters().dropped;
         self.check_voter(dropped)?;
         self.catch_up_boxed().await?;
+
         let mut writer = Writer::begin(output).await?;
         let mut count = 0;
         for name in self.keyspaces() {
@@ -62,16 +66,15 @@ impl Store {
             let mut next = Some(Bound::Unbounded);
             while let Some(from) = next {
                 let page = keyspace.scan((from, Bound::Unbounded), BATCH_MAX).await?;
-                let values = Vec::from_iter(
-                    page.items
-                        .into_iter()
-                        .filter_map(|(key, document)| Some((key, document.value?))),
-                );
+                let values = values_of(page.items);
                 writer.write(&name, &values).await?;
                 count += values.len() as u64;
                 next = page.next.map(Bound::Excluded);
             }
         }
+
+        // The replica may have lost its vote or dropped documents during the scan. The backup then
+        // gets no final block, so an import of it fails.
         self.check_voter(dropped)?;
         writer.finish().await?;
         Ok(count)
@@ -88,8 +91,16 @@ impl Store {
         let votes = |census: &Census<'_>| {
             census.is_alone() || (census.state.is_voting() && census.merging().is_empty())
         };
-        let votes = replica.standing.census(votes).map_err(ReadError::from)? && self.is_ready();
-        (votes && replica.counters().dropped == dropped).then_some(()).ok_or(ExportError::NotReady)
+        let is_voter = replica.standing.census(votes).map_err(ReadError::from)?;
+        if !is_voter || !self.is_ready() {
+            return Err(ExportError::NotReady);
+        }
+
+        let has_dropped_more = replica.counters().dropped != dropped;
+        if has_dropped_more {
+            return Err(ExportError::NotReady);
+        }
+        Ok(())
     }
 
     /// Writes each document of a backup as a new write at `level`, in batches.
@@ -106,21 +117,29 @@ impl Store {
         level: Consistency,
     ) -> Result<Imported, ImportError> {
         drop(self.shared.replica.node_for_user().await.map_err(WriteError::from)?);
+
         let mut reader = Reader::begin(input).await?;
         let mut imported = Imported::default();
         while let Some(Block { keyspace, documents }) = reader.next().await? {
             let keyspace = self.keyspace(&keyspace).map_err(WriteError::from)?;
             imported.documents += documents.len() as u64;
-            imported.superseded += keyspace.put_many(documents, level).await?.superseded as u64;
+            let written = keyspace.put_many(documents, level).await?;
+            imported.superseded += written.superseded as u64;
         }
         Ok(imported)
     }
+}
+
+/// Returns the keys and values of `documents`, without tombstones.
+fn values_of(documents: Vec<(Key, Document)>) -> Vec<(Key, Bytes)> {
+    documents.into_iter().filter_map(|(key, document)| Some((key, document.value?))).collect()
 }
 
 /// Gives the local replica every `Quorum` write that has ended. Retries until `timeout`.
 async fn catch_up(shared: Arc<Shared>) -> Result<(), ReadError> {
     let runtime = shared.replica.runtime();
     let until = runtime.now().mono + shared.config.timeout;
+
     loop {
         match compare_with_quorum(&shared).await {
             Err(ReadError::Replicas(_)) if runtime.now().mono < until => {
@@ -128,7 +147,8 @@ async fn catch_up(shared: Arc<Shared>) -> Result<(), ReadError> {
             }
             // An exchange that fails on the local storage would be blamed on its peer.
             Err(error) => {
-                return Err(shared.replica.disk.failure().map_or(error, ReadError::Storage));
+                let local_failure = shared.replica.disk.failure();
+                return Err(local_failure.map_or(error, ReadError::Storage));
             }
             Ok(()) => return Ok(()),
         }
@@ -139,25 +159,27 @@ async fn catch_up(shared: Arc<Shared>) -> Result<(), ReadError> {
 async fn compare_with_quorum(shared: &Shared) -> Result<(), ReadError> {
     let node = shared.replica.node()?;
     let asked = shared.readiness.evidence().tick();
-    let plan = shared.plan(
-        &node,
-        (Consistency::Quorum, Access::Read),
-        node.now().mono + shared.config.timeout,
-    );
+    let until = node.now().mono + shared.config.timeout;
+    let plan = shared.plan(&node, (Consistency::Quorum, Access::Read), until);
     let plan = plan.await.map_err(ReadError::Select)?;
     drop(node);
+
     let roster = plan.state.roster().id();
     let needed = plan.quota.needed();
     let compare = async |peer| {
         // An exchange that resumes an earlier one can miss the writes since then.
         while Exchange::run(shared, peer, Purpose::Equalise).await? < asked {}
+
         let counts = shared.readiness.evidence().compared(roster, asked).contains(&peer);
-        counts.then_some(()).ok_or_else(|| Status::new(Code::AppError, "the voters have changed"))
+        if counts { Ok(()) } else { Err(Status::new(Code::AppError, "the voters have changed")) }
     };
     let compare = &compare;
+
     let voters = BTreeSet::from_iter(plan.quota.order.iter().map(|(id, _)| *id));
     let mut running: FuturesUnordered<_> =
         voters.into_iter().map(|peer| async move { (peer, compare(peer).await) }).collect();
+
+    // Both numbers include the local replica.
     let mut few = TooFew { answered: 1, needed: needed + 1, failures: Vec::new() };
     while few.answered < few.needed {
         match running.next().await {

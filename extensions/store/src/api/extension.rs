@@ -182,24 +182,19 @@ impl StoreExtension {
     /// Opens the replica, and starts its services and tasks.
     async fn open(self, node: &Node) -> Result<Store, OpenError> {
         self.warn_of_zeros(node);
+
         let Self { storage, config } = self;
         let replica = Arc::new(Replica::open(node, storage, config).await?);
         let (spread, wakeups) = Spread::new(config.timeout);
         let shared = Arc::new(Shared::new(replica.clone(), Arc::new(spread), node.now().mono));
         let watch = node.watch();
-        node.add_service(StoreService::new(shared.clone())).map_err(OpenError::Service)?;
+
         let store = Store { shared: shared.clone(), groups: Arc::default() };
-        if let Err(error) = node.add_service(Operator { store: store.clone() }) {
-            node.remove_service::<StoreService>();
-            return Err(OpenError::Service(error));
-        }
-        if let Err(error) = replica.standing.advertise(node) {
-            Store::remove_services(node);
-            return Err(OpenError::Metadata(error));
-        }
+        Self::offer(node, &store)?;
         replica.report_to(node);
         node.parts().add("store", &replica);
         node.spawn(metrics::export(replica.clone(), node));
+
         let runtime = node.runtime();
         let proposer = Proposer::new(shared.clone(), runtime.rng());
         node.spawn(async move { _ = Janitor::new(replica).run().await });
@@ -207,14 +202,33 @@ impl StoreExtension {
         node.spawn(async move { _ = proposer.run().await });
         let collecting = collector::run(shared.clone());
         node.spawn(async move { _ = collecting.await });
+
         // `work_guard` fails only if the node is already leaving.
         if let Ok(guard) = node.work_guard("chinwag-store") {
             let shared = shared.clone();
             node.spawn(async move { _ = departure::on_leave(&shared, guard).await });
         }
+
         let watching = upkeep::watch_connections(shared.clone());
         node.spawn(async move { _ = watching.await });
         node.spawn(async move { _ = upkeep::run(shared).await });
         Ok(store)
+    }
+
+    /// Adds the services of `store` to `node`, and advertises the replica. If a step fails, removes
+    /// the services that the earlier steps have added.
+    fn offer(node: &Node, store: &Store) -> Result<(), OpenError> {
+        node.add_service(StoreService::new(store.shared.clone())).map_err(OpenError::Service)?;
+
+        if let Err(error) = node.add_service(Operator { store: store.clone() }) {
+            node.remove_service::<StoreService>();
+            return Err(OpenError::Service(error));
+        }
+
+        if let Err(error) = store.shared.replica.standing.advertise(node) {
+            Store::remove_services(node);
+            return Err(OpenError::Metadata(error));
+        }
+        Ok(())
     }
 }

@@ -125,7 +125,8 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Option<Bytes>, ReadError> {
         let key = key.into_key().map_err(LimitError::from)?;
-        Ok(self.read_one(key, level).await?.and_then(|document| document.value))
+        let document = self.read_one(key, level).await?;
+        Ok(document.and_then(|document| document.value))
     }
 
     /// Returns the values of `keys` in the same order, with `None` for an absent or deleted key.
@@ -212,6 +213,7 @@ fn limited<I, T>(
         return Ok(batch);
     }
 
+    // The error states the number of items, so the remaining ones are counted too.
     let rest = match items.size_hint() {
         (least, Some(most)) if least == most => least,
         _ => items.take(BATCH_COUNTED_MAX - batch.len()).count(),

@@ -102,8 +102,10 @@ impl Handler<Forget> for Operator {
         if cx.caller().is_guest || cx.caller().id != self.store.shared.replica.me {
             return Err(refused(&"commands come through the extension `chinwag_admin::Admin`"));
         }
+
         let id = id[..].try_into().map_err(|_| refused(&"an id has eight bytes"))?;
-        let forgotten = self.store.forget(NodeId::new(u64::from_le_bytes(id))).await;
-        forgotten.map(|()| Raw(Bytes::new())).map_err(|error| refused(&error))
+        let id = NodeId::new(u64::from_le_bytes(id));
+        self.store.forget(id).await.map_err(|error| refused(&error))?;
+        Ok(Raw(Bytes::new()))
     }
 }

@@ -18,10 +18,12 @@ impl Part for Replica {
         if status.warnings.is_empty() && self.purge_overdue() > OVERDUE_MAX {
             status.warnings.push(("purges have stopped on".into(), vec![self.me.get()]));
         }
+
         if self.standing.is_joining() {
             let (documents, tombstones) = self.documents.held();
             let wanted = self.counters().source_keys;
-            status.lag = Some(wanted.saturating_sub((documents + tombstones) as u64));
+            let held = (documents + tombstones) as u64;
+            status.lag = Some(wanted.saturating_sub(held));
         }
         Some(status)
     }
@@ -30,19 +32,24 @@ impl Part for Replica {
 fn status(census: &Census<'_>) -> PartStatus {
     let roster = census.roster();
     let mut status = PartStatus::default();
+
     let live = census.peers.iter().map(|peer| peer.id).chain([census.state.me]);
-    let voters = match roster.exists() {
-        true => ids(roster.voters().keys().copied()),
-        false => ids(live.chain(census.missing())),
+    let voters = if roster.exists() {
+        ids(roster.voters().keys().copied())
+    } else {
+        ids(live.chain(census.missing()))
     };
+
     // A replica that is alone makes its roster when it first needs one.
     if !census.is_alone() {
         status.missing = &voters - &ids(census.voting());
     }
     status.voters = vec![voters];
+
     status.voters_min = census.config.counted_min() as u64;
     status.version = (roster.id().number, 0);
     status.shrinks = true;
+
     let absent = ids(census.awaited_absentees());
     if !absent.is_empty() {
         let warning = "purges have stopped, waiting for";

@@ -73,11 +73,8 @@ impl Store {
     /// `EachQuorum` counts it. Until it has handed over, it is among the
     /// [`pending_hand_overs`](Self::pending_hand_overs) instead.
     pub fn missing(&self) -> Vec<NodeId> {
-        self.shared
-            .replica
-            .standing
-            .census(|census| Vec::from_iter(census.counted_absentees()))
-            .unwrap_or_default()
+        let standing = &self.shared.replica.standing;
+        standing.census(|census| Vec::from_iter(census.counted_absentees())).unwrap_or_default()
     }
 
     /// Returns the replicas that have left or stopped without finishing a hand-over, voters or not,
@@ -147,6 +144,7 @@ impl Store {
     fn retire_boxed(&self) -> BoxFuture<'_, Result<(), RetireError>> {
         Box::pin(async move {
             drop(self.shared.replica.node_for_user().await?);
+
             let store = self.clone();
             let retired = self.shared.replica.while_wanted(async move {
                 let _retiring = departure::retire(&store.shared).await?;
@@ -179,6 +177,7 @@ impl Store {
     /// [`ReadError::Closed`] if the store was closed or its node ended first.
     pub async fn ready(&self) -> Result<(), ReadError> {
         loop {
+            // The wait begins before the check, so that a change between the two is not missed.
             let stirred = self.shared.replica.standing.stirred();
             if self.is_ready() {
                 return Ok(());
@@ -197,10 +196,16 @@ impl Store {
     /// Returns whether to report this replica to users as joining (not yet counted for quorums). A
     /// replica that is ready and alone is not reported so, because it has nothing to catch up with.
     fn is_joining(&self) -> bool {
-        let replica = &self.shared.replica;
-        replica.standing.is_joining()
-            && !(self.is_ready()
-                && replica.standing.census(|census| census.is_alone()).unwrap_or(false))
+        let standing = &self.shared.replica.standing;
+        if !standing.is_joining() {
+            return false;
+        }
+        if !self.is_ready() {
+            return true;
+        }
+
+        let is_alone = standing.census(|census| census.is_alone()).unwrap_or(false);
+        !is_alone
     }
 
     pub(super) fn remove_services(node: &Node) {
@@ -237,6 +242,7 @@ impl Store {
         stats.documents = documents as u64;
         stats.tombstones = tombstones as u64;
         stats.is_joining = self.is_joining();
+
         if let Ok(node) = replica.node() {
             let methods = node.stats().methods;
             // A call from the node to itself would count twice, but a store makes no such calls.

@@ -37,7 +37,8 @@ impl Range {
     /// Validates a range received from a peer. Returns `None` if `depth` is too great, or if
     /// `start` has a bit set after its first `4 * depth` bits.
     pub(crate) fn from_wire(depth: u8, start: u64) -> Option<Self> {
-        (depth <= DEPTH_MAX && start & below(depth) == 0).then_some(Self { depth, start })
+        let is_valid = depth <= DEPTH_MAX && start & below(depth) == 0;
+        if is_valid { Some(Self { depth, start }) } else { None }
     }
 
     /// Returns the greatest hash in the range.
@@ -48,8 +49,10 @@ impl Range {
     /// Returns the sixteen subranges in ascending order, or none if the range is a single hash.
     pub(crate) fn children(self) -> impl Iterator<Item = Self> {
         let depth = self.depth + 1;
-        let shift = 64 - 4 * u32::from(depth.min(DEPTH_MAX));
         let count = if self.depth < DEPTH_MAX { CHILDREN as u64 } else { 0 };
+
+        // A child's number fills the four bits that follow those which this range has fixed.
+        let shift = 64 - 4 * u32::from(depth.min(DEPTH_MAX));
         (0..count).map(move |child| Self { depth, start: self.start | child << shift })
     }
 }

@@ -97,18 +97,16 @@ impl Replica {
         let latest_write = documents.load(keyspaces).await.map_err(OpenError::Storage)?;
         standing.begin_term(node, latest_write).await.map_err(OpenError::Storage)?;
 
-        let me = node.id();
-        let (condition, first_copy, overflow) = Default::default();
         Ok(Self {
-            me,
+            me: node.id(),
             config,
             disk,
             documents,
             standing,
             counters,
-            condition,
-            first_copy,
-            overflow,
+            condition: OnceLock::new(),
+            first_copy: FirstCopy::default(),
+            overflow: Mutex::default(),
         })
     }
 

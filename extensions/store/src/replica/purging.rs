@@ -35,6 +35,7 @@ impl Replica {
     ) -> Result<Option<usize>, Failure> {
         let replica = self.clone();
         let keyspace = keyspace.to_owned();
+
         let purge = async move {
             let mut removing = replica.documents.begin_removing().await;
             if !removing.require_turns(turns, |node| replica.standing.is_live(node)) {
@@ -67,6 +68,7 @@ impl Replica {
     ) -> Result<usize, Failure> {
         let replica = self.clone();
         let keyspace = keyspace.to_owned();
+
         let cleanse = async move {
             let removing = replica.documents.begin_removing().await;
             // The replica may have become a founding voter meanwhile, and a voter drops nothing.

@@ -86,6 +86,8 @@ async fn restamp<S: Storage>(
         let Some(document) = found.into_iter().next().flatten() else {
             continue;
         };
+
+        // The offset keeps the order of the writes, because `misdated` is sorted by version.
         let stamp = Timestamp::from_raw(now.saturating_add(offset)).min(Timestamp::MAX);
         let restamped = Document { version: Version { stamp, ..version }, ..document };
 

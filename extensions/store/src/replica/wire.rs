@@ -343,7 +343,10 @@ impl ArchivedAgreed {
             None => None,
         };
         let promised = self.promised.check("a ballot")?;
-        Ok((self.roster.check()?, Vote { is_granted: self.is_granted, promised, accepted }))
+        let vote = Vote { is_granted: self.is_granted, promised, accepted };
+
+        let roster = self.roster.check()?;
+        Ok((roster, vote))
     }
 }
 
@@ -478,11 +481,16 @@ pub(crate) fn questions(
         return Err(Invalid("the number of keys"));
     }
 
-    let question = |named: &ArchivedNamed| {
-        let version = |stamp| Version { stamp, node: NodeId::new(named.node.to_native()) };
-        Ok((key(&named.key)?, named.stamp.check_optional(bounds)?.map(version)))
-    };
-    named.iter().map(question).collect()
+    named.iter().map(|named| question(named, bounds)).collect()
+}
+
+/// Validates one key, and the caller's version of it if there is one.
+fn question(named: &ArchivedNamed, bounds: &Bounds) -> Result<(Key, Option<Version>), Invalid> {
+    let key = key(&named.key)?;
+    let Some(stamp) = named.stamp.check_optional(bounds)? else { return Ok((key, None)) };
+
+    let node = NodeId::new(named.node.to_native());
+    Ok((key, Some(Version { stamp, node })))
 }
 
 /// Validates received keys and their versions. Fails if a key has no version.

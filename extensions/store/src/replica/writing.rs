@@ -65,6 +65,7 @@ impl Replica {
         let len = room_for(batch.values.iter().map(|(key, value)| (key, value.as_ref())));
         let replica = self.clone();
         let keyspace = name.to_owned();
+
         let write = move |batch: Batch, mut permit: Permit| async move {
             let kept = match replica.version_and_store(&keyspace, batch, &mut permit).await? {
                 Attempt::Stored(kept) => kept,
@@ -107,7 +108,9 @@ impl Replica {
 
         // The gate is held, so no purge happens between taking the freshness and reading the index.
         let storing = self.documents.begin_storing(keyspace).await?;
-        let origin = (self.standing.freshness(None)?, self.standing.badge());
+        let freshness = self.standing.freshness(None)?;
+        let origin = (freshness, self.standing.badge());
+
         let wall = self.node()?.now().wall;
         if self.standing.is_clock_wrong()? {
             return Ok(Attempt::WrongClock(batch));
@@ -127,6 +130,7 @@ impl Replica {
         }
         permit.note_versions();
 
+        // The reservations must end even if the storage fails.
         let stored = storing.store(&documents).await;
         storing.release_versions(&documents);
         stored?;
@@ -198,7 +202,9 @@ impl Replica {
             self.counters().forgotten += 1;
             return Ok(ReplicateReply::Forgotten);
         }
-        Ok(ReplicateReply::Kept { newer: u32::try_from(superseded).unwrap_or(u32::MAX) })
+
+        let newer = u32::try_from(superseded).unwrap_or(u32::MAX);
+        Ok(ReplicateReply::Kept { newer })
     }
 
     /// Reserves `len` bytes of the memory for pending writes (PROTOCOL.md §6.6), waiting if

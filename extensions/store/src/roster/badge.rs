@@ -38,6 +38,13 @@ pub(crate) enum Phase {
     Ready,
 }
 
+/// Whether a replica has caught up since its start, and so is ready.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CatchUp {
+    Pending,
+    Done,
+}
+
 /// The summary of a replica's state that its messages carry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Badge {

@@ -171,8 +171,11 @@ impl<'a> Census<'a> {
 
     /// Returns the live voters that are not joining, with the local replica if it is one.
     pub(crate) fn voting(&self) -> BTreeSet<NodeId> {
-        let own = self.state.is_voting().then_some(self.state.me);
-        self.voting_peers().map(|peer| peer.id).chain(own).collect()
+        let mut voting: BTreeSet<NodeId> = self.voting_peers().map(|peer| peer.id).collect();
+        if self.state.is_voting() {
+            voting.insert(self.state.me);
+        }
+        voting
     }
 
     /// Returns the other voters of the local data centre, live or not.
@@ -390,7 +393,8 @@ impl<'a> Census<'a> {
         }
 
         for id in self.missing() {
-            state.note_away(id, wall).is_old_leaver |= leavers.contains(&(id, true));
+            let has_left_as_old = leavers.contains(&(id, true));
+            state.note_away(id, wall).is_old_leaver |= has_left_as_old;
         }
         self.review_keepers(&mut state, wall);
 
@@ -427,6 +431,6 @@ impl<'a> Census<'a> {
         let mut others = self.other_local_voters();
         let other = others.next()?;
         let is_only_other = others.next().is_none();
-        (is_only_other && !self.is_live(other)).then_some(other)
+        if is_only_other && !self.is_live(other) { Some(other) } else { None }
     }
 }

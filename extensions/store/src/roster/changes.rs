@@ -34,7 +34,8 @@ impl Census<'_> {
     /// `is_excused` selects need not be among them (PROTOCOL.md §6.8.4, §6.9.3).
     fn are_enough(&self, ids: &BTreeSet<NodeId>, is_excused: impl Fn(NodeId) -> bool) -> bool {
         let roster = self.roster();
-        if is_majority(roster.ids().filter(|id| ids.contains(id)).count(), roster.size()) {
+        let count = roster.ids().filter(|id| ids.contains(id)).count();
+        if is_majority(count, roster.size()) {
             return true;
         }
 
@@ -165,9 +166,8 @@ impl Census<'_> {
         // A peer with the same list of keepers has the record.
         let holders = self.peers.iter().filter(|peer| self.agrees(peer) && !self.is_gone(peer.id));
         let holders = holders.map(|peer| peer.id).collect();
-        self.are_enough(&self.with_me(&holders), |id| {
-            !self.is_live(id) && !self.state.keepers().contains(id)
-        })
+        let is_excused = |id: NodeId| !self.is_live(id) && !self.state.keepers().contains(id);
+        self.are_enough(&self.with_me(&holders), is_excused)
     }
 
     /// Returns `ids` together with the local replica's id.
@@ -251,7 +251,10 @@ impl Census<'_> {
             return Some(Change::Remove(id));
         }
 
-        (roster.size() < ROSTER_MAX).then(|| Change::Add(self.state.me, self.own_voter()))
+        if roster.size() >= ROSTER_MAX {
+            return None;
+        }
+        Some(Change::Add(self.state.me, self.own_voter()))
     }
 
     /// Returns whether the local joining replica takes the place of the voter `id`.
@@ -302,10 +305,7 @@ impl Census<'_> {
             return None;
         }
 
-        let founders = self.peers.iter().filter(|peer| !peer.is_old);
-        let founders = founders.map(|peer| (peer.id, peer.voter()));
-        let voters: BTreeMap<_, _> =
-            founders.chain([(self.state.me, self.own_voter())]).take(ROSTER_MAX).collect();
+        let voters = self.founding_voters();
         if !is_majority(voters.len(), self.config.counted_min()) {
             return None;
         }
@@ -313,6 +313,15 @@ impl Census<'_> {
         // The size adds to the number, so that the larger of two such stores wins a merge.
         let number = self.roster().id().number + voters.len() as u64;
         Some(Roster::new(number, drawn, voters))
+    }
+
+    /// Returns the voters of a new store: the live peers that are not old, and then the local
+    /// replica, as far as they fit into a roster.
+    fn founding_voters(&self) -> BTreeMap<NodeId, Voter> {
+        let peers = self.peers.iter().filter(|peer| !peer.is_old);
+        let others = peers.map(|peer| (peer.id, peer.voter()));
+        let own = (self.state.me, self.own_voter());
+        others.chain([own]).take(ROSTER_MAX).collect()
     }
 
     /// Returns whether each live replica has sent its ledger, and has the local roster and keepers.

@@ -24,10 +24,14 @@ impl State {
             return Some(record);
         }
 
-        // The replica has voted in the store that lost the merge, so it counts as intact.
         let is_merging = self.agreement.keeps_all && self.keeping == Keeping::default();
+        if !is_merging {
+            return None;
+        }
+
+        // The replica has voted in the store that lost the merge, so it counts as intact.
         record.admission.term = TERM_BEFORE;
-        is_merging.then_some(record)
+        Some(record)
     }
 
     /// Enters the voters that a release up to 0.1.4 has admitted, and which may never run this one
@@ -126,10 +130,13 @@ impl Census<'_> {
     /// Returns the first roster for a store that was created by old replicas, or `None` until they
     /// would have a quorum (PROTOCOL.md §6.9.2).
     pub(super) fn upgrade(&self) -> Option<Roster> {
-        let own = (!self.state.join.is_joining).then(|| (self.state.me, self.own_voter()));
         let peers = self.peers.iter().filter(|peer| peer.has_store());
-        let mut voters: BTreeMap<_, _> =
-            peers.map(|peer| (peer.id, peer.voter())).chain(own).collect();
+        let mut voters: BTreeMap<_, _> = peers.map(|peer| (peer.id, peer.voter())).collect();
+        if !self.state.join.is_joining {
+            voters.insert(self.state.me, self.own_voter());
+        }
+
+        // The live replicas of the store must outnumber the absent ones that still count.
         if voters.len() <= self.missing().len() {
             return None;
         }
@@ -142,14 +149,21 @@ impl Census<'_> {
             }
         }
 
+        if voters.len() > ROSTER_MAX {
+            return None;
+        }
         let number = voters.len() as u64;
-        (voters.len() <= ROSTER_MAX).then(|| Roster::new(number, Origin::UPGRADED, voters))
+        Some(Roster::new(number, Origin::UPGRADED, voters))
     }
 
     /// Returns the change that adds or corrects a replica of 0.1.1 or 0.1.2 (PROTOCOL.md §6.9.3).
     pub(super) fn old_peer_addition(&self) -> Option<Change> {
-        let mut old_peers = self.peers.iter().filter(|peer| peer.is_old);
-        old_peers.find_map(|peer| Some(Change::Add(peer.id, self.due_entry_of(peer)?)))
+        for peer in self.peers.iter().filter(|peer| peer.is_old) {
+            if let Some(voter) = self.due_entry_of(peer) {
+                return Some(Change::Add(peer.id, voter));
+            }
+        }
+        None
     }
 
     /// Returns the roster entry that the old replica `peer` should get now, if any. It cannot

@@ -51,7 +51,8 @@ impl JoinMark {
         let mut copied = BTreeMap::new();
         while !rest.is_empty() {
             let name = str::from_utf8(split_field(&mut rest)?).ok()?;
-            copied.insert(name.to_owned(), Key::try_from(split_field(&mut rest)?).ok()?);
+            let key = Key::try_from(split_field(&mut rest)?).ok()?;
+            copied.insert(name.to_owned(), key);
         }
         Some(Self { is_joining, copied })
     }

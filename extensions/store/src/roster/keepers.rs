@@ -295,8 +295,11 @@ impl ArchivedKeepersClaim {
             return Err(Invalid("the number of keepers"));
         }
 
+        let checked = self.0.iter().map(ArchivedRecordClaim::check);
+        let records = checked.collect::<Result<Vec<_>, Invalid>>()?;
+
         let mut keepers = Keepers::default();
-        keepers.merge(self.0.iter().map(ArchivedRecordClaim::check).collect::<Result<_, _>>()?);
+        keepers.merge(records);
         Ok(keepers)
     }
 }

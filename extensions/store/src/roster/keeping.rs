@@ -62,7 +62,8 @@ impl State {
     /// replica.
     pub(super) fn ensure_own_record(&mut self) {
         if self.own_record() == Record::default() {
-            self.note_own(self.upgraded_record().unwrap_or_else(Record::of_new_replica));
+            let record = self.upgraded_record().unwrap_or_else(Record::of_new_replica);
+            self.note_own(record);
         }
     }
 

@@ -342,7 +342,8 @@ impl Ledger {
 
         self.floor = floor;
         let others = self.members.iter_mut().filter(|(node, _)| !is_voter(**node));
-        for absence in others.map(|(_, entry)| &mut entry.absence).chain([&mut self.rest]) {
+        let absences = others.map(|(_, entry)| &mut entry.absence);
+        for absence in absences.chain([&mut self.rest]) {
             let generation = (absence.generation + 1).min(GENERATION_MAX);
             absence.merge(Absence { generation, horizon: floor });
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp, View};
 
-use super::badge::{Badge, Holder, Phase, Suffix};
+use super::badge::{Badge, CatchUp, Holder, Phase, Suffix};
 use super::join::JoinMark;
 use super::keeping::Keeping;
 use super::ledger::{Ledger, LedgerEntry};
@@ -98,13 +98,13 @@ impl State {
         !self.join.is_joining && self.is_seated()
     }
 
-    /// Returns the badge for outgoing messages. `is_ready` says whether the replica has caught up
-    /// since its start.
-    pub(crate) fn badge(&self, is_ready: bool, config: &Config) -> Badge {
-        let phase = match (self.join.is_joining, is_ready) {
-            (true, _) => Phase::Joining,
-            (false, false) => Phase::Behind,
-            (false, true) => Phase::Ready,
+    /// Returns the badge for outgoing messages. The caller provides `catch_up`, because it is not
+    /// part of the saved state.
+    pub(crate) fn badge(&self, catch_up: CatchUp, config: &Config) -> Badge {
+        let phase = match catch_up {
+            _ if self.join.is_joining => Phase::Joining,
+            CatchUp::Pending => Phase::Behind,
+            CatchUp::Done => Phase::Ready,
         };
         let holder = Holder { storage: self.agreement.storage, roster: self.roster().id() };
 
@@ -190,7 +190,7 @@ impl State {
         if self.roster().exists() {
             return Some(self.roster().id().origin);
         }
-        (!self.join.is_joining).then_some(Origin::UPGRADED)
+        if self.join.is_joining { None } else { Some(Origin::UPGRADED) }
     }
 
     /// Updates the records of a voter that is about to adopt a roster of `origin` without itself.

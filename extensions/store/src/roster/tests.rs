@@ -7,7 +7,7 @@ use std::time::Duration;
 use chinwag::protocol::time::{WallTime, nanos};
 use chinwag::{Consistency, Timestamp, View};
 
-use super::badge::{Badge, Holder, Phase, Suffix};
+use super::badge::{Badge, CatchUp, Holder, Phase, Suffix};
 use super::census::{Census, Heard, Peer};
 use super::changes::Intent;
 use super::join::JoinMark;
@@ -161,7 +161,8 @@ fn a_ballot_is_promised_once_and_binds_until_the_next_roster() {
     state.start_joining();
     assert!(
         !state.handle_prepare(next.id(), 2)
-            && !state.handle_confirm(&state.badge(true, &Config::default()), Timestamp::MAX)
+            && !state
+                .handle_confirm(&state.badge(CatchUp::Done, &Config::default()), Timestamp::MAX)
     );
 }
 

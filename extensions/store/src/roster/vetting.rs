@@ -24,7 +24,10 @@ const SEAT_LEN: usize = 16;
 impl Census<'_> {
     /// Returns the mark to save before the replica asks for a seat, unless it needs none.
     pub(crate) fn vetting_mark(&self) -> Option<Bytes> {
-        self.has_remote_voters().then(|| self.other_local_seats().concat().into())
+        if !self.has_remote_voters() {
+            return None;
+        }
+        Some(self.other_local_seats().concat().into())
     }
 
     /// Returns whether each local majority with this seated replica has every `LocalQuorum` write,

@@ -155,6 +155,7 @@ impl<S: Storage> AnyStorage for Arc<S> {
         let storage = self.clone();
         let count = keys.len();
         let documents = guarded(async move { Storage::get(&*storage, &keyspace, &keys).await });
+
         Box::pin(async move {
             let documents = documents.await?;
             if documents.len() == count {

@@ -103,6 +103,7 @@ impl MemoryStorage {
         if documents.is_empty() {
             return;
         }
+
         // Dropping a value can run user code (`Bytes::from_owner`), so discarded documents are
         // dropped only after the lock is released.
         let mut dropped = Vec::new();
@@ -121,14 +122,18 @@ impl MemoryStorage {
     }
 
     fn remove_exact(&self, keyspace: &str, entries: &[(Key, Version)]) {
+        // `dropped` is declared before the guard, so the documents are dropped after the lock is
+        // released, as in `insert_newer`.
         let mut dropped = Vec::new();
         let mut held = self.held();
         let Some(stored) = held.keyspaces.get_mut(keyspace) else { return };
+
         for (key, version) in entries {
             if stored.get(key).is_some_and(|stored| stored.version == *version) {
                 dropped.extend(stored.remove_entry(key));
             }
         }
+
         if stored.is_empty() {
             held.keyspaces.remove(keyspace);
         }

@@ -168,6 +168,7 @@ impl RedbStorage {
 
             match Self::start_on_file(&path, cache_len) {
                 Err(RedbError::InUse) => {
+                    // A node of this process that was just dropped may still be closing the file.
                     OpenFile::wait_until_closed(&path);
                     Self::start_on_file(&path, cache_len)
                 }
@@ -178,7 +179,8 @@ impl RedbStorage {
 
     fn start_on_file(path: &Path, cache_len: usize) -> Result<Self, RedbError> {
         let pacing = Pacing::by_real_time();
-        let mut storage = Self::start(Medium::file(path)?, cache_len, path.to_owned(), pacing)?;
+        let medium = Medium::file(path)?;
+        let mut storage = Self::start(medium, cache_len, path.to_owned(), pacing)?;
         storage.listed = Some(OpenFile::list(path));
         Ok(storage)
     }
@@ -191,8 +193,10 @@ impl RedbStorage {
         pacing: Pacing,
     ) -> Result<Self, RedbError> {
         let mut storage = Self::without_threads(medium, cache_len, path, pacing)?;
-        storage.jobs =
-            storage.lease.clone().map(|lease| writer::start(lease, JOBS_MAX)).transpose()?;
+        if let Some(lease) = storage.lease.clone() {
+            let jobs = writer::start(lease, JOBS_MAX)?;
+            storage.jobs = Some(jobs);
+        }
         Ok(storage)
     }
 
@@ -210,6 +214,7 @@ impl RedbStorage {
                 "the disk is full: puts fail until you free space",
             );
         }
+
         let (open, closed) = async_channel::bounded(1);
         let lease = Lease::new(file, open);
         Ok(Self {
@@ -255,6 +260,7 @@ impl RedbStorage {
     ) -> Result<T, RedbError> {
         let permit = self.reads.clone().acquire_owned().await;
         let lease = self.lease.clone().expect("taken by `drop` alone");
+
         let read = move || {
             let _permit = permit;
             // The read transaction must end before the lease is dropped, because dropping the last
@@ -263,6 +269,7 @@ impl RedbStorage {
             drop(lease);
             read
         };
+
         if self.jobs.is_some() { unblock(read).await } else { read() }
     }
 }
@@ -296,11 +303,8 @@ impl Storage for RedbStorage {
     }
 
     async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), RedbError> {
-        self.write_boxed(Write::Purge {
-            keyspace: keyspace.to_owned(),
-            entries: entries.to_owned(),
-        })
-        .await
+        let write = Write::Purge { keyspace: keyspace.to_owned(), entries: entries.to_owned() };
+        self.write_boxed(write).await
     }
 
     async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, RedbError> {
@@ -383,13 +387,18 @@ fn initialize(file: impl StorageBackend, head: Option<Head>) -> Result<(), RedbE
 fn create(path: &Path, head: Option<Head>) -> Result<(), RedbError> {
     /// A counter that makes temporary file names unique within this process.
     static COUNT: AtomicU64 = AtomicU64::new(0);
+
     let mut new = path.as_os_str().to_owned();
-    new.push(format!(".new.{}.{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed)));
+    let process = std::process::id();
+    let count = COUNT.fetch_add(1, Ordering::Relaxed);
+    new.push(format!(".new.{process}.{count}"));
+
     // An earlier process with the same process id may have left a file of this name.
     ignore_missing(fs::remove_file(&new))?;
     let file = FileBackend::new(fs::File::create_new(&new)?).map_err(redb::Error::from)?;
     // An incomplete file would keep the last free space of a full disk.
     initialize(file, head).inspect_err(|_| _ = fs::remove_file(&new))?;
+
     match fs::hard_link(&new, path) {
         Ok(()) => {}
         // Another opener created the file first. A rename would replace the file that it is using.

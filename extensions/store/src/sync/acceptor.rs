@@ -24,12 +24,14 @@ pub(crate) async fn vote(
         let agreement = &state.agreement;
         Vote { is_granted, promised: agreement.promised, accepted: agreement.accepted.clone() }
     };
+
     // This starts the exchanges that the replica needs before it may accept.
     let note_request = || {
         let arrived = shared.readiness.evidence().note_request(under, proposer, request);
         replica.standing.stir();
         arrived
     };
+
     match motion {
         // The proposer is about to found a roster with this replica (PROTOCOL.md §6.10.1).
         Motion::Prepare { removes: None, .. } if replica.standing.state().is_new() => {
@@ -42,15 +44,18 @@ pub(crate) async fn vote(
             if objects {
                 return Ok(Vote::default());
             }
+
             note_request();
             replica.amend(|state| vote(state.handle_prepare(under, ballot), state)).await
         }
-        Motion::Accept { ballot, next, gone }
-            if catch_up(shared, under, note_request(), &gone).await? =>
-        {
+        Motion::Accept { ballot, next, gone } => {
+            let asked = note_request();
+            if !catch_up(shared, under, asked, &gone).await? {
+                return Ok(Vote::default());
+            }
             replica.amend(|state| vote(state.handle_accept(under, ballot, next), state)).await
         }
-        Motion::Accept { .. } | Motion::Greet => Ok(Vote::default()),
+        Motion::Greet => Ok(Vote::default()),
     }
 }
 
@@ -66,8 +71,10 @@ async fn catch_up(
     let until = shared.replica.node()?.now().mono + shared.config.timeout;
     let outcome = shared.wait_for(until, |census| {
         let compared = shared.readiness.evidence().compared(under, asked);
-        let has_caught_up = || census.may_accept(&compared, gone);
-        if census.state.votes_under(under) { has_caught_up().then_some(true) } else { Some(false) }
+        if !census.state.votes_under(under) {
+            return Some(false);
+        }
+        if census.may_accept(&compared, gone) { Some(true) } else { None }
     });
     Ok(outcome.await?.unwrap_or(false))
 }

@@ -67,7 +67,10 @@ impl ClockRefresh {
         witnesses.retain(|peer| live.contains(peer));
 
         let mut asking = FuturesUnordered::from_iter(witnesses.iter().map(|peer| self.ask(*peer)));
-        while standing.is_clock_wrong()? && asking.next().await.transpose()?.is_some() {}
+        while standing.is_clock_wrong()? {
+            let Some(asked) = asking.next().await else { break };
+            asked?;
+        }
         Ok(())
     }
 

@@ -16,7 +16,7 @@ use crate::model::key::Key;
 use crate::replica::wire::{AskReceipts, Named, ReceiptsReply};
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::Badge;
-use crate::roster::census::Census;
+use crate::roster::census::{Census, Peer};
 use crate::roster::keepers::KeeperId;
 use crate::roster::receipts::TombstoneId;
 
@@ -37,10 +37,13 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         let now = replica.node()?.now().mono;
         let state = replica.standing.state();
         let overdue = replica.purge_overdue();
+
+        // Receipts are needed only while a purge is overdue, and only from open records.
         replica
             .standing
             .receipts()
             .retain(|keeper, _| !overdue.is_zero() && state.keepers().record(*keeper).is_open());
+
         not_before.retain(|_, time| now < *time);
         let mut due = if overdue >= period && state.is_voting() {
             replica.standing.census(sources)?
@@ -48,14 +51,17 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
             Vec::new()
         };
         due.retain(|source| !not_before.contains_key(source));
+
         let results = join_all(due.iter().map(|source| collect(replica, *source))).await;
         if results.iter().any(Result::is_ok) {
             drop_outdated(replica).await;
         }
+
         for (source, result) in due.iter().zip(results) {
             // Releases up to 0.1.5 give no receipts.
             let has_failed = result.is_err_and(|status| status.code != Code::UnknownMethod);
-            not_before.insert(*source, now + if has_failed { UPKEEP_EVERY } else { period });
+            let pause = if has_failed { UPKEEP_EVERY } else { period };
+            not_before.insert(*source, now + pause);
         }
 
         shared.pause(stirred, now + UPKEEP_EVERY).await?;
@@ -64,26 +70,29 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
 
 /// Pairs each live voter with itself, and with each absent keeper.
 fn sources(census: &Census<'_>) -> Vec<Source> {
-    let voters = || {
-        census
-            .voting_peers()
-            .filter(|peer| peer.heard.is_some_and(|heard| census.state.agrees(&heard.badge)))
-    };
-    let pairs = census
-        .state
-        .keepers()
-        .open()
-        .flat_map(|(keeper, _)| voters().map(move |voter| (keeper, voter.id)));
-    pairs.filter(|(keeper, voter)| keeper.id == *voter || !census.is_live(keeper.id)).collect()
+    let agrees =
+        |peer: &&Peer<'_>| peer.heard.is_some_and(|heard| census.state.agrees(&heard.badge));
+
+    let mut sources = Vec::new();
+    for (keeper, _) in census.state.keepers().open() {
+        for voter in census.voting_peers().filter(agrees) {
+            if keeper.id == voter.id || !census.is_live(keeper.id) {
+                sources.push((keeper, voter.id));
+            }
+        }
+    }
+    sources
 }
 
 /// Asks `voter` for the receipts of `keeper` that the local replica lacks.
 async fn collect(replica: &Replica, (keeper, voter): Source) -> Result<(), Status> {
     let client = replica.node()?.client::<StoreService>(voter).timeout(replica.config.timeout);
+
     // Until then, the keeper may still meet the writer of an older document.
-    let last =
-        replica.node()?.now().wall.as_nanos().saturating_sub(nanos(replica.config.purge_after));
-    let last = Timestamp::at(WallTime::from_nanos(last));
+    let now = replica.node()?.now().wall;
+    let age = nanos(replica.config.purge_after);
+    let last = Timestamp::at(WallTime::from_nanos(now.as_nanos().saturating_sub(age)));
+
     for keyspace in replica.documents.keyspaces() {
         for mut batch in replica.documents.tombstones(&keyspace, last) {
             if let Some(held) = replica.standing.receipts().get(&keeper) {
@@ -93,28 +102,34 @@ async fn collect(replica: &Replica, (keeper, voter): Source) -> Result<(), Statu
                 yield_now().await;
                 continue;
             }
+
             let id = keeper.id.get();
             let storage = keeper.storage.0;
             let tombstones = Named::all_of(&batch);
             let question = AskReceipts { id, storage, keyspace: keyspace.clone(), tombstones };
             let reply = client.request::<AskReceipts>(&question).send().await?;
+
             let Some(receipts) = reply.body.as_ref() else { return Ok(()) };
             if receipts.are_held.len() != batch.len() {
                 return Err(replica.refuse("the number of receipts"));
             }
             // The voter may be the only one that knows of a further keeper.
-            if !replica.standing.state().agrees(&replica.checked(Badge::of(&reply.headers))?) {
+            let state = replica.standing.state();
+            let badge = replica.checked(Badge::of(&reply.headers))?;
+            if !state.agrees(&badge) {
                 return Err(Status::new(
                     Code::AppError,
                     "it holds another roster or other keepers",
                 ));
             }
-            let confirmed =
-                batch.iter().zip(receipts.are_held.iter()).filter(|(_, is_held)| **is_held);
+
             let mut all = replica.standing.receipts();
             let held = all.entry(keeper).or_default();
-            held.tombstones
-                .extend(confirmed.map(|(tombstone, _)| TombstoneId::of(&keyspace, tombstone)));
+            for (tombstone, is_held) in batch.iter().zip(receipts.are_held.iter()) {
+                if *is_held {
+                    held.tombstones.insert(TombstoneId::of(&keyspace, tombstone));
+                }
+            }
             held.turn = held.turn.max(receipts.turn.of_third());
         }
     }
@@ -130,6 +145,7 @@ async fn drop_outdated(replica: &Replica) {
             yield_now().await;
         }
     }
+
     for held in replica.standing.receipts().values_mut() {
         held.tombstones = &held.tombstones & &present;
     }
@@ -150,8 +166,9 @@ pub(super) fn answer(
         });
         return Ok(Some(ReceiptsReply { are_held, turn: replica.standing.turn()?.into() }));
     }
-    Ok(replica.standing.receipts().get(&keeper).map(|held| ReceiptsReply {
-        are_held: tombstones.iter().map(|tombstone| held.contains(keyspace, tombstone)).collect(),
-        turn: held.turn.into(),
-    }))
+
+    let receipts = replica.standing.receipts();
+    let Some(held) = receipts.get(&keeper) else { return Ok(None) };
+    let are_held = tombstones.iter().map(|tombstone| held.contains(keyspace, tombstone)).collect();
+    Ok(Some(ReceiptsReply { are_held, turn: held.turn.into() }))
 }

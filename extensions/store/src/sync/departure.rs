@@ -37,19 +37,26 @@ const ANNOUNCE_TIME: Duration = Duration::from_millis(400);
 pub(crate) async fn on_leave(shared: &Shared, guard: WorkGuard) -> Result<(), Failure> {
     let replica = &shared.replica;
     or(guard.leaving(), replica.disk.closed()).await;
+
     let begun = replica.node()?.now().mono;
     let mut roots = replica.documents.roots();
     shared.set_intent(Intent::HandOver);
     let asked = shared.readiness.evidence().tick();
     let first = replica.runtime().timeout(STEP_MAX, hand_over(shared, asked, 1)).await;
+
     give_up_seat(shared, begun).await?;
+
+    // A first hand-over that has failed is repeated while the node's handlers end.
     let rest = async {
-        matches!(first, Ok(Ok(true))) || {
-            roots = replica.documents.roots();
-            with_retries(shared, || hand_over(shared, asked, 1)).await.unwrap_or(false)
+        if matches!(first, Ok(Ok(true))) {
+            return true;
         }
+        roots = replica.documents.roots();
+        with_retries(shared, || hand_over(shared, asked, 1)).await.unwrap_or(false)
     };
     let (is_reachable, ()) = zip(rest, or(guard.drained_last(), replica.disk.closed())).await;
+
+    // If no hand-over has succeeded, a last one is tried only for changed documents.
     if is_reachable || replica.documents.roots() != roots {
         let sealed = seal(shared);
         let has_handed_over = with_retries(shared, || hand_over_finally(shared, sealed)).await?;
@@ -67,6 +74,7 @@ where
 {
     let runtime = shared.replica.runtime();
     let until = runtime.now().mono + RETRY_TIME;
+
     while !attempt().await? {
         let is_alone =
             shared.replica.standing.census(|census| census.voting_peers().next().is_none())?;
@@ -83,13 +91,15 @@ async fn give_up_seat(shared: &Shared, begun: Instant) -> Result<(), Failure> {
     // A joining replica may still need this voter's documents and its vote.
     let is_unneeded = |census: &Census<'_>| {
         let has_joiner = census.peers.iter().any(Peer::is_joining);
-        (!has_joiner || !census.state.is_voting() || !census.may_change()).then_some(())
+        let is_needed = has_joiner && census.state.is_voting() && census.may_change();
+        if is_needed { None } else { Some(()) }
     };
     shared.wait_for(begun + STEP_MAX, is_unneeded).await?;
+
     shared.set_intent(Intent::Leave);
     let wall = shared.replica.node()?.now().wall;
     let is_done = |census: &Census<'_>| {
-        (!census.may_yet_leave(wall) && is_roster_known(census)).then_some(())
+        if !census.may_yet_leave(wall) && is_roster_known(census) { Some(()) } else { None }
     };
     shared.wait_for(begun + 2 * STEP_MAX, is_done).await.map(drop)
 }
@@ -99,17 +109,22 @@ async fn give_up_seat(shared: &Shared, begun: Instant) -> Result<(), Failure> {
 /// [`Census::local_recipients`] names.
 async fn hand_over(shared: &Shared, asked: Tick, mut needed: usize) -> Result<bool, Failure> {
     let (voters, (local, mut lacking)) = shared.replica.standing.census(|census| {
-        (census.voting_peers().map(|peer| peer.id).collect::<Vec<_>>(), census.local_recipients())
+        let voters: Vec<_> = census.voting_peers().map(|peer| peer.id).collect();
+        (voters, census.local_recipients())
     })?;
+
     let push = |peer| async move {
         // An exchange that resumes an earlier one can miss the writes since then.
         while Exchange::run(shared, peer, Purpose::HandOver).await? < asked {}
         Ok::<_, Status>(peer)
     };
     let mut pushes: FuturesUnordered<_> = voters.into_iter().map(push).collect();
+
     while let Some(pushed) = pushes.next().await {
         let Ok(peer) = pushed else { continue };
-        lacking = lacking.saturating_sub(local.contains(&peer).into());
+        if local.contains(&peer) {
+            lacking = lacking.saturating_sub(1);
+        }
         needed = needed.saturating_sub(1);
         if lacking == 0 && needed == 0 {
             return Ok(true);
@@ -136,12 +151,15 @@ async fn hand_over_finally(shared: &Shared, asked: Tick) -> Result<bool, Failure
         let before = replica.standing.state();
         let recipients_min = replica.standing.census(|census| census.recipients_min())?;
         let has_sent = hand_over(shared, asked, recipients_min).await?;
+
+        // The recipients were counted under the earlier roster, so a new one needs a new hand-over.
         if replica.standing.state().roster().id() != before.roster().id() {
             continue;
         }
         if !has_sent {
             return Ok(false);
         }
+
         let now = replica.node()?.now().wall;
         let intent = shared.intent();
         let noted = replica.amend(|state| {
@@ -149,10 +167,14 @@ async fn hand_over_finally(shared: &Shared, asked: Tick) -> Result<bool, Failure
             state.begin_first_term(now);
             // A replica withholds its old documents until it learns that it is intact.
             let has_sent_all = before.is_intact() || !state.is_intact();
-            has_sent_all.then(|| state.note_hand_over(Timestamp::at(now), intent))
+            if has_sent_all {
+                state.note_hand_over(Timestamp::at(now), intent);
+            }
+            has_sent_all
         });
-        if noted.await?.is_some() {
-            return announce(replica).await.map(|()| true);
+        if noted.await? {
+            announce(replica).await?;
+            return Ok(true);
         }
     }
 }
@@ -164,6 +186,8 @@ async fn announce(replica: &Replica) -> Result<(), Failure> {
         replica.standing.census(|census| census.voting_peers().map(|peer| peer.id).collect())?;
     let mut greetings: FuturesUnordered<_> =
         voters.into_iter().map(|peer| peers::greet(replica, peer, until)).collect();
+
+    // Once one voter has answered, the others get only `ANNOUNCE_TIME`.
     while let Some(Err(_)) = greetings.next().await {}
     let _late = replica.runtime().timeout(ANNOUNCE_TIME, greetings.count()).await;
     Ok(())
@@ -198,12 +222,19 @@ pub(crate) async fn retire(shared: &Shared) -> Result<Retiring<'_>, RetireError>
     shared.set_intent(Intent::HandOver);
     let asked = shared.readiness.evidence().tick();
     until_done(shared, || hand_over(shared, asked, 1)).await?;
+
     shared.set_intent(Intent::Retire);
-    let outcome = |census: &Census<'_>| match !census.state.is_seated() && is_roster_known(census) {
-        true => Some(Ok(())),
-        false => is_last(census).then_some(Err(RetireError::Last)),
+    let outcome = |census: &Census<'_>| {
+        if !census.state.is_seated() && is_roster_known(census) {
+            Some(Ok(()))
+        } else if is_last(census) {
+            Some(Err(RetireError::Last))
+        } else {
+            None
+        }
     };
     shared.wait_for(Instant::FAR_FUTURE, outcome).await?.unwrap_or(Err(RetireError::Closed))?;
+
     // Users may have written meanwhile.
     let sealed = seal(shared);
     until_done(shared, || hand_over_finally(shared, sealed)).await?;
@@ -236,30 +267,44 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
     let replica = &shared.replica;
     // A replica that has just started may not know yet which voters are live.
     shared.survey.ask().await?;
+
     // A repeated call must not void the comparisons that the first one has begun.
     if replica.standing.census(|census| !census.is_live(id) && !census.is_gone(id))? {
         shared.note_command();
     }
+
     let own = replica.clone();
     replica.to_the_end(async move { mark_forgotten(&own, id).await }).await??;
+
     if replica.standing.census(|census| census.may_change_soon())? {
-        let outcome = |census: &Census<'_>| {
-            let is_voter = census.roster().voters().contains_key(&id);
-            if is_voter && !census.is_gone(id) {
-                Some(Err(ForgetError::Live(id)))
-            } else if !census.gone().is_empty() && census.may_change_soon() {
-                // Voters that were forgotten while no majority was live are awaited too.
-                None
-            } else {
-                Some(if is_voter { Err(ForgetError::Interrupted(id)) } else { Ok(()) })
-            }
-        };
+        let outcome = |census: &Census<'_>| removal_outcome(census, id);
         shared.wait_for(Instant::FAR_FUTURE, outcome).await?.unwrap_or(Err(ForgetError::Closed))?;
         // Another voter may have known of a later term.
         replica.amend(|state| state.keeping.keepers.release(|keeper, _| keeper.id == id)).await?;
     }
+
     shared.readiness.check();
     Ok(())
+}
+
+/// Returns the result of forgetting `id`, or `None` while a removal is still awaited.
+fn removal_outcome(census: &Census<'_>, id: NodeId) -> Option<Result<(), ForgetError>> {
+    let is_voter = census.roster().voters().contains_key(&id);
+    // The voter has returned since it was marked.
+    if is_voter && !census.is_gone(id) {
+        return Some(Err(ForgetError::Live(id)));
+    }
+
+    // Voters that were forgotten while no majority was live are awaited too.
+    if !census.gone().is_empty() && census.may_change_soon() {
+        return None;
+    }
+
+    // Too few voters remain live to finish the removal.
+    if is_voter {
+        return Some(Err(ForgetError::Interrupted(id)));
+    }
+    Some(Ok(()))
 }
 
 /// Saves that `id` is forgotten, and warns if that can lose writes. Fails if
@@ -267,23 +312,18 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
 async fn mark_forgotten(replica: &Replica, id: NodeId) -> Result<(), ForgetError> {
     let marked = replica.amend(|state| {
         let owes_hand_over = replica.standing.census_of(&replica.node()?, state, |census| {
-            let names = |peer: &Peer<'_>| {
-                peer.statement().is_some_and(|statement| statement.members.contains_key(&id))
-            };
-            // Only the roster names the id under which this storage has run before.
-            let is_known = census.state.ledger.members.contains_key(&id)
-                || census.roster().voters().contains_key(&id)
-                || census.state.keepers().contains(id)
-                || census.peers.iter().any(names);
-            match (census.is_live(id), is_known) {
-                (true, _) => Err(ForgetError::Live(id)),
-                (false, false) => Err(ForgetError::Unknown(id)),
-                (false, true) => Ok(census.owes_hand_over(id)),
+            if census.is_live(id) {
+                return Err(ForgetError::Live(id));
             }
+            if !is_known(census, id) {
+                return Err(ForgetError::Unknown(id));
+            }
+            Ok(census.owes_hand_over(id))
         })?;
         state.forget(id);
         Ok::<_, ForgetError>(owes_hand_over)
     });
+
     if marked.await?? {
         tracing::warn!(
             target: "chinwag::store",
@@ -293,4 +333,17 @@ async fn mark_forgotten(replica: &Replica, id: NodeId) -> Result<(), ForgetError
         );
     }
     Ok(())
+}
+
+/// Returns whether the local state, or the ledger of a live peer, names the replica `id`.
+fn is_known(census: &Census<'_>, id: NodeId) -> bool {
+    let names = |peer: &Peer<'_>| {
+        peer.statement().is_some_and(|statement| statement.members.contains_key(&id))
+    };
+
+    // Only the roster names the id under which this storage has run before.
+    census.state.ledger.members.contains_key(&id)
+        || census.roster().voters().contains_key(&id)
+        || census.state.keepers().contains(id)
+        || census.peers.iter().any(names)
 }

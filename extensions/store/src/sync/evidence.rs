@@ -65,6 +65,7 @@ impl Evidence {
         if !self.advance_to(roster) {
             return now;
         }
+
         let known = self.requests.entry(from).or_insert((id, now));
         if known.0 != id {
             *known = (id, now);
@@ -82,8 +83,10 @@ impl Evidence {
 
     /// Returns the voters with which a comparison under `roster` began after `since`, and finished.
     pub(crate) fn compared(&self, roster: RosterId, since: Tick) -> BTreeSet<NodeId> {
-        let fresh =
-            self.compared.iter().filter(|(_, began)| roster == self.roster && **began > since);
+        if roster != self.roster {
+            return BTreeSet::new();
+        }
+        let fresh = self.compared.iter().filter(|(_, began)| **began > since);
         fresh.map(|(id, _)| *id).collect()
     }
 

@@ -78,6 +78,29 @@ enum Surplus {
     Dropped(Timestamp),
 }
 
+impl Surplus {
+    /// Chooses the action for an exchange of the local replica, whose state is `state`, with a peer
+    /// that has this `badge` and `floor`.
+    fn choose(purpose: Purpose, state: &State, badge: Badge, floor: Timestamp) -> Self {
+        // An intact replica has missed no purge, so its documents cannot revive a deleted key.
+        // A peer without a suffix runs 0.1.4 or earlier, which knows no keepers.
+        if state.is_intact() && badge.suffix.is_some() {
+            return Self::Sent(Timestamp::default());
+        }
+
+        // A peer that is catching up fetches the documents itself. A hand-over cannot rely on that.
+        if badge.phase != Phase::Ready && purpose != Purpose::HandOver {
+            return Self::Kept;
+        }
+
+        // Documents up to the peer's floor may have been deleted and purged without this replica.
+        if state.join.is_joining {
+            return Self::Sent(floor);
+        }
+        Self::Sent(Timestamp::default())
+    }
+}
+
 /// The progress of an exchange with one peer, kept so that the next exchange can resume there
 /// (PROTOCOL.md §6.4.5). Keyspaces are compared in name order, each from its greatest hash
 /// down.
@@ -127,17 +150,21 @@ impl<'a> Exchange<'a> {
         let replica = &shared.replica;
         let timeout = shared.config.timeout;
         let client = replica.node()?.client::<StoreService>(peer).timeout(timeout);
+
         let (mut reply, mut theirs, mut badge) = peers::ask_roots(replica, &client).await?;
         if !replica.standing.state().agrees(&badge) {
+            // The two replicas differ in roster or keepers, and a greeting reconciles them.
             let until = replica.node()?.now().mono + timeout;
             peers::greet(replica, peer, until).await?;
             (reply, theirs, badge) = peers::ask_roots(replica, &client).await?;
         }
         let roots = replica.checked(roots_of(&reply.body))?;
+
         let is_handing_over = purpose == Purpose::HandOver;
         // A replica that is catching up uses one peer at a time, or each would send it everything.
         let is_behind = replica.standing.badge().phase != Phase::Ready && !is_handing_over;
         let _only_one = if is_behind { Some(shared.catching_up.lock().await) } else { None };
+
         let state = replica.standing.state();
         let is_voter = badge.counts_in(state.roster(), peer) && theirs.is_cleansed;
         if is_handing_over && !badge.votes_in(state.roster(), peer) {
@@ -147,20 +174,19 @@ impl<'a> Exchange<'a> {
             // A joining peer fetches and sends documents in the exchanges that it starts itself.
             return Ok(begun);
         }
-        let surplus = match badge.phase == Phase::Ready || is_handing_over {
-            _ if state.is_intact() && badge.suffix.is_some() => Surplus::Sent(Timestamp::default()),
-            true if state.join.is_joining => Surplus::Sent(theirs.floor),
-            true => Surplus::Sent(Timestamp::default()),
-            false => Surplus::Kept,
-        };
+
+        let surplus = Surplus::choose(purpose, &state, badge, theirs.floor);
         let epoch = replica.node()?.members().get(peer).map(|member| member.epoch.get());
         let terms = Terms { epoch, badge, fetches: !is_handing_over, surplus };
         let transfer = Transfer::new(replica, peer, badge)?;
         let mut exchange = Self { shared, replica, transfer, peer, terms, begun, lost: 0.into() };
+
         if is_voter && is_behind && shared.readiness.must_cleanse(&state) {
             exchange.cleanse(&state, &theirs, &roots).await?;
         }
         let begun = exchange.keyspaces(&roots).await?;
+
+        // A hand-over fetches nothing, so it does not show that this replica has caught up.
         if is_voter && !is_handing_over {
             shared.readiness.evidence().note_compared(state.roster().id(), peer, begun);
             replica.note_copied();
@@ -179,6 +205,7 @@ impl<'a> Exchange<'a> {
         roots: &BTreeMap<String, u64>,
     ) -> Result<(), Status> {
         let replica = self.replica;
+
         // Under an earlier release, the peer may have missed the same purges as this replica.
         let agreed = replica.standing.census(|census| census.own_absence())?;
         if theirs.absence(replica.me).generation < agreed.generation {
@@ -188,16 +215,19 @@ impl<'a> Exchange<'a> {
             join_all(others.into_iter().map(|id| peers::hail(replica, id, until))).await;
             return Ok(());
         }
+
         replica.raise_floor(theirs.floor).await?;
         if theirs.floor > Timestamp::default()
             && !replica.standing.census(|census| census.keeps_all())?
         {
+            // This walk drops the surplus. The caller's walk then uses the original terms.
             let surplus = replace(&mut self.terms.surplus, Surplus::Dropped(theirs.floor));
             let walked = self.keyspaces(roots).await;
             self.report_loss();
             walked?;
             self.terms.surplus = surplus;
         }
+
         let generation = state.ledger.own.generation;
         replica
             .amend(|state| state.ledger.cleansed = state.ledger.cleansed.max(generation))
@@ -223,34 +253,29 @@ impl<'a> Exchange<'a> {
     /// last. Otherwise returns the start of the walk.
     async fn keyspaces(&self, roots: &BTreeMap<String, u64>) -> Result<Tick, Status> {
         let own = self.replica.documents.keyspaces();
-        let mut terms = self.terms;
-        // The list of keepers changes whenever any replica starts, which voids no comparison.
-        terms.badge.suffix = None;
-        let stopped =
-            lock(&self.shared.walks).remove(&self.peer).filter(|walk| walk.terms == terms);
-        let mut walk = stopped.unwrap_or(Walk {
-            terms,
-            begun: self.begun,
-            keyspace: String::new(),
-            last: u64::MAX,
-            refusal: None,
-            overflow: BTreeSet::new(),
-        });
+        let mut walk = self.resume_or_begin_walk();
         let mut names: BTreeSet<&String> = own.iter().chain(roots.keys()).collect();
         names.retain(|name| **name >= walk.keyspace);
+
         for name in names {
             if *name != walk.keyspace {
                 walk.keyspace = name.clone();
                 walk.last = u64::MAX;
             }
-            match self.keyspace(name, roots.get(name).copied().unwrap_or(0), &mut walk.last).await {
+
+            let theirs = roots.get(name).copied().unwrap_or(0);
+            match self.keyspace(name, theirs, &mut walk.last).await {
                 Ok(()) => {}
+
+                // A refusal of one keyspace must not keep the others from being compared.
                 Err(status) if status.code == Code::AppError && !is_unfinished(&status) => {
                     if status.message == NO_ROOM {
                         walk.overflow.insert(name.clone());
                     }
                     walk.refusal.get_or_insert(status);
                 }
+
+                // The next exchange with this peer can resume the walk.
                 Err(status) => {
                     let mut walks = lock(&self.shared.walks);
                     walks.retain(|peer, _| self.replica.standing.is_live(*peer));
@@ -259,8 +284,29 @@ impl<'a> Exchange<'a> {
                 }
             }
         }
+
         self.replica.note_overflow(self.peer, walk.overflow);
         walk.refusal.map_or(Ok(walk.begun), Err)
+    }
+
+    /// Takes the interrupted walk with the peer if it has the same terms, or else begins a new one.
+    fn resume_or_begin_walk(&self) -> Walk {
+        let mut terms = self.terms;
+        // The list of keepers changes whenever any replica starts, which voids no comparison.
+        terms.badge.suffix = None;
+
+        let stopped = lock(&self.shared.walks).remove(&self.peer);
+        match stopped {
+            Some(walk) if walk.terms == terms => walk,
+            _ => Walk {
+                terms,
+                begun: self.begun,
+                keyspace: String::new(),
+                last: u64::MAX,
+                refusal: None,
+                overflow: BTreeSet::new(),
+            },
+        }
     }
 
     /// Synchronizes the keyspace `name`, whose root hash at the peer is `theirs`, by descending
@@ -268,62 +314,82 @@ impl<'a> Exchange<'a> {
     /// checkpoint. Differences are transferred once they fill a message, which bounds memory use.
     async fn keyspace(&self, name: &str, theirs: u64, last: &mut u64) -> Result<(), Status> {
         self.replica.documents.rebuild_if_doubtful(name).await.map_err(Failure::Storage)?;
+        if self.should_copy(name, theirs) {
+            self.copy(name).await?;
+        }
+
+        let mut differences = Differences::default();
+        self.look(name, Range::ALL, theirs, &mut differences).await?;
+        for round in 1.. {
+            let Some(next) = differences.compare.last().copied() else { break };
+
+            // The checkpoint may pass a range only after its differences have been transferred.
+            // All hashes above `next` have been compared, because the greatest ranges go first.
+            if differences.is_moved() || round % ROUNDS_MAX == 0 {
+                self.move_all(name, &mut differences).await?;
+                *last = next.end().min(*last);
+            }
+            self.compare_next(name, *last, &mut differences).await?;
+        }
+
+        self.move_all(name, &mut differences).await
+    }
+
+    /// Returns whether to copy the keyspace `name` in key order before comparing it. `theirs` is
+    /// its root hash at the peer.
+    fn should_copy(&self, name: &str, theirs: u64) -> bool {
         // Do not copy from a joining peer: its own copy may have only the first keys so far.
         let may_copy = self.terms.fetches
             && self.replica.standing.is_joining()
             && self.terms.badge.phase != Phase::Joining;
         let ours = self.replica.documents.index(name, |index| index.sum(Range::ALL).sum);
-        if may_copy && theirs != 0 && theirs != ours {
-            self.copy(name).await?;
+        may_copy && theirs != 0 && theirs != ours
+    }
+
+    /// Sends one `Compare` request for the greatest pending ranges, and queues the differences that
+    /// the reply shows. Subranges that start above the checkpoint `last` are skipped.
+    async fn compare_next(
+        &self,
+        name: &str,
+        last: u64,
+        differences: &mut Differences,
+    ) -> Result<(), Status> {
+        let first = differences.compare.len().saturating_sub(COMPARE_MAX);
+        let ranges = differences.compare.split_off(first);
+        let asked = ranges.iter().map(|range| (range.depth, range.start)).collect();
+        let reply =
+            self.transfer.ask(&Compare { keyspace: name.to_owned(), ranges: asked }).await?;
+        if reply.len() != ranges.len() {
+            return Err(self.replica.refuse("the number of answers"));
         }
-        let mut differences = Differences::default();
-        self.look(name, Range::ALL, theirs, &mut differences).await?;
-        for round in 1.. {
-            let Some(next) = differences.compare.last().copied() else { break };
-            if differences.is_moved() || round % ROUNDS_MAX == 0 {
-                self.move_all(name, &mut differences).await?;
-                *last = next.end().min(*last);
-            }
-            let stack = &mut differences.compare;
-            let ranges: Vec<Range> = stack.split_off(stack.len().saturating_sub(COMPARE_MAX));
-            let asked = ranges.iter().map(|range| (range.depth, range.start)).collect();
-            let reply =
-                self.transfer.ask(&Compare { keyspace: name.to_owned(), ranges: asked }).await?;
-            if reply.len() != ranges.len() {
-                return Err(self.replica.refuse("the number of answers"));
-            }
-            for (range, compared) in ranges.into_iter().zip(reply.iter()) {
-                match compared {
-                    ArchivedCompared::Children(sums) => {
-                        // Require exactly 16 sums of a range that can be split, or the descent
-                        // might not end.
-                        if sums.len() != CHILDREN || range.children().count() != CHILDREN {
-                            return Err(self.replica.refuse("the number of sums"));
-                        }
-                        let open = range.children().take_while(|child| child.start <= *last);
-                        for (child, sum) in open.zip(sums.iter()) {
-                            self.look(name, child, sum.to_native(), &mut differences).await?;
-                        }
+
+        for (range, compared) in ranges.into_iter().zip(reply.iter()) {
+            match compared {
+                ArchivedCompared::Children(sums) => {
+                    // Require exactly 16 sums of a range that can be split, or the descent might
+                    // not end.
+                    if sums.len() != CHILDREN || range.children().count() != CHILDREN {
+                        return Err(self.replica.refuse("the number of sums"));
                     }
-                    ArchivedCompared::Listed(list) => {
-                        let is_one = range.depth == DEPTH_MAX;
-                        if list.len() > if is_one { BATCH_MAX } else { LISTED_MAX } {
-                            return Err(self.replica.refuse("the number of entries"));
-                        }
-                        let listed = |entry: &rkyv::Archived<(u64, u64, u64)>| Listed {
-                            hash: entry.0.to_native(),
-                            version: Version {
-                                stamp: Timestamp::from_raw(entry.1.to_native()),
-                                node: NodeId::new(entry.2.to_native()),
-                            },
-                        };
-                        let theirs = list.iter().map(listed).collect();
-                        self.compare(name, range, theirs, &mut differences).await?;
+
+                    let open = range.children().take_while(|child| child.start <= last);
+                    for (child, sum) in open.zip(sums.iter()) {
+                        self.look(name, child, sum.to_native(), differences).await?;
                     }
+                }
+                ArchivedCompared::Listed(list) => {
+                    // A range of one hash cannot be split, so its list may be longer.
+                    let len_max = if range.depth == DEPTH_MAX { BATCH_MAX } else { LISTED_MAX };
+                    if list.len() > len_max {
+                        return Err(self.replica.refuse("the number of entries"));
+                    }
+
+                    let theirs = list.iter().map(listed_of).collect();
+                    self.compare(name, range, theirs, differences).await?;
                 }
             }
         }
-        self.move_all(name, &mut differences).await
+        Ok(())
     }
 
     /// Compares the local hash sum of `range` with the peer's sum `theirs`. If they differ, queues
@@ -339,14 +405,18 @@ impl<'a> Exchange<'a> {
         if ours.sum == theirs && (theirs != 0 || ours.count == 0) {
             return Ok(());
         }
+
         if theirs == 0 {
             // The peer has nothing in this range, so it lacks every local entry.
             return self.missing(name, range, &BTreeMap::new(), differences).await;
         }
         if ours.count == 0 {
-            differences.fetch.extend(self.terms.fetches.then_some(range));
+            if self.terms.fetches {
+                differences.fetch.push(range);
+            }
             return self.move_some(name, differences).await;
         }
+
         differences.compare.push(range);
         Ok(())
     }
@@ -367,6 +437,7 @@ impl<'a> Exchange<'a> {
             }
             by_hash.entry(hash).or_default().push(version);
         }
+
         for (hash, versions) in &by_hash {
             let ours = self.replica.documents.index(name, |index| index.list(Range::one(*hash)));
             let is_ours = |version: &Version| ours.iter().any(|entry| entry.version == *version);
@@ -375,13 +446,14 @@ impl<'a> Exchange<'a> {
             let is_older = |version: &Version| {
                 ours.len() == 1 && versions.len() == 1 && ours[0].version > *version
             };
-            if self.terms.fetches
-                && versions.iter().any(|version| !is_ours(version) && !is_older(version))
-            {
+            let is_wanted = |version: &Version| !is_ours(version) && !is_older(version);
+
+            if self.terms.fetches && versions.iter().any(is_wanted) {
                 differences.fetch.push(Range::one(*hash));
                 self.move_some(name, differences).await?;
             }
         }
+
         self.missing(name, range, &by_hash, differences).await
     }
 
@@ -398,18 +470,24 @@ impl<'a> Exchange<'a> {
         if self.terms.surplus == Surplus::Kept {
             return Ok(());
         }
+
         let mut after: Option<Key> = None;
         loop {
             let entries = self.replica.documents.keys(name, range, after.as_ref(), BATCH_MAX);
             let is_last = entries.len() < BATCH_MAX;
             after = entries.last().map(|entry| entry.key.clone());
+
             for entry in entries {
                 match theirs.get(&hash_of(&entry.key)) {
+                    // The peer holds this version.
                     Some(versions) if versions.contains(&entry.version) => {}
+
+                    // The peer holds a newer version, which is certain only if it lists one key.
                     Some(versions) if versions.len() == 1 && versions[0] > entry.version => {}
                     _ => differences.surplus.push(entry),
                 }
             }
+
             self.move_some(name, differences).await?;
             if is_last {
                 return Ok(());
@@ -425,19 +503,21 @@ impl<'a> Exchange<'a> {
         Ok(())
     }
 
+    /// Fetches the pending ranges, and then sends or drops the surplus as the terms say.
     async fn move_all(&self, name: &str, differences: &mut Differences) -> Result<(), Status> {
-        let rest =
-            Differences { compare: take(&mut differences.compare), ..Differences::default() };
-        let Differences { fetch, mut surplus, .. } = replace(differences, rest);
+        let fetch = take(&mut differences.fetch);
+        let mut surplus = take(&mut differences.surplus);
         for ranges in fetch.chunks(RANGES_MAX) {
             self.transfer.fetch(name, ranges).await?;
         }
+
         // The floor does not apply to own writes that were never handed over. Versions up to 0.1.4
         // would refuse them.
         let state = self.replica.standing.state();
         let is_unsettled =
             |entry: &Entry| state.keepers().is_unsettled(state.own_id(), entry.version);
         let is_upgraded = self.terms.badge.suffix.is_some();
+
         match self.terms.surplus {
             Surplus::Kept => {}
             Surplus::Sent(floor) => {
@@ -445,21 +525,22 @@ impl<'a> Exchange<'a> {
                     entry.version.stamp > floor || (is_upgraded && is_unsettled(entry))
                 });
                 for entries in surplus.chunks(BATCH_MAX) {
-                    self.transfer
-                        .push(name, entries.iter().map(|entry| entry.key.clone()).collect())
-                        .await?;
+                    let keys = entries.iter().map(|entry| entry.key.clone()).collect();
+                    self.transfer.push(name, keys).await?;
                 }
             }
             Surplus::Dropped(floor) => {
                 // Tombstones stay, because they cannot revive a deleted key.
-                let documents =
-                    surplus.into_iter().filter(|entry| !entry.is_tombstone && !is_unsettled(entry));
-                let documents = documents.map(|entry| (entry.key, entry.version));
+                surplus.retain(|entry| !entry.is_tombstone && !is_unsettled(entry));
+                let documents = surplus.into_iter().map(|entry| (entry.key, entry.version));
+
+                // Only the documents that were not handed over count as lost.
                 let handed_over_at = state.keeping.handed_over_at;
                 let (older, newer) =
                     documents.partition(|(_, version)| version.stamp <= handed_over_at);
                 self.replica.cleanse(name, older, floor).await?;
-                self.lost.fetch_add(self.replica.cleanse(name, newer, floor).await?, Relaxed);
+                let lost = self.replica.cleanse(name, newer, floor).await?;
+                self.lost.fetch_add(lost, Relaxed);
             }
         }
         Ok(())
@@ -473,6 +554,14 @@ fn roots_of(reply: &ArchivedRootsReply) -> Result<BTreeMap<String, u64>, Invalid
     }
     let roots = reply.roots.iter();
     roots.map(|root| Ok((wire::keyspace(&root.0)?.to_owned(), root.1.to_native()))).collect()
+}
+
+/// Converts an entry of a `Compare` reply: a key hash, a timestamp and the writer's node id.
+fn listed_of(entry: &rkyv::Archived<(u64, u64, u64)>) -> Listed {
+    let hash = entry.0.to_native();
+    let stamp = Timestamp::from_raw(entry.1.to_native());
+    let node = NodeId::new(entry.2.to_native());
+    Listed { hash, version: Version { stamp, node } }
 }
 
 #[cfg(test)]

@@ -59,8 +59,15 @@ enum Wake {
 
 impl Exchanger {
     pub(crate) fn new(shared: Arc<Shared>, rng: Rng, watch: Watch, wakeups: Receiver<()>) -> Self {
-        let (running, advertised) = Default::default();
-        Self { shared, rng, watch, wakeups, running, regular_at: Instant::FAR_FUTURE, advertised }
+        Self {
+            shared,
+            rng,
+            watch,
+            wakeups,
+            running: Arc::default(),
+            regular_at: Instant::FAR_FUTURE,
+            advertised: BTreeMap::new(),
+        }
     }
 
     pub(crate) async fn run(mut self) {
@@ -100,18 +107,13 @@ impl Exchanger {
     /// Waits until an exchange should start, and returns its peer. Returns `None` once the node has
     /// ended or the store is closed.
     async fn wait(&mut self) -> Option<NodeId> {
-        let soon = (self.shared.config.exchange_interval / SOONER).min(SOON_MAX);
         let mut due_at = Instant::FAR_FUTURE;
         let mut is_due = self.is_due();
         loop {
             if std::mem::take(&mut is_due) {
-                // Add a random delay, because all replicas notice a new peer at the same time.
-                let now = self.now()?;
-                // Reads, writes or a ballot may wait for this exchange.
-                let is_urgent = !self.shared.readiness.wanted().is_empty();
-                due_at = due_at
-                    .min(now + self.about(if is_urgent { soon.min(LOOK_AGAIN) } else { soon }));
+                due_at = due_at.min(self.draw_start()?);
             }
+
             // At `EXCHANGES_MAX`, suspend the periodic timer. A finishing exchange wakes this loop.
             let regular_at = if self.has_room() { self.regular_at } else { Instant::FAR_FUTURE };
             let sleep = self.shared.replica.node().ok()?.sleep_until(due_at.min(regular_at));
@@ -125,6 +127,7 @@ impl Exchanger {
                 Wake::Request
             };
             let event = async { Wake::Event(self.watch.next().await) };
+
             match or(event, or(time, request)).await {
                 Wake::Time => {
                     due_at = Instant::FAR_FUTURE;
@@ -140,6 +143,22 @@ impl Exchanger {
                 }
             }
         }
+    }
+
+    /// Draws the time at which a requested exchange starts. Returns `None` once the node has ended
+    /// or the store is closed.
+    fn draw_start(&mut self) -> Option<Instant> {
+        let now = self.now()?;
+        let mut delay = (self.shared.config.exchange_interval / SOONER).min(SOON_MAX);
+
+        // Reads, writes or a ballot may wait for this exchange.
+        let is_urgent = !self.shared.readiness.wanted().is_empty();
+        if is_urgent {
+            delay = delay.min(LOOK_AGAIN);
+        }
+
+        // The delay is random, because all replicas notice a new peer at the same time.
+        Some(now + self.about(delay))
     }
 
     fn now(&self) -> Option<Instant> {
@@ -161,13 +180,17 @@ impl Exchanger {
         if replica.standing.badge().phase == Phase::Ready {
             return held;
         }
+
         let sick = self.shared.sick_peers();
         let far = |census: &Census<'_>| {
             let is_near = |peer: &Peer<'_>| peer.data_center == census.data_center;
             let is_busy = |id| held.contains(&id) || self.shared.spread.is_rung(id);
             let mut healthy = census.voting_peers().filter(|peer| !sick.contains(&peer.id));
-            let waits = healthy.any(|peer| is_near(peer) && is_busy(peer.id));
-            let far = census.peers.iter().filter(|peer| waits && !is_near(peer));
+            if !healthy.any(|peer| is_near(peer) && is_busy(peer.id)) {
+                return Vec::new();
+            }
+
+            let far = census.peers.iter().filter(|peer| !is_near(peer));
             far.map(|peer| peer.id).collect::<Vec<_>>()
         };
         let far = replica.standing.census(far).unwrap_or_default();
@@ -186,6 +209,7 @@ impl Exchanger {
         if !self.has_room() {
             return None;
         }
+
         let held = self.held_back();
         let mut drawn = None;
         if now >= self.regular_at {
@@ -211,13 +235,16 @@ impl Exchanger {
             Event::Updated(member) if self.note_advertisement(member) => {
                 self.maybe_request_exchange(member.id);
             }
-            Event::Died(member) | Event::Left(member) => _ = self.advertised.remove(&member.id),
+            Event::Died(member) | Event::Left(member) => {
+                self.advertised.remove(&member.id);
+            }
             Event::Lost(_) => self.request_all_exchanges(),
             Event::Message { .. } | Event::Broadcast { .. } => {
                 return self.shared.replica.node().map(drop);
             }
             _ => {}
         }
+
         self.shared.replica.standing.stir();
         self.shared.replica.node().map(drop)
     }
@@ -278,17 +305,24 @@ impl UnderWay {
         let runtime = shared.replica.runtime();
         let Err(status) = Exchange::run(&shared, self.peer, Purpose::Equalise).await else {
             shared.replica.counters().exchanges += 1;
-            return lock(&shared.setbacks).clear(self.peer);
+            lock(&shared.setbacks).clear(self.peer);
+            return;
         };
+
         shared.replica.counters().exchanges_failed += 1;
         if is_unfinished(&status) {
+            // Such a failure is no setback, so the next exchange needs no pause.
             lock(&shared.setbacks).clear(self.peer);
-            return shared.spread.request_exchange(self.peer);
+            shared.spread.request_exchange(self.peer);
+            return;
         }
+
         let now = runtime.now().mono;
         let live = shared.replica.standing.peers();
         lock(&shared.setbacks).retain(&live);
         let until = lock(&shared.setbacks).note_failure(self.peer, now);
+
+        // The pause must not occupy one of the `EXCHANGES_MAX` slots.
         drop(self);
         runtime.sleep_until(until).await;
         shared.spread.wake();

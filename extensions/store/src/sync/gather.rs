@@ -95,23 +95,24 @@ where
     fn poll(&mut self, cx: &mut Context<'_>) {
         let mut at = 0;
         while at < self.open.len() {
-            match self.open[at].asking.as_mut().poll(cx) {
-                Poll::Pending => at += 1,
-                Poll::Ready(result) => {
-                    let Open { node, group, .. } = self.open.remove(at);
-                    match result {
-                        Ok(answer) => {
-                            self.answers.push((node, answer));
-                            self.have[group] += 1;
-                        }
-                        Err(status) => self.failures.push((node, status)),
-                    }
-                    // A backup request may already be in flight. A new one is appended to `open`,
-                    // so this loop polls it too.
-                    let open = self.open.iter().filter(|request| request.group == group).count();
-                    self.begin(group, self.missing(group).saturating_sub(open));
+            let Poll::Ready(result) = self.open[at].asking.as_mut().poll(cx) else {
+                at += 1;
+                continue;
+            };
+
+            let Open { node, group, .. } = self.open.remove(at);
+            match result {
+                Ok(answer) => {
+                    self.answers.push((node, answer));
+                    self.have[group] += 1;
                 }
+                Err(status) => self.failures.push((node, status)),
             }
+
+            // A backup request may already be in flight. A new one is appended to `open`, so this
+            // loop polls it too.
+            let open = self.open.iter().filter(|request| request.group == group).count();
+            self.begin(group, self.missing(group).saturating_sub(open));
         }
     }
 }
@@ -141,6 +142,7 @@ where
         failures: Vec::new(),
     };
     gathering.stand_in();
+
     let mut time: Option<Pin<Box<dyn Future<Output = ()> + Send>>> = None;
     poll_fn(|cx| {
         loop {
@@ -148,6 +150,8 @@ where
             if gathering.missing_in_all() == 0 || gathering.open.is_empty() || is_void() {
                 return Poll::Ready(());
             }
+
+            // The timer only starts backup requests, so it is needless once all are asked.
             if gathering.left.is_empty() {
                 return Poll::Pending;
             }
@@ -160,6 +164,7 @@ where
         }
     })
     .await;
+
     let met = gathering.have.iter().zip(&quota.needs).map(|(have, need)| have.min(need)).sum();
     let lacking = gathering.missing_in_all();
     Gathered { answers: gathering.answers, failures: gathering.failures, met, lacking }
@@ -199,6 +204,7 @@ impl Patience {
             latest.times.pop_front();
         }
         latest.times.push_back(time);
+
         latest.since += 1;
         if latest.since >= ANSWERS_SINCE_MAX {
             let mut times: Vec<Duration> = latest.times.iter().copied().collect();

@@ -11,6 +11,7 @@ use futures_util::stream::FuturesUnordered;
 use super::peers;
 use super::shared::Shared;
 use crate::replica::Failure;
+use crate::roster::census::Census;
 
 #[derive(Default)]
 pub(super) struct Greetings {
@@ -28,20 +29,16 @@ impl Greetings {
         let replica = &shared.replica;
         let now = replica.runtime().now().mono;
         let silence_max = replica.node()?.pause_forgiven().saturating_mul(2);
-        let mut lacking: BTreeSet<NodeId> = replica.standing.census(|census| {
-            let peers = census.voting_peers().filter(|peer| !peer.is_old);
-            peers
-                .filter(|peer| peer.data_center == census.data_center)
-                .map(|peer| peer.id)
-                .collect()
-        })?;
+        let mut lacking = replica.standing.census(local_voters)?;
         self.silent_since.retain(|id, _| lacking.contains(id));
+
         let until = now + shared.config.timeout;
         let mut greetings = FuturesUnordered::new();
         for &id in &lacking {
             self.silent_since.entry(id).or_insert(now);
             greetings.push(async move { (id, peers::greet(replica, id, until).await) });
         }
+
         loop {
             let now = replica.runtime().now().mono;
             let may_be_dead =
@@ -52,12 +49,14 @@ impl Greetings {
                 }
                 return Ok(true);
             }
+
             let Some((id, answer)) = greetings.next().await else { return Ok(false) };
             let Err(status) = answer else {
                 lacking.remove(&id);
                 self.silent_since.remove(&id);
                 continue;
             };
+
             // The voter itself reports an error of its storage, so it is not dead.
             if status.code == Code::AppError {
                 self.silent_since.remove(&id);
@@ -66,4 +65,11 @@ impl Greetings {
             shared.spread.request_exchange(id);
         }
     }
+}
+
+/// Returns the other live voters of the local data centre, except those of release 0.1.1 or 0.1.2.
+fn local_voters(census: &Census<'_>) -> BTreeSet<NodeId> {
+    let current = census.voting_peers().filter(|peer| !peer.is_old);
+    let local = current.filter(|peer| peer.data_center == census.data_center);
+    local.map(|peer| peer.id).collect()
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chinwag::protocol::time::{WallTime, nanos};
+use chinwag::protocol::time::{Instant, WallTime, nanos};
 use chinwag::{NodeId, Timestamp};
 use futures_lite::future::yield_now;
 use futures_util::future::join_all;
@@ -12,7 +12,7 @@ use crate::model::document::Version;
 use crate::model::key::Key;
 use crate::replica::wire::{ArchivedTicket, Confirm, Named, Purge, ReadTurn};
 use crate::replica::{Failure, Replica};
-use crate::roster::badge::Badge;
+use crate::roster::badge::{Badge, CatchUp};
 use crate::roster::census::Census;
 use crate::roster::keepers::KeeperId;
 use crate::roster::state::State;
@@ -56,6 +56,7 @@ impl Janitor {
         let live = self.replica.standing.peers();
         let absent = state.unseated_keepers().filter(|(keeper, _)| !live.contains(&keeper.id));
         let ids: Vec<String> = absent.map(|(keeper, _)| keeper.id.to_string()).collect();
+
         if ids != *reported && !ids.is_empty() && self.is_first() {
             tracing::warn!(
                 target: "chinwag::store",
@@ -76,37 +77,57 @@ impl Janitor {
         let until = now.mono + self.replica.config.purge_interval;
         let age = nanos(self.replica.config.purge_after);
         let before = Timestamp::at(WallTime::from_nanos(now.wall.as_nanos().saturating_sub(age)));
+
         for keyspace in self.replica.documents.keyspaces() {
-            let mut is_complete = true;
-            for mut tombstones in
-                self.replica.documents.tombstones(&keyspace, before).take_while(|_| self.is_first())
-            {
-                let state = self.replica.standing.state();
-                let count = tombstones.len();
-                let (voters, absent) =
-                    self.replica.standing.census_of(&self.replica.node()?, &state, |census| {
-                        (census.may_purge().then(|| census.voting()), census.unable_to_confirm())
-                    });
-                let turns = self.keep_receipted(&absent, &keyspace, &mut tombstones);
-                let Some((voters, turns)) = voters.zip(turns) else {
-                    is_complete = false;
-                    break;
-                };
-                is_complete &= tombstones.len() == count;
-                if tombstones.is_empty() {
-                    yield_now().await;
-                } else if self.purge(&state, &voters, &keyspace, &tombstones, turns).await.is_none()
-                {
-                    // The next round retries with fresh state.
-                    is_complete = false;
-                    break;
-                } else if self.replica.node()?.now().mono >= until {
-                    break;
-                }
-            }
+            let is_complete = self.purge_keyspace(&keyspace, before, until).await?;
             self.replica.counters().purges_failed += u64::from(!is_complete);
         }
         Ok(())
+    }
+
+    /// Purges the tombstones of `keyspace` up to `before` in batches, and stops after the first
+    /// purge that ends at or after `until`. Returns `false` if a tombstone was held back, or a
+    /// purge has failed.
+    async fn purge_keyspace(
+        &self,
+        keyspace: &str,
+        before: Timestamp,
+        until: Instant,
+    ) -> Result<bool, Failure> {
+        let replica = &self.replica;
+        let mut is_complete = true;
+        for mut tombstones in replica.documents.tombstones(keyspace, before) {
+            // The live voters can change between two batches.
+            if !self.is_first() {
+                break;
+            }
+
+            let state = replica.standing.state();
+            let (voters, absent) = replica.standing.census_of(&replica.node()?, &state, |census| {
+                let voters = if census.may_purge() { Some(census.voting()) } else { None };
+                (voters, census.unable_to_confirm())
+            });
+
+            // An absent keeper cannot confirm, so its receipts must cover each tombstone.
+            let count = tombstones.len();
+            let turns = self.keep_receipted(&absent, keyspace, &mut tombstones);
+            let (Some(voters), Some(turns)) = (voters, turns) else { return Ok(false) };
+            is_complete &= tombstones.len() == count;
+            if tombstones.is_empty() {
+                // Without this, a long run of such batches would starve the other tasks.
+                yield_now().await;
+                continue;
+            }
+
+            if self.purge(&state, &voters, keyspace, &tombstones, turns).await.is_none() {
+                // The next round retries with fresh state.
+                return Ok(false);
+            }
+            if replica.node()?.now().mono >= until {
+                break;
+            }
+        }
+        Ok(is_complete)
     }
 
     /// Returns whether this replica votes, and no other live voter has a lower id.
@@ -146,14 +167,18 @@ impl Janitor {
     ) -> Option<()> {
         let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
         let replica = &self.replica;
-        let badge = state.badge(true, &replica.config);
+        let badge = state.badge(CatchUp::Done, &replica.config);
         let me = replica.me;
+
         // This replica confirms like every other voter: it holds the tombstones durably, and its
         // later messages get later turns.
-        if !replica.amend(|state| state.handle_confirm(&badge, horizon)).await.ok()? {
+        let is_confirmed =
+            replica.amend(|state| state.handle_confirm(&badge, horizon)).await.ok()?;
+        if !is_confirmed {
             return None;
         }
         turns.insert(me, replica.standing.turn().ok()?);
+
         let origin = replica.standing.freshness(None).ok()?;
         let message = Confirm {
             origin,
@@ -166,6 +191,7 @@ impl Janitor {
         for (id, turn) in others().zip(confirmed) {
             turns.insert(id, turn?);
         }
+
         self.forget(keyspace, tombstones, &turns, others().collect()).await
     }
 
@@ -176,8 +202,9 @@ impl Janitor {
         let client = self.replica.node().ok()?.client::<StoreService>(node);
         let config = &self.replica.config;
         let client = client.timeout(config.timeout);
-        let badge = state.badge(true, config);
+        let badge = state.badge(CatchUp::Done, config);
         let mut reply = peers::send(&client, message, badge).await.ok()?;
+
         let ticket = reply.body.stale.as_ref().map(ArchivedTicket::check);
         if let Some(ticket) = ticket {
             // Resend the same tombstones: even one that was purged meanwhile cannot revive a key.
@@ -185,9 +212,10 @@ impl Janitor {
             reply =
                 peers::send(&client, &Confirm { origin, ..message.clone() }, badge).await.ok()?;
         }
+
         let badge = Badge::of(&reply.headers).ok()?;
         let counts = badge.holder.is_some() && badge.votes_in(state.roster(), node);
-        (counts && reply.body.is_held).then(|| reply.body.origin.turn.of_sender())
+        if counts && reply.body.is_held { Some(reply.body.origin.turn.of_sender()) } else { None }
     }
 
     /// Tells the voters `others` to remove the `tombstones`, and then removes them locally.
@@ -205,6 +233,7 @@ impl Janitor {
             tombstones: Named::all_of(tombstones),
             turns: turns.iter().map(|(node, turn)| (node.get(), (*turn).into())).collect(),
         };
+
         let node = self.replica.node().ok()?;
         let notified = join_all(others.into_iter().map(|other| {
             let client = node.client::<StoreService>(other).timeout(self.replica.config.timeout);
@@ -212,8 +241,9 @@ impl Janitor {
             async move { client.call(message).await }
         }));
         let are_notified = notified.await.iter().all(Result::is_ok);
+
         let turns = turns.iter().map(|(node, turn)| (*node, *turn)).collect();
         let purged = self.replica.purge(keyspace, tombstones.to_vec(), turns).await.ok()?;
-        (purged.is_some() && are_notified).then_some(())
+        if purged.is_some() && are_notified { Some(()) } else { None }
     }
 }

@@ -13,6 +13,7 @@ pub(super) fn by_distance(topology: &Topology, turn: usize) -> Vec<NodeId> {
         let is_remote = *name != topology.local_data_center();
         (is_remote, topology.data_center_rtt(name).unwrap_or(Duration::MAX))
     });
+
     let mut order = Vec::with_capacity(topology.len());
     for (_, members) in sites {
         let start = order.len();

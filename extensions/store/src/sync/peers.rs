@@ -60,12 +60,15 @@ where
         let result = ask().await;
         let is_refused =
             |status: &Status| status.code == Code::AppError && status.message == NOT_A_REPLICA;
-        // A peer that refuses a run which has left will not admit it later.
-        if !result.as_ref().is_err_and(is_refused)
-            || replica.node()?.members().local().state == State::Left
-        {
+        if !result.as_ref().is_err_and(is_refused) {
             return result;
         }
+
+        // A peer that refuses a run which has left will not admit it later.
+        if replica.node()?.members().local().state == State::Left {
+            return result;
+        }
+
         replica.standing.keep_advertised();
         let sleep = replica.node()?.sleep(AGAIN_AFTER);
         sleep.await;
@@ -94,6 +97,7 @@ pub(crate) async fn ask_roots(
     let request =
         client.request::<Roots>(&roots).header(ledger::HEADER, &header).map_err(unsent)?;
     let reply = request.header(badge::HEADER, &badge).map_err(unsent)?.send().await?;
+
     let (statement, badge) =
         replica.handle_ledger(client.peer(), &reply.body.roster, &reply.headers).await?;
     Ok((reply, statement, badge))
@@ -123,14 +127,18 @@ pub(crate) async fn agree(
         call.header(badge::HEADER, &badge).map_err(unsent)?.send().await
     };
     let reply = until_admitted(replica, ask).await?;
+
     let (theirs, vote) = replica.checked(reply.body.check())?;
     let badge = replica.checked(Badge::of(&reply.headers))?;
+
     replica.adopt(&theirs).await?;
-    let latest = match replica.standing.state().shares_keepers(&badge) {
-        true => badge,
-        false => merge_keepers(replica, &client).await?,
+    let latest = if replica.standing.state().shares_keepers(&badge) {
+        badge
+    } else {
+        merge_keepers(replica, &client).await?
     };
     replica.standing.hear(peer, latest, None)?;
+
     if replica.standing.is_joining() && !reply.body.away.is_empty() {
         // Adopt the peer's earlier absence times. If each deployment uses new ids, no replica might
         // otherwise live long enough to remove a dead voter.
@@ -140,11 +148,9 @@ pub(crate) async fn agree(
             .collect();
         let noted = replica.amend(|state| {
             for (id, since) in away {
-                state
-                    .agreement
-                    .away
-                    .entry(id)
-                    .and_modify(|absence| absence.since = absence.since.min(since));
+                if let Some(absence) = state.agreement.away.get_mut(&id) {
+                    absence.since = absence.since.min(since);
+                }
             }
         });
         noted.await?;

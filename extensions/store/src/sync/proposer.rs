@@ -18,6 +18,7 @@ use super::shared::{Shared, UPKEEP_EVERY};
 use super::{acceptor, peers};
 use crate::replica::Failure;
 use crate::replica::wire::{Motion, Vote};
+use crate::roster::census::Census;
 use crate::roster::changes::Intent;
 use crate::roster::state::State;
 use crate::roster::{Change, Origin, Roster, RosterId};
@@ -73,6 +74,7 @@ impl Proposer {
     pub(crate) async fn run(mut self) -> Result<(), Failure> {
         let shared = self.shared.clone();
         shared.survey.ask().await?;
+
         loop {
             let stirred = shared.replica.standing.stirred();
             let next = match self.step().await {
@@ -94,6 +96,7 @@ impl Proposer {
         let intent = shared.intent();
         let now = replica.node()?.now();
         let idle = Some(now.mono + UPKEEP_EVERY);
+
         // The node cannot tell which voters are absent before it has found the cluster.
         if intent == Intent::Stay && !shared.survey.has_found_cluster()? {
             return Ok(idle);
@@ -102,9 +105,11 @@ impl Proposer {
         if replica.disk.failure().is_some() {
             return Ok(idle);
         }
+
         if replica.standing.state().is_seated() {
             self.greetings = Greetings::default();
         }
+
         let drawn = Origin::drawn(self.rng.next_u64());
         let (under, proposal, may_found) = replica.standing.census(|census| {
             let has_copied = !shared.readiness.compared(census.state).is_empty();
@@ -112,15 +117,18 @@ impl Proposer {
             let proposal = change.map(|change| (change.clone(), census.proposal(change, drawn)));
             (census.roster().id(), proposal, census.founding(drawn).is_some())
         })?;
+
         let due = proposal.as_ref().map(|(change, _)| (change.clone(), shared.commands()));
         if due != self.due {
             // A new request id makes the voters catch up again before they accept.
             self.due = due;
             self.request = RequestId(self.rng.next_u64());
         }
+
         if may_found && intent == Intent::Stay {
             return self.found(drawn).await;
         }
+
         let Some((change, next)) = proposal else { return Ok(idle) };
         let removes = if let Change::Remove(id) = change { Some(id) } else { None };
         if self.under != under {
@@ -128,6 +136,8 @@ impl Proposer {
             self.ballot = 0;
             self.failures = 0;
         }
+
+        // A seat raises the quorum, so a joining replica asks for one only if it could then vote.
         let is_joining = removes.is_none() && replica.standing.is_joining();
         if is_joining && !shared.readiness.could_vote_without(&BTreeSet::new())? {
             return Ok(idle);
@@ -136,6 +146,7 @@ impl Proposer {
         if is_joining && !must_wait {
             replica.amend(State::release_unprotected_term).await?;
         }
+
         let chosen = if must_wait { None } else { self.propose(removes, next).await? };
         match chosen {
             Some(chosen) => replica.adopt(&chosen).await?,
@@ -150,17 +161,22 @@ impl Proposer {
         let replica = &self.shared.replica;
         let survey = &self.shared.survey;
         survey.ask().await?;
-        let (now, has_seeds) =
-            replica.node().map(|node| (node.now().mono, !node.seeds().is_empty()))?;
+        let (now, has_seeds) = {
+            let node = replica.node()?;
+            (node.now().mono, !node.seeds().is_empty())
+        };
         let (roster, is_alone) =
             replica.standing.census(|census| (census.founding(drawn), census.is_alone()))?;
         let Some(roster) = roster else { return Ok(Some(now + UPKEEP_EVERY)) };
+
         // A lone, unused replica creates no roster: it may be an emptied one that finds the others
         // late.
         let is_unused = is_alone && replica.documents.is_empty() && !self.shared.is_roster_wanted();
         if is_unused && replica.standing.is_joining() {
             return Ok(Some(now + UPKEEP_EVERY));
         }
+
+        // A seed that already has the store may answer later than one that is new.
         if has_seeds && !is_alone && roster.id().origin != Origin::UPGRADED {
             let wait = FOUNDING_WAIT_MAX.min(self.shared.config.timeout / 4);
             let until = *self.founds_since.get_or_insert(now) + wait;
@@ -168,6 +184,7 @@ impl Proposer {
                 return Ok(Some(until));
             }
         }
+
         // Founders vote at once, so they must first be keepers and hold each other's records.
         let state = replica.standing.state();
         let new = replica.standing.census(|census| census.new_peers_in(&roster))?;
@@ -179,8 +196,10 @@ impl Proposer {
             join_all(new.into_iter().map(invite)).await;
             return Ok(Some(now + UPKEEP_EVERY));
         }
+
         self.founds_since = None;
-        replica.adopt(&roster).await.map(|()| None)
+        replica.adopt(&roster).await?;
+        Ok(None)
     }
 
     /// Runs one Paxos ballot for `next`, which removes the voter `removes`, if any. Returns the
@@ -193,12 +212,18 @@ impl Proposer {
         let known = self.ballot.max(self.shared.replica.standing.state().agreement.promised);
         let ballot = known + 1 + self.rng.below_u64(BALLOT_STEP_MAX);
         self.ballot = ballot;
+
         let Some(promises) = self.poll(Motion::Prepare { ballot, removes }).await? else {
             return Ok(None);
         };
+
         // A proposal that a voter has accepted may already be chosen, so it takes precedence.
         let accepted = promises.into_iter().filter_map(|vote| vote.accepted);
-        let next = accepted.max_by_key(|(ballot, _)| *ballot).map_or(next, |(_, next)| next);
+        let next = match accepted.max_by_key(|(ballot, _)| *ballot) {
+            Some((_, earlier)) => earlier,
+            None => next,
+        };
+
         let gone = self.shared.replica.standing.census(|census| census.gone())?;
         let votes = self.poll(Motion::Accept { ballot, next: next.clone(), gone }).await?;
         Ok(votes.map(|_| next))
@@ -216,19 +241,23 @@ impl Proposer {
         if roster.id() != self.under {
             return Ok(None);
         }
+
         let until = replica.node()?.now().mono + shared.config.timeout;
         let ask = |id: NodeId| async move {
             if id == replica.me {
                 let vote = acceptor::vote(shared, (id, request), roster.id(), motion.clone());
                 return Ok((id, vote.await?));
             }
+
             let (mut vote, badge) =
                 peers::agree(replica, id, roster, (motion, request), until).await?;
+            // A vote counts only if its sender is a voter of this very roster.
             vote.is_granted &= badge.votes_in(roster, id);
             Ok::<_, Status>((id, vote))
         };
         let acceptors = replica.standing.census(|census| census.acceptors())?;
         let mut asking: FuturesUnordered<_> = acceptors.into_iter().map(ask).collect();
+
         let mut granted = BTreeSet::new();
         let mut votes = Vec::new();
         let is_departure = state.is_seated()
@@ -240,11 +269,14 @@ impl Proposer {
             if current != self.under {
                 return Ok(None);
             }
+
+            // A voter that removes itself also needs promises from a majority of the rest.
             let is_needed = is_departure
                 && !replica.standing.census(|census| census.can_do_without_me(&granted))?;
             if is_decided && !is_needed {
                 return Ok(Some(votes));
             }
+
             match asking.next().await {
                 Some(Ok((id, vote))) if vote.is_granted => {
                     granted.insert(id);
@@ -268,10 +300,11 @@ impl Proposer {
         let longest = PAUSE_FIRST * (1 << self.failures.min(8)) + 2 * now.since(begun);
         self.failures += 1;
         let pause = Duration::from_nanos(self.rng.below_u64(nanos(longest.min(PAUSE_MAX))));
+
         let under = self.under;
-        let moved = self
-            .shared
-            .wait_for(now + pause, |census| (census.roster().id() != under).then_some(()));
-        moved.await.map(drop)
+        let has_moved = |census: &Census<'_>| {
+            if census.roster().id() == under { None } else { Some(()) }
+        };
+        self.shared.wait_for(now + pause, has_moved).await.map(drop)
     }
 }

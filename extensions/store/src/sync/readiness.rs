@@ -48,8 +48,11 @@ impl Readiness {
     /// Returns whether the replica is in the roster but still joining, and has yet to drop the
     /// documents that were purged in its absence.
     pub(crate) fn must_cleanse(&self, state: &State) -> bool {
-        let is_done = || *lock(&self.cleansed) == Some(state.roster().id());
-        state.join.is_joining && state.is_seated() && !(is_done() && state.ledger.is_cleansed())
+        if !state.join.is_joining || !state.is_seated() {
+            return false;
+        }
+        let is_done = *lock(&self.cleansed) == Some(state.roster().id());
+        !(is_done && state.ledger.is_cleansed())
     }
 
     /// Returns the live voters with which the replica still needs an exchange in order to join, to
@@ -58,17 +61,24 @@ impl Readiness {
         let wanted = self.replica.standing.census(|census| {
             let state = census.state;
             let roster = census.roster().id();
+
+            // Once a change is requested, a voter counts only the comparisons that began later.
             let asked =
                 if state.is_voting() { self.evidence().latest_request(roster) } else { None };
             let mut compared = self.evidence().compared(roster, asked.unwrap_or_default());
             if self.must_cleanse(state) {
                 compared.clear();
             }
+
             let lacks = !state.is_voting()
                 || !self.replica.standing.is_ready()
                 || (asked.is_some() && !census.may_accept(&compared, &BTreeSet::new()));
+            if !lacks {
+                return Vec::new();
+            }
+
             let ids = census.voting_peers().map(|peer| peer.id);
-            ids.filter(|id| lacks && !compared.contains(id)).collect()
+            ids.filter(|id| !compared.contains(id)).collect()
         });
         wanted.unwrap_or_default()
     }
@@ -87,7 +97,8 @@ impl Readiness {
             let voters = census.roster().voters().keys().copied();
             let others = BTreeSet::from_iter(voters.filter(|id| *id != census.state.me));
             let healthy = &census.voting() - sick;
-            let lacking = &others - &(&self.compared(census.state) & &healthy);
+            let finished = &self.compared(census.state) & &healthy;
+            let lacking = &others - &finished;
             if lacking.is_empty() { others } else { lacking }
         })
     }
@@ -98,6 +109,7 @@ impl Readiness {
         if self.replica.standing.is_ready() {
             return;
         }
+
         let is_settled = self.survey.is_settled().unwrap_or_default();
         let is_ready = |census: &Census<'_>| {
             census.has_caught_up(&self.compared(census.state)) || (is_settled && census.is_alone())
@@ -116,37 +128,40 @@ impl Readiness {
         if self.replica.standing.is_joining() && is_cleansed && !sick.is_empty() {
             vetting = self.replica.standing.load_vetting().await?;
         }
-        let may_vote = |state: &State| {
-            let has_compared = |census: &Census<'_>| {
-                let compared = self.compared(state);
-                let may_skip =
-                    census.may_vote_beside(&compared, sick) && census.is_vetted(&vetting);
-                !compared.is_empty() && (census.may_vote(&compared) || may_skip)
-            };
-            state.join.is_joining
-                && state.is_seated()
-                && !self.must_cleanse(state)
-                && self
-                    .replica
-                    .node()
-                    .is_ok_and(|node| self.replica.standing.census_of(&node, state, has_compared))
-        };
-        if may_vote(&self.replica.standing.state()) {
+
+        if self.may_vote(&self.replica.standing.state(), sick, &vetting) {
             // The first term begins last, so that a replica which dies earlier holds back no purge.
             self.replica.become_keeper().await?;
             let finished = self.replica.amend(|state| {
-                let is_known = |node| {
-                    self.replica
-                        .standing
-                        .census_of(&node, state, |census| census.is_known_as_keeper())
-                };
-                if may_vote(state) && self.replica.node().is_ok_and(is_known) {
+                // The state may have changed during the waits, so it is checked again.
+                if self.may_vote(state, sick, &vetting) && self.is_known_as_keeper(state) {
                     state.finish_joining();
                 }
             });
             finished.await?;
         }
+
         self.check();
         Ok(())
+    }
+
+    /// Returns whether the replica is joining in `state`, and has done all that it needs to vote.
+    /// The mark `vetting` may allow it to skip the `sick` voters.
+    fn may_vote(&self, state: &State, sick: &BTreeSet<NodeId>, vetting: &[u8]) -> bool {
+        if !state.join.is_joining || !state.is_seated() || self.must_cleanse(state) {
+            return false;
+        }
+
+        let Ok(node) = self.replica.node() else { return false };
+        self.replica.standing.census_of(&node, state, |census| {
+            let compared = self.compared(state);
+            let may_skip = census.may_vote_beside(&compared, sick) && census.is_vetted(vetting);
+            !compared.is_empty() && (census.may_vote(&compared) || may_skip)
+        })
+    }
+
+    fn is_known_as_keeper(&self, state: &State) -> bool {
+        let Ok(node) = self.replica.node() else { return false };
+        self.replica.standing.census_of(&node, state, |census| census.is_known_as_keeper())
     }
 }

@@ -69,17 +69,20 @@ impl Plan {
             if self.joining.contains(&peer) {
                 Box::pin(self.wait_for_vote(shared, peer, until)).await?;
             }
+
             let is_cut = lock(&shared.cuts).has(node.now().mono, peer);
             let answer = if is_cut {
                 Box::pin(or(ask(peer), fail_unless_connected(node, peer, until))).await
             } else {
                 ask(peer).await
             };
+
             if answer.as_ref().is_err_and(|status| status.message == DOES_NOT_COUNT) {
                 has_news.store(true, Ordering::Relaxed);
             }
             answer
         };
+
         let is_void = || has_news.load(Ordering::Relaxed) || self.is_void(&shared.replica);
         gather(node, &self.quota, patience, is_void, ask_voter).await
     }
@@ -92,7 +95,7 @@ impl Plan {
     ) -> Result<(), Status> {
         let has_changed = |census: &Census<'_>| {
             let is_outdated = census.roster().id() != self.state.roster().id();
-            (is_outdated || !census.is_about_to_vote(peer)).then_some(())
+            if is_outdated || !census.is_about_to_vote(peer) { Some(()) } else { None }
         };
         let changed = shared.wait_for(until, has_changed).await?;
         changed.ok_or_else(|| Status::new(Code::AppError, DOES_NOT_COUNT))
@@ -101,13 +104,15 @@ impl Plan {
     /// Returns whether the plan is outdated, because the local roster or voting status has changed
     /// since it was made. A plan for which every answer counts is never outdated.
     pub(crate) fn is_void(&self, replica: &Replica) -> bool {
-        self.counted != Counted::Copies && {
-            let then = &self.state;
-            let now = replica.standing.state();
-            now.roster().id() != then.roster().id()
-                || now.is_voting() != then.is_voting()
-                || (!self.merging.is_empty() && now.keepers() != then.keepers())
+        if self.counted == Counted::Copies {
+            return false;
         }
+
+        let then = &self.state;
+        let now = replica.standing.state();
+        now.roster().id() != then.roster().id()
+            || now.is_voting() != then.is_voting()
+            || (!self.merging.is_empty() && now.keepers() != then.keepers())
     }
 
     /// Returns whether a retry with a new plan may succeed: this plan is outdated, or an answer was
@@ -152,6 +157,7 @@ impl Plan {
         if counts {
             return Ok(());
         }
+
         replica.standing.hear(peer, badge, None)?;
         if !agrees {
             // Run in a node task: this locks the state, and the user may stop polling this future.
@@ -198,20 +204,21 @@ impl Selection {
         let state = replica.standing.state();
         let view = node.members().version();
         let local = |state| {
-            let (quota, merging) = Default::default();
             Ok(Plan {
-                quota,
+                quota: Quota::default(),
                 counted: Counted::Copies,
                 state,
-                merging,
+                merging: BTreeSet::new(),
                 view,
                 joining: BTreeSet::new(),
             })
         };
+
         // If the store was closed meanwhile, the operation's next step returns that error.
         if level == Consistency::None || replica.node().is_err() {
             return local(state);
         }
+
         let counted = Counted::of(level);
         let is_counted_read = access == Access::Read && counted != Counted::Copies;
         let (groups, merging, is_alone) = replica.standing.census_of(node, &state, |census| {
@@ -222,6 +229,7 @@ impl Selection {
             }
             (groups, merging, census.is_alone())
         });
+
         if is_alone && is_counted_read {
             return local(state);
         }
@@ -230,11 +238,15 @@ impl Selection {
             let required = group.needed;
             return Err(SelectError::NotEnoughNodes { live, required });
         }
+
         let mut order = self.order(node, (level, access), &groups);
         let members = node.members();
+        // The sort is stable, so it only moves the replicas that are not alive to the end.
         order.sort_by_key(|(id, _)| {
             members.get(*id).is_none_or(|member| member.state != chinwag::State::Alive)
         });
+
+        // Joining replicas come last, because they are asked only once they vote.
         let mut joining = BTreeSet::new();
         for (at, group) in groups.iter().enumerate() {
             for &id in group.joining.iter().filter(|id| !merging.contains(id)) {
@@ -242,6 +254,7 @@ impl Selection {
                 order.push((id, at));
             }
         }
+
         let needs = groups.iter().map(|group| group.needed).collect();
         Ok(Plan { quota: Quota { needs, order }, counted, state, merging, view, joining })
     }
@@ -254,13 +267,18 @@ impl Selection {
         (level, access): (Consistency, Access),
         groups: &[Group],
     ) -> Vec<(NodeId, usize)> {
-        let seat_of = |id| Some((id, groups.iter().position(|group| group.live.contains(&id))?));
+        let seat_of = |id| {
+            let group = groups.iter().position(|group| group.live.contains(&id))?;
+            Some((id, group))
+        };
         let topology = self.topology(node);
         if node.has_selector() || topology.data_centers().len() == 1 {
             return picked_first(&topology, node, level).filter_map(seat_of).collect();
         }
+
         let nearest = nearest::by_distance(&topology, self.turn.fetch_add(1, Ordering::Relaxed));
         let mut order: Vec<_> = nearest.into_iter().filter_map(seat_of).collect();
+
         let is_local =
             |id: &NodeId| topology.data_center(*id) == Some(topology.local_data_center());
         let stays_local =
@@ -282,9 +300,11 @@ impl Selection {
         let Ok(missing) = replica.standing.census(|census| census.awaited_absentees()) else {
             return;
         };
-        if std::mem::replace(&mut *lock(&self.reported), missing.clone()) == missing {
+        let reported = std::mem::replace(&mut *lock(&self.reported), missing.clone());
+        if reported == missing {
             return;
         }
+
         let ids: Vec<String> = missing.iter().map(NodeId::to_string).collect();
         if !ids.is_empty() {
             tracing::warn!(
@@ -305,6 +325,7 @@ impl Selection {
         {
             return topology.clone();
         }
+
         let local = members.local();
         let replicas = members.members().iter().filter(|member| is_replica(member));
         let others = replicas.map(|member| Candidate {
@@ -312,6 +333,7 @@ impl Selection {
             data_center: member.data_center(),
             rtt: member.rtt,
         });
+
         let version = members.version();
         let id = local.id;
         let data_center = local.data_center();

@@ -137,12 +137,14 @@ impl Handler<Read> for StoreService {
         let bounds = self.admit_question(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let questions = self.replica.checked(wire::questions(&asked.keys, &bounds))?;
+
         let origin = self.replica.standing.freshness(None)?;
         self.replica.documents.rebuild_if_doubtful(keyspace).await.map_err(storage_failed)?;
         let held: Vec<_> = self
             .replica
             .documents
             .index(keyspace, |index| questions.iter().map(|(key, _)| index.version(key)).collect());
+
         let mut newer = Vec::new();
         let mut older = Vec::new();
         for (((key, version), held), at) in questions.iter().zip(held).zip(0_u32..) {
@@ -152,8 +154,10 @@ impl Handler<Read> for StoreService {
                 older.push(at);
             }
         }
+
         let keys: Vec<Key> = newer.iter().map(|(_, key)| key.clone()).collect();
         let got = self.replica.get_some(keyspace, &keys).await.map_err(storage_failed)?;
+
         // The reply covers only the keys before the first document that did not fit.
         let answered = newer.get(got.len()).map_or(count(questions.len()), |(at, _)| *at);
         older.retain(|at| *at < answered);
@@ -189,6 +193,7 @@ impl Handler<Fetch> for StoreService {
         let ranges = self.replica.checked(wire::ranges(&asked.ranges, RANGES_MAX))?;
         let after = asked.after.as_ref().map(|key| wire::key(key));
         let after = self.replica.checked(after.transpose())?;
+
         let origin = self.replica.standing.freshness(None)?;
         self.replica.documents.rebuild_if_doubtful(keyspace).await.map_err(storage_failed)?;
         self.fetch(origin, keyspace, &ranges, after).await
@@ -196,6 +201,8 @@ impl Handler<Fetch> for StoreService {
 }
 
 impl StoreService {
+    /// Reads the documents in `ranges` until one reply is full. The first range resumes after the
+    /// key `after`.
     async fn fetch(
         &self,
         origin: FreshnessClaim,
@@ -210,10 +217,13 @@ impl StoreService {
             let entries = self.replica.documents.keys(keyspace, *range, after.as_ref(), room);
             let keys: Vec<Key> = entries.into_iter().map(|entry| entry.key).collect();
             let got = self.replica.get_some(keyspace, &keys).await.map_err(storage_failed)?;
+
+            // The reply is full, or a document did not fit, so the caller must resume here.
             if got.len() == room || got.len() < keys.len() {
                 let last = got.last().map(|(key, _)| key).or(after.as_ref());
                 fetched.more = Some((at, last.map(|key| key.as_bytes().to_vec())));
             }
+
             let documents = self.replica.docs(&got)?;
             len += documents.iter().map(len_of).sum::<usize>();
             fetched.documents.extend(documents);
@@ -231,11 +241,16 @@ impl Handler<Scan> for StoreService {
         self.admit_question(cx)?;
         let replica = &self.replica;
         let keyspace = replica.checked(wire::keyspace(&asked.keyspace))?;
-        let last = replica.checked(asked.after.as_ref().map(|key| wire::key(key)).transpose())?;
+        let last = asked.after.as_ref().map(|key| wire::key(key));
+        let last = replica.checked(last.transpose())?;
+
         let origin = replica.standing.freshness(None)?;
         let (documents, tombstones) = replica.documents.held();
         let total = (documents + tombstones) as u64;
         let mut scanned = Scanned { origin, documents: Vec::new(), last: None, total };
+
+        // A new copy begins only if the caller has fewer than half as many keys as this replica.
+        // Otherwise a comparison is cheaper.
         let here =
             replica.documents.index(keyspace, |index| index.documents() + index.tombstones());
         if last.is_some() || asked.held.to_native() < (here as u64).div_ceil(2) {
@@ -264,6 +279,7 @@ impl StoreService {
             let sent = self.replica.docs(&got)?;
             room = room.saturating_sub(sent.iter().map(len_of).sum());
             documents.extend(sent);
+
             if got.len() == keys.len() && keys.len() < BATCH_MAX {
                 return Ok(None);
             }
@@ -282,15 +298,18 @@ impl Handler<Confirm> for StoreService {
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
         let sender = self.sender(cx, &asked.origin)?;
+
         let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
         let documents =
             tombstones.into_iter().map(|(key, version)| (key, Document { version, value: None }));
         let taken = self.replica.store_from_peer(sender, keyspace, documents.collect()).await?;
+
         // Refuse recent tombstones: a floor in the future would push local write timestamps there.
         let is_held = matches!(taken, ReplicateReply::Kept { .. })
             && horizon <= self.replica.purged_before()?
             && self.confirm(sender, horizon).await?;
         let stale = if let ReplicateReply::Stale { ticket } = taken { Some(ticket) } else { None };
+
         // Take the turn last, so that messages with later turns reflect these tombstones.
         let origin = self.replica.standing.freshness(None)?;
         Ok(Confirmed { is_held, stale, origin, roster: self.state(cx)? })
@@ -307,8 +326,10 @@ impl StoreService {
                 && janitor.badge.holder.is_some()
                 && !census.has_old_peers()
         })?;
-        Ok(may_ask
-            && self.replica.amend(|state| state.handle_confirm(&janitor.badge, horizon)).await?)
+        if !may_ask {
+            return Ok(false);
+        }
+        self.replica.amend(|state| state.handle_confirm(&janitor.badge, horizon)).await
     }
 }
 
@@ -324,9 +345,11 @@ impl Handler<Agree> for StoreService {
         }
         let badge = replica.checked(Badge::of(cx.headers()))?;
         let request = replica.checked(RequestId::of(cx.headers()))?;
+
         replica.adopt(&roster).await?;
         replica.standing.hear(caller, badge, None)?;
         let vote = acceptor::vote(&self.shared, (caller, request), roster.id(), motion).await?;
+
         self.show_badge(cx)?;
         let state = replica.standing.state();
         let away = state.agreement.away.iter().map(|(id, away)| (id.get(), away.since.into()));
@@ -369,9 +392,11 @@ impl Handler<AskReceipts> for StoreService {
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
         self.replica.documents.rebuild_if_doubtful(keyspace).await.map_err(storage_failed)?;
+
         // A purge may now pass this voter by. Its tombstones must then reach each replica that
         // cleanses itself here, and that step is skipped at a floor of 0 (PROTOCOL.md §6.5.8).
         self.replica.amend(|state| state.raise_floor(FLOOR_MIN)).await?;
+
         let reply = collector::answer(&self.replica, asked.keeper(), keyspace, &tombstones)?;
         // The badge is taken last, so its list has the writer of every document that was replaced.
         self.show_badge(cx)?;
@@ -385,6 +410,7 @@ impl Handler<Purge> for StoreService {
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
         let turns = self.replica.checked(wire::turns(&asked.turns))?;
+
         let state = self.replica.standing.state();
         let is_known = |node| {
             self.replica.standing.is_live(node)
@@ -394,12 +420,14 @@ impl Handler<Purge> for StoreService {
         if !turns.iter().all(|(node, _)| is_known(*node)) {
             return Err(self.replica.refuse("a node of a turn"));
         }
+
         let before = self.replica.purged_before()?;
         if tombstones.iter().any(|(_, version)| version.stamp > before) {
             // Not counted as a refusal: the local clock may have been set back since the
             // confirmation.
             return Err(Invalid("the age of a tombstone").into());
         }
+
         let _count = self.replica.purge(keyspace, tombstones, turns).await?;
         Ok(())
     }

@@ -25,9 +25,9 @@ struct Setback {
 impl Setbacks {
     /// Records a failed exchange with `peer`, and returns when the next one may begin.
     pub(crate) fn note_failure(&mut self, peer: NodeId, now: Instant) -> Instant {
-        let pause =
-            self.0.get(&peer).map_or(PAUSE_FIRST, |setback| PAUSE_MAX.min(2 * setback.pause));
-        let since = self.0.get(&peer).map_or(now, |setback| setback.since);
+        let earlier = self.0.get(&peer);
+        let pause = earlier.map_or(PAUSE_FIRST, |setback| PAUSE_MAX.min(2 * setback.pause));
+        let since = earlier.map_or(now, |setback| setback.since);
         self.0.insert(peer, Setback { since, failed_at: now, pause });
         now + pause
     }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::protocol::time::Instant;
+use chinwag::protocol::time::{Instant, WallTime};
 use chinwag::{Consistency, Node, NodeId, SelectError};
 use futures_lite::future::or;
 use tokio::sync::futures::Notified;
@@ -145,6 +145,7 @@ impl Shared {
     ) -> Result<Plan, SelectError> {
         let replica = &self.replica;
         let counts = Counted::of(level) != Counted::Copies;
+
         // The waits are boxed: they are rare, and would enlarge the future of every read and write.
         let is_unsure = counts && self.is_starting(node.now().mono) && self.is_unsure(level);
         if is_unsure {
@@ -154,32 +155,44 @@ impl Shared {
                 until = node.now().mono + self.config.timeout;
             }
         }
+
         loop {
             let stirred = replica.standing.stirred();
             let planned = self.selection.plan(replica, node, level, access);
             if planned.is_ok() && !is_unsure {
                 return planned;
             }
+
             let now = node.now().mono;
             let is_starting = self.is_starting(now);
             let waits = match planned {
+                // A replica that has not reported yet could change the plan.
                 Ok(_) => is_starting && !replica.standing.has_heard_all(node),
                 Err(_) => {
                     let wall = node.now().wall;
-                    let may_improve =
-                        |census: &Census<'_>| census.is_in_flux() || census.expects_voters(wall);
-                    is_starting || (counts && replica.standing.census(may_improve).unwrap_or(false))
+                    is_starting || (counts && self.may_improve(wall))
                 }
             };
             if !waits || now >= until || replica.node().is_err() {
-                return planned.inspect_err(|_| self.selection.report(replica));
+                if planned.is_err() {
+                    self.selection.report(replica);
+                }
+                return planned;
             }
+
+            // A new, empty replica that is alone creates its roster only once a write needs it.
             let wants_roster = access == Access::Write && planned.is_err();
             if wants_roster && !self.is_roster_wanted.swap(true, Ordering::Relaxed) {
                 replica.standing.stir();
             }
             let _closed = Box::pin(self.pause(stirred, until)).await;
         }
+    }
+
+    /// Returns whether the roster is changing, or further voters are expected at the time `wall`.
+    fn may_improve(&self, wall: WallTime) -> bool {
+        let may_improve = |census: &Census<'_>| census.is_in_flux() || census.expects_voters(wall);
+        self.replica.standing.census(may_improve).unwrap_or(false)
     }
 
     fn is_alone(&self) -> bool {
@@ -205,8 +218,8 @@ impl Shared {
     pub(crate) async fn pause(&self, stirred: Notified<'_>, until: Instant) -> Result<(), Failure> {
         let node = self.replica.node()?;
         let is_starting = self.is_starting(node.now().mono);
-        let sleep =
-            node.sleep_until(if is_starting { until.min(self.survey.until) } else { until });
+        let until = if is_starting { until.min(self.survey.until) } else { until };
+        let sleep = node.sleep_until(until);
         // Drop the handle, so that waiting does not keep the node alive.
         drop(node);
         or(stirred, sleep).await;

@@ -74,12 +74,15 @@ impl Spread {
                     shed += 1;
                 }
             }
+
+            // An empty queue gets no task, so it must not stay in the map.
             if is_new && queue.is_empty() {
                 queues.remove(&peer);
                 return;
             }
             is_new
         };
+
         self.shed(replica, peer, shed);
         if is_new && let Ok(node) = replica.node() {
             let spread = self.clone();
@@ -138,13 +141,16 @@ impl Spread {
             let is_last = lock(&self.queues).get(&peer).is_none_or(Queue::is_empty);
             let count = keys.len();
             let begun = replica.runtime().now().mono;
+
             match self.send(replica, peer, &keyspace, keys, &background).await {
                 Ok(()) => replica.counters().spread += count as u64,
                 Err(_) => {
                     let left = lock(&self.queues).remove(&peer).map_or(0, |queue| queue.len());
-                    return self.shed(replica, peer, count + left);
+                    self.shed(replica, peer, count + left);
+                    return;
                 }
             }
+
             let waiting = lock(&self.queues).get(&peer).map_or(0, Queue::len);
             if is_last && count.max(waiting) < BATCH_MIN {
                 replica.runtime().sleep_until(begun + PACE).await;
@@ -161,6 +167,7 @@ impl Spread {
             queues.remove(&peer);
             return None;
         };
+
         let mut batch = Vec::new();
         while batch.len() < BATCH_MAX && keys.first().is_some_and(|(name, _)| *name == keyspace) {
             batch.extend(keys.pop_first().map(|(_, key)| key));
@@ -186,9 +193,11 @@ impl Spread {
             let got = replica.get_some(keyspace, part).await.map_err(Failure::Storage)?;
             let documents = replica.docs(&got)?;
             let message = Replicate { origin, keyspace: keyspace.to_owned(), documents };
+
             let client = node.client::<StoreService>(peer).timeout(self.timeout);
             // Drop the handle, so that waiting for the reply does not keep the node alive.
             drop(node);
+
             let sent = background.timed(got.len(), peers::send(&client, &message, badge));
             match *sent.await?.body {
                 ArchivedReplicateReply::Kept { .. } => {

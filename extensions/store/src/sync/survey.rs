@@ -38,8 +38,14 @@ pub(crate) struct Survey {
 
 impl Survey {
     pub(crate) fn new(replica: Arc<Replica>, until: Instant) -> Self {
-        let (rounds, turn, has_asked, without_store) = Default::default();
-        Self { replica, until, rounds, turn, has_asked, without_store }
+        Self {
+            replica,
+            until,
+            rounds: AtomicU64::new(0),
+            turn: tokio::sync::Mutex::new(()),
+            has_asked: AtomicBool::new(false),
+            without_store: Mutex::default(),
+        }
     }
 
     /// Records that `member` has called as a replica, so its new metadata is on the way.
@@ -59,16 +65,20 @@ impl Survey {
             if members::has_met_others(&node) {
                 break;
             }
+
             let sleep = node.sleep_until(self.until.min(now + LOOK_AGAIN));
             drop(node);
             sleep.await;
         }
+
         if !self.unheard()?.is_empty() {
             let survey = self.clone();
             let before = self.rounds.load(Ordering::Acquire);
             // Run in a node task: the round holds locks, and the user may stop polling this future.
             self.replica.to_the_end(async move { survey.round(before).await }).await??;
         }
+
+        // The first survey can change the answer of `is_settled`, for which other tasks wait.
         if !self.has_asked.swap(true, Ordering::AcqRel) {
             self.replica.standing.stir();
         }
@@ -118,9 +128,11 @@ impl Survey {
             if is_known || now >= self.until {
                 return Ok(());
             }
+
             let sleep = node.sleep(LOOK_AGAIN);
             drop(node);
             sleep.await;
+
             if now >= ask_again {
                 let answer = peers::hail(&self.replica, member.id, self.until).await;
                 if answer.is_err_and(|status| status.code == Code::UnknownService) {

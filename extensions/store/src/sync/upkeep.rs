@@ -32,17 +32,9 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
             must_warn = false;
             warn_of_missing_minimum(replica);
         }
-        for peer in replica.standing.census(|census| census.out_of_touch())? {
-            if lock(&greeting).insert(peer) {
-                let shared = shared.clone();
-                let greeting = greeting.clone();
-                replica.node()?.spawn(async move {
-                    let _closed = stay_in_touch(&shared, peer).await;
-                    lock(&greeting).remove(&peer);
-                    shared.replica.standing.stir();
-                });
-            }
-        }
+
+        contact_peers(&shared, &greeting)?;
+
         let wall = replica.node()?.now().wall;
         let resume = |state: &mut State| {
             // A `retire` was cancelled after its last hand-over.
@@ -52,15 +44,42 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         };
         // A failure of the storage is counted and logged, and the next round tries again.
         let _reviewed = replica.review_after(resume).await;
+
         let sick = shared.sick_peers();
         let _advanced = shared.readiness.advance(&sick).await;
         if !replica.standing.is_ready() {
             replica.standing.set_awaited(shared.readiness.awaited(&sick)?);
         }
-        shared.readiness.wanted().into_iter().for_each(|peer| shared.spread.request_exchange(peer));
+        for peer in shared.readiness.wanted() {
+            shared.spread.request_exchange(peer);
+        }
+
         let now = replica.node()?.now().mono;
         shared.pause(stirred, now + UPKEEP_EVERY).await?;
     }
+}
+
+/// Spawns [`stay_in_touch`] for each peer that is out of touch. `greeting` has the peers for which
+/// such a task is running, so that each has at most one.
+fn contact_peers(
+    shared: &Arc<Shared>,
+    greeting: &Arc<Mutex<BTreeSet<NodeId>>>,
+) -> Result<(), Failure> {
+    let replica = &shared.replica;
+    for peer in replica.standing.census(|census| census.out_of_touch())? {
+        if !lock(greeting).insert(peer) {
+            continue;
+        }
+
+        let shared = shared.clone();
+        let greeting = greeting.clone();
+        replica.node()?.spawn(async move {
+            let _closed = stay_in_touch(&shared, peer).await;
+            lock(&greeting).remove(&peer);
+            shared.replica.standing.stir();
+        });
+    }
+    Ok(())
 }
 
 fn warn_of_missing_minimum(replica: &Replica) {
@@ -95,16 +114,18 @@ async fn stay_in_touch(shared: &Shared, peer: NodeId) -> Result<(), Failure> {
         let is_known = replica.standing.census(|census| {
             census.peer(peer).is_some_and(|peer| !peer.is_old && peer.statement().is_some())
         })?;
-        let _failed = match is_known {
-            true => peers::greet(replica, peer, until).await,
-            false => peers::hail(replica, peer, until).await,
+        let _failed = if is_known {
+            peers::greet(replica, peer, until).await
+        } else {
+            peers::hail(replica, peer, until).await
         };
+
         // The peer's gossiped metadata may lag behind its reply.
         let until = replica.node()?.now().mono + pause;
         let outcome = shared.wait_for(until, |census| {
             let has_news = census.roster().id() != state.roster().id()
                 || census.state.join.is_joining != state.join.is_joining;
-            (has_news || !census.out_of_touch().contains(&peer)).then_some(())
+            if has_news || !census.out_of_touch().contains(&peer) { Some(()) } else { None }
         });
         if outcome.await?.is_some() {
             return Ok(());

@@ -54,21 +54,25 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
     }
 
     pub(super) async fn finish(mut self) -> io::Result<()> {
+        // An empty block marks the end of the backup.
         self.block(&[]).await?;
         self.output.flush().await
     }
 
+    /// Writes the length of `body`, then `body`, then the checksum of all blocks so far.
     async fn block(&mut self, body: &[u8]) -> io::Result<()> {
         let mut block = Vec::new();
         put_field(&mut block, body);
         self.checksum.update(&block);
-        block.extend(self.checksum.clone().finalize().to_le_bytes());
+        let checksum = self.checksum.clone().finalize();
+        block.extend(checksum.to_le_bytes());
         self.output.write_all(&block).await
     }
 }
 
 fn put_field(bytes: &mut Vec<u8>, field: &[u8]) {
-    bytes.extend(u32::try_from(field.len()).expect("a block has a few megabytes").to_le_bytes());
+    let len = u32::try_from(field.len()).expect("a block has a few megabytes");
+    bytes.extend(len.to_le_bytes());
     bytes.extend(field);
 }
 
@@ -87,6 +91,7 @@ pub(super) struct Block {
 impl<R: AsyncRead + Unpin> Reader<R> {
     pub(super) async fn begin(input: R) -> Result<Self, ImportError> {
         let mut reader = Self { input, checksum: Hasher::new(), offset: 0 };
+
         let mut magic = MAGIC;
         // An input that is shorter than the magic bytes is judged by those that it has.
         let filled = reader.fill(&mut magic).await;
@@ -94,6 +99,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             return Err(ImportError::NotABackup);
         }
         filled?;
+
         match reader.number().await? {
             VERSION => Ok(reader),
             other => Err(ImportError::Version(other)),
@@ -107,16 +113,22 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         if len as usize > BATCH_LEN_MAX {
             return Err(damaged);
         }
+
         let mut body = vec![0; len as usize];
         self.fill(&mut body).await?;
+
         self.checksum.update(&len.to_le_bytes());
         self.checksum.update(&body);
-        if self.number().await? != self.checksum.clone().finalize() {
+        let stored_checksum = self.number().await?;
+        if stored_checksum != self.checksum.clone().finalize() {
             return Err(damaged);
         }
+
         if !body.is_empty() {
             return Block::parse(&body).map(Some).ok_or(damaged);
         }
+
+        // An empty block ends the backup, so no byte may follow it.
         match self.input.read(&mut [0]).await? {
             0 => Ok(None),
             _ => Err(ImportError::Damaged(self.offset)),
@@ -142,16 +154,19 @@ impl Block {
     fn parse(mut body: &[u8]) -> Option<Self> {
         let keyspace = str::from_utf8(take_field(&mut body)?).ok()?.to_owned();
         let mut documents = Vec::new();
+
         while !body.is_empty() {
             let key = Key::try_from(take_field(&mut body)?).ok()?;
             // The value is copied, so that a storage in memory does not keep the whole block.
-            documents.push((key, Bytes::copy_from_slice(take_field(&mut body)?)));
+            let value = Bytes::copy_from_slice(take_field(&mut body)?);
+            documents.push((key, value));
         }
         Some(Self { keyspace, documents })
     }
 }
 
 fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let len = u32::from_le_bytes(bytes.split_off(..size_of::<u32>())?.try_into().ok()?);
+    let prefix = bytes.split_off(..size_of::<u32>())?;
+    let len = u32::from_le_bytes(prefix.try_into().ok()?);
     bytes.split_off(..len as usize)
 }

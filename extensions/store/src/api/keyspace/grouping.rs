@@ -59,14 +59,17 @@ enum Got {
 }
 
 impl Keyspace {
+    /// Writes one key. A small write that needs other replicas joins a group, unless it is the only
+    /// such write in progress.
     pub(super) async fn write_one(
         &self,
         put: Put,
         level: Consistency,
     ) -> Result<Written, WriteError> {
         let is_small = put.1.as_ref().is_none_or(|value| value.len() <= GROUPED_LEN_MAX);
-        let caller =
-            (level != Consistency::None && is_small).then(|| Caller::enter(&self.groups.puts));
+        let may_group = level != Consistency::None && is_small;
+        let caller = if may_group { Some(Caller::enter(&self.groups.puts)) } else { None };
+
         if caller.as_ref().is_some_and(|caller| !caller.is_alone) {
             let waiting = Arc::new(());
             let put = (put.clone(), Arc::downgrade(&waiting));
@@ -76,28 +79,35 @@ impl Keyspace {
                 return written;
             }
         }
+
         // This future is large, and a grouped write must not allocate room for it.
         self.write_boxed(vec![put], level).await
     }
 
+    /// Reads one key. A read that may wait for other replicas or for the disk joins a group, unless
+    /// it is the only such read in progress.
     pub(super) async fn read_one(
         &self,
         key: Key,
         level: Consistency,
     ) -> Result<Option<Document>, ReadError> {
         let waits = level != Consistency::None || self.shared.replica.disk.has_waited();
-        let caller = waits.then(|| Caller::enter(&self.groups.gets));
+        let caller = if waits { Some(Caller::enter(&self.groups.gets)) } else { None };
         if caller.as_ref().is_some_and(|caller| !caller.is_alone) {
             return self.read_in_group(key, level).await;
         }
+
         let timeout = self.shared.config.timeout;
         if level != Consistency::None {
-            return Ok(self.read_boxed(vec![key], level, timeout).await?.pop().flatten());
+            let mut documents = self.read_boxed(vec![key], level, timeout).await?;
+            return Ok(documents.pop().flatten());
         }
+
         // A local read needs no plan, and boxes no future if the cache has the key.
         let _node = self.shared.replica.node_for_user().await?;
         self.shared.replica.note_local_read();
-        Ok(self.read_local(vec![key], timeout).await?.pop().flatten())
+        let mut documents = self.read_local(vec![key], timeout).await?;
+        Ok(documents.pop().flatten())
     }
 
     #[inline(never)]
@@ -109,6 +119,7 @@ impl Keyspace {
         Box::pin(async move {
             let got =
                 self.in_group(|groups| &groups.gets, key.clone(), level, Self::read_group).await?;
+
             let alone = |timeout| async move {
                 Ok(self.read_boxed(vec![key], level, timeout).await?.pop().flatten())
             };
@@ -120,6 +131,7 @@ impl Keyspace {
         })
     }
 
+    /// Writes a group as one batch. Returns no results if each write must run alone.
     async fn write_group(
         self,
         all: Vec<GroupedPut>,
@@ -130,17 +142,24 @@ impl Keyspace {
         self.write_each(batch, level).await.unwrap_or_default()
     }
 
+    /// Reads a group as one batch. If that fails or takes a quarter of the timeout, every outcome
+    /// is `Got::Unfinished`.
     async fn read_group(self, keys: Vec<Key>, level: Consistency) -> Vec<Got> {
         let runtime = self.shared.replica.runtime();
         let timeout = self.shared.config.timeout;
         let begun = runtime.now().mono;
         let count = keys.len();
+
         let mut read = async move { self.read(keys, level, timeout).await.ok() }.boxed();
         let read = match runtime.timeout(timeout / 4, &mut read).await {
             Ok(Some(documents)) => return documents.into_iter().map(Got::Found).collect(),
+            // The batch has failed, so each caller gets the result of its own read.
             Ok(None) => pending().boxed(),
+            // The batch is slow, but it may still finish before a caller's own read.
             Err(_) => read,
         };
+
+        // The callers poll the batch from now on, and each takes its own document from it.
         let left = timeout.saturating_sub(runtime.now().mono.since(begun));
         let read = async move {
             let Some(documents) = read.await else { return pending().await };
@@ -166,12 +185,15 @@ impl Keyspace {
         let (sender, receiver) = oneshot::channel();
         let member = Member { operation, sender, span: Span::current() };
         let opened = lock(queue(&self.groups)).join(&self.name, level, member);
+
         if let Some(number) = opened {
             let runner = Runner { keyspace: self.clone(), queue, number };
             if let Ok(node) = self.shared.replica.node() {
                 node.spawn(runner.run(run));
             }
         }
+
+        // The receiver fails if the group's runner was dropped without an outcome.
         if let Ok(outcome) = receiver.await {
             return Ok(outcome);
         }
@@ -220,13 +242,16 @@ impl<O, R> Queue<O, R> {
             .open
             .values_mut()
             .rfind(|group| group.level == level && group.keyspace == *keyspace);
-        if let Some(group) = latest.filter(|group| group.members.len() < GROUP_MAX) {
+        if let Some(group) = latest
+            && group.members.len() < GROUP_MAX
+        {
             group.members.push(member);
             return None;
         }
+
+        let group = Group { keyspace: keyspace.clone(), level, members: vec![member] };
         self.next += 1;
-        self.open
-            .insert(self.next, Group { keyspace: keyspace.clone(), level, members: vec![member] });
+        self.open.insert(self.next, group);
         Some(self.next)
     }
 }
@@ -263,10 +288,13 @@ impl<O, R> Runner<O, R> {
         // The callers that the previous group has woken get to join first.
         yield_now().await;
         let Some(Group { level, mut members, .. }) = self.take() else { return };
+
         members.retain(|member| !member.sender.is_closed());
         let span = span_of_group(members.iter().map(|member| &member.span));
         let (all, mut senders): (Vec<_>, Vec<_>) =
             members.into_iter().map(|member| (member.operation, member.sender)).unzip();
+
+        // The group stops as soon as all of its callers have stopped waiting.
         let abandoned = async {
             for sender in &mut senders {
                 sender.closed().await;
@@ -275,6 +303,7 @@ impl<O, R> Runner<O, R> {
         };
         let running = run(self.keyspace.clone(), all, level).instrument(span);
         let mut outcomes = or(abandoned, running).await.into_iter();
+
         for sender in senders {
             let _wanted_or_not = sender.send(outcomes.next());
         }
@@ -297,10 +326,12 @@ impl<O, R> Drop for Runner<O, R> {
 fn span_of_group<'a>(callers: impl Iterator<Item = &'a Span>) -> Span {
     let mut callers = callers.filter(|span| !span.is_disabled());
     let Some(first) = callers.next() else { return Span::none() };
+
     let group = tracing::info_span!(target: "chinwag::store", parent: first, "group");
     if group.is_disabled() {
         return first.clone();
     }
+
     for other in callers.filter(|other| *other != first) {
         group.follows_from(other);
     }

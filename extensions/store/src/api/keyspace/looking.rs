@@ -135,6 +135,7 @@ impl Keyspace {
     ) -> Result<Page<Key>, ReadError> {
         self.shared.replica.note_local_read();
         let max = max.clamp(1, BATCH_MAX);
+
         let mut keys = Vec::new();
         let mut tombstones = 0;
         loop {
@@ -169,6 +170,8 @@ impl Keyspace {
         let replica = &self.shared.replica;
         let timeout = replica.config.timeout;
         drop(replica.node_for_user().await?);
+
+        // A scan begins after a key, so an included start is read separately.
         let (mut items, after) = match start {
             Bound::Unbounded => (Vec::new(), None),
             Bound::Excluded(key) => (Vec::new(), Some(key)),
@@ -182,8 +185,12 @@ impl Keyspace {
             replica.disk.read_within(timeout, replica.disk.scan(&self.name, after, max)).await?;
         let is_last = scanned.len() < max;
         items.extend(scanned);
-        let mut next = (!is_last || items.len() > max).then(|| items[max - 1].key.clone());
+
+        let has_more = !is_last || items.len() > max;
+        let mut next = if has_more { Some(items[max - 1].key.clone()) } else { None };
         items.truncate(max);
+
+        // A scan has no upper bound, so the page may reach beyond `end`.
         let is_within = |key: &Key| match end {
             Bound::Unbounded => true,
             Bound::Included(end) => key <= end,

@@ -66,13 +66,16 @@ impl Keyspace {
         let plan_by = |until| shared.plan(&node, (level, Access::Read), until);
         let mut plan = plan_by(node.now().mono + timeout).await.map_err(ReadError::Select)?;
         let until = node.now().mono + timeout;
+
         loop {
             let few = match self.read_by(&node, &plan, &keys, until, timeout).await? {
                 Ok(documents) => return Ok(documents),
                 Err(few) => few,
             };
-            if !plan.is_worth_repeating(&shared.replica, &few.failures) || node.now().mono >= until
-            {
+
+            let may_repeat =
+                plan.is_worth_repeating(&shared.replica, &few.failures) && node.now().mono < until;
+            if !may_repeat {
                 return Err(ReadError::Replicas(few));
             }
             plan = Box::pin(plan_by(until)).await.map_err(ReadError::Select)?;
@@ -106,13 +109,17 @@ impl Keyspace {
         let config = &self.shared.config;
         let is_merging = plan.merging.contains(&replica.me) && plan.state.is_intact();
         let is_remote = plan.counted != Counted::Copies && !plan.state.is_voting() && !is_merging;
-        let mut held = match is_remote {
-            true => vec![None; keys.len()],
-            false => self.read_local(keys.to_vec(), timeout).await?,
+
+        let mut held = if is_remote {
+            vec![None; keys.len()]
+        } else {
+            self.read_local(keys.to_vec(), timeout).await?
         };
         if plan.quota.needed() == 0 || keys.is_empty() {
             return Ok(Ok(held));
         }
+
+        // The request names the local versions, so that a peer sends only newer documents.
         let versions = held.iter().map(|document| Some(document.as_ref()?.version));
         let asked: Vec<(Key, Option<Version>)> = keys.iter().cloned().zip(versions).collect();
         let repair_failure = OnceLock::new();
@@ -121,28 +128,29 @@ impl Keyspace {
         let patience = self.shared.read_patience.wait(config.timeout);
         let ask = |peer| reading.ask(peer);
         let gathered = plan.gather(&self.shared, node, patience, until, ask).await;
-        if gathered.lacking > 0
-            && let Some(error) = reading.repair_failure.get()
-        {
-            return Err(error.clone().into());
-        }
-        if gathered.lacking == 0 && is_remote {
-            let mut newest = BTreeMap::<Key, Document>::new();
-            for (key, document) in
-                gathered.answers.into_iter().flat_map(|(_, answer)| answer.documents)
-            {
-                if newest.get(&key).is_none_or(|held| held.version < document.version) {
-                    newest.insert(key, document);
-                }
+
+        if gathered.lacking > 0 {
+            // An answer also fails if the local storage cannot take its documents. The peer is not
+            // to blame for that.
+            if let Some(error) = reading.repair_failure.get() {
+                return Err(error.clone().into());
             }
-            return Ok(Ok(keys.iter().map(|key| newest.get(key).cloned()).collect()));
+            return Ok(Err(plan.too_few(gathered)));
         }
-        if gathered.lacking == 0 && gathered.answers.iter().any(|(_, answer)| answer.is_newer) {
+        if is_remote {
+            return Ok(Ok(newest_documents(keys, gathered.answers)));
+        }
+
+        // The newer documents of the peers are in the local storage by now.
+        if gathered.answers.iter().any(|(_, answer)| answer.is_newer) {
             held = self.read_local(keys.to_vec(), timeout).await?;
             self.repair(gathered.answers.iter().map(|(peer, _)| *peer), &asked, &held);
         }
-        let is_met = gathered.lacking == 0 && !plan.is_void(replica);
-        Ok(if is_met { Ok(held) } else { Err(plan.too_few(gathered)) })
+
+        if plan.is_void(replica) {
+            return Ok(Err(plan.too_few(gathered)));
+        }
+        Ok(Ok(held))
     }
 
     /// Queues the keys whose local version changed during a read, for background sending to each
@@ -155,17 +163,31 @@ impl Keyspace {
         asked: &[(Key, Option<Version>)],
         held: &[Option<Document>],
     ) {
-        let is_changed = |(asked, held): &(&(Key, Option<Version>), &Option<Document>)| {
-            asked.1 != held.as_ref().map(|document| document.version)
-        };
-        let changed: Vec<Key> =
-            asked.iter().zip(held).filter(is_changed).map(|((key, _), _)| key.clone()).collect();
+        let mut changed = Vec::new();
+        for ((key, version_before), document) in asked.iter().zip(held) {
+            let version_after = document.as_ref().map(|document| document.version);
+            if *version_before != version_after {
+                changed.push(key.clone());
+            }
+        }
+
         let replica = &self.shared.replica;
         let spread = &self.shared.spread;
         for peer in answered {
             spread.push(replica, peer, &self.name, changed.iter().cloned());
         }
     }
+}
+
+/// Returns the newest document that `answers` have for each of `keys`.
+fn newest_documents(keys: &[Key], answers: Vec<(NodeId, Answer)>) -> Vec<Option<Document>> {
+    let mut newest = BTreeMap::<Key, Document>::new();
+    for (key, document) in answers.into_iter().flat_map(|(_, answer)| answer.documents) {
+        if newest.get(&key).is_none_or(|held| held.version < document.version) {
+            newest.insert(key, document);
+        }
+    }
+    keys.iter().map(|key| newest.get(key).cloned()).collect()
 }
 
 impl Reading<'_> {
@@ -177,6 +199,8 @@ impl Reading<'_> {
         let client = peers::client(node, peer, until);
         let replica = &shared.replica;
         let begun = node.now().mono;
+
+        // A reply may cover only the first keys of its request, so the next request has the rest.
         let mut answer = Answer::default();
         let mut at = 0;
         while at < asked.len() {
@@ -185,6 +209,7 @@ impl Reading<'_> {
             let question = Read { keyspace: name.to_string(), keys };
             let ask = || client.request::<Read>(&question).send();
             let reply = peers::until_admitted(replica, ask).await?;
+
             let badge = replica.checked(Badge::of(&reply.headers))?;
             let found = reply.body;
             plan.check(replica, (peer, badge), until).await?;
@@ -192,15 +217,16 @@ impl Reading<'_> {
             if answered == 0 {
                 return Err(replica.refuse("an answer to no key"));
             }
+
             let documents = replica.checked(wire::documents(&found.newer, &replica.bounds()?))?;
             let origin = replica.checked(found.origin.check_answer(ticket))?;
             answer.is_newer |= !documents.is_empty();
             if !self.is_remote {
                 self.take(Sender { id: peer, origin, badge }, documents).await?;
-            } else if badge.votes_in(plan.state.roster(), peer) || plan.state.is_intact_peer(&badge)
-            {
+            } else if self.may_supply(peer, &badge) {
                 answer.documents.extend(documents);
             }
+
             let older =
                 found.older.iter().filter_map(|older| asked.get(at + older.to_native() as usize));
             let behind: Vec<Key> = older.map(|(key, _)| key.clone()).collect();
@@ -208,14 +234,24 @@ impl Reading<'_> {
             shared.spread.push(replica, peer, name, behind.into_iter());
             at = at.saturating_add(answered);
         }
+
         shared.read_patience.note(node.now().mono.since(begun));
         Ok(answer)
     }
 
+    /// Returns whether a read that ignores the local storage may use the documents of `peer`. That
+    /// takes a voter, or a replica that has missed no purge (PROTOCOL.md §6.10.4).
+    fn may_supply(&self, peer: NodeId, badge: &Badge) -> bool {
+        let state = &self.plan.state;
+        badge.votes_in(state.roster(), peer) || state.is_intact_peer(badge)
+    }
+
+    /// Stores a peer's `documents` locally, by the deadline of the read.
     async fn take(&self, from: Sender, documents: Vec<(Key, Document)>) -> Result<(), Status> {
         if documents.is_empty() {
             return Ok(());
         }
+
         let Keyspace { shared, name, .. } = self.keyspace;
         shared.replica.counters().repaired += documents.len() as u64;
         let taking = shared.replica.store_from_peer(from, name, documents);
@@ -224,6 +260,7 @@ impl Reading<'_> {
         if let Err(Failure::Storage(error)) = &taken {
             self.repair_failure.get_or_init(|| error.clone());
         }
+
         match taken? {
             ReplicateReply::Kept { .. } => Ok(()),
             // Old documents were refused because they may have been deleted. A level that does not

@@ -91,18 +91,23 @@ impl Watcher {
         let Self { keyspace, interest, delivery, step } = self;
         let replica = &keyspace.shared.replica;
         let step = step.get_mut().unwrap_or_else(PoisonError::into_inner);
+
         loop {
             if replica.node().is_err() {
                 *step = None;
                 return replica.runtime().poll_cooperate(cx).map(|()| Err(ReadError::Closed));
             }
+
             let running = step.get_or_insert_with(|| {
-                *delivery = delivery.take().or_else(|| replica.documents.next_delivery(interest));
+                if delivery.is_none() {
+                    *delivery = replica.documents.next_delivery(interest);
+                }
                 let key = delivery.as_ref().map(|delivery| delivery.key.clone());
                 Box::pin(take_step(keyspace.clone(), interest.clone(), key))
             });
             let read = ready!(running.as_mut().poll(cx));
             *step = None;
+
             if let Some(read) = read {
                 // After a failure, the next poll reads the same key again.
                 if read.is_ok() {
@@ -131,21 +136,28 @@ async fn take_step(
         interest.waker.notified().await;
         return None;
     };
-    let found = shared.replica.disk.get(&name, vec![key.clone()]).await.map_err(ReadError::from);
-    Some(found.map(|found| {
-        let value = found.into_iter().flatten().find_map(|document| document.value);
-        if value.is_none() {
-            interest.note_absent(&key);
-        }
-        Update { key, value }
-    }))
+
+    let got = shared.replica.disk.get(&name, vec![key.clone()]).await;
+    let found = match got {
+        Ok(found) => found,
+        Err(error) => return Some(Err(ReadError::from(error))),
+    };
+
+    let value = found.into_iter().flatten().find_map(|document| document.value);
+    if value.is_none() {
+        interest.note_absent(&key);
+    }
+    Some(Ok(Update { key, value }))
 }
 
 impl Stream for Watcher {
     type Item = Result<Update, ReadError>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.poll_update(cx).map(|next| (!matches!(next, Err(ReadError::Closed))).then_some(next))
+        match ready!(self.poll_update(cx)) {
+            Err(ReadError::Closed) => Poll::Ready(None),
+            next => Poll::Ready(Some(next)),
+        }
     }
 }
 

@@ -59,7 +59,8 @@ struct Rest {
 impl Rest {
     fn new(keyspace: Keyspace, documents: &[(Key, Document)]) -> Self {
         let others = keyspace.shared.replica.standing.peers();
-        Self { keyspace, others, keys: documents.iter().map(|(key, _)| key.clone()).collect() }
+        let keys = documents.iter().map(|(key, _)| key.clone()).collect();
+        Self { keyspace, others, keys }
     }
 }
 
@@ -73,6 +74,7 @@ impl Drop for Rest {
 }
 
 impl Keyspace {
+    /// Stores `values` locally, and then sends them to the replicas that `level` requires.
     pub(super) async fn write(
         &self,
         values: Vec<(Key, Option<Bytes>)>,
@@ -81,6 +83,7 @@ impl Keyspace {
         check(&values)?;
         let shared = &self.shared;
         let node = self.shared.replica.node_for_user().await?;
+
         // Select the replicas before writing, so that an error for too few replicas has no effect.
         let until = node.now().mono + shared.config.timeout;
         let plan = shared.plan(&node, (level, Access::Write), until);
@@ -88,6 +91,7 @@ impl Keyspace {
         if self.must_announce(&plan) {
             Box::pin(self.announce(until)).await?;
         }
+
         let mut caller = shared.replica.disk.queue.caller();
         let waiting = Arc::new(());
         let batch = Batch { values, callers: Callers::One(Arc::downgrade(&waiting)) };
@@ -113,9 +117,15 @@ impl Keyspace {
         let shared = &self.shared;
         let count = batch.values.len();
         let node = shared.replica.node().ok()?;
+
+        // The plan is polled only once, because a group does not wait for replicas.
         let until = node.now().mono + shared.config.timeout;
         let plan = shared.plan(&node, (level, Access::Write), until).now_or_never()?;
-        let plan = plan.ok().filter(|plan| !self.must_announce(plan))?;
+        let plan = plan.ok()?;
+        if self.must_announce(&plan) {
+            return None;
+        }
+
         let mut caller = shared.replica.disk.queue.caller();
         let results = match self.store(node, batch, &mut caller).await {
             Ok((stored, rest)) => {
@@ -145,39 +155,32 @@ impl Keyspace {
         let common =
             stored.sending(self, &stored.documents).finish(level, plan.clone(), &mut rest).await;
         drop(rest);
-        let share = |&(_, Document { version, .. }): &(Key, Document)| match common.clone() {
-            Ok(written) => {
-                Ok(Written { version, superseded: written.superseded.min(1), ..written })
-            }
-            Err(WriteError::Replicas { few, .. }) => Err(WriteError::Replicas { version, few }),
-            Err(error) => Err(error),
-        };
-        // An answer does not say which keys were superseded or refused.
-        let may_differ = match &common {
-            Ok(written) => (1..count).contains(&written.superseded),
-            Err(WriteError::Replicas { few, .. }) => count > 1 && is_refusal(few),
-            Err(_) => false,
-        };
+
+        let share = |(_, document): &(Key, Document)| share_of(&common, document.version);
+        let may_differ = may_differ_by_key(&common, count);
         if !may_differ {
             return stored.documents.iter().map(share).collect();
         }
+
+        // Each document is sent again alone, to get its own result. If that fails, the result of
+        // the group stands.
         let plan = &plan;
         let share = &share;
         let alone = |at: usize| async move {
             let sending = stored.sending(self, &stored.documents[at..=at]);
             let mut rest = Rest::new(self.clone(), &[]);
-            sending
-                .finish(level, plan.clone(), &mut rest)
-                .await
-                .or_else(|_| share(&stored.documents[at]))
+            let result = sending.finish(level, plan.clone(), &mut rest).await;
+            result.or_else(|_| share(&stored.documents[at]))
         };
         join_all((0..count).map(alone)).await
     }
 
+    /// Returns whether a write by `plan` must first wait for [`Self::announce`].
     fn must_announce(&self, plan: &Plan) -> bool {
         if !plan.state.join.is_joining {
             return false;
         }
+
         let must_wait = |census: &Census<'_>| {
             // A replica that has met no store knows no voter that it could wait for.
             let has_voters = plan.counted != Counted::Copies || census.has_met_store();
@@ -193,8 +196,9 @@ impl Keyspace {
         let replica = self.shared.replica.clone();
         let saved = shared.replica.to_the_end(async move { replica.become_keeper().await });
         shared.replica.disk.unless_stalled(saved).await???;
-        let announced =
-            shared.wait_for(until, |census| shared.is_announced(census).then_some(())).await?;
+
+        let is_announced = |census: &Census<'_>| shared.is_announced(census).then_some(());
+        let announced = shared.wait_for(until, is_announced).await?;
         announced.ok_or(WriteError::Select(SelectError::NotEnoughNodes { live: 0, required: 1 }))
     }
 
@@ -214,6 +218,7 @@ impl Keyspace {
             }
             Box::pin(self.shared.clock_refresh.check()).await?;
         };
+
         let until = node.now().mono + self.shared.config.timeout;
         Ok((Stored { node, until, origin, documents, cancelled }, rest))
     }
@@ -267,9 +272,12 @@ impl Sending<'_> {
             let version = Version { stamp: chinwag::Timestamp::default(), node: replica.me };
             return Ok(Written { version, replicas: vec![replica.me], superseded: 0 });
         };
+
+        let written = self.reach(level, plan, rest, version).await?;
+
+        // The last hand-over may have missed this write, which then needs a quorum of its own.
         let has_handed_over =
             || shared.is_sealed() || replica.standing.state().own_record().has_handed_over();
-        let written = self.reach(level, plan, rest, version).await?;
         if level == Consistency::Quorum || !has_handed_over() {
             return Ok(written);
         }
@@ -285,6 +293,7 @@ impl Sending<'_> {
         version: Version,
     ) -> Result<Written, WriteError> {
         let Self { keyspace: Keyspace { shared, .. }, node, until, .. } = *self;
+
         // Replicas may have come and gone while the write waited for the storage.
         if plan.view != node.members().version()
             && let Ok(fresh) = shared.selection.plan(&shared.replica, node, level, Access::Write)
@@ -292,14 +301,19 @@ impl Sending<'_> {
         {
             plan = fresh;
         }
+
         loop {
             let few = match self.replicate(&plan, rest, version).await {
                 Ok(written) => return Ok(written),
                 Err(few) => few,
             };
-            let repeats =
+
+            let may_repeat =
                 plan.is_worth_repeating(&shared.replica, &few.failures) && node.now().mono < until;
-            let next = if repeats { Box::pin(self.plan(level)).await } else { None };
+            if !may_repeat {
+                return Err(WriteError::Replicas { version, few });
+            }
+            let next = Box::pin(self.plan(level)).await;
             plan = next.ok_or(WriteError::Replicas { version, few })?;
         }
     }
@@ -315,10 +329,12 @@ impl Sending<'_> {
         let few = TooFew { answered, needed: answered + 1, failures: Vec::new() };
         let plan = self.plan(Consistency::Quorum).await;
         let plan = plan.ok_or(WriteError::Replicas { version, few })?;
+
         let mut more = self.reach(Consistency::Quorum, plan, rest, version).await?;
         more.replicas.retain(|id| !written.replicas.contains(id));
         written.replicas.extend(more.replicas);
-        Ok(Written { superseded: written.superseded.max(more.superseded), ..written })
+        let superseded = written.superseded.max(more.superseded);
+        Ok(Written { superseded, ..written })
     }
 
     /// Returns a new plan, unless too few replicas are live. The plan of a closed store would ask
@@ -340,22 +356,23 @@ impl Sending<'_> {
     ) -> Result<Written, TooFew> {
         let shared = &self.keyspace.shared;
         let replica = &self.keyspace.shared.replica;
+
         // The local copy counts only if the roster (the list of voting replicas) has not changed
         // since the plan was made.
         if plan.is_void(replica) {
-            return Err(TooFew {
-                answered: 1,
-                needed: plan.quota.needed() + 1,
-                failures: Vec::new(),
-            });
+            let needed = plan.quota.needed() + 1;
+            return Err(TooFew { answered: 1, needed, failures: Vec::new() });
         }
+
         let patience = shared.write_patience.wait(shared.config.timeout);
         let send = |peer| self.send(plan, peer);
         let gathered = plan.gather(shared, self.node, patience, self.until, send).await;
         replica.counters().replicated += (rest.keys.len() * gathered.answers.len()) as u64;
+
         let mut replicas = vec![replica.me];
         replicas.extend(gathered.answers.iter().map(|(peer, _)| *peer));
         rest.others.retain(|other| !replicas.contains(other));
+
         if gathered.lacking > 0 {
             return Err(plan.too_few(gathered));
         }
@@ -373,20 +390,24 @@ impl Sending<'_> {
         let replica = &shared.replica;
         let begun = self.node.now().mono;
         let client = peers::client(self.node, peer, self.until);
+
         let documents =
             self.documents.iter().map(|(key, document)| Doc::new(key, document)).collect();
         let (origin, mut badge) = self.origin;
         let mut message = Replicate { origin, keyspace: name.to_string(), documents };
+
         let mut is_again = false;
         loop {
             let send = || peers::send(&client, &message, badge);
             let reply = peers::until_admitted(replica, send).await?;
             let theirs = replica.checked(Badge::of(&reply.headers))?;
             plan.check(replica, (peer, theirs), self.until).await?;
+
             match *reply.body {
                 ArchivedReplicateReply::Kept { newer } => {
                     shared.write_patience.note(self.node.now().mono.since(begun));
-                    return Ok((newer.to_native() as usize).min(self.documents.len()));
+                    let superseded = newer.to_native() as usize;
+                    return Ok(superseded.min(self.documents.len()));
                 }
                 ArchivedReplicateReply::Stale { ref ticket } if !is_again => {
                     is_again = true;
@@ -416,9 +437,11 @@ impl Sending<'_> {
     async fn read_again(&self, ticket: Ticket) -> Result<Replicate, Status> {
         let replica = &self.keyspace.shared.replica;
         let origin = replica.standing.freshness(Some(ticket))?;
+
         let keys: Vec<Key> = self.documents.iter().map(|(key, _)| key.clone()).collect();
         let got = self.keyspace.read_local(keys.clone(), replica.config.timeout).await;
         let got = got.map_err(Failure::Storage)?;
+
         let held: Vec<_> = keys.into_iter().zip(got).collect();
         let keyspace = self.keyspace.name.to_string();
         let documents = Doc::all_of(&held);
@@ -441,18 +464,41 @@ impl From<StorageError> for WriteError {
     }
 }
 
+/// Returns the result of one write in a group whose result is `common`. The write has `version`.
+fn share_of(common: &Result<Written, WriteError>, version: Version) -> Result<Written, WriteError> {
+    match common.clone() {
+        Ok(written) => Ok(Written { version, superseded: written.superseded.min(1), ..written }),
+        Err(WriteError::Replicas { few, .. }) => Err(WriteError::Replicas { version, few }),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns whether the `count` writes of a group whose result is `common` may have different
+/// results. An answer does not say which keys were superseded or refused.
+fn may_differ_by_key(common: &Result<Written, WriteError>, count: usize) -> bool {
+    match common {
+        // The number is ambiguous unless it covers no key or all keys.
+        Ok(written) => (1..count).contains(&written.superseded),
+        Err(WriteError::Replicas { few, .. }) => count > 1 && is_refusal(few),
+        Err(_) => false,
+    }
+}
+
 /// Returns whether a replica has refused a batch, which may be due to only one of its keys.
 fn is_refusal(few: &TooFew) -> bool {
     few.failures.iter().any(|(_, status)| status.code == chinwag::Code::AppError)
 }
 
+/// Fails if a value or the whole batch is too long.
 fn check(values: &[(Key, Option<Bytes>)]) -> Result<(), LimitError> {
     let len_of = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
-    if let Some(len) =
-        values.iter().map(|(_, value)| len_of(value)).find(|len| *len > VALUE_LEN_MAX)
-    {
-        return Err(LimitError::Value(len));
+    for (_, value) in values {
+        let len = len_of(value);
+        if len > VALUE_LEN_MAX {
+            return Err(LimitError::Value(len));
+        }
     }
+
     let len = values.iter().map(|(key, value)| key.as_bytes().len() + len_of(value)).sum();
     if len > BATCH_LEN_MAX { Err(LimitError::BatchLen(len)) } else { Ok(()) }
 }

@@ -97,6 +97,7 @@ impl Caller<'_> {
     pub(crate) fn enter(&mut self, len: usize, keys: &mut dyn Iterator<Item = u64>) -> Entered {
         let queue = self.queue.clone();
         let now = queue.now();
+
         let mut state = lock(&self.queue.state);
         let (ticket, start) = state.policy.enter(len, keys, now);
         self.ticket = Some(ticket);

@@ -152,8 +152,11 @@ impl Disk {
     /// Returns an error if writes have waited for `time`, and none has completed meanwhile.
     fn stall(&self, time: Duration) -> Option<StorageError> {
         let stuck_since = lock(&self.writes).stuck_since?;
-        let is_stalled = self.runtime().now().mono.since(stuck_since) >= time;
-        is_stalled.then(|| StorageError::new(Hung::Writes(time)))
+        let stuck_for = self.runtime().now().mono.since(stuck_since);
+        if stuck_for < time {
+            return None;
+        }
+        Some(StorageError::new(Hung::Writes(time)))
     }
 
     /// Awaits `work`, which may have to write, until the storage has completed no write for

@@ -85,8 +85,10 @@ impl Index {
     /// Records a stored entry, unless the index already has the same or a newer version of the key.
     pub(crate) fn put(&mut self, entry: Entry) {
         let hash = hash_of(&entry.key);
-        if self.tree.get(hash, &entry.key).is_none_or(|held| held.version < entry.version) {
-            self.replace((hash, &entry.key.clone()), Some(entry));
+        let held = self.tree.get(hash, &entry.key);
+        if held.is_none_or(|held| held.version < entry.version) {
+            let key = entry.key.clone();
+            self.replace((hash, &key), Some(entry));
         }
     }
 

@@ -72,7 +72,8 @@ impl Removing<'_> {
         let _change = self.documents.changing.begin(&entries);
 
         let purge = storage.purge(keyspace.to_owned(), entries.clone());
-        if let Err(error) = disk.note_result(disk.tracked(entries.len(), purge).await) {
+        let purged = disk.tracked(entries.len(), purge).await;
+        if let Err(error) = disk.note_result(purged) {
             self.documents.note_failed_write(keyspace, &error);
             return Err(error);
         }

@@ -166,6 +166,7 @@ impl Storing<'_> {
         }
 
         while !documents.is_empty() {
+            // This future is created first, so that it notices a claim that ends during the checks.
             let claim_ended = self.documents.arriving.released();
             self.documents.index(self.keyspace, |index| {
                 documents.retain(|(key, sent)| index.version(key) < Some(sent.version));
@@ -193,7 +194,8 @@ impl Storing<'_> {
         let _change = self.documents.changing.begin(documents);
 
         let merge = storage.merge(self.keyspace.to_owned(), documents.to_vec());
-        if let Err(error) = disk.note_result(disk.tracked(documents.len(), merge).await) {
+        let merged = disk.tracked(documents.len(), merge).await;
+        if let Err(error) = disk.note_result(merged) {
             self.documents.note_failed_write(self.keyspace, &error);
             return Err(error);
         }

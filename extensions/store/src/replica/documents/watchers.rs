@@ -82,10 +82,7 @@ impl Watchers {
         // Dropping a watcher takes no lock, so the subscriptions that have ended are removed here.
         let mut all = lock(&self.0);
         all.retain(|_, by_prefix| {
-            by_prefix.retain(|_, interests| {
-                interests.retain(|interest| interest.strong_count() > 0);
-                !interests.is_empty()
-            });
+            remove_ended(by_prefix);
             !by_prefix.is_empty()
         });
 
@@ -125,6 +122,14 @@ impl Watchers {
     }
 }
 
+/// Removes the subscriptions whose watchers were dropped, and the prefixes that have none left.
+fn remove_ended(by_prefix: &mut ByPrefix) {
+    by_prefix.retain(|_, interests| {
+        interests.retain(|interest| interest.strong_count() > 0);
+        !interests.is_empty()
+    });
+}
+
 /// Returns the subscriptions whose prefix begins `key`, without visiting all prefixes.
 fn interested(by_prefix: &ByPrefix, key: &Key) -> Vec<Arc<Interest>> {
     let mut rest = key.as_bytes();
@@ -157,8 +162,10 @@ impl Interest {
         }
 
         let was_ahead = pending.ahead.remove(key);
-        let may_have_seen =
-            *pending.changed.entry(key.clone()).or_insert(was_ahead || had_document);
+        // A key that is pending already keeps its flag, because it was not delivered in between.
+        let flag = pending.changed.entry(key.clone()).or_insert(was_ahead || had_document);
+        let may_have_seen = *flag;
+
         // A document that came and went unseen needs no event. That keeps the set bounded.
         if !may_have_seen && !has_document {
             pending.changed.remove(key);

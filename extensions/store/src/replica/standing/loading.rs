@@ -44,7 +44,8 @@ pub(crate) async fn load(
 
     // This id is used only by a joining replica whose storage has none yet.
     let drawn = StorageId::drawn(node.runtime().seed());
-    let (keeping, copied_floor) = decode(load(keeping::MARK).await?, Keeping::from_mark)?.unzip();
+    let keeping_and_floor = decode(load(keeping::MARK).await?, Keeping::from_mark)?;
+    let (keeping, copied_floor) = keeping_and_floor.unzip();
     let mut state = State::open(node.id(), (ledger, agreement, join), keeping, drawn);
 
     // The keepers' mark has a copy of the floor. Only a release up to 0.1.4 raises the floor

@@ -39,7 +39,7 @@ use super::wire::{Freshness, FreshnessClaim, ReadTurn, Ticket};
 use crate::model::config::Config;
 use crate::model::limits::CLOCK_LAST;
 use crate::model::{Logged, lock};
-use crate::roster::badge::Badge;
+use crate::roster::badge::{Badge, CatchUp};
 use crate::roster::census::{Census, Heard};
 use crate::roster::clocks::Clocks;
 use crate::roster::ledger::{LedgerClaim, Statement};
@@ -226,7 +226,9 @@ impl GroupStanding {
 
     /// Returns the current badge: the phase, storage id and roster id that are sent with messages.
     pub(crate) fn badge(&self) -> Badge {
-        lock(&self.state).badge(self.is_ready(), &self.config)
+        let state = lock(&self.state);
+        let catch_up = if self.is_ready() { CatchUp::Done } else { CatchUp::Pending };
+        state.badge(catch_up, &self.config)
     }
 
     /// Returns the ledger in wire form, and the value of the header `store` to send with it.

@@ -80,12 +80,13 @@ fn own_writes_are_unsettled_until_their_term_is_handed_over_or_released() {
 fn the_floor_refuses_no_document_of_an_intact_keeper() {
     let mut state = founder();
     let floor = Timestamp::from_raw(9);
-    let earlier = |state: &State| Badge { suffix: None, ..state.badge(true, &Config::default()) };
+    let earlier =
+        |state: &State| Badge { suffix: None, ..state.badge(CatchUp::Done, &Config::default()) };
     state.handle_keepers(vec![record((3, 2, 1))]);
     assert!(state.handle_confirm(&earlier(&state), floor));
     state.handle_roster(&roster(8, ORIGIN, &[1, 2]));
     assert!(!state.handle_confirm(&earlier(&state), floor), "it has checked no receipt");
-    let janitor = state.badge(true, &Config::default());
+    let janitor = state.badge(CatchUp::Done, &Config::default());
     assert!(state.handle_confirm(&janitor, floor));
     let keepers = state.keepers().digest();
     let suffix = Suffix { keepers, term: 2, is_intact: true, may_found: true };

@@ -45,7 +45,7 @@ fn census<T>(state: &State, ask: impl FnOnce(&Census<'_>) -> T) -> T {
     let config = &Config::default();
     let data_center = site(3);
     let holder = Some(Holder { storage: voter(3).storage, roster: state.roster().id() });
-    let badge = Badge { phase: Phase::Ready, holder, ..state.badge(true, config) };
+    let badge = Badge { phase: Phase::Ready, holder, ..state.badge(CatchUp::Done, config) };
     let heard = Heard { epoch: 1, badge, statement: None, was_joining: false };
     let peer =
         Peer { id: id(3), data_center, is_old: false, says_joining: false, heard: Some(&heard) };
@@ -136,7 +136,7 @@ fn each_state_has_its_effects() {
         assert_eq!(pair.stage(), stage);
         pair.keeper.start_joining();
         let voter = &pair.voter;
-        let badge = pair.keeper.badge(false, &Config::default());
+        let badge = pair.keeper.badge(CatchUp::Pending, &Config::default());
         let spares_all = voter.floor_for(id(1), &badge, 0).is_none();
         let write = Version { stamp: Timestamp::from_raw(9), node: id(1) };
         let spares_own = spares_all || voter.is_unsettled_at(id(1), &badge, write);

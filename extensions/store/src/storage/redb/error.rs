@@ -81,13 +81,10 @@ impl From<redb::Error> for RedbError {
             redb::Error::DatabaseAlreadyOpen | redb::Error::LockProtocolMismatch => Self::InUse,
             redb::Error::UpgradeRequired(found) => Self::RedbFormat { found },
             // redb reports a newer format as corruption. Only the message tells the two apart.
-            redb::Error::Corrupted(what) => what
-                .strip_prefix("Expected file format version")
-                .and_then(|rest| rest.rsplit(' ').next()?.parse().ok())
-                .map_or_else(
-                    || Self::Corrupt(what.as_str().into()),
-                    |found| Self::RedbFormat { found },
-                ),
+            redb::Error::Corrupted(what) => match stated_format(&what) {
+                Some(found) => Self::RedbFormat { found },
+                None => Self::Corrupt(what.as_str().into()),
+            },
             redb::Error::Io(error) => error.into(),
             redb::Error::PreviousIo => Self::Failed,
             // A store's file has all its tables from its creation, so this file is not one.
@@ -98,6 +95,13 @@ impl From<redb::Error> for RedbError {
             error => Self::Other(Arc::new(error)),
         }
     }
+}
+
+/// Returns the file's format version, if `message` is redb's refusal of that version.
+fn stated_format(message: &str) -> Option<u8> {
+    let rest = message.strip_prefix("Expected file format version")?;
+    let last_word = rest.rsplit(' ').next()?;
+    last_word.parse().ok()
 }
 
 impl From<io::Error> for RedbError {

@@ -64,6 +64,7 @@ impl StoreFile {
         write: impl FnOnce(&Database) -> Result<(), RedbError>,
     ) -> Result<(), RedbError> {
         self.check()?;
+
         // A checkpoint may have lacked space that is free by now. If not, deletes can still work.
         if let Err(error) = self.recover()
             && !self.is_merely_full()
@@ -71,8 +72,10 @@ impl StoreFile {
             *lock(&self.refusal) = Some(RedbError::Failed);
             return Err(error);
         }
+
         let State::Open(database) = &*self.state() else { return Err(RedbError::Failed) };
         match write(database).inspect_err(|error| self.note(error)) {
+            // The write has run, so its error must not claim that it had no effect.
             Err(RedbError::Failed) => Err(io::Error::other(RedbError::Failed).into()),
             result => result,
         }
@@ -93,6 +96,7 @@ impl StoreFile {
             }
             State::Broken(error) => return Err(error.clone()),
         };
+
         self.pacing.run(|| self.reopen(&file))?
     }
 
@@ -105,9 +109,11 @@ impl StoreFile {
         gone.map_or(Ok(()), Err)
     }
 
+    /// Closes the database and opens `file` again. Writes stay refused unless that succeeds.
     fn reopen(&self, file: &FullFile) -> Result<(), RedbError> {
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
         *state = State::Full(file.clone()); // closes the database
+
         match finish_opening(file.reopen(self.cache_len, layout::prepare)) {
             Ok(database) => {
                 let space = database.check_space();
@@ -139,6 +145,7 @@ impl StoreFile {
         }
     }
 
+    /// Refuses later calls if `error` is a failure of the disk.
     fn note(&self, error: &RedbError) {
         if matches!(error, RedbError::Io(_) | RedbError::Failed) {
             *lock(&self.refusal) = Some(RedbError::Failed);

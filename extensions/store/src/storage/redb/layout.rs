@@ -48,9 +48,12 @@ pub(super) fn prepare(database: &Database) -> Result<(), RedbError> {
             None => Err(RedbError::NotAStore),
         };
     }
+
+    // Without the table `HEAD`, any other table belongs to another program.
     if reads.list_tables()?.next().is_some() || reads.list_multimap_tables()?.next().is_some() {
         return Err(RedbError::NotAStore);
     }
+
     let mut writes = database.begin_write()?;
     // After a commit with one phase, redb adopts any newer one that it can read. A failed sync may
     // have left that one only in the page cache, so a power cut would damage the file.
@@ -66,6 +69,7 @@ pub(super) fn is_nearly_empty(reads: &ReadTransaction, len: u64) -> Result<bool,
     if len < COMPACTED_LEN_MIN {
         return Ok(false);
     }
+
     let place_len = |(keyspace, key): (&str, &[u8])| keyspace.len() + key.len();
     let values = reads.open_table(VALUES)?;
     let value_lens = values
@@ -75,6 +79,7 @@ pub(super) fn is_nearly_empty(reads: &ReadTransaction, len: u64) -> Result<bool,
     let version_lens = versions
         .iter()?
         .map(|row| row.map(|(place, _)| place_len(place.value()) + size_of::<StoredVersion>()));
+
     let mut total = 0;
     for row_len in value_lens.chain(version_lens) {
         total += row_len? as u64;
@@ -123,13 +128,15 @@ impl Reader {
             Some(key) => Bound::Excluded((keyspace, key.as_bytes())),
             None => Bound::Included((keyspace, &[][..])),
         };
+
         let mut entries = Vec::new();
         for found in self.versions.range::<(&str, &[u8])>((from, Bound::Unbounded))? {
             let (place, held) = found?;
-            let (of, key) = place.value();
-            if of != keyspace || entries.len() == max {
+            let (row_keyspace, key) = place.value();
+            if row_keyspace != keyspace || entries.len() == max {
                 break;
             }
+
             let key =
                 Key::try_from(key).map_err(|error| RedbError::Corrupt(error.to_string().into()))?;
             let (version, is_tombstone) = version(held.value());
@@ -147,10 +154,12 @@ impl Reader {
         if is_tombstone {
             return Ok(Some(Document { version, value: None }));
         }
+
         let value = self.values.get(place)?;
         let value =
             value.ok_or_else(|| RedbError::Corrupt("a version without its value".into()))?;
-        Ok(Some(Document { version, value: Some(Bytes::copy_from_slice(value.value())) }))
+        let bytes = Bytes::copy_from_slice(value.value());
+        Ok(Some(Document { version, value: Some(bytes) }))
     }
 
     pub(super) fn version(&self, keyspace: &str, key: &Key) -> Result<Option<Version>, RedbError> {
@@ -189,10 +198,12 @@ impl<'a> Tables<'a> {
         match document {
             Some(document) => {
                 let Version { stamp, node } = document.version;
-                self.versions.insert(place, (stamp.get(), node.get(), document.is_tombstone()))?;
+                let row = (stamp.get(), node.get(), document.is_tombstone());
+                self.versions.insert(place, row)?;
             }
             None => drop(self.versions.remove(place)?),
         }
+
         match document.and_then(|document| document.value.as_deref()) {
             Some(value) => drop(self.values.insert(place, value)?),
             None => drop(self.values.remove(place)?),

@@ -16,6 +16,8 @@ pub(super) fn keyspaces(database: &Database) -> Result<Vec<String>, RedbError> {
     let mut candidates = BTreeSet::new();
     let reads = database.read(|recent| candidates.extend(recent.keyspaces.keys().cloned()))?;
     candidates.extend(Reader::new(&reads)?.keyspaces()?);
+
+    // The journal may have removed all keys of a candidate.
     let mut names = Vec::new();
     for name in candidates {
         if !scan(database, &name, None, 1)?.is_empty() {
@@ -35,24 +37,34 @@ pub(super) fn scan(
     let mut changed = BTreeMap::new();
     let reads = database.read(|recent| {
         let Some(documents) = recent.keyspaces.get(keyspace) else { return };
+
         // The result ends at the latest with the last of `max` keys that are known to exist.
         let mut existing = 0;
-        for (key, document) in
-            documents.range::<Key, _>((after.map_or(Unbounded, Excluded), Unbounded))
-        {
+        let from = after.map_or(Unbounded, Excluded);
+        for (key, document) in documents.range::<Key, _>((from, Unbounded)) {
             if existing == max {
                 break;
             }
+
+            // The newest changes are visited first, so a key that is in `changed` keeps its entry.
             let found =
                 document.as_ref().map(|document| (document.version, document.is_tombstone()));
-            existing += usize::from(changed.entry(key.clone()).or_insert(found).is_some());
+            let newest = changed.entry(key.clone()).or_insert(found);
+            if newest.is_some() {
+                existing += 1;
+            }
         }
     })?;
+
+    // A change in the journal replaces the key's row in the tables.
     let is_unchanged = |key: &Key| !changed.contains_key(key);
     let mut entries = Reader::new(&reads)?.scan(keyspace, after, max, is_unchanged)?;
-    entries.extend(changed.into_iter().filter_map(|(key, found)| {
-        found.map(|(version, is_tombstone)| Entry { key, version, is_tombstone })
-    }));
+    for (key, found) in changed {
+        if let Some((version, is_tombstone)) = found {
+            entries.push(Entry { key, version, is_tombstone });
+        }
+    }
+
     // This sort merges two sorted runs in linear time.
     entries.sort_by(|a, b| a.key.cmp(&b.key));
     entries.truncate(max);
@@ -91,6 +103,8 @@ pub(super) fn mark(database: &Database, name: &str) -> Result<Option<Bytes>, Red
     if mark.is_some() { Ok(mark) } else { layout::mark(&reads, name) }
 }
 
+/// Returns a result for each of `places`: from its newest change in the journal, or else from the
+/// tables.
 fn look_up<T>(
     database: &Database,
     places: &[(&str, &Key)],
@@ -101,11 +115,12 @@ fn look_up<T>(
     let reads = database.read(|recent| {
         for (change, &(keyspace, key)) in changes.iter_mut().zip(places) {
             if change.is_none() {
-                *change =
-                    recent.keyspaces.get(keyspace).and_then(|changed| changed.get(key)).cloned();
+                let changed = recent.keyspaces.get(keyspace);
+                *change = changed.and_then(|changed| changed.get(key)).cloned();
             }
         }
     })?;
+
     let reader = Reader::new(&reads)?;
     let found = changes.iter().zip(places).map(|(change, (keyspace, key))| match change {
         Some(document) => Ok(document.as_ref().map(&from_journal)),

@@ -54,12 +54,14 @@ impl Recent {
             latest.extend(recent.documents());
             rest.marks.extend(recent.marks.clone());
         }
+
         for ((keyspace, key), document) in latest {
             let is_removal = document.is_none_or(Document::is_tombstone);
             let group = if is_removal { &mut removals } else { &mut rest };
             let documents = group.keyspaces.entry(keyspace.to_owned()).or_default();
             documents.insert(key.clone(), document.cloned());
         }
+
         if removals.keyspaces.is_empty() { vec![rest] } else { vec![removals, rest] }
     }
 
@@ -79,11 +81,13 @@ impl Changes for Recent {
                 self.marks.insert(name, field::take(&mut body)?);
                 continue;
             }
+
             let key = Key::try_from(&field::take(&mut body)?[..]).ok()?;
             let document = match tag {
                 VALUE => {
                     let version = take_version(&mut body)?;
-                    Some(Document { version, value: Some(field::take(&mut body)?) })
+                    let value = field::take(&mut body)?;
+                    Some(Document { version, value: Some(value) })
                 }
                 TOMBSTONE => Some(Document { version: take_version(&mut body)?, value: None }),
                 REMOVAL => None,
@@ -109,8 +113,12 @@ impl Changes for Recent {
         for ((keyspace, key), document) in documents {
             tables.set(keyspace, key, document)?;
         }
+
+        // The marks belong to the last part.
         if parts.end == self.parts() {
-            self.marks.iter().try_for_each(|(name, mark)| tables.set_mark(name, mark))?;
+            for (name, mark) in &self.marks {
+                tables.set_mark(name, mark)?;
+            }
         }
         Ok(())
     }
@@ -118,7 +126,8 @@ impl Changes for Recent {
 
 fn take_version(body: &mut Bytes) -> Option<Version> {
     let stamp = Timestamp::from_raw(body.try_get_u64_le().ok()?);
-    Some(Version { stamp, node: NodeId::new(body.try_get_u64_le().ok()?) })
+    let node = NodeId::new(body.try_get_u64_le().ok()?);
+    Some(Version { stamp, node })
 }
 
 /// Appends the change that stores `document` under `key`, or else removes the key.
@@ -128,17 +137,22 @@ pub(super) fn put_document(
     key: &Key,
     document: Option<&Document>,
 ) -> Result<(), Error> {
-    body.put_u8(match document {
+    let tag = match document {
         Some(Document { value: Some(_), .. }) => VALUE,
         Some(_) => TOMBSTONE,
         None => REMOVAL,
-    });
+    };
+    body.put_u8(tag);
     field::put(body, keyspace.as_bytes())?;
     field::put(body, key.as_bytes())?;
+
     let Some(Document { version, value }) = document else { return Ok(()) };
     body.put_u64_le(version.stamp.get());
     body.put_u64_le(version.node.get());
-    value.as_ref().map_or(Ok(()), |value| field::put(body, value))
+    if let Some(value) = value {
+        field::put(body, value)?;
+    }
+    Ok(())
 }
 
 /// Appends the change that sets a mark.

@@ -39,7 +39,9 @@ impl RedbStorage {
         }
         // Sync at every start: the process that created the file may have died before syncing it.
         disk.sync_dir(path.parent().unwrap_or(Path::new("")))?;
-        let medium = medium(disk.clone(), Backend::new(disk.open(&path)?)?);
+
+        let backend = Backend::new(disk.open(&path)?)?;
+        let medium = medium(disk.clone(), backend);
         let mut storage = Self::without_threads(medium, CACHE_LEN_DEFAULT, path, Pacing::none())?;
         storage.disk = Some(disk.clone());
         Ok(storage)
@@ -57,7 +59,8 @@ fn medium(disk: Disk, backend: Backend) -> Medium {
 fn create(disk: &Disk, path: &Path, head: Option<Head>) -> Result<(), RedbError> {
     let mut new = path.as_os_str().to_owned();
     new.push(".new");
-    initialize(Backend::new(disk.create(&new)?)?, head)?;
+    let backend = Backend::new(disk.create(&new)?)?;
+    initialize(backend, head)?;
     Ok(disk.rename(&new, path)?)
 }
 

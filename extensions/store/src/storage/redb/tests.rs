@@ -222,14 +222,13 @@ impl Disk {
     fn new() -> Self {
         let room = AtomicU64::new(u64::MAX);
         let good = AtomicU64::new(u64::MAX);
-        let (syncs, written, busy) = Default::default();
         Self(Arc::new(DiskState {
             bytes: InMemoryBackend::new(),
             room,
             good,
-            syncs,
-            written,
-            busy,
+            syncs: AtomicU64::new(0),
+            written: AtomicU64::new(0),
+            busy: Mutex::default(),
         }))
     }
 

@@ -126,6 +126,7 @@ pub(super) fn perform(lease: &Lease, group: Vec<Job>) {
     let is_mark = |job: &Job| matches!(job.write, Write::Mark { .. });
     let is_test = lease.check().is_err() && group.iter().any(is_mark);
     let recovered = if is_test { lease.recover() } else { Ok(()) };
+
     let done = lease.write(|database| commit(database, &group));
     for job in group {
         let result = if is_mark(&job) && recovered.is_err() { &recovered } else { &done };
@@ -157,6 +158,8 @@ fn commit(database: &Database, group: &[Job]) -> Result<(), RedbError> {
     if group.is_empty() {
         return Ok(());
     }
+
+    // On a full disk, a group is committed only if all of its writes are urgent.
     if let Err(lack_of_space) = database.check_space() {
         for job in group {
             if !job.write.is_urgent(database)? {
@@ -164,6 +167,7 @@ fn commit(database: &Database, group: &[Job]) -> Result<(), RedbError> {
             }
         }
     }
+
     let places = Vec::from_iter(group.iter().flat_map(|job| job.write.places()));
     let stored = reads::versions(database, &places)?;
     let mut versions = places.into_iter().zip(stored).collect();
@@ -171,6 +175,7 @@ fn commit(database: &Database, group: &[Job]) -> Result<(), RedbError> {
     for job in group {
         job.write.encode(&mut versions, &mut body)?;
     }
+
     // A replica cannot start without saving a mark, so documents must leave room for that.
     if versions.is_empty() {
         Ok(database.commit(body.into())?)

@@ -34,12 +34,14 @@ impl Exchange<'_> {
                 Err(status) if status.code == Code::UnknownMethod => return Ok(()),
                 reply => reply?,
             };
+
             let documents =
                 wire::documents_up_to(SCANNED_MAX, &reply.documents, &replica.bounds()?);
             let documents = replica.checked(documents)?;
             let origin = replica.checked(reply.origin.check_answer(ticket))?;
             let last = replica.checked(last_of(&reply, after.as_ref()))?;
             replica.counters().source_keys = reply.total.to_native();
+
             let mut is_stale = false;
             for part in documents.chunks(BATCH_MAX) {
                 match self.transfer.take(name, origin, part.to_vec()).await? {
@@ -52,6 +54,7 @@ impl Exchange<'_> {
             if is_stale {
                 continue;
             }
+
             let is_done = last.is_none();
             let noted = replica.amend(|state| match last {
                 Some(last) if state.join.is_joining => state.join.copied.insert(name.into(), last),
@@ -61,20 +64,25 @@ impl Exchange<'_> {
             if is_done {
                 return Ok(());
             }
+
             let now = replica.node()?.now().mono;
             if now >= report_at {
                 report_at = now + REPORT_EVERY;
-                let (documents, tombstones) = replica.documents.held();
-                tracing::info!(
-                    target: "chinwag::store",
-                    local = %replica.me,
-                    "this replica is joining: it has {} of the {} keys of node {}",
-                    documents + tombstones,
-                    reply.total,
-                    self.peer,
-                );
+                self.report_progress(&reply);
             }
         }
+    }
+
+    fn report_progress(&self, reply: &ArchivedScanned) {
+        let (documents, tombstones) = self.replica.documents.held();
+        tracing::info!(
+            target: "chinwag::store",
+            local = %self.replica.me,
+            "this replica is joining: it has {} of the {} keys of node {}",
+            documents + tombstones,
+            reply.total,
+            self.peer,
+        );
     }
 }
 

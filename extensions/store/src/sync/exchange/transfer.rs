@@ -81,10 +81,13 @@ impl<'a> Transfer<'a> {
             let ticket = self.replica.documents.ticket()?;
             let fetch = Fetch { keyspace: name.to_owned(), ranges: asked, after: from };
             let reply = self.ask(&fetch).await?;
+
             let bounds = self.replica.bounds()?;
             let mut documents = self.replica.checked(wire::documents(&reply.documents, &bounds))?;
             let origin = self.replica.checked(reply.origin.check_answer(ticket))?;
             let more = self.replica.checked(rest_of(&reply, ranges, after.as_ref()))?;
+
+            // The reply is stored in batches of the size that the local storage allows now.
             loop {
                 let count = documents.len().min(self.fetches.batch_max());
                 let taken = self.take(name, origin, documents.drain(..count).collect());
@@ -96,6 +99,7 @@ impl<'a> Transfer<'a> {
                     break;
                 }
             }
+
             let Some((at, next)) = more else { return Ok(()) };
             ranges = &ranges[at..];
             after = next;
@@ -117,6 +121,7 @@ impl<'a> Transfer<'a> {
         if documents.iter().any(is_newer) {
             self.idle.store(0, Relaxed);
         }
+
         let sender = Sender { id: self.client.peer(), origin, badge: self.badge };
         match self.replica.store_from_peer(sender, name, documents).await? {
             ReplicateReply::Full => Err(Status::new(Code::AppError, NO_ROOM)),
@@ -137,9 +142,11 @@ impl<'a> Transfer<'a> {
             let documents = self.replica.docs(&got)?;
             let count = documents.len();
             let message = Replicate { origin, keyspace: name.to_owned(), documents };
+
             let sent = self.pushes.timed(count, peers::send(&self.client, &message, badge));
             match *self.body_of(sent.await?)? {
                 ArchivedReplicateReply::Kept { newer } => {
+                    // The peer has taken at least one document, so the exchange makes progress.
                     if (newer.to_native() as usize) < count {
                         self.idle.store(0, Relaxed);
                     }
@@ -147,6 +154,8 @@ impl<'a> Transfer<'a> {
                     keys.drain(..got.len());
                     is_again = false;
                 }
+
+                // A purge happened meanwhile. Read the documents again, and retry once.
                 ArchivedReplicateReply::Stale { ticket: ref given } if !is_again => {
                     is_again = true;
                     ticket = Some(given.check());
@@ -206,9 +215,15 @@ fn rest_of(
     let at = more.0.to_native() as usize;
     let next = more.1.as_ref().map(|key| wire::key(key)).transpose()?;
     let range = ranges.get(at).ok_or(Invalid("to go on beyond the end"))?;
+
     let goes_on = match (next.as_ref().map(|key| (hash_of(key), key)), after) {
+        // The fetch resumes at the start of a range, which must not be the first one.
         (None, _) => at > 0,
+
+        // The key is outside the range that the reply names.
         (Some((hash, _)), _) if hash < range.start || hash > range.end() => false,
+
+        // The fetch stays in the first range, whose keys are ordered by hash first.
         (Some(place), Some(after)) if at == 0 => place > (hash_of(after), after),
         (Some(_), _) => true,
     };

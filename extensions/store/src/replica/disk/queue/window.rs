@@ -151,8 +151,10 @@ impl Window {
     /// Returns the time that a write may take for the sake of throughput. Longer transactions lose
     /// less time to slow syncs, but only callers that are known to wait can afford them.
     fn efficient_time(&self, waited: Duration, patience: Option<Duration>) -> Duration {
-        let affordable = (waited / 2).max(patience.unwrap_or_default() / 8 * 3);
-        (SYNCS_MAX * self.sync).min(affordable).min(self.peer_time_max)
+        let efficient = SYNCS_MAX * self.sync;
+        let share_of_patience = patience.unwrap_or_default() / 8 * 3;
+        let affordable = (waited / 2).max(share_of_patience);
+        efficient.min(affordable).min(self.peer_time_max)
     }
 
     /// Resizes the window after a write that took longer than `time_max`.

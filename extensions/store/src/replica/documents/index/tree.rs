@@ -63,16 +63,7 @@ impl Tree {
             Below::Children(children) => {
                 children[child(hash, depth)].replace(depth + 1, (hash, key), new)
             }
-            Below::Entries(entries) => match (position(entries, depth, hash, key), new) {
-                (Ok(at), Some(new)) => Some(std::mem::replace(&mut entries[at].1, new)),
-                (Ok(at), None) => Some(entries.remove(at).1),
-                (Err(at), Some(new)) => {
-                    entries.reserve_exact(LEAF_STEP - entries.len() % LEAF_STEP);
-                    entries.insert(at, (hash, new));
-                    None
-                }
-                (Err(_), None) => None,
-            },
+            Below::Entries(entries) => replace_in_leaf(entries, depth, (hash, key), new),
         };
 
         if let Some(old) = &old {
@@ -94,11 +85,8 @@ impl Tree {
         {
             let mut children = Box::<[Self; CHILDREN]>::default();
             for (hash, entry) in entries.drain(..) {
-                children[child(hash, depth)].replace(
-                    depth + 1,
-                    (hash, &entry.key.clone()),
-                    Some(entry),
-                );
+                let key = entry.key.clone();
+                children[child(hash, depth)].replace(depth + 1, (hash, &key), Some(entry));
             }
             self.below = Below::Children(children);
         }
@@ -140,7 +128,7 @@ impl Tree {
     fn next_leaf(&self, hash: u64, last: u64) -> Option<u64> {
         let (_, depth) = self.leaf(hash);
         let end = Range::around(hash, depth).end();
-        (end < last).then(|| end + 1)
+        if end < last { Some(end + 1) } else { None }
     }
 
     /// Returns the entries and the depth of the leaf that covers `hash`.
@@ -157,9 +145,31 @@ impl Tree {
     }
 }
 
+/// Replaces the entry of `key` by `new` in a leaf at `depth`, and returns the old one. `None`
+/// stands for no entry.
+fn replace_in_leaf(
+    entries: &mut Vec<(u64, Entry)>,
+    depth: u8,
+    (hash, key): (u64, &Key),
+    new: Option<Entry>,
+) -> Option<Entry> {
+    match (position(entries, depth, hash, key), new) {
+        (Ok(at), Some(new)) => Some(std::mem::replace(&mut entries[at].1, new)),
+        (Ok(at), None) => Some(entries.remove(at).1),
+        (Err(at), Some(new)) => {
+            entries.reserve_exact(LEAF_STEP - entries.len() % LEAF_STEP);
+            entries.insert(at, (hash, new));
+            None
+        }
+        (Err(_), None) => None,
+    }
+}
+
 /// Returns which child of a node at `depth` covers `hash`.
 fn child(hash: u64, depth: u8) -> usize {
-    usize::from(hash.rotate_left(4 * u32::from(depth)).to_be_bytes()[0] >> 4)
+    // The rotation moves the four bits of this level to the top.
+    let rotated = hash.rotate_left(4 * u32::from(depth));
+    usize::from(rotated.to_be_bytes()[0] >> 4)
 }
 
 /// Finds `key` in a leaf at `depth`, with a result like that of a binary search. Hashes are evenly
