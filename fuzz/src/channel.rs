@@ -185,7 +185,7 @@ impl World {
         let Some(at) = usize::from(choice / 4).checked_rem(waiting.len()) else { return };
         let (ticket, len) = waiting[at];
         let standing = channel.standing(ticket);
-        assert_eq!(standing == Standing::Waiting, channel.called() < ticket.due_at());
+        assert_eq!(standing == Standing::Waiting, channel.called() < ticket.number());
         if standing != Standing::Waiting || choice.is_multiple_of(4) {
             waiting.remove(at);
             channel.leave(ticket);

@@ -1,5 +1,6 @@
 //! Expressions that read plainly: the libraries have no closure argument named `it`, no
-//! `.filter(|_| ..)`, and no `&&` inside `||` without brackets. Their tests may have all three.
+//! `.filter(|_| ..)`, no `&&` inside `||` without brackets, and no `return` of an assignment. Their
+//! tests may have all four.
 //!
 //! The arguments of macros are checked as far as they parse as expressions. Examples in comments
 //! are not checked.
@@ -17,6 +18,7 @@ use crate::{assert_none, library_sources, read, root};
 const NAME_THE_ARGUMENT: &str = "name the closure's argument with a noun, instead of `it`";
 const WRITE_AN_IF: &str = "write an `if`, instead of `.filter(|_| ..)`";
 const ADD_BRACKETS: &str = "name the parts, or write `a || (b && c)`, instead of `a || b && c`";
+const ASSIGN_FIRST: &str = "assign in one statement, and `return` in the next";
 
 /// The result of reading one file.
 #[derive(Default)]
@@ -93,6 +95,13 @@ impl Visit<'_> for Findings {
         visit::visit_expr_binary(self, binary);
     }
 
+    fn visit_expr_return(&mut self, exit: &syn::ExprReturn) {
+        if exit.expr.as_deref().is_some_and(is_assignment) {
+            self.refuse(exit.return_token.span, ASSIGN_FIRST);
+        }
+        visit::visit_expr_return(self, exit);
+    }
+
     fn visit_macro(&mut self, call: &syn::Macro) {
         self.visit_arguments(call.tokens.clone());
     }
@@ -147,6 +156,27 @@ fn is_wildcard(pattern: &Pat) -> bool {
 
 fn is_conjunction(expression: &Expr) -> bool {
     matches!(expression, Expr::Binary(binary) if matches!(binary.op, BinOp::And(_)))
+}
+
+fn is_assignment(expression: &Expr) -> bool {
+    match expression {
+        Expr::Assign(_) => true,
+        Expr::Paren(inner) => is_assignment(&inner.expr),
+        Expr::Binary(binary) => matches!(
+            binary.op,
+            BinOp::AddAssign(_)
+                | BinOp::SubAssign(_)
+                | BinOp::MulAssign(_)
+                | BinOp::DivAssign(_)
+                | BinOp::RemAssign(_)
+                | BinOp::BitXorAssign(_)
+                | BinOp::BitAndAssign(_)
+                | BinOp::BitOrAssign(_)
+                | BinOp::ShlAssign(_)
+                | BinOp::ShrAssign(_)
+        ),
+        _ => false,
+    }
 }
 
 /// Returns whether an item with these attributes is compiled only for tests.
@@ -225,6 +255,9 @@ fn a_refused_expression_is_found_in_every_form() {
         ("x.filter(move |&_| is_open).map(f)", WRITE_AN_IF),
         ("x.filter(|_: &Peer| is_open)", WRITE_AN_IF),
         ("assert_eq!(x.filter(|_| is_open), None);", WRITE_AN_IF),
+        ("return count += 1;", ASSIGN_FIRST),
+        ("if c { return self.state = Done; }", ASSIGN_FIRST),
+        ("match x { None => return (flags |= 1), _ => {} }", ASSIGN_FIRST),
         ("a || b && c", ADD_BRACKETS),
         ("a && b || c", ADD_BRACKETS),
         ("a && b || c && d", ADD_BRACKETS),
@@ -248,6 +281,8 @@ fn plain_expressions_and_tests_are_allowed() {
         "x.map(|_| 0)",
         "x.filter(|peer| peer.is_open)",
         "x.filter(|(_, peer)| peer.is_open)",
+        "return count + 1;",
+        "return count <= 1;",
         "a || (b && c)",
         "(a || b) && c",
         "a && b && c",

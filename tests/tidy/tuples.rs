@@ -1,6 +1,6 @@
-//! One binding for each statement: the libraries have no `let (a, b) = (x, y);`, and no such
-//! assignment. A swap is allowed, and so is a tuple that a `match`, an `if let` or a `let … else`
-//! examines.
+//! One binding for each statement: the libraries have no `let (a, b) = (x, y);`, no such
+//! assignment, and no `let (a, b) = Default::default();`. A swap is allowed, and so is a tuple that
+//! a `match`, an `if let` or a `let … else` examines.
 
 use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 
@@ -22,10 +22,10 @@ fn scan(tokens: TokenStream, found: &mut Vec<String>) {
 
         if is_tuple(group)
             && may_precede_targets(&tokens[..at])
-            && let Some(values) = assigned_tuple(&tokens[at + 1..])
-            && !is_swap(group, values)
+            && let Some(value) = assigned_value(&tokens[at + 1..])
+            && joins_values(group, value)
         {
-            found.push(format!("{group} = {values}"));
+            found.push(format!("{group} = {}", TokenStream::from_iter(value.to_vec())));
         }
         scan(group.stream(), found);
     }
@@ -48,17 +48,29 @@ fn may_precede_targets(before: &[TokenTree]) -> bool {
     }
 }
 
-/// Returns the tuple of `= (x, y)` at the start of `rest`, if the statement ends with it.
-fn assigned_tuple(rest: &[TokenTree]) -> Option<&Group> {
+/// Returns the tokens of `value` in `= value` at the start of `rest`, up to the statement's end.
+fn assigned_value(rest: &[TokenTree]) -> Option<&[TokenTree]> {
     let after_type = match rest {
         [colon, _type, after_type @ ..] if is_punct(colon, ':') => after_type,
         _ => rest,
     };
-    let [equals, TokenTree::Group(values), after @ ..] = after_type else { return None };
+    let (equals, after) = after_type.split_first()?;
+    if !is_punct(equals, '=') {
+        return None;
+    }
+    after.split(|token| is_punct(token, ';') || is_punct(token, ',')).next()
+}
 
-    // A tuple that a pattern examines is followed by `else`, a block or `&&`.
-    let is_last = after.first().is_none_or(|next| is_punct(next, ';') || is_punct(next, ','));
-    (is_punct(equals, '=') && is_tuple(values) && is_last).then_some(values)
+/// Returns whether `value` only lists one value for each of the `targets`. A tuple that a pattern
+/// examines is followed by `else`, a block or `&&`.
+fn joins_values(targets: &Group, value: &[TokenTree]) -> bool {
+    match value {
+        [TokenTree::Group(values)] => is_tuple(values) && !is_swap(targets, values),
+        [TokenTree::Ident(owner), _, _, TokenTree::Ident(function), TokenTree::Group(_)] => {
+            owner == "Default" && function == "default"
+        }
+        _ => false,
+    }
 }
 
 /// Returns whether the values are the targets in another order.
@@ -85,9 +97,9 @@ fn elements(group: &Group) -> Vec<String> {
 fn each_statement_of_the_libraries_binds_one_value() {
     let mut complaints = Vec::new();
     for name in library_sources() {
-        // Splitting all files into tokens takes seconds. rustfmt leaves only these two spellings.
+        // Splitting all files into tokens takes seconds. rustfmt leaves only these spellings.
         let text = read(&root().join(&name));
-        if !text.contains(") = (") && !text.contains(") =\n") {
+        if ![") = (", ") = Default::", ") =\n"].iter().any(|spelling| text.contains(spelling)) {
             continue;
         }
 
@@ -107,6 +119,8 @@ fn a_joined_statement_is_found_in_every_form() {
         "let (a, b): (u8, Map<K, V>) = (x, y);",
         "let ((a, b), c) = (f(), z);",
         "let (a, b) = (a, b);",
+        "let (a, b, c) = Default::default();",
+        "(self.a, self.b) = Default::default();",
         "f(); (self.a, self.b) = (x, y);",
         "if c {} (a, b) = (b, a + b);",
         "match c { None => (a, b) = (x, y), _ => {} }",
@@ -127,6 +141,7 @@ fn swaps_and_examined_tuples_are_allowed() {
         "if let (Some(a), 0) = (x, y) {}",
         "while let (Some(a), 0) = (x, y) && a > 0 {}",
         "let (a, b) = f(x, y);",
+        "let (a, b) = Pair::default().split();",
         "let (a, b) = if c { (x, y) } else { (y, x) };",
         "let pair: (u8, u8) = (x, y);",
         "const PAIR: (u8, u8) = (1, 2);",

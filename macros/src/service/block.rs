@@ -41,8 +41,15 @@ impl Block {
         let root = root.clone();
         let ident = ident.clone();
         let generics = generics.clone();
-        let (calls, errors, deferred) = Default::default();
-        Self { root, ident, generics, taken, calls, errors, deferred }
+        Self {
+            root,
+            ident,
+            generics,
+            taken,
+            calls: Vec::new(),
+            errors: Vec::new(),
+            deferred: TokenStream::new(),
+        }
     }
 
     /// Reads a function, and removes its `method` attributes. Returns whether it is a call.

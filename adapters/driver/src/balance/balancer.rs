@@ -42,7 +42,7 @@ const COMPARED_MAX: usize = 8;
 
 /// A call that has begun.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Call {
+pub(crate) struct TrackedCall {
     pub(crate) member: NodeId,
     /// The call's sequence number, or `None` for a background call. Such a call yields to others,
     /// so its duration says nothing about the member.
@@ -139,7 +139,12 @@ impl Balancer {
 
     /// Records the start of a call.
     #[inline]
-    pub(crate) fn begin(&mut self, now: Instant, member: NodeId, priority: Priority) -> Call {
+    pub(crate) fn begin(
+        &mut self,
+        now: Instant,
+        member: NodeId,
+        priority: Priority,
+    ) -> TrackedCall {
         let record = self.members.entry(member).or_default();
 
         // Failures say nothing about a member that has not been called for long.
@@ -150,7 +155,7 @@ impl Balancer {
         // It may be a trial, but the next one must not wait for it.
         if priority == Priority::Background {
             record.trial_at = Some(now + TRIAL_WAIT_MIN);
-            return Call { member, number: None };
+            return TrackedCall { member, number: None };
         }
 
         // The wait counts from the first unanswered call, so further calls do not restart it.
@@ -161,11 +166,17 @@ impl Balancer {
         record.begun += 1;
         record.begun_at = now;
         record.trial_at = Some(now + TRIAL_WAIT_MAX);
-        Call { member, number: Some(record.begun) }
+        TrackedCall { member, number: Some(record.begun) }
     }
 
     /// Records the end of a call that `took` this long.
-    pub(crate) fn end(&mut self, now: Instant, call: Call, took: Duration, outcome: Outcome) {
+    pub(crate) fn end(
+        &mut self,
+        now: Instant,
+        call: TrackedCall,
+        took: Duration,
+        outcome: Outcome,
+    ) {
         use Outcome::{Abandoned, Failure, OpaqueReply, Refusal, Success, Unanswered};
 
         let Some(record) = self.members.get_mut(&call.member) else { return };

@@ -34,7 +34,8 @@ impl Group {
         shared: Arc<Shared>,
         is_in: impl Fn(&Member) -> bool + Send + Sync + 'static,
     ) -> Self {
-        let (members, by_method) = Default::default();
+        let members = Rotation::default();
+        let by_method = ByName::default();
         Self { shared, parts: Arc::new(Parts { is_in: Box::new(is_in), members, by_method }) }
     }
 

@@ -33,7 +33,7 @@ use crate::message::attachments::Attachments;
 use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::one_way::starter::ReceivedRequest;
-use crate::serve::registry::{About, Endpoint, shaped};
+use crate::serve::registry::{About, RegisteredMethod, shaped};
 use crate::serve::shared::SharedRef;
 use crate::stats::counters::Role;
 use crate::stats::interceptor::{CallInfo, Entered};
@@ -507,12 +507,12 @@ impl Target {
         deadline: Option<Instant>,
         (shape, end): (Shape, Option<End>),
     ) -> Result<LocalHandler, Status> {
-        let (endpoint, ReceivedRequest { caller, request, body, charge }) =
+        let (registered, ReceivedRequest { caller, request, body, charge }) =
             self.arrive_locally(now, request, deadline, shape)?;
-        let meter = endpoint.about().meter.clone();
-        let is_long = endpoint.about().is_long(body.len());
-        let holds_leave = self.holds_leave(endpoint.about(), deadline);
-        let future = begin::begin(&self.shared, endpoint, &caller, request, body, end, charge);
+        let meter = registered.about().meter.clone();
+        let is_long = registered.about().is_long(body.len());
+        let holds_leave = self.holds_leave(registered.about(), deadline);
+        let future = begin::begin(&self.shared, registered, &caller, request, body, end, charge);
         Ok(LocalHandler { future, meter, is_long, holds_leave })
     }
 
@@ -534,7 +534,7 @@ impl Target {
         request: &OutboundRequest,
         deadline: Option<Instant>,
         shape: Shape,
-    ) -> Result<(Arc<dyn Endpoint>, ReceivedRequest), Status> {
+    ) -> Result<(Arc<dyn RegisteredMethod>, ReceivedRequest), Status> {
         let shared = &self.shared;
         if shared.node.life.is_closed() {
             return Err(Status::unsent(Code::Unavailable, shared.node.life.why_closed()));
@@ -548,9 +548,9 @@ impl Target {
         }
 
         let &OutboundRequest { service, method, fingerprint, .. } = request;
-        let endpoint =
+        let registered =
             shaped(shared.registry.find(MethodName { service, method, fingerprint })?, shape)?;
-        endpoint.about().meter.received(request.len());
+        registered.about().meter.received(request.len());
 
         let node = &shared.node;
         let epoch = node.epoch();
@@ -572,6 +572,6 @@ impl Target {
             trace: None,
         };
         let body = request.body.to_bytes();
-        Ok((endpoint, ReceivedRequest { caller, request: inbound, body, charge: None }))
+        Ok((registered, ReceivedRequest { caller, request: inbound, body, charge: None }))
     }
 }

@@ -170,8 +170,13 @@ const REVOKED_FOR: Duration = Duration::from_secs(300);
 
 impl Refusals {
     pub(super) fn new(local: NodeId, runtime: Arc<dyn Runtime>) -> Self {
-        let (by_reason, warned, revoked_at) = Default::default();
-        Self { local, runtime, by_reason, warned, revoked_at }
+        Self {
+            local,
+            runtime,
+            by_reason: Mutex::default(),
+            warned: Mutex::default(),
+            revoked_at: Mutex::default(),
+        }
     }
 
     /// Returns whether a peer has refused this node's certificate as revoked within `REVOKED_FOR`.

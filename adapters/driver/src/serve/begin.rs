@@ -14,7 +14,7 @@ use crate::base::sync::lock;
 use crate::link::stream_halves::End;
 use crate::message::answer::{Answer, HandlerFuture};
 use crate::serve::context::{Caller, InboundRequest};
-use crate::serve::registry::Endpoint;
+use crate::serve::registry::RegisteredMethod;
 use crate::serve::shared::SharedRef;
 use crate::stats::counters::Role;
 use crate::stats::interceptor::CallInfo;
@@ -25,7 +25,7 @@ use crate::stats::interceptor::CallInfo;
 #[inline(always)]
 pub(crate) fn begin(
     shared: &SharedRef,
-    endpoint: Arc<dyn Endpoint>,
+    registered: Arc<dyn RegisteredMethod>,
     caller: &Caller,
     request: InboundRequest,
     body: Bytes,
@@ -36,13 +36,13 @@ pub(crate) fn begin(
     // code, so it needs its own timer.
     let own_deadline = if request.is_one_way { request.deadline } else { None };
     let own_deadline =
-        own_deadline.map(|at| (at, endpoint.about().service, endpoint.about().method));
+        own_deadline.map(|at| (at, registered.about().service, registered.about().method));
     let depth = request.depth;
 
     let handling = if shared.inbound.is_watched(None) {
-        boxed_watched(endpoint, shared, caller, request, body, end)
+        boxed_watched(registered, shared, caller, request, body, end)
     } else {
-        endpoint.begin(shared, caller, request, body, end)
+        registered.begin(shared, caller, request, body, end)
     };
 
     let handling = match own_deadline {
@@ -118,24 +118,25 @@ fn warn_of_dropped_handler(shared: &SharedRef, service: &str, method: &str) {
 }
 
 /// Returns the boxed handler future with its interceptors and span. It takes the same arguments as
-/// [`Endpoint::begin`], so that `begin` need not copy them before it chooses between the two.
+/// [`RegisteredMethod::begin`], so that `begin` need not copy them before it chooses between the
+/// two.
 #[inline(never)]
 fn boxed_watched(
-    endpoint: Arc<dyn Endpoint>,
+    registered: Arc<dyn RegisteredMethod>,
     shared: &SharedRef,
     caller: &Caller,
     request: InboundRequest,
     body: Bytes,
     end: Option<End>,
 ) -> BoxFuture<Answer> {
-    Box::pin(begin_watched(shared.clone(), endpoint, *caller, request, body, end))
+    Box::pin(begin_watched(shared.clone(), registered, *caller, request, body, end))
 }
 
 /// Runs the inbound interceptors, then the handler in its tracing span, and returns the answer. The
 /// interceptors run inside this future so that their panics also become error statuses.
 async fn begin_watched(
     shared: SharedRef,
-    endpoint: Arc<dyn Endpoint>,
+    registered: Arc<dyn RegisteredMethod>,
     caller: Caller,
     mut request: InboundRequest,
     body: Bytes,
@@ -143,8 +144,8 @@ async fn begin_watched(
 ) -> Answer {
     let call = CallInfo {
         role: Role::Inbound,
-        service: endpoint.about().service,
-        method: endpoint.about().method,
+        service: registered.about().service,
+        method: registered.about().method,
         peer: caller.id,
         is_guest: caller.is_guest,
         is_one_way: request.is_one_way,
@@ -163,7 +164,7 @@ async fn begin_watched(
     request.trace = passed.trace.map(Box::new);
 
     let span = entered.span().clone();
-    let response = endpoint.begin(&shared, &caller, request, body, end).instrument(span).await;
+    let response = registered.begin(&shared, &caller, request, body, end).instrument(span).await;
     entered.finish(response.result.as_ref().map(drop), shared.node.runtime.now().mono);
     response
 }

@@ -1,4 +1,4 @@
-//! [`Enrolment`]: a method that a service declares, and the [`Endpoint`] that serves it.
+//! [`Enrolment`]: a method that a service declares, and the [`RegisteredMethod`] that serves it.
 //!
 //! Only the function that begins a call is compiled for each method. The rest is data.
 
@@ -28,7 +28,7 @@ use crate::message::method::{
 use crate::message::width::Check;
 use crate::serve::context::{Caller, Context, InboundRequest};
 use crate::serve::pace::Pace;
-use crate::serve::registry::{About, Endpoint};
+use crate::serve::registry::{About, RegisteredMethod};
 use crate::serve::service::{Handler, StreamHandler};
 use crate::serve::shared::SharedRef;
 use crate::stats::meter::Meter;
@@ -39,7 +39,7 @@ pub(crate) type Instance = Arc<dyn Any + Send + Sync>;
 /// A function that returns a service that lies inside the given one.
 pub(crate) type Inner = Arc<dyn Fn(&Instance) -> Instance + Send + Sync + RefUnwindSafe>;
 
-/// [`Endpoint::begin`] for one method.
+/// [`RegisteredMethod::begin`] for one method.
 type Begin =
     fn(Arc<Offered>, &SharedRef, &Caller, InboundRequest, Bytes, Option<End>) -> BoxFuture<Answer>;
 
@@ -120,7 +120,7 @@ impl Enrolment {
         service_name: &'static str,
         service: Resident<Instance>,
         meter: Arc<Meter>,
-    ) -> Arc<dyn Endpoint> {
+    ) -> Arc<dyn RegisteredMethod> {
         let about = About {
             shape: self.shape,
             service: service_name,
@@ -152,7 +152,7 @@ impl Offered {
     }
 }
 
-impl Endpoint for Offered {
+impl RegisteredMethod for Offered {
     fn begin(
         self: Arc<Self>,
         shared: &SharedRef,

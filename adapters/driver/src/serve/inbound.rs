@@ -35,7 +35,7 @@ use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::notices::NOTICE_FINGERPRINT;
 use crate::serve::refused_callers::Recipient;
-use crate::serve::registry::{About, Endpoint, MethodCache, shaped};
+use crate::serve::registry::{About, MethodCache, RegisteredMethod, shaped};
 use crate::serve::shared::{Shared, SharedRef};
 
 struct InboundCalls {
@@ -202,7 +202,7 @@ impl InboundCalls {
         let took = self.shared.node.runtime.now().mono.since(now.mono);
         if took >= LONG_BATCH {
             let methods = self.in_place.iter().filter_map(|ran| self.known.get(ran.method_id));
-            methods.for_each(|endpoint| endpoint.about().pace.mark_long());
+            methods.for_each(|registered| registered.about().pace.mark_long());
         }
         took
     }
@@ -247,7 +247,11 @@ impl InboundCalls {
     }
 
     #[inline(always)]
-    fn endpoint(&mut self, method_id: u16, shape: Shape) -> Result<Arc<dyn Endpoint>, Status> {
+    fn registered_method(
+        &mut self,
+        method_id: u16,
+        shape: Shape,
+    ) -> Result<Arc<dyn RegisteredMethod>, Status> {
         let found = self.known.get(method_id).map_or_else(|| self.look_up(method_id), Ok);
         shaped(found?, shape)
     }
@@ -289,17 +293,17 @@ impl InboundCalls {
         }
 
         self.calls_in += 1;
-        let endpoint = match self.refusal(request.depth) {
+        let registered = match self.refusal(request.depth) {
             Some((code, why)) => return self.refuse(now, id, Status::never_ran(code, why)),
-            None => match self.endpoint(method_id, shape) {
-                Ok(endpoint) => endpoint,
+            None => match self.registered_method(method_id, shape) {
+                Ok(registered) => registered,
                 Err(status) => match self.handle_unmatched(now, method_id, shape, status) {
-                    Ok(endpoint) => endpoint,
+                    Ok(registered) => registered,
                     Err(status) => return self.refuse(now, id, status),
                 },
             },
         };
-        let about = endpoint.about();
+        let about = registered.about();
         about.meter.arrived(body.len() + request.attachments.bytes_len());
 
         let end = shape.is_streaming().then(|| RemoteEnd::of_inbound(&self.link, id));
@@ -311,15 +315,15 @@ impl InboundCalls {
         // starts, which it can only do in a task (docs/protocol.md §5.12.7).
         let is_gated = self.link.gates.of(id.priority()).is_closed() && about.pace.answers_large();
         let needs_task = !self.is_short(now, about, body.len()) || is_gated;
-        let endpoint_for_task = needs_task.then(|| endpoint.clone());
+        let registered_for_task = needs_task.then(|| registered.clone());
 
         let Some(caller) = &self.caller else { return };
-        let mut future = begin::begin(&self.shared, endpoint, caller, request, body, end, charge);
-        if let Some(endpoint) = endpoint_for_task {
+        let mut future = begin::begin(&self.shared, registered, caller, request, body, end, charge);
+        if let Some(registered) = registered_for_task {
             return self.keep_running(Begun {
                 future,
                 id,
-                endpoint,
+                registered,
                 at,
                 entrant,
                 is_polled: false,
@@ -330,8 +334,15 @@ impl InboundCalls {
         let polled = Pin::new(&mut future).poll(&mut Context::from_waker(self.tasks.waker()));
         let in_place = self.note_in_place(method_id);
         let Poll::Ready(answer) = &polled else {
-            let endpoint = self.known.get(method_id).expect("the handler keeps its method alive");
-            return self.keep_running(Begun { future, id, endpoint, at, entrant, is_polled: true });
+            let registered = self.known.get(method_id).expect("the handler keeps its method alive");
+            return self.keep_running(Begun {
+                future,
+                id,
+                registered,
+                at,
+                entrant,
+                is_polled: true,
+            });
         };
 
         let len = answer.len();
@@ -345,9 +356,9 @@ impl InboundCalls {
         self.link.respond(now, id, answer);
 
         if len > COPY_LEN_MAX
-            && let Some(endpoint) = self.known.get(method_id)
+            && let Some(registered) = self.known.get(method_id)
         {
-            endpoint.about().pace.answered(len);
+            registered.about().pace.answered(len);
             // Large answers are slow to produce, so time the batch after each one.
             self.time_batch(now);
         }
@@ -363,9 +374,10 @@ impl InboundCalls {
         charge: Option<HandlerCharge>,
     ) {
         let Some(caller) = self.caller else { return };
-        let endpoint = self.endpoint(method_id, Shape::UNARY).ok();
-        let short =
-            endpoint.as_ref().filter(|endpoint| self.may_start_inline(now, endpoint, body.len()));
+        let registered = self.registered_method(method_id, Shape::UNARY).ok();
+        let short = registered
+            .as_ref()
+            .filter(|registered| self.may_start_inline(now, registered, body.len()));
 
         let delivery = self.arrivals.deliver(
             now,
@@ -384,18 +396,23 @@ impl InboundCalls {
     /// method must be short and not serial, and its service must have no limit on handlers, because
     /// messages wait for that in their mailbox (docs/protocol.md §5.12.13).
     #[inline]
-    fn may_start_inline(&self, now: Now, endpoint: &Arc<dyn Endpoint>, len: usize) -> bool {
-        if endpoint.limit().is_some() {
+    fn may_start_inline(
+        &self,
+        now: Now,
+        registered: &Arc<dyn RegisteredMethod>,
+        len: usize,
+    ) -> bool {
+        if registered.limit().is_some() {
             return false;
         }
-        let about = endpoint.about();
+        let about = registered.about();
         !about.is_serial && self.is_short(now, about, len)
     }
 
     /// Handles a cache miss: finds the method in the registry by the name that the peer has
     /// announced for `method_id`, and caches it.
     #[cold]
-    fn look_up(&mut self, method_id: u16) -> Result<Arc<dyn Endpoint>, Status> {
+    fn look_up(&mut self, method_id: u16) -> Result<Arc<dyn RegisteredMethod>, Status> {
         match self.link.method(method_id) {
             Some(call) => self
                 .known
@@ -415,7 +432,7 @@ impl InboundCalls {
         method_id: u16,
         shape: Shape,
         status: Status,
-    ) -> Result<Arc<dyn Endpoint>, Status> {
+    ) -> Result<Arc<dyn RegisteredMethod>, Status> {
         let Some(caller) = self.caller else { return Err(status) };
         let Some(method) = self.link.method(method_id) else { return Err(status) };
         let name = method.name();
@@ -434,7 +451,7 @@ impl InboundCalls {
         self.shared.owe_notice(self.recipient(caller), name.service);
         // The notices of a service that was added since the look-up may have missed this caller.
         match self.shared.registry.named(name.service, name.method) {
-            Some(_) => self.endpoint(method_id, shape),
+            Some(_) => self.registered_method(method_id, shape),
             None => Err(status),
         }
     }

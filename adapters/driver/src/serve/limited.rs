@@ -23,7 +23,7 @@ use crate::life::state::NodeState;
 use crate::link::stream_halves::End;
 use crate::message::answer::Answer;
 use crate::serve::context::{Caller, InboundRequest};
-use crate::serve::registry::{About, Endpoint};
+use crate::serve::registry::{About, RegisteredMethod};
 use crate::serve::shared::SharedRef;
 
 /// The minimum number of bytes charged for a waiting call. Any pending handler is charged the same
@@ -51,7 +51,7 @@ pub(super) struct Place {
 
 /// A method of a service with `handlers_max`. Its calls wait in `limit` until a handler may start.
 pub(super) struct Limited {
-    pub(super) method: Arc<dyn Endpoint>,
+    pub(super) method: Arc<dyn RegisteredMethod>,
     pub(super) limit: Arc<HandlerLimit>,
 }
 
@@ -203,7 +203,7 @@ impl Limited {
     }
 }
 
-impl Endpoint for Limited {
+impl RegisteredMethod for Limited {
     fn begin(
         self: Arc<Self>,
         shared: &SharedRef,

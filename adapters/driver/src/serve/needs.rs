@@ -14,7 +14,7 @@ use crate::message::answer::Answer;
 use crate::message::member_fault;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::limited::HandlerLimit;
-use crate::serve::registry::{About, Endpoint};
+use crate::serve::registry::{About, RegisteredMethod};
 use crate::serve::shared::{Shared, SharedRef};
 
 /// The fingerprint of a request that only asks for a method (`docs/protocol.md` §5.5.8).
@@ -23,11 +23,11 @@ pub(crate) const CHECK_FINGERPRINT: Fingerprint = Fingerprint::new(fnv1a(b"chinw
 
 /// A method, and the names of the conditions that it or its service needs.
 pub(super) struct Conditional {
-    pub(super) method: Arc<dyn Endpoint>,
+    pub(super) method: Arc<dyn RegisteredMethod>,
     pub(super) needs: Vec<&'static str>,
 }
 
-impl Endpoint for Conditional {
+impl RegisteredMethod for Conditional {
     fn begin(
         self: Arc<Self>,
         shared: &SharedRef,

@@ -31,7 +31,7 @@ use crate::stats::counters::{MethodStats, Role};
 use crate::stats::meter::{Meter, Meters};
 
 /// One method of a registered service, with its request and reply types erased.
-pub(crate) trait Endpoint: Send + Sync {
+pub(crate) trait RegisteredMethod: Send + Sync {
     /// Returns the future that decodes `body`, runs the handler, and encodes its answer. `end` is
     /// the handler's end of the stream, if the method's [`shape`](About::shape) has one.
     fn begin(
@@ -85,14 +85,18 @@ impl About {
     }
 }
 
-/// Returns `endpoint` if it streams in the directions that `shape` names, and `SchemaMismatch`
+/// Returns `registered` if it streams in the directions that `shape` names, and `SchemaMismatch`
 /// otherwise. Fingerprints cover the shape, so only a hand-written fingerprint can fail here.
 #[inline]
 pub(crate) fn shaped(
-    endpoint: Arc<dyn Endpoint>,
+    registered: Arc<dyn RegisteredMethod>,
     shape: Shape,
-) -> Result<Arc<dyn Endpoint>, Status> {
-    if endpoint.about().shape == shape { Ok(endpoint) } else { Err(misshapen(endpoint.about())) }
+) -> Result<Arc<dyn RegisteredMethod>, Status> {
+    if registered.about().shape == shape {
+        Ok(registered)
+    } else {
+        Err(misshapen(registered.about()))
+    }
 }
 
 #[cold]
@@ -100,7 +104,7 @@ fn misshapen(About { service, method, .. }: &About) -> Status {
     Status::new(Code::SchemaMismatch, format!("{service}.{method} does not stream that way"))
 }
 
-type Services = BTreeMap<&'static str, BTreeMap<&'static str, Arc<dyn Endpoint>>>;
+type Services = BTreeMap<&'static str, BTreeMap<&'static str, Arc<dyn RegisteredMethod>>>;
 
 /// The services of a node: an immutable table behind one atomic, so that looking one up takes no
 /// lock.
@@ -240,7 +244,7 @@ impl Registry {
 
     /// Returns the method that `call` names. Fails if the service or method is unknown, or if the
     /// caller's fingerprint or layouts do not match.
-    pub(crate) fn find(&self, call: MethodName<'_>) -> Result<Arc<dyn Endpoint>, Status> {
+    pub(crate) fn find(&self, call: MethodName<'_>) -> Result<Arc<dyn RegisteredMethod>, Status> {
         let services = self.services.load();
         let Some(methods) = services.get(call.service) else {
             return Err(Status::new(
@@ -252,7 +256,7 @@ impl Registry {
             ));
         };
 
-        let Some(endpoint) = methods.get(call.method) else {
+        let Some(registered) = methods.get(call.method) else {
             let text = format!(
                 "the service {:?} of the called node has no method {:?}: add it in \
                  `Service::methods`, or update that node",
@@ -261,13 +265,13 @@ impl Registry {
             return Err(Status::new(Code::UnknownMethod, text));
         };
 
-        let About { fingerprint, is_strict, .. } = *endpoint.about();
+        let About { fingerprint, is_strict, .. } = *registered.about();
         mismatch::check(call, fingerprint, is_strict)?;
-        Ok(endpoint.clone())
+        Ok(registered.clone())
     }
 
     /// Returns the method with these names, whatever its fingerprint.
-    pub(super) fn named(&self, service: &str, method: &str) -> Option<Arc<dyn Endpoint>> {
+    pub(super) fn named(&self, service: &str, method: &str) -> Option<Arc<dyn RegisteredMethod>> {
         self.services.load().get(service)?.get(method).cloned()
     }
 
@@ -279,7 +283,7 @@ impl Registry {
 /// A cache of the last method that a mailbox looked up, with the registry's version at that time.
 /// Consecutive messages usually have the same method. It does not keep a service alive.
 #[derive(Default)]
-pub(crate) struct LastMethod(Option<(u64, Weak<dyn Endpoint>)>);
+pub(crate) struct LastMethod(Option<(u64, Weak<dyn RegisteredMethod>)>);
 
 impl LastMethod {
     /// Looks up a method like [`Registry::find`], but returns the cached one if it matches `call`
@@ -289,7 +293,7 @@ impl LastMethod {
         &mut self,
         registry: &Registry,
         call: MethodName<'_>,
-    ) -> Result<Arc<dyn Endpoint>, Status> {
+    ) -> Result<Arc<dyn RegisteredMethod>, Status> {
         let version = registry.version.load(Ordering::Acquire);
         if let Some((cached_version, last)) = &self.0
             && *cached_version == version
@@ -300,9 +304,9 @@ impl LastMethod {
             return Ok(last);
         }
 
-        let endpoint = registry.find(call)?;
-        self.0 = Some((version, Arc::downgrade(&endpoint)));
-        Ok(endpoint)
+        let registered = registry.find(call)?;
+        self.0 = Some((version, Arc::downgrade(&registered)));
+        Ok(registered)
     }
 }
 
@@ -315,7 +319,7 @@ pub(crate) struct MethodCache {
     methods: Vec<Option<CachedMethod>>,
 }
 
-type CachedMethod = (Weak<dyn Endpoint>, Arc<Meter>);
+type CachedMethod = (Weak<dyn RegisteredMethod>, Arc<Meter>);
 
 impl MethodCache {
     /// Clears the cache if the registry has changed. Call it before each batch of calls, never
@@ -330,9 +334,9 @@ impl MethodCache {
 
     /// Returns the cached method that the peer has numbered `id`, or `None` if it is not cached or
     /// its service has been dropped.
-    pub(crate) fn get(&self, id: u16) -> Option<Arc<dyn Endpoint>> {
-        let (endpoint, _) = self.methods.get(usize::from(id))?.as_ref()?;
-        endpoint.upgrade()
+    pub(crate) fn get(&self, id: u16) -> Option<Arc<dyn RegisteredMethod>> {
+        let (registered, _) = self.methods.get(usize::from(id))?.as_ref()?;
+        registered.upgrade()
     }
 
     /// Looks up the method `call` in `registry`, and caches it under the peer's number `id`.
@@ -341,15 +345,15 @@ impl MethodCache {
         registry: &Registry,
         id: u16,
         call: MethodName<'_>,
-    ) -> Result<Arc<dyn Endpoint>, Status> {
+    ) -> Result<Arc<dyn RegisteredMethod>, Status> {
         let place = usize::from(id);
-        let endpoint = registry.find(call)?;
-        mismatch::log_unchecked(call, endpoint.about().fingerprint);
+        let registered = registry.find(call)?;
+        mismatch::log_unchecked(call, registered.about().fingerprint);
         if self.methods.len() <= place {
             self.methods.resize(place + 1, None);
         }
-        self.methods[place] = Some((Arc::downgrade(&endpoint), endpoint.about().meter.clone()));
-        Ok(endpoint)
+        self.methods[place] = Some((Arc::downgrade(&registered), registered.about().meter.clone()));
+        Ok(registered)
     }
 
     /// Returns the statistics counters of the cached method `id`, even if its service has been

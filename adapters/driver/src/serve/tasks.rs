@@ -20,7 +20,7 @@ use crate::life::lifecycle::Alive;
 use crate::link::gate::Entrant;
 use crate::link::handle::Link;
 use crate::message::answer::{Answer, HandlerFuture};
-use crate::serve::registry::Endpoint;
+use crate::serve::registry::RegisteredMethod;
 use crate::serve::shared::SharedRef;
 
 /// One connection's pool of reusable tasks, which run the handlers that do not finish inline.
@@ -39,7 +39,7 @@ pub(super) struct Tasks {
 pub(super) struct Begun {
     pub(super) future: HandlerFuture,
     pub(super) id: InboundId,
-    pub(super) endpoint: Arc<dyn Endpoint>,
+    pub(super) registered: Arc<dyn RegisteredMethod>,
     pub(super) at: Instant,
     /// Whether the future has been polled already. That poll must have used [`Tasks::waker`].
     pub(super) is_polled: bool,
@@ -117,7 +117,7 @@ impl Tasks {
             // This refills `spares`. For a handler that was polled, it has happened already.
             self.waker();
         }
-        self.home.shared.node.begin_handler(begun.endpoint.about().is_background);
+        self.home.shared.node.begin_handler(begun.registered.about().is_background);
 
         let seat = match self.spares.pop() {
             Some(idle) => idle.give(begun).unwrap_or_else(|begun| self.spawn(begun)),
@@ -233,7 +233,7 @@ impl Home {
     /// call is refused if its service has been removed.
     #[inline(never)]
     fn poll_first(&self, cx: &mut Context<'_>, begun: &mut Begun) -> Poll<Answer> {
-        let about = begun.endpoint.about();
+        let about = begun.registered.about();
         if about.pace.answers_large() {
             let gate = self.link.gates.of(begun.id.priority());
             ready!(gate.poll(cx, &mut begun.entrant, &self.link.task_waker));
@@ -264,7 +264,7 @@ impl Home {
     /// queue of handlers that wait to start.
     #[inline]
     fn release(&self, begun: &Begun) {
-        self.shared.node.end_handler(begun.endpoint.about().is_background);
+        self.shared.node.end_handler(begun.registered.about().is_background);
         self.link.gates.of(begun.id.priority()).leave(&begun.entrant);
     }
 }
@@ -320,7 +320,7 @@ impl Future for HandlerTask {
 
         let now = home.shared.node.runtime.now();
         let id = begun.id;
-        let about = begun.endpoint.about();
+        let about = begun.registered.about();
         let len = response.len();
         about.meter.answered(1, len, now.mono.since(begun.at));
         response.error().into_iter().for_each(|code| about.meter.failed(code));
@@ -350,7 +350,7 @@ impl Drop for HandlerTask {
         for begun in self.begun.iter().chain(&given) {
             self.home.release(begun);
             let took = self.home.shared.node.runtime.now().mono.since(begun.at);
-            begun.endpoint.about().meter.end(Some(Code::Cancelled), took);
+            begun.registered.about().meter.end(Some(Code::Cancelled), took);
         }
     }
 }

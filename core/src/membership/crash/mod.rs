@@ -255,10 +255,12 @@ impl CrashDetector {
         let out = &mut *cx.out;
 
         if speaker.via(table) != Via::Link || !cx.config.counts_refusals() {
-            return out.stats.misdirected += 1;
+            out.stats.misdirected += 1;
+            return;
         }
         let Some(observer) = observer(table, speaker.run.id) else {
-            return out.stats.misdirected += 1;
+            out.stats.misdirected += 1;
+            return;
         };
 
         let Some(slot) = table.find_live(subject) else {
@@ -275,7 +277,8 @@ impl CrashDetector {
         let may_vote =
             vote != Vote::Dead || observers_of(table, subject.id, 1).contains(&observer.id);
         if !is_observed || !may_vote {
-            return out.stats.misdirected += 1;
+            out.stats.misdirected += 1;
+            return;
         }
 
         let subject = (subject, table.addr(slot));

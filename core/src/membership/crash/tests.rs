@@ -285,7 +285,8 @@ fn s4_15_1_other_data_centres_do_not_judge() {
     net.run_for(secs(2));
     nobody_died(&net);
     // Both data centres learn of a real kill.
-    (net.rejected, net.cut) = Default::default();
+    net.rejected.clear();
+    net.cut.clear();
     net.run_for(secs(20));
     net.kill(9);
     assert!(net.run_until(millis(AT_ONCE), |net| is_known_dead(net, 9)));

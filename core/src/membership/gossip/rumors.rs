@@ -79,8 +79,13 @@ pub(crate) struct Rumors {
 
 impl Default for Rumors {
     fn default() -> Self {
-        let (entries, tiers, broadcasts) = Default::default();
-        Self { entries, free: NIL, tiers, len: 0, broadcasts }
+        Self {
+            entries: Vec::new(),
+            free: NIL,
+            tiers: Vec::new(),
+            len: 0,
+            broadcasts: Slots::default(),
+        }
     }
 }
 

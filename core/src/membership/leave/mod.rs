@@ -383,7 +383,10 @@ pub(crate) fn answer_farewells(
                 return acknowledge(cx, addresses, speaker, seq);
             }
             Next::Message(_) | Next::UnknownKind => {}
-            Next::Malformed | Next::End => return cx.out.stats.misdirected += 1,
+            Next::Malformed | Next::End => {
+                cx.out.stats.misdirected += 1;
+                return;
+            }
         }
     }
 }

@@ -44,8 +44,14 @@ impl Membership {
                 return self.foreign.hear_too_old(&mut context!(self, now), reply.addr);
             }
             Ok(header) => header,
-            Err(HeaderError::Malformed) => return self.out.stats.malformed += 1,
-            Err(HeaderError::ForeignVersion) => return self.out.stats.foreign_version += 1,
+            Err(HeaderError::Malformed) => {
+                self.out.stats.malformed += 1;
+                return;
+            }
+            Err(HeaderError::ForeignVersion) => {
+                self.out.stats.foreign_version += 1;
+                return;
+            }
         };
         if header.fence != self.fence {
             return self.foreign.hear(&mut context!(self, now), reply.addr, None);
@@ -55,7 +61,8 @@ impl Membership {
         let is_own_run =
             header.sender == self.local_id() && header.epoch == self.claims.table().local().epoch;
         if is_own_run || reply.id.is_some_and(|id| id != header.sender) {
-            return self.out.stats.misdirected += 1;
+            self.out.stats.misdirected += 1;
+            return;
         }
 
         // A timestamp that is too far ahead is only reported. The payload is still read.
@@ -69,7 +76,8 @@ impl Membership {
         let guess = self.prober.probe.round().map(|round| round.slot);
         let speaker = self.addresses.speaker(table, guess, &header, reply, plane);
         if self.out.certified.shuts_out(table, &speaker) {
-            return self.out.stats.misdirected += 1;
+            self.out.stats.misdirected += 1;
+            return;
         }
 
         self.addresses.answer_len_max = bytes.len();
@@ -215,7 +223,8 @@ impl Membership {
         if let Some(left) = hearsay {
             if self.is_hearsay(speaker, update) {
                 let Some(fewer) = left.checked_sub(1) else {
-                    return self.out.stats.updates_refused += 1;
+                    self.out.stats.updates_refused += 1;
+                    return;
                 };
                 *left = fewer;
             }
@@ -462,7 +471,8 @@ impl Membership {
             let is_matched = is_occupant
                 || self.roll_call.acked(speaker.run, seq, subject)
                 || self.leave.acked(&cx, speaker.run.id, seq, subject);
-            return self.out.stats.acks_unmatched += u64::from(!is_matched);
+            self.out.stats.acks_unmatched += u64::from(!is_matched);
+            return;
         };
 
         match purpose {
@@ -530,7 +540,8 @@ impl Membership {
         payload: &[u8],
     ) {
         if number == 0 || payload.len() > BROADCAST_LEN_MAX {
-            return self.out.stats.broadcasts_stale += 1;
+            self.out.stats.broadcasts_stale += 1;
+            return;
         }
         if speaker.is_proven && speaker.slot.is_some() {
             return self.take_broadcast(now, origin, number, stamp, payload);
@@ -560,7 +571,8 @@ impl Membership {
     ) {
         // Duplicates are tracked only for runs in the table, which bounds the memory for that.
         if self.claims.table().find_run(origin).is_none_or(|slot| slot == LOCAL) {
-            return self.out.stats.broadcasts_stale += 1;
+            self.out.stats.broadcasts_stale += 1;
+            return;
         }
 
         match self.broadcasts.admit(origin, number) {
@@ -594,15 +606,18 @@ impl Membership {
     ) {
         // A table is sent only over a connection, which verifies the requester's address.
         if speaker.plane != Plane::Stream {
-            return self.out.stats.malformed += 1;
+            self.out.stats.malformed += 1;
+            return;
         }
         let Some(details) = &own.details else {
-            return self.out.stats.malformed += 1;
+            self.out.stats.malformed += 1;
+            return;
         };
         // §4.16: a requester in quarantine claims to be dead, and is still served.
         let is_running = own.state == State::Alive || is_own_word(own.id, own.cause, &own.accusers);
         if own.id != speaker.run.id || !is_running || self.has_left() {
-            return self.out.stats.misdirected += 1;
+            self.out.stats.misdirected += 1;
+            return;
         }
         if own.id == self.local_id() {
             return self.meet_rival(now, speaker, details);
@@ -652,7 +667,8 @@ impl Membership {
         let addr = cx.table.addr(LOCAL);
         if details.addr == addr {
             // The address is the node's own: it dialled itself, or an old packet arrived late.
-            return self.out.stats.misdirected += 1;
+            self.out.stats.misdirected += 1;
+            return;
         }
         self.checks.reports.conflict(&mut cx, speaker.run, addr, details.addr);
         let body = Body::Conflict { rival, addr, is_awaited: false };

@@ -462,7 +462,7 @@ impl Channel {
     }
 
     /// Returns the number of the first ticket that may still wait for capacity. All earlier tickets
-    /// have had capacity reserved, or are void. See [`Ticket::due_at`].
+    /// have had capacity reserved, or are void. See [`Ticket::number`].
     pub const fn called(&self) -> u64 {
         self.senders.called()
     }

@@ -34,8 +34,14 @@ pub struct Ticket(u64);
 impl Ticket {
     /// Returns the value that [`Channel::called`](super::Channel::called) must reach before the
     /// sender has to check its [`Standing`]. The value is unique within the channel.
-    pub const fn due_at(self) -> u64 {
+    pub const fn number(self) -> u64 {
         self.0 + 1
+    }
+
+    /// Returns [`Ticket::number`], which is no time.
+    #[deprecated(note = "use `number`")]
+    pub const fn due_at(self) -> u64 {
+        self.number()
     }
 }
 

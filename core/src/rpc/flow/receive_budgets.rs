@@ -105,7 +105,8 @@ impl ReceiveBudgets {
 
     /// Releases the reservations of all partly received messages.
     pub(crate) fn clear(&mut self) {
-        (self.whole, self.lanes) = Default::default();
+        self.whole = None;
+        self.lanes = Default::default();
     }
 }
 

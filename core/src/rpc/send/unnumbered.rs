@@ -254,7 +254,8 @@ impl UnnumberedQueue {
     /// but unacknowledged ones count as lost, as do queued ones that no sender waits for.
     pub(crate) fn close(&mut self, trash: &mut Trash) {
         self.lose(self.in_flight.len() as u64, Loss::Closed);
-        (self.in_flight, self.in_flight_len) = Default::default();
+        self.in_flight = VecDeque::new();
+        self.in_flight_len = 0;
         self.end_waiting(trash);
     }
 }

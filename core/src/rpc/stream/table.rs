@@ -208,7 +208,8 @@ impl Streams {
 
     pub(crate) fn clear(&mut self) {
         self.table = Table::default();
-        (self.blocked, self.due) = Default::default();
+        self.blocked = VecDeque::new();
+        self.due = Vec::new();
     }
 
     // ---- chunks that go out ----

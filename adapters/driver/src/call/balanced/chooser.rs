@@ -21,7 +21,7 @@ use super::search::search;
 use super::selection::{Selection, destination};
 use super::{Balanced, Policy};
 use crate::balance::ServiceCalls;
-use crate::balance::balancer::{Call, Candidates, Lacking, Outcome};
+use crate::balance::balancer::{Candidates, Lacking, Outcome, TrackedCall};
 use crate::balance::retries::RetryBudget;
 use crate::base::sync::lock;
 use crate::call::group::Group;
@@ -62,7 +62,7 @@ pub(super) struct Attempt<'a> {
 /// A guard that reports the `outcome` of one attempt to the method's balancer when dropped.
 pub(super) struct Observation<'a> {
     chooser: &'a Chooser<'a>,
-    call: Call,
+    call: TrackedCall,
     since: Instant,
     outcome: Outcome,
 }
@@ -167,7 +167,7 @@ impl<'a> Chooser<'a> {
         self.observe(begun, call)
     }
 
-    fn observe(&self, begun: Now, call: Call) -> Attempt<'_> {
+    fn observe(&self, begun: Now, call: TrackedCall) -> Attempt<'_> {
         let member = call.member;
         let since = begun.mono;
         let observation = Observation { chooser: self, call, since, outcome: Outcome::Abandoned };

@@ -14,7 +14,7 @@ use chinwag_core::time::Now;
 
 use super::attempts::Dials;
 use super::fitness::{CallTraits, Connection, Facts, Fitness, fitness};
-use crate::balance::balancer::{Balancer, Call, Candidates, Symptom};
+use crate::balance::balancer::{Balancer, Candidates, Symptom, TrackedCall};
 use crate::base::sync::lock;
 use crate::link::routes::Routes;
 use crate::serve::shared::Shared;
@@ -47,7 +47,7 @@ impl Selection<'_> {
     /// Begins a call at `picked` or a less busy member, under one lock. Returns `None` if `picked`
     /// is ejected.
     #[inline]
-    pub(super) fn begin_balanced(&self, picked: NodeId, priority: Priority) -> Option<Call> {
+    pub(super) fn begin_balanced(&self, picked: NodeId, priority: Priority) -> Option<TrackedCall> {
         self.with_balancer(|balancer| {
             if balancer.ejects(self.now.mono, picked, &self.among) {
                 return None;

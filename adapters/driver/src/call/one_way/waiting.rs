@@ -243,7 +243,7 @@ impl Target {
         yield_now().await;
 
         // Wait until the channel has reserved capacity for this sender.
-        if !shared_channel.called.has_reached(ticket.due_at()) {
+        if !shared_channel.called.has_reached(ticket.number()) {
             // Wake the shared channel's task, which must expire the capacity reserved for earlier
             // senders.
             shared_channel.task_waker.wake();
@@ -340,7 +340,7 @@ impl Place<'_> {
                 self.runtime,
                 self.shared_channel,
                 &self.shared_channel.called,
-                self.ticket.due_at(),
+                self.ticket.number(),
             )
             .await
     }
@@ -350,7 +350,7 @@ impl Place<'_> {
     async fn wait_as_handler(&mut self, patience: Patience) -> Woken {
         let Self { shared_channel, runtime, ticket, .. } = *self;
         let mut called =
-            pin!(patience.reach(runtime, shared_channel, &shared_channel.called, ticket.due_at()));
+            pin!(patience.reach(runtime, shared_channel, &shared_channel.called, ticket.number()));
         let was_behind = std::mem::take(&mut self.is_behind);
         poll_fn(|cx| match called.as_mut().poll(cx) {
             Poll::Ready(true) => Poll::Ready(Woken::Called),
@@ -374,7 +374,7 @@ impl Place<'_> {
 
     fn register(&mut self, cx: &Context<'_>) {
         self.has_parked = true;
-        self.shared_channel.parked.insert(Some(self.ticket.due_at()), cx.waker());
+        self.shared_channel.parked.insert(Some(self.ticket.number()), cx.waker());
     }
 
     /// Leaves the wait queue and offers the message, using the capacity reserved for this sender.
@@ -456,7 +456,7 @@ impl Drop for Place<'_> {
                 .with(self.runtime.now(), By::Sender, |channel, _| channel.leave(self.ticket));
         }
         if self.has_parked {
-            self.shared_channel.parked.remove(self.ticket.due_at());
+            self.shared_channel.parked.remove(self.ticket.number());
         }
     }
 }

@@ -199,7 +199,7 @@ impl SharedChannel {
         let promoted = state.channel.take_promoted();
         drop(state);
 
-        promoted.into_iter().for_each(|ticket| self.parked.wake(ticket.due_at()));
+        promoted.into_iter().for_each(|ticket| self.parked.wake(ticket.number()));
         self.settled.advance(settled);
         self.called.advance(called);
         losses.into_iter().for_each(|lost| self.node.losses.log(now, peer, mailbox, lost));

@@ -21,7 +21,7 @@ use super::mailbox_task::{Counts, MailboxTask};
 use super::starter::{ReceivedRequest, start};
 use crate::link::handle::Link;
 use crate::link::handle::PeerMethod;
-use crate::serve::registry::Endpoint;
+use crate::serve::registry::RegisteredMethod;
 use crate::serve::shared::SharedRef;
 
 pub(in crate::serve) struct Arrivals {
@@ -101,7 +101,7 @@ impl Arrivals {
         &mut self,
         now: Now,
         method_id: u16,
-        short: Option<&Arc<dyn Endpoint>>,
+        short: Option<&Arc<dyn RegisteredMethod>>,
         received: ReceivedRequest,
     ) -> Delivery {
         if self.has_labels && self.labels.is_empty() {
@@ -144,14 +144,14 @@ impl Arrivals {
         let handlers = &visit.mailbox.handlers;
         let is_late = received.request.deadline.is_some_and(|at| at <= now.mono);
         let may_begin = visit.has_claim && queue.is_empty() && !is_late && handlers.have_room();
-        if may_begin && let Some(endpoint) = short {
+        if may_begin && let Some(registered) = short {
             if let Some(label) = label {
                 queue.intake.take(label);
             }
             // The handler is user code, so it runs with the mailbox unlocked.
             drop(queue);
             // A handler that starts inline holds no serial permit and no place in `handlers_max`.
-            let refusal = start(&self.shared, handlers, endpoint, received, None, None);
+            let refusal = start(&self.shared, handlers, registered, received, None, None);
             match label {
                 Some(label) => visit.last = Some((label.number, refusal)),
                 None => self.counts.add(refusal),

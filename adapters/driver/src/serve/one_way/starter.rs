@@ -23,7 +23,7 @@ use crate::message::archive::Packed;
 use crate::serve::begin::begin;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::limited::Place;
-use crate::serve::registry::{About, Endpoint, LastMethod, shaped};
+use crate::serve::registry::{About, LastMethod, RegisteredMethod, shaped};
 use crate::serve::shared::SharedRef;
 use crate::stats::meter::Meter;
 
@@ -123,29 +123,29 @@ impl HandlerStarter {
         // The service may be replaced during a wait, so look the method up again after each wait.
         let mut permit = None;
         let mut place = None;
-        let endpoint = loop {
+        let registered = loop {
             let found = self.method.find(&self.shared.registry, name);
-            let endpoint = match found.and_then(|endpoint| shaped(endpoint, Shape::UNARY)) {
-                Ok(endpoint) => endpoint,
+            let registered = match found.and_then(|registered| shaped(registered, Shape::UNARY)) {
+                Ok(registered) => registered,
                 Err(status) => return Some(failed(None, &status)),
             };
-            let &About { service, method, is_serial, .. } = endpoint.about();
+            let &About { service, method, is_serial, .. } = registered.about();
             self.note_service(service);
 
             let is_first_wait = permit.is_none() && place.is_none();
             if is_first_wait && !self.handlers.have_room() {
-                drop(endpoint);
+                drop(registered);
                 self.wait_for_room(&mut report).await;
             } else if is_serial && permit.is_none() {
                 let permit = permit.insert(self.handlers.all.permit(service));
                 if !permit.lock.served.has_reached(permit.ticket) {
-                    drop(endpoint);
+                    drop(registered);
                     self.wait_for_turn(permit, (service, method), &mut report).await;
                 }
             } else if place.is_none()
-                && let Some(limit) = endpoint.limit().cloned()
+                && let Some(limit) = registered.limit().cloned()
             {
-                drop(endpoint);
+                drop(registered);
                 let place = place.insert(limit.join(
                     &self.shared,
                     received.caller.id,
@@ -159,12 +159,12 @@ impl HandlerStarter {
                     self.wait(place.decided(), progress, holder, &mut report).await;
                 }
             } else {
-                break endpoint;
+                break registered;
             }
         };
 
         // A message that has become late in the mailbox is refused, and its handler never runs.
-        let about = endpoint.about();
+        let about = registered.about();
         if received.request.deadline.is_some_and(|at| at <= self.now()) {
             let late =
                 Status::never_ran(Code::DeadlineExceeded, "the deadline passed in the mailbox");
@@ -176,7 +176,7 @@ impl HandlerStarter {
         // Two clock readings cost as much as a short handler, so short handlers are only sampled.
         let is_timed = !is_long && (!about.pace.is_short() || self.streak % UNTIMED_MAX == 1);
         let began = is_timed.then(|| self.now());
-        let refusal = start(&self.shared, &self.handlers, &endpoint, received, permit, place);
+        let refusal = start(&self.shared, &self.handlers, &registered, received, permit, place);
         if let Some(began) = began {
             about.pace.polled(self.now().since(began));
         }
@@ -300,15 +300,15 @@ const OWN_MAILBOX: &str = "give the slow service a mailbox of its own, with \
 pub(super) fn start(
     shared: &SharedRef,
     handlers: &Arc<Handlers>,
-    endpoint: &Arc<dyn Endpoint>,
+    registered: &Arc<dyn RegisteredMethod>,
     received: ReceivedRequest,
     permit: Option<Permit>,
     place: Option<Place>,
 ) -> Option<Code> {
-    let about = endpoint.about();
+    let about = registered.about();
     let len = count(&about.meter, &received);
     let ReceivedRequest { caller, request, body, charge } = received;
-    let mut future = begin(shared, endpoint.clone(), &caller, request, body, None, charge);
+    let mut future = begin(shared, registered.clone(), &caller, request, body, None, charge);
 
     // A no-op waker is enough: a pending handler is spawned, and its task polls it again at once.
     let polled = Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()));
