@@ -58,7 +58,7 @@ impl ChannelSender {
 
     /// Returns whether the wait of the oldest waiting sender is over.
     pub(super) fn can_resume(&self) -> bool {
-        self.waiting.front().is_some_and(|(ticket, ..)| self.channel.called() >= ticket.due_at())
+        self.waiting.front().is_some_and(|(ticket, ..)| self.channel.called() >= ticket.number())
     }
 
     /// Lets the oldest waiting sender use its reserved capacity, or retry if that has expired.
