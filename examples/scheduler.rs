@@ -2,13 +2,10 @@
 //! Three nodes run in this process, and the leader leaves.
 
 use std::collections::BTreeMap;
-use std::error::Error;
-use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::{error::Error, process::ExitCode, time::Duration};
 
-use chinwag::cluster::NodeRuntime;
-use chinwag::{Node, Status, View, message, service};
+use chinwag::{Node, NodeRuntime, Status, View, message, service};
 use chinwag_leases::{Lease, Leases, NotHolder, Slots};
 
 /// Runs a job, and returns the number of its runs.
@@ -62,13 +59,9 @@ pub(crate) async fn start(
     node.add_service(worker.clone())?;
     node.spawn(async move {
         while let Some(lease) = worker.slots.next().await {
-            let slot = lease.slot();
             let worked = work(worker.clone(), lease);
-            NodeRuntime::current().spawn(async move {
-                if let Err(error) = worked.await {
-                    tracing::warn!(slot, %error, "the slot's counts may be lost");
-                }
-            });
+            let warn = |error: &Status| tracing::warn!(%error, "a slot's counts may be lost");
+            NodeRuntime::current().spawn(async move { worked.await.inspect_err(warn) });
         }
     });
     node.spawn(async move {
