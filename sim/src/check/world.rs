@@ -125,7 +125,7 @@ pub(super) struct Orders {
 /// The fault families from which a swarm draws.
 #[derive(Clone, Copy)]
 pub(super) enum Swarm {
-    /// Those of [`World::swarm`].
+    /// The faults that [`World::swarm`] draws.
     Usual,
     /// The rare ones of [`World::odd_swarm`].
     Odd,

@@ -221,7 +221,7 @@ impl HostDisk {
     }
 
     /// Saves the data of the syncs that block the process. Its code has already seen them succeed,
-    /// and may have told the story.
+    /// and may have reported that to the story.
     pub(super) fn save_blocking_syncs(&mut self, now: u64) {
         if now < self.blocks_until {
             self.pending_syncs.finish();

@@ -68,9 +68,10 @@ impl<R> Builder<R> {
     /// the write does. Simulated programs ignore it, and other simulated nodes must not use it.
     ///
     /// If the file exists, the node starts with the keys in it. A key that the node has
-    /// [removed](Security::remove) never returns, even if this builder has its secret. Any other new
-    /// secret of [`Builder::also_accept`] is added. A new [`Builder::secret`] replaces the file's
-    /// keys, which lets a node rejoin after it has missed a whole rotation, or had a wrong secret.
+    /// [removed](Security::remove) never returns, even if this builder has its secret. Any other
+    /// new secret of [`Builder::also_accept`] is added. A new [`Builder::secret`] replaces the
+    /// file's keys, which lets a node rejoin after it has missed a whole rotation, or had a wrong
+    /// secret.
     ///
     /// On Windows, and on a file system that cannot sync directories, a power cut can undo the last
     /// change.

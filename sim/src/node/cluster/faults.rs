@@ -19,7 +19,7 @@ pub(crate) struct Faults {
     pub(super) crashes_due: BTreeSet<usize>,
     /// The number of faults of each kind that chaos has begun.
     pub(crate) begun: BTreeMap<FaultKind, u64>,
-    /// The host that a rolling restart has told to leave last.
+    /// The host that a rolling restart has asked to leave last.
     pub(super) restarted_last: Option<u32>,
     /// The one host on which bytes are damaged.
     pub(super) damaged_host: Option<u32>,

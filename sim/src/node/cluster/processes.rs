@@ -43,7 +43,7 @@ pub(super) struct Process {
     pub(super) version: u64,
     pub(super) last_stamp: Timestamp,
     pub(super) has_left: bool,
-    /// Whether the cluster has told the node to leave or shut down. A `Post` reports the end.
+    /// Whether the cluster has ordered the node to leave or shut down. A `Post` reports the end.
     pub(super) is_ending: bool,
     /// The address of each peer in this node's latest event about it, by host. Dead peers stay.
     pub(super) known: BTreeMap<u32, SocketAddr>,
@@ -267,7 +267,7 @@ impl IndexMut<u32> for Processes {
 }
 
 impl Operated {
-    /// Returns whether the cluster has told the running node to leave or to shut down.
+    /// Returns whether the cluster has ordered the running node to leave or to shut down.
     pub(super) fn is_node_ending(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.is_ending)
     }

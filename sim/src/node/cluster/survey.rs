@@ -38,7 +38,7 @@ impl<'a> Survey<'a> {
         self.processes.runs(self.engine, host)
     }
 
-    /// Returns whether the process of `host` was told to end, and has not ended yet.
+    /// Returns whether the process of `host` was ordered to end, and has not ended yet.
     pub(super) fn is_ending(self, host: u32) -> bool {
         let site = &self.processes[host];
         let is_leave = |number: &usize| self.faults.timed(*number).fault == Fault::Leave(host);

@@ -1,4 +1,4 @@
-//! [`IgnoredFields`]: reports the commands and queries with a field that this program does not know.
+//! [`IgnoredFields`]: reports commands and queries with a field that this program does not know.
 //!
 //! They are not refused, because a program may add a field that older replicas can do without.
 

@@ -1,8 +1,8 @@
 //! [`ignored_field`]: finds a field of received CBOR that the receiver's type does not know.
 //!
 //! serde drops such a field without a sign, and inside tagged enums and flattened structs not even
-//! the deserializer can tell. So the decoded value is encoded again, and the *copy* is compared with
-//! the received bytes.
+//! the deserializer can tell. So the decoded value is encoded again, and the *copy* is compared
+//! with the received bytes.
 //!
 //! An *item* is the encoding of one CBOR value, with all that it contains.
 
@@ -24,8 +24,8 @@ const UNFIT: &[u8] = b"\x81\xa1\xf5\xf5";
 
 const FALSE: u8 = 0xf4;
 
-/// Returns the name of a field that `value` has ignored when it was decoded from `received`. A field
-/// that is empty, zero or false does not count.
+/// Returns the name of a field that `value` has ignored when it was decoded from `received`. A
+/// field that is empty, zero or false does not count.
 pub fn ignored_field<T: Serialize + DeserializeOwned>(
     received: &[u8],
     value: &T,
@@ -42,8 +42,8 @@ pub fn ignored_field<T: Serialize + DeserializeOwned>(
     find_ignored(received, &copy, |bytes| decode::<T>(bytes).is_ok())
 }
 
-/// Returns the name of a field that is `received`, is missing in the `copy`, and may have any value.
-/// The last test excludes a known field that is encoded under another name, or not at all.
+/// Returns the name of a field that is in `received` and not in `copy`, and that decodes with any
+/// value. The last check excludes a known field that is encoded under another name, or not at all.
 fn find_ignored(received: &[u8], copy: &[u8], decodes: fn(&[u8]) -> bool) -> Option<String> {
     let mut missing = BTreeMap::new();
     collect_missing(Item(received), Item(copy), &mut missing);
