@@ -1,7 +1,7 @@
 # A program with leases: three voters in a StatefulSet, and any number of workers in a Deployment,
 # whose pods cannot vote because their ids change. Name your image twice below. Its program reads
 # NODE_ID (a worker has none, and takes its host's name), VOTERS and SEEDS, and answers /live,
-# /ready and /metrics as examples/queue does. See docs/sharding.md, and kubernetes.yaml for adding
+# /ready and /metrics as examples/queue does. See docs/leases.md, and kubernetes.yaml for adding
 # the secret.
 apiVersion: v1
 kind: Service

@@ -1,6 +1,6 @@
 //! A sharded cache over HTTP: `cargo run --example shards -- examples/shards.toml`.
 //!
-//! Each key belongs to two nodes (`docs/sharding.md`), so the death of one loses no key. Any node
+//! Each key belongs to two nodes (`docs/owners.md`), so the death of one loses no key. Any node
 //! forwards a request to the key's owners. `src/web.rs` adds `/metrics` and `/ready`.
 //!
 //! ```text

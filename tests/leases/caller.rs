@@ -1,4 +1,4 @@
-//! [`Caller`]: a cluster with the counters of `docs/sharding.md`, whose sums it checks.
+//! [`Caller`]: a cluster with the counters of `docs/leases.md`, whose sums it checks.
 
 use std::collections::BTreeMap;
 use std::error::Error;

@@ -1,4 +1,4 @@
-//! The service of `docs/sharding.md`.
+//! The service of `docs/leases.md`.
 
 use std::collections::BTreeMap;
 use std::error::Error;

@@ -1,4 +1,4 @@
-//! The counters of `docs/sharding.md` lose nothing while nodes join and leave.
+//! The counters of `docs/leases.md` lose nothing while nodes join and leave.
 
 use chinwag::{Code, Node};
 use chinwag_leases::{Leases, Slots};
@@ -14,7 +14,7 @@ use super::counters::{SLOW_LOAD, add, start};
 fn the_guide_shows_the_tested_code() {
     let (_, code) = include_str!("counters.rs").split_once("\n\n").expect("it has a heading");
     let (code, _) = code.split_once("\n// The guide has another").expect("it has that comment");
-    let guide = include_str!("../../docs/sharding.md").replace('\r', "");
+    let guide = include_str!("../../docs/leases.md").replace('\r', "");
     assert!(guide.contains(&code.replace("pub(crate) ", "")));
 }
 

@@ -164,7 +164,7 @@ fn the_example_shop_is_the_program_of_the_guide_to_services() {
 
 #[test]
 fn the_tested_driver_is_the_program_of_the_guide_to_runtimes() {
-    let page = read(&root().join("docs/runtimes.md"));
+    let page = read(&root().join("docs/embedding.md"));
     let blocks = page.split("```rust,ignore\n").skip(1);
     let shown: String = blocks.filter_map(|rest| rest.split("```").next()).collect();
     assert!(shown.lines().count() <= 100, "a driver is short");

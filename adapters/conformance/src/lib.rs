@@ -53,7 +53,7 @@
 //!
 //! Releases can add cases, so a runtime that passes this version may fail a later one.
 //!
-//! [guide]: https://github.com/chinwag-rs/chinwag/blob/main/docs/runtimes.md
+//! [guide]: https://github.com/chinwag-rs/chinwag/blob/main/docs/embedding.md
 //! [operations]: https://github.com/chinwag-rs/chinwag/blob/main/docs/operations.md
 //! [simulation]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
 #![forbid(unsafe_code)]

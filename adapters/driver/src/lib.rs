@@ -82,7 +82,7 @@
 //! [rpc]: https://github.com/chinwag-rs/chinwag/blob/main/docs/rpc.md
 //! [operations]: https://github.com/chinwag-rs/chinwag/blob/main/docs/operations.md
 //! [troubleshooting]: https://github.com/chinwag-rs/chinwag/blob/main/docs/troubleshooting.md
-//! [sharding]: https://github.com/chinwag-rs/chinwag/blob/main/docs/sharding.md
+//! [sharding]: https://github.com/chinwag-rs/chinwag/blob/main/docs/leases.md
 //! [extensions]: https://github.com/chinwag-rs/chinwag/blob/main/docs/extensions.md
 //! [simulation]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
 //! [porting]: https://github.com/chinwag-rs/chinwag/blob/main/docs/porting.md

@@ -55,7 +55,7 @@ struct ExtensionsGuide;
 /// [messages.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/messages.md
 /// [protocol.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/protocol.md
 /// [service.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/service.md
-/// [sharding.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/sharding.md#owners-without-leases
+/// [leases.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/owners.md#owners-without-leases
 /// [simulation.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
 #[doc = include_str!("../docs/rpc.md")]
 pub mod guide {}

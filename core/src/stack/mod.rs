@@ -13,7 +13,7 @@
 //! It has no services, retries or balancing, and logs nothing. It seals datagrams, but the driver
 //! wraps the streams in TLS. Guests can call it, but cannot use it as a seed.
 //!
-//! [the guide]: https://github.com/chinwag-rs/chinwag/blob/main/docs/runtimes.md#driving-the-core
+//! [the guide]: https://github.com/chinwag-rs/chinwag/blob/main/docs/embedding.md#driving-the-core
 
 // Each file imports only those above it in this list, and no part knows the `Stack`:
 //

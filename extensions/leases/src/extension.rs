@@ -24,7 +24,7 @@ use crate::{leave, task};
 /// The settings of leases, for [`Node::add_extension`]. They should be the same on every node.
 ///
 /// A rolling restart can change the voters, if the new list keeps one of them: see
-/// `docs/sharding.md`. It cannot change the term, because a voter refuses nodes with another one.
+/// `docs/leases.md`. It cannot change the term, because a voter refuses nodes with another one.
 /// For that, first stop all voters for 1.2 old terms.
 ///
 /// A wrong list of voters affects only the node that has it, unless a majority of that list is

@@ -47,5 +47,5 @@ pub use slots::{Held, Slots};
 
 /// The examples of the guide to sharding, compiled and run.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/sharding.md")]
+#[doc = include_str!("../../../docs/leases.md")]
 struct ShardingGuide;

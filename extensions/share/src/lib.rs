@@ -29,5 +29,5 @@ pub use topics::{Topics, TopicsExtension};
 
 /// The guide's code, compiled and run.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/coordination.md")]
+#[doc = include_str!("../../../docs/registry-and-topics.md")]
 struct Guide;

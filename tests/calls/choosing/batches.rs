@@ -1,4 +1,4 @@
-//! The batches of `docs/sharding.md`.
+//! The batches of `docs/owners.md`.
 
 use std::collections::BTreeMap;
 

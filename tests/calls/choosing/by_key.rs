@@ -6,7 +6,7 @@ use super::*;
 #[test]
 fn the_guide_shows_the_tested_code() {
     let (_, code) = include_str!("cache.rs").split_once("\n\n").expect("it has a heading");
-    let guide = include_str!("../../../docs/sharding.md").replace('\r', "");
+    let guide = include_str!("../../../docs/owners.md").replace('\r', "");
     assert!(guide.contains(&code.replace("pub(crate) ", "")));
 }
 

@@ -1,4 +1,4 @@
-//! The cache of `docs/sharding.md`.
+//! The cache of `docs/owners.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

@@ -1,11 +1,11 @@
-//! The code of `docs/membership.md` and `docs/sharding.md`.
+//! The code of `docs/membership.md` and `docs/owners.md`.
 
 use super::batches::{Visits, touch, touch_all};
 use super::weighted::use_weights;
 use super::*;
 
 const MEMBERSHIP: &str = include_str!("../../../docs/membership.md");
-const SHARDING: &str = include_str!("../../../docs/sharding.md");
+const SHARDING: &str = include_str!("../../../docs/owners.md");
 
 #[test]
 fn the_guides_show_the_tested_code() {

@@ -199,7 +199,7 @@ fn s5_17_subscriptions_share_their_checks_which_end_with_the_last_one() {
 
 #[test]
 fn the_guide_shows_the_tested_code() {
-    let guide = include_str!("../../../docs/rpc.md").replace('\r', "");
+    let guide = include_str!("../../../docs/streams.md").replace('\r', "");
     let file = include_str!("rooms.rs").replace('\r', "").replace("pub(crate) ", "");
     let (_, code) = file.split_once("\n\n").expect("it has a heading");
     assert!(guide.contains(code), "{code}");

@@ -1,4 +1,4 @@
-//! The subscription of `docs/rpc.md`.
+//! The subscription of `docs/streams.md`.
 
 use chinwag_tokio::{Outgoing, Status, View, chinwag::Node, service};
 use tokio::sync::broadcast;

@@ -86,7 +86,7 @@ pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 ///
 /// [The guide] says which adapter to copy, and how to test yours with `chinwag-conformance`.
 ///
-/// [The guide]: https://github.com/chinwag-rs/chinwag/blob/main/docs/runtimes.md#writing-an-adapter
+/// [The guide]: https://github.com/chinwag-rs/chinwag/blob/main/docs/embedding.md#writing-an-adapter
 pub trait Runtime: Send + Sync + 'static {
     /// Returns the current time. `mono` never decreases, is the clock of [`Runtime::timer`], and
     /// may have any origin. `wall` may step in either direction.

@@ -21,7 +21,7 @@ impl Node {
     /// Member lists can differ briefly, and throughout a partition. Two nodes can then both
     /// consider themselves the first owner. [The guide][sharding] says how to handle that.
     ///
-    /// [sharding]: https://github.com/chinwag-rs/chinwag/blob/main/docs/sharding.md
+    /// [sharding]: https://github.com/chinwag-rs/chinwag/blob/main/docs/owners.md
     ///
     /// # Errors
     /// [`SelectError`] if the cluster has fewer than `count` nodes.

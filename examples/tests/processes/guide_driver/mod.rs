@@ -1,4 +1,4 @@
-//! The program of `docs/runtimes.md`, beside a node on tokio. `driver.rs` and `program.rs` have its
+//! The program of `docs/embedding.md`, beside a node on tokio. `driver.rs` and `program.rs` have its
 //! text, which `tests/tidy` compares with the guide.
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "it is a driver's job")]
 
