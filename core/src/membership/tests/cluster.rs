@@ -1,6 +1,8 @@
 //! Clusters that form, lose members, take them back, split and heal, and what their views show.
 
 use alloc::string::ToString;
+use alloc::vec;
+use alloc::vec::Vec;
 
 use super::net::{Net, id, millis, secs};
 use crate::membership::{Config, Event, Planes, State};
@@ -110,6 +112,27 @@ fn a_blocked_datagram_plane_kills_nobody() {
     net.no_datagrams = true;
     net.run_for(secs(60));
     assert_eq!(net.count_emitted("died"), 0);
+}
+
+/// §4.19.2, §4.19.3: the getter agrees with the last of the two events.
+#[test]
+fn datagrams_count_as_blocked_between_the_two_events() {
+    let state = |net: &Net| {
+        let host = &net.hosts[0];
+        let names = host.events.iter().map(|(_, event)| event.name());
+        let events: Vec<_> = names.filter(|name| name.starts_with("datagrams_")).collect();
+        (host.machine.are_datagrams_blocked(), events)
+    };
+    let mut net = Net::converged(9, Config::lan(), 3);
+    assert_eq!(state(&net), (false, vec![]));
+
+    net.no_datagrams = true;
+    net.run_for(secs(30));
+    assert_eq!(state(&net), (true, vec!["datagrams_blocked"]));
+
+    net.no_datagrams = false;
+    net.run_for(secs(30));
+    assert_eq!(state(&net), (false, vec!["datagrams_blocked", "datagrams_restored"]));
 }
 
 #[test]

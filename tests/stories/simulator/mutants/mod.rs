@@ -3,9 +3,9 @@
 mod node;
 mod protocol;
 
-use chinwag_sim::fault::{FAMILIES, Fault, ODD_FAMILIES, watched_by};
+use chinwag_sim::fault::{FAMILIES, Fault, ODD_FAMILIES, Plan, watched_by};
 use chinwag_sim::mutant::{Defect, Mutant};
-use chinwag_sim::run::{RunOutcome, Scenario, run};
+use chinwag_sim::run::{Faults, Level, RunOutcome, Scenario, run};
 use chinwag_sim::world::EVENT_NAMES;
 
 const SECOND: u64 = 1_000_000_000;
@@ -14,43 +14,114 @@ const SECOND: u64 = 1_000_000_000;
 /// the start), and the oracle that must catch it.
 type Case = (&'static str, Defect, Option<u64>, &'static str);
 
-/// Returns the fault that replaces node 3's process with an impostor, if `defect` needs one to
+/// The cases that both levels run.
+const COMMON_CASES: &[Case] = &[
+    (
+        "never again hears a member that it has declared dead",
+        Defect::NeverForgives,
+        None,
+        "one_cluster",
+    ),
+    ("shows metadata of before", Defect::ShowsOldDetails, Some(0), "convergence"),
+    (
+        "reports a change under the incarnation before",
+        Defect::ForgetsIncarnations,
+        None,
+        "incarnation_lattice",
+    ),
+    (
+        "reports an incarnation that is not begun",
+        Defect::InventsIncarnations,
+        None,
+        "no_forged_incarnation",
+    ),
+    ("reports other metadata than the owner's", Defect::AltersDetails, Some(0), "owners_word"),
+    ("reports that a dead member is back", Defect::Revives, None, "no_resurrection"),
+    ("reports new details as a new member", Defect::MistakesUpdates, None, "event_order"),
+    ("gives a member's place to a second node of its id", Defect::TrustsTwins, None, "accuracy"),
+    (
+        "takes a node of another cluster for a member",
+        Defect::MixesClusters,
+        None,
+        "no_forged_incarnation",
+    ),
+    ("does not report deaths", Defect::OmitsDeaths, None, "events_fold"),
+    ("gives a broadcast out twice", Defect::RepeatsBroadcasts, Some(0), "broadcast_once"),
+    ("raises its incarnation for nothing", Defect::RaisesItself, Some(5), "own_life"),
+    ("has a clock ten seconds ahead", Defect::StampsAhead, Some(5), "hlc_bound"),
+];
+
+/// The cluster in which one level runs its cases.
+struct SetUp {
+    level: Level,
+    nodes: usize,
+    seconds: u64,
+    /// Returns the faults for a run with that defect, or with none.
+    plan: fn(Option<Mutant>) -> Plan,
+    /// The cases that this level runs besides the common ones.
+    own_cases: &'static [Case],
+}
+
+impl SetUp {
+    /// Runs the cluster without a defect. Asserts that it passes, and that it produces every kind of
+    /// event that the defects affect.
+    fn assert_sound(&self) -> RunOutcome {
+        let outcome = self.run(None);
+        assert_eq!(outcome.failure, None);
+        for emitted in ["joined", "suspected", "recovered", "died", "updated"] {
+            let at = EVENT_NAMES.iter().position(|name| *name == emitted).expect("a known name");
+            assert!(
+                outcome.tally.emitted[at] > 0,
+                "{emitted} is reached, so that a defect in it can show"
+            );
+        }
+        assert!(outcome.tally.broadcasts > 0);
+        outcome
+    }
+
+    /// Injects each defect into node 1 or all nodes, and asserts that the expected oracle catches it.
+    fn assert_all_are_caught(&self) {
+        let mut wrong = Vec::new();
+        for &(words, defect, from, oracle) in self.cases() {
+            let mutant =
+                Mutant { defect, node: from.map(|_| 1), since: from.unwrap_or(0) * SECOND };
+            let failure = self.run(Some(mutant)).failure;
+            if failure.as_ref().is_none_or(|failure| failure.violation.oracle != oracle) {
+                wrong.push(format!("{words}, expected {oracle}: {failure:?}"));
+            }
+        }
+        assert!(wrong.is_empty(), "{wrong:#?}");
+    }
+
+    fn has_case_for(&self, oracle: &str) -> bool {
+        self.cases().any(|&(.., expected)| expected == oracle)
+    }
+
+    fn cases(&self) -> impl Iterator<Item = &'static Case> {
+        COMMON_CASES.iter().chain(self.own_cases)
+    }
+
+    fn run(&self, mutant: Option<Mutant>) -> RunOutcome {
+        run(&Scenario {
+            level: self.level,
+            nodes: self.nodes,
+            seed: 4,
+            span: self.seconds * SECOND,
+            faults: Faults::These((self.plan)(mutant)),
+            mutant,
+            ..Scenario::default()
+        })
+    }
+}
+
+/// Returns the fault that replaces node 3's process with an impostor, if the defect needs one to
 /// show.
-const fn impostor(defect: Defect) -> Option<Fault> {
-    match defect {
+fn impostor(mutant: Option<Mutant>) -> Option<Fault> {
+    match mutant?.defect {
         Defect::TrustsTwins => Some(Fault::Twin { node: 3, of: 2 }),
         Defect::MixesClusters => Some(Fault::Foreign(3)),
         _ => None,
     }
-}
-
-/// Runs the scenario without a defect. Asserts that it passes, and that it produces every kind of
-/// event that the defects affect.
-fn sound(scenario: &Scenario) -> RunOutcome {
-    let outcome = run(scenario);
-    assert_eq!(outcome.failure, None);
-    for emitted in ["joined", "suspected", "recovered", "died", "updated"] {
-        let at = EVENT_NAMES.iter().position(|name| *name == emitted).expect("a known name");
-        assert!(
-            outcome.tally.emitted[at] > 0,
-            "{emitted} is reached, so that a defect in it can show"
-        );
-    }
-    assert!(outcome.tally.broadcasts > 0);
-    outcome
-}
-
-/// Injects each defect into node 1 or all nodes, and asserts that the expected oracle catches it.
-fn catch_all(cases: &[Case], scenario: impl Fn(Option<Mutant>) -> Scenario) {
-    let mut wrong = Vec::new();
-    for &(words, defect, from, oracle) in cases {
-        let mutant = Mutant { defect, node: from.map(|_| 1), since: from.unwrap_or(0) * SECOND };
-        let failure = run(&scenario(Some(mutant))).failure;
-        if failure.as_ref().is_none_or(|failure| failure.violation.oracle != oracle) {
-            wrong.push(format!("{words}, expected {oracle}: {failure:?}"));
-        }
-    }
-    assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
 /// The command `families` may name only oracles that are shown here to catch a defect.

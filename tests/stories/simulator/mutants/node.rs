@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use chinwag_sim::fault::{Fault, Plan};
 use chinwag_sim::mutant::{Defect, Mutant};
-use chinwag_sim::run::{Faults, Level, Scenario};
+use chinwag_sim::run::Level;
 
-use super::{Case, SECOND, catch_all, impostor, sound};
+use super::{Case, SetUp, impostor};
 
 /// The oracles of this level.
 pub(super) const ORACLES: &str = "rpc_once rpc_never_ran rpc_deadline rpc_answer rpc_chunks rpc_removed \
@@ -14,43 +14,12 @@ pub(super) const ORACLES: &str = "rpc_once rpc_never_ran rpc_deadline rpc_answer
     hlc_bound progress who_is_reached leave one_cluster shutdown leaks panic \
     start vacuity";
 
-const CASES: [Case; 29] = [
+const SET_UP: SetUp = SetUp { level: Level::Node, nodes: 4, seconds: 26, plan, own_cases: CASES };
+
+const CASES: &[Case] = &[
     ("hears nothing, and no fault excuses it", Defect::Deaf, Some(3), "accuracy"),
-    (
-        "never again hears a member that it has declared dead",
-        Defect::NeverForgives,
-        None,
-        "one_cluster",
-    ),
-    ("shows metadata of before", Defect::ShowsOldDetails, Some(0), "convergence"),
-    (
-        "reports a change under the incarnation before",
-        Defect::ForgetsIncarnations,
-        None,
-        "incarnation_lattice",
-    ),
-    (
-        "reports an incarnation that is not begun",
-        Defect::InventsIncarnations,
-        None,
-        "no_forged_incarnation",
-    ),
-    ("reports other metadata than the owner's", Defect::AltersDetails, Some(0), "owners_word"),
-    ("reports that a dead member is back", Defect::Revives, None, "no_resurrection"),
-    ("reports new details as a new member", Defect::MistakesUpdates, None, "event_order"),
-    ("gives a member's place to a second node of its id", Defect::TrustsTwins, None, "accuracy"),
-    (
-        "takes a node of another cluster for a member",
-        Defect::MixesClusters,
-        None,
-        "no_forged_incarnation",
-    ),
-    ("does not report deaths", Defect::OmitsDeaths, None, "events_fold"),
-    ("gives a broadcast out twice", Defect::RepeatsBroadcasts, Some(0), "broadcast_once"),
     ("holds itself suspect", Defect::DoubtsItself, Some(0), "self_is_alive"),
-    ("raises its incarnation for nothing", Defect::RaisesItself, Some(5), "own_life"),
     ("has a clock that goes back", Defect::ClockGoesBack, Some(5), "hlc_rises"),
-    ("has a clock ten seconds ahead", Defect::StampsAhead, Some(5), "hlc_bound"),
     ("asks under a stamp of later", Defect::AsksFromTomorrow, Some(0), "hlc_causality"),
     ("answers under a stamp of later", Defect::AnswersFromTomorrow, Some(0), "hlc_causality"),
     ("answers with a byte more than it was asked", Defect::GarblesAnswers, Some(0), "rpc_answer"),
@@ -66,54 +35,38 @@ const CASES: [Case; 29] = [
     ("leaves a task when it is shut down", Defect::LeavesTasks, Some(0), "leaks"),
 ];
 
-/// Returns a scenario that exposes every defect, and that correct nodes pass. Of four nodes, one is
-/// cut off for a while, one sets metadata, and one broadcasts.
-fn scenario(mutant: Option<Mutant>) -> Scenario {
+/// Returns faults that expose every defect, and that correct nodes survive. One node is cut off for
+/// a while, one sets metadata, and one broadcasts.
+fn plan(mutant: Option<Mutant>) -> Plan {
     let secs = Duration::from_secs;
-    let cut = Fault::Cut { from: vec![3], to: vec![0, 1, 2], one_way: false };
-    let mut plan = Plan::default().with(secs(4), secs(10), Fault::Metadata(2)).with(
-        secs(5),
-        secs(10),
-        Fault::Broadcast(0),
-    );
-    if let Some(impostor) = mutant.and_then(|mutant| impostor(mutant.defect)) {
-        plan = plan.with(secs(6), secs(14), impostor);
+    let mut plan = Plan::default().with(secs(4), secs(10), Fault::Metadata(2));
+    plan = plan.with(secs(5), secs(10), Fault::Broadcast(0));
+
+    if let Some(impostor) = impostor(mutant) {
+        return plan.with(secs(6), secs(14), impostor);
     }
-    // These defects run without the partition, which would excuse false suspicions and stalled
-    // calls.
-    let is_quiet = mutant.is_some_and(|mutant| match mutant.defect {
-        Defect::Deaf | Defect::HangsUp => true,
-        Defect::NeverAnswers => mutant.node.is_some(),
-        defect if impostor(defect).is_some() => true,
-        _ => false,
-    });
-    if !is_quiet {
-        plan = plan.with(secs(6), secs(24), cut);
-    }
-    if mutant.is_some_and(|mutant| mutant.defect == Defect::HangsUp) {
-        plan = plan.with(secs(12), secs(100), Fault::Leave(1));
-    }
-    Scenario {
-        level: Level::Node,
-        nodes: 4,
-        seed: 4,
-        span: 26 * SECOND,
-        faults: Faults::These(plan),
-        mutant,
-        ..Scenario::default()
+    match mutant.map(|mutant| (mutant.defect, mutant.node)) {
+        // These defects run without the partition, which would excuse false suspicions and stalled
+        // calls.
+        Some((Defect::Deaf, _) | (Defect::NeverAnswers, Some(_))) => plan,
+        Some((Defect::HangsUp, _)) => plan.with(secs(12), secs(100), Fault::Leave(1)),
+        _ => {
+            let cut = Fault::Cut { from: vec![3], to: vec![0, 1, 2], one_way: false };
+            plan.with(secs(6), secs(24), cut)
+        }
     }
 }
 
 #[test]
 #[ignore = "slow"]
 fn without_a_defect_nothing_is_caught() {
-    sound(&scenario(None));
+    SET_UP.assert_sound();
 }
 
 #[test]
 #[ignore = "slow"]
 fn every_defect_is_caught_by_the_oracle_that_the_table_names() {
-    catch_all(&CASES, scenario);
+    SET_UP.assert_all_are_caught();
 }
 
 /// Each oracle needs a case here, or in the call ledger's tests (`sim/src/node/ledger/tests.rs`).
@@ -122,8 +75,7 @@ fn every_defect_is_caught_by_the_oracle_that_the_table_names() {
 fn every_oracle_of_the_node_level_has_a_mutant() {
     let of_books = include_str!("../../../../sim/src/node/ledger/tests.rs");
     for oracle in ORACLES.split_whitespace() {
-        let is_broken = CASES.iter().any(|case| case.3 == oracle)
-            || of_books.contains(&format!("\"{oracle}\""));
+        let is_broken = SET_UP.has_case_for(oracle) || of_books.contains(&format!("\"{oracle}\""));
         assert!(is_broken, "no mutant for {oracle}");
     }
 }
