@@ -30,7 +30,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .start() // binds a port; joins in the background
         .await?;
 
-    two.wait_for(|view| view.live() >= 2, Duration::from_secs(10)).await?;
+    two.wait_for(|members| members.live() >= 2, Duration::from_secs(10)).await?;
     let peer = two.select(Consistency::One)?[0];
     let reply = GreeterClient(two.client(peer)).hello(&Hello { name: "Ada".into() }).await?;
     println!("node {peer} says: {}", *reply);

@@ -1,4 +1,4 @@
-//! Measures writes with and without `Once`, in alternating turns (`docs/benchmarks.md`). Each side
+//! Measures writes with and without `Once`, in alternating turns (`benches/RESULTS.md`). Each side
 //! is three processes of this program. It needs Linux.
 #![allow(clippy::print_stdout, reason = "it is a command")]
 

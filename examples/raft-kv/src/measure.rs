@@ -1,4 +1,4 @@
-//! The measurements of `docs/benchmarks.md`, on three processes of this program.
+//! The measurements of `benches/RESULTS.md`, on three processes of this program.
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "it measures real time")]
 
 mod scaling;

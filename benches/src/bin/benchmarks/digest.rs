@@ -6,13 +6,11 @@
 //! | `<!-- table summary -->` | chinwag beside the best peer, for a few chosen figures |
 //! | `<!-- table wins -->` | every case in which a peer's median is better |
 //! | `<!-- table ratios -->` | chosen ratios of calls, with the range of their rounds |
-//! | `<!-- table ID -->` | the medians of the table with that id |
-//! | `<!-- table ID: ROW; ROW -->` | some of its rows |
 
 use chinwag_benches::table::{Better, Role, Table, median};
 
 /// A table's id, one of its columns, chinwag's row, and the figure's name in the summary.
-const SUMMARY: [(&str, &str, &str, &str); 11] = [
+const SUMMARY: [(&str, &str, &str, &str); 10] = [
     ("membership-new", "1,000 members", "chinwag", "handling an update, 1,000 members (ns)"),
     ("join-time", "1,000 nodes", "chinwag", "simulated: 1,000 nodes join (s)"),
     ("vanished-all", "1,000 nodes, p50", "chinwag", "simulated: 1,000 know of a lost host (s)"),
@@ -23,7 +21,6 @@ const SUMMARY: [(&str, &str, &str, &str); 11] = [
     ("mesh-p99", "8 nodes", "chinwag", "their p99 (µs)"),
     ("mesh-memory", "8 nodes", "chinwag", "their memory (MB)"),
     ("store-single", "puts, 64 tasks", "chinwag, in memory", "store writes per second, in memory"),
-    ("store-single", "puts, 64 tasks", "chinwag, durable", "store writes in a 1 s burst, durable"),
 ];
 
 /// A table's id, one of its columns, two of its rows, and the name of their ratio.
@@ -37,7 +34,7 @@ const RATIOS: [(&str, &str, [&str; 2], &str); 5] = [
 
 const WAITING: &str = "chinwag, handler waits";
 
-/// Returns `page` with new tables, or an error that names a table or row that was not measured.
+/// Returns `page` with new tables, or an error that names a table that cannot be made.
 pub(crate) fn refresh(page: &str, tables: &[Table]) -> Result<String, String> {
     let mut text = String::new();
     let mut lines = page.lines().peekable();
@@ -50,24 +47,10 @@ pub(crate) fn refresh(page: &str, tables: &[Table]) -> Result<String, String> {
             "summary" => summary(tables),
             "wins" => wins(tables),
             "ratios" => ratios(tables).ok_or("not measured: ratios")?,
-            _ => excerpt(wanted, tables).ok_or_else(|| format!("not measured: {wanted}"))?,
+            _ => return Err(format!("no such table: {wanted}")),
         };
     }
     Ok(text)
-}
-
-fn excerpt(wanted: &str, tables: &[Table]) -> Option<String> {
-    let (id, names) = wanted.split_once(": ").unwrap_or((wanted, ""));
-    let mut table = tables.iter().find(|table| table.id == id)?.clone();
-    if !crate::has_numbers(&table) {
-        return Some("| This host has skipped the measurement. |\n|---|\n".into());
-    }
-    table.base = None;
-    if !names.is_empty() {
-        let row = |name| table.contenders.iter().find(|row| row.name == name).cloned();
-        table.contenders = names.split("; ").map(row).collect::<Option<_>>()?;
-    }
-    Some(table.to_string())
 }
 
 fn summary(tables: &[Table]) -> String {

@@ -114,7 +114,6 @@ fn run(args: &Args) -> io::Result<()> {
         page.section(title, bench);
         for mut table in Tables::read(&path)?.tables {
             if !has_numbers(&table) {
-                tables.push(table);
                 continue;
             }
             table.is_noisy = !NOT_TIMED.iter().any(|prefix| table.id.starts_with(prefix));

@@ -53,14 +53,14 @@ fn the_summary_has_the_best_peer() {
 }
 
 #[test]
-fn the_summary_compares_durable_stores_and_shows_what_is_missing() {
+fn the_summary_compares_stores_in_memory_and_shows_what_is_missing() {
     let mut table = Table::new("store-single", "Puts", "a second", Better::Higher);
     table.add(Role::Main, "chinwag, in memory", "puts, 64 tasks", vec![900.0]);
     table.add(Role::Peer, "other, in memory", "puts, 64 tasks", vec![800.0]);
     table.add(Role::Chinwag, "chinwag, durable", "puts, 64 tasks", vec![200.0]);
-    table.add(Role::Peer, "other, durable", "puts, 64 tasks", vec![100.0]);
+    table.add(Role::Peer, "other, durable", "puts, 64 tasks", vec![850.0]);
     let text = generated("summary", table);
-    for cells in ["in memory | 900 | 800 |", "durable | 200 | 100 |", "join (s) | – | – |"] {
+    for cells in ["in memory | 900 | 800 |", "join (s) | – | – |"] {
         assert!(text.contains(cells), "{text}");
     }
 }
@@ -75,14 +75,12 @@ fn noisy_figures_have_two_digits() {
 
 #[test]
 fn only_marked_tables_are_replaced() {
-    let page = "<!-- table pings: other -->\n| stale |\n\n| by hand |\n";
-    let expected = "<!-- table pings: other -->\n| ns | 10 | 100 |\n|---|---:|---:|\n\
-        | other | 10.0 | 4,000 |\n\n| by hand |\n";
+    let page = "<!-- table wins -->\n| stale |\n\n| by hand |\n";
+    let expected = "<!-- table wins -->\n| figure | peer | peer / chinwag |\n|---|---|---|\n\
+        | Pings (ns) | other | 10: 10.0/20.0 |\n\n| by hand |\n";
     assert_eq!(refresh(page, &[table()]).as_deref(), Ok(expected));
-    let error = refresh("<!-- table pings: third -->\n", &[table()]);
-    assert_eq!(error, Err("not measured: pings: third".into()));
-    let skipped = refresh(page, &[Table::new("pings", "Pings", "ns", Better::Lower)]);
-    assert!(skipped.is_ok_and(|it| it.contains("skipped") && !it.contains("stale")));
+    let error = refresh("<!-- table pings -->\n", &[table()]);
+    assert_eq!(error, Err("no such table: pings".into()));
 }
 
 #[test]
