@@ -157,13 +157,16 @@ fn the_example_hello_is_the_program_of_the_readme() {
 }
 
 #[test]
-fn the_example_shop_is_the_program_of_the_guide_to_services() {
+fn the_guide_to_services_shows_how_the_example_shop_serves() {
     let program = read(&root().join("examples/queue/shop/program.rs"));
-    assert!(read(&root().join("docs/service.md")).contains(&program));
+    let start = program.find("async fn serve(").expect("it has that function");
+    let (serve, _) = program[start..].split_once("\n}\n").expect("the function ends");
+    let block = format!("```rust,ignore\n{serve}\n}}\n```");
+    assert!(read(&root().join("docs/service.md")).contains(&block));
 }
 
 #[test]
-fn the_tested_driver_is_the_program_of_the_guide_to_runtimes() {
+fn the_tested_driver_is_the_program_of_the_guide_to_embedding() {
     let page = read(&root().join("docs/embedding.md"));
     let blocks = page.split("```rust,ignore\n").skip(1);
     let shown: String = blocks.filter_map(|rest| rest.split("```").next()).collect();

@@ -21,10 +21,9 @@ type Saved = Arc<Mutex<Vec<String>>>;
 #[test]
 fn the_guide_shows_the_tested_code() {
     let guide = include_str!("../../../docs/service.md").replace('\r', "");
-    for file in [include_str!("audit.rs"), include_str!("events.rs")] {
-        let (_, code) = file.split_once("\n\n").expect("it has a heading");
-        assert!(guide.contains(&code.replace("pub(crate) ", "")), "{code}");
-    }
+    let (_, code) = include_str!("events.rs").split_once("\n\n").expect("it has a heading");
+    assert!(guide.contains(&code.replace("pub(crate) ", "")), "{code}");
+    assert!(guide.contains("(../tests/life/workers/audit.rs)"), "it links to the other worker");
 }
 
 /// Starts the guide's worker on a disk that takes 300 ms for each batch.

@@ -9,7 +9,8 @@ use std::fmt;
 #[non_exhaustive]
 pub enum Health {
     /// The node should get requests: it has other members, has no seed but itself, or is the last
-    /// one after all others have left. A member file does not count as a seed.
+    /// one after all others have left or their hosts refuse connections. A member file does not
+    /// count as a seed.
     #[default]
     Ready,
     /// The node has seeds, and has not found another member yet.

@@ -91,8 +91,15 @@ impl WorkGuard {
     /// on, that task no longer counts as work, and keeps this guard's turn until it ends. A
     /// critical task that lets another task await this, and joins that task, waits for itself.
     ///
+    /// A worker that handlers feed through a channel should work until this returns. If it waited
+    /// for the channel to close, it would hold the leave, because the service keeps the sender.
+    /// Take the guard before you spawn the worker, because the leave may have begun by the task's
+    /// first poll. If one worker feeds another, start the receiving one first, so that it ends
+    /// last. A crash still loses whatever a worker has not saved.
+    ///
     /// Of the node's calls to itself, it waits only for those that have a deadline and began before
-    /// the announcement. Others can still begin afterwards.
+    /// the announcement. Others can still begin afterwards. So feed a worker only from handlers and
+    /// critical tasks, and not from a plain task that calls its own node.
     ///
     /// From the first poll on, this guard no longer delays the announcement of the leave. Work that
     /// is stuck is not waited for in the last 2 s of `drain_timeout`, or in its last quarter if

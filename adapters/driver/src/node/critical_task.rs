@@ -51,9 +51,12 @@ impl Node {
     ///
     /// A task also fails if it is still running when the `drain_timeout` of `run`'s leave passes.
     /// A [`NotReady`] that the leave has caused is no failure, unless the task then held a work
-    /// guard or had awaited `drained`. Such a task has not done its last work.
+    /// guard or had awaited `drained`. Such a task has not done its last work. Any other error
+    /// during the leave is a failure, even a `Status` that was made from that `NotReady`.
     ///
-    /// For a future with another type of error, write `async move { Ok(future.await?) }`.
+    /// For a future with another type of error, write `async move { Ok(future.await?) }`. In the
+    /// other direction, `anyhow::Error::from_boxed` converts the boxed error. Code without a `Node`
+    /// calls `NodeRuntime::current().spawn_critical(..)`.
     #[track_caller]
     pub fn spawn_critical(
         &self,

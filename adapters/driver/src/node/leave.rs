@@ -122,11 +122,13 @@ impl Node {
     /// [`ConnectionLost`](crate::Code::ConnectionLost). A peer that does not confirm that it
     /// makes no more calls, for example a dead one, is given up after 5 s of silence
     /// (`keepalive_calls`). Of the node's calls to itself, the leave waits for those that have a
-    /// deadline and began before the announcement.
+    /// deadline and began before the announcement. Handlers should end 2 s before the timeout, to
+    /// leave time for the extensions and for the tasks that await [`WorkGuard::drained`].
     ///
     /// A second call waits for the same leave. To stop waiting, drop the future or call
     /// [`Node::shutdown`]. A handler that awaits the leave blocks it, so [spawn](Node::spawn) the
-    /// leave there.
+    /// leave there. To reuse the node's port in the same process, await [`Node::shutdown`] after
+    /// the leave.
     ///
     /// A peer that has died unnoticed can delay the leave for up to 15 s, if this node has a call
     /// open to it, or if it has confirmed but not yet closed its connection. After the

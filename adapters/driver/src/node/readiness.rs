@@ -161,6 +161,9 @@ impl Node {
     /// `chinwag_condition_ready` shows it. Calls that [need](crate::Service::NEEDS) it are refused
     /// until it is first met.
     ///
+    /// If you stop an extension and the node should stay ready, remove the extension's condition,
+    /// as in `node.condition("store").remove()`.
+    ///
     /// ```
     /// # async fn fill_cache() {}
     /// # async fn example(node: chinwag::Node) {

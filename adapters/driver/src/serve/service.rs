@@ -76,10 +76,30 @@ pub trait Service: Sized + Send + Sync + 'static {
     ///
     /// Later, calls are refused once the condition has been unmet for 5 s in all, and until it has
     /// been met for 5 s in a row. Handlers that have begun go on. The conditions of chinwag's own
-    /// extensions have these 5 s at their start too, because their operations wait.
+    /// extensions have these 5 s at their start too, because their operations wait. But a new
+    /// replica of the store refuses calls at once while it makes its first copy.
     ///
     /// The node must have each condition when the service is added. If one is removed later, calls
-    /// are refused at once.
+    /// are refused at once. [`Node::check_need`](crate::Node::check_need) applies these rules to
+    /// other work. With the macros, write `needs = [".."]` in `#[service]` or `#[method]`.
+    ///
+    /// While a node refuses calls, `chinwag status` shows it as unready, and its gauge
+    /// `chinwag_condition_refusing` is 1. That includes the 5 s after a recovery, although
+    /// [`Node::readiness`](crate::Node::readiness) is met by then. The alert `ChinwagRefusesCalls`
+    /// fires once the refusals add up to over a minute in a quarter of an hour.
+    ///
+    /// # A node that is cut off from the store's replicas
+    ///
+    /// Suppose that a firewall blocks one node's TCP to the other replicas. That node still meets
+    /// the condition `store`, but its quorum reads and writes fail. After 5 to 10 s, the node can
+    /// tell this from slow replicas. From then on, balanced clients repeat the call on another
+    /// member, and soon avoid the node.
+    ///
+    /// This works if the method needs `"store"`, and returns the `ReadError` or `WriteError`
+    /// itself, with `?`. The code is still `AppError`. A failed write may have been kept, so only
+    /// idempotent calls are repeated. An error of the request, a slow replica, or a status that
+    /// another handler forwards causes no retry. After the link is repaired, the node can fail
+    /// calls for a few more seconds, until it has reconnected.
     const NEEDS: &'static [&'static str] = &[];
 
     /// Returns how many handlers of this service may run at once, for all methods and callers
