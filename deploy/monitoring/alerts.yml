@@ -2,6 +2,10 @@
 # `rule_files`, and give all nodes of one cluster one `job`, which no other cluster has.
 # docs/operations.md explains the counters. `alerts.test.yml` has an example of each alert, which
 # `promtool test rules` checks.
+#
+# The Kubernetes recipes set `job` as a label of the pods, which the community's Helm chart for
+# Prometheus copies. Change its value for each cluster, and keep it out of the selectors. A
+# ServiceMonitor needs `honorLabels: true`, or it replaces chinwag's label `service`.
 groups:
   - name: chinwag
     rules:

@@ -194,7 +194,16 @@ pub(crate) enum Command {
     /// VOTERS counts the voters that work, and SPARE how many more may be lost. LAG is the number
     /// of entries that the slowest replica of a Raft group lacks. With more than 20 parts, shards
     /// in the same state share a line. A condition that no node meets is listed as a part that is
-    /// down.
+    /// down. Empty columns are omitted.
+    ///
+    /// `missing` lists the voters that are down, starting or failed, or whose writes have made no
+    /// progress for 5 s. A hung disk shows only once something is written. `no link` names two
+    /// voters that cannot call each other, in a part of up to nine voters. SPARE may then be too
+    /// high, so ask with `--without`.
+    ///
+    /// A Raft group is unknown while its followers hear a leader that the tool cannot ask. For
+    /// example, a leader that is out of file descriptors can keep serving, but accepts no
+    /// connection from the tool.
     ///
     /// The exit code is 1 if a part is down or unknown, if two Raft groups have one name, or if no
     /// member is known to be healthy. It is also 1 if at least half of the members are dead or
@@ -322,6 +331,10 @@ pub(crate) enum Keys {
     /// Remove a key from every member, once nobody uses it
     ///
     /// Running guests that have only this key are shut out: give them the new secret first.
+    ///
+    /// It fails if a member was declared dead for being silent, because that member may only be
+    /// paused and would return with the old key. Pass `--ignore-dead` if you know that its process
+    /// has ended.
     Remove {
         /// The key's id, as `list` prints it
         key: KeyId,
