@@ -9,10 +9,15 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-/// The programs of the guide to runtimes, compiled and run.
+/// The program of the guide to runtimes, compiled and run.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/runtimes.md")]
 struct RuntimesGuide;
+
+/// The conformance test of the guide to embedding, compiled and run.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/embedding.md")]
+struct EmbeddingGuide;
 
 mod adapter;
 

@@ -9,7 +9,12 @@ use crate::node::handle::Node;
 /// write and test one, and its lifecycle.
 ///
 /// Its tasks and services should hold only a [`WeakNode`](crate::WeakNode), clients, clocks and
-/// watches, because these do not keep the node alive.
+/// watches, because these do not keep the node alive. A simulated leave or crash ends the node
+/// anyway, so only a test that drops its last handle finds a leaked `Node`.
+///
+/// Keep serving other members while they leave, because their handlers may still use the extension.
+/// A task that follows the members should stop at `Event::LeaveCompleted { .. }`, because its own
+/// node is no member from then on.
 ///
 /// `init` runs in the caller's task, without a time limit. The node neither lists nor orders its
 /// extensions. If one is added twice, its second `add_service` fails.

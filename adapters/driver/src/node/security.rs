@@ -17,6 +17,15 @@ use crate::secure::{self, CertificateFault, RefusalReason, Secret};
 /// A cluster rotates its secret in three steps: *install* the new secret, *use* its key, *remove*
 /// the old key. Finish each step on every member, in any order, before the next step. Then no call
 /// fails and no member is suspected.
+///
+/// # Versions of rustls
+///
+/// chinwag builds with versions before 0.23.46, but they have known weaknesses:
+///
+/// - With rustls's feature `brotli`, an unknown peer can make them allocate 1 GiB
+///   (RUSTSEC-2026-0348). chinwag switches that decompression off for its own connections.
+/// - Versions before 0.23.45 also accept some handshake messages unencrypted (RUSTSEC-2026-0285),
+///   though their handshake is still authenticated.
 #[derive(Clone, Copy)]
 pub struct Security<'a> {
     pub(super) node: &'a Node,

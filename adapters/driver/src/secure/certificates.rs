@@ -32,7 +32,11 @@ const INTERMEDIATES_MAX: usize = 4;
 /// [`reload_certificates`](crate::Security::reload_certificates).
 ///
 /// The certificate names the node by its only URI, `spiffe://DOMAIN/CLUSTER/ID`, and may be used as
-/// a TLS server and client.
+/// a TLS server and client. `ID` is a number, which for the node `db-1` is
+/// `NodeId::from_name("db-1")`. The error of a start with another URI shows it too.
+///
+/// The log warns 14 days before the certificate expires, or when a fifth of its life remains if
+/// that is later.
 ///
 /// The files are read by [`text::read`](crate::text::read), and have at most 16 MiB each.
 ///
