@@ -22,6 +22,26 @@ use crate::sync::{collector, departure, metrics, upkeep};
 
 /// The builder of a replica. `node.add_extension(StoreExtension::new(storage)).await?` starts the
 /// replica and returns its [`Store`].
+///
+/// # One node
+///
+/// A single replica is a `Quorum` by itself, and needs no settings. If its node has seeds and finds
+/// no member, the first write at `Quorum` waits 5 s for them.
+///
+/// ```
+/// use chinwag_store::{Consistency, MemoryStorage, StoreExtension};
+/// use chinwag_tokio::Node;
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let node = Node::builder(1, "127.0.0.1:0".parse()?).start().await?;
+///     let store = node.add_extension(StoreExtension::new(MemoryStorage::new())).await?;
+///     store.ready().await?;
+///     store.keyspace("users")?.put("ada", "Ada", Consistency::Quorum).await?;
+///     node.shutdown().await; // frees the file of a `RedbStorage`
+///     Ok(())
+/// }
+/// ```
 pub struct StoreExtension {
     storage: Arc<dyn AnyStorage>,
     config: Config,
@@ -56,7 +76,8 @@ impl StoreExtension {
     ///   escaped.
     ///
     /// A message of an exchange (a comparison of two replicas) has up to about 4 MiB and may take
-    /// twelve times as long. Raise the timeout for links below 1 Mbit/s.
+    /// twelve times as long. Raise the timeout for links below 1 Mbit/s. While many large writes
+    /// are queued on a full link, an exchange can find them missing, and copy them a second time.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.config.timeout = timeout;

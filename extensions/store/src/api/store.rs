@@ -171,7 +171,12 @@ impl Store {
     /// A new replica takes writes before it is ready, once a voter knows of it. It also takes them
     /// while it has met no other replica. The others may not list the writer of such a write in
     /// [`pending_hand_overs`](Self::pending_hand_overs). If the write arrives more than
-    /// `purge_after` late, it can replace a newer delete.
+    /// `purge_after` late, it can replace a newer delete. That can happen to a write below `Quorum`
+    /// on any replica that starts cut off from the others, and stays so beyond `purge_after`.
+    ///
+    /// A joining replica needs more than half of the other voters of its data centre, unless those
+    /// are absent. So one broken voter of three does not stop a new replica. With `Config::lan`,
+    /// the new replica is then ready within 30 s after it has copied the documents.
     ///
     /// # Errors
     /// [`ReadError::Closed`] if the store was closed or its node ended first.

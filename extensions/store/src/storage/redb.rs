@@ -76,11 +76,6 @@ const READS_MAX: usize = 256;
 /// which writes the disk has kept. [`Store::close`](crate::Store::close) says how to do that while
 /// the node keeps running.
 ///
-/// If the disk is merely full, the documents of a file with a journal stay readable, but
-/// [`load_mark`](Storage::load_mark) fails. Once there is room, the storage reopens its file at the
-/// next [`save_mark`](Storage::save_mark), which a store tries each second. Other calls wait
-/// meanwhile. Reopening takes at most a fifth of the time.
-///
 /// Opening reads and checks the whole file, so damage is an error then and not a wrong result
 /// later. That includes the last commit, unless a crash came just after it and took the journal's
 /// note that it was synced.
@@ -90,6 +85,30 @@ const READS_MAX: usize = 256;
 ///
 /// Dropping the storage blocks the thread until the running writes are done and the file is
 /// closed. It needs no runtime.
+///
+/// # Space
+///
+/// Overwrites add little to the file, but large batches of scattered keys add up to 8 kB for each
+/// key of a batch. Deleted keys leave room for new ones, and opening shrinks a file that is nearly
+/// empty. The file has holes, so `ls` can show twice as much as `du`.
+///
+/// # A full disk
+///
+/// If the disk is merely full, the documents of a file with a journal stay readable, but
+/// [`load_mark`](Storage::load_mark) fails. Once there is room, the storage reopens its file at the
+/// next [`save_mark`](Storage::save_mark), which a store tries each second. That takes as long as
+/// the first opening, and other calls wait meanwhile. If the file was deleted, moved or replaced,
+/// the replica stays unready until you move the file back or restart the process.
+///
+/// A replica also starts while the disk is still full. It logs a warning, and is ready, because it
+/// still serves reads and deletes. It becomes unready at the first put that it cannot save, whether
+/// from your program or from another replica. Each start uses some of the journal's reserve of
+/// 1 MiB, so free some space before you restart repeatedly. In the simulator, the reserve lasts for
+/// only a few starts.
+///
+/// If the file system copies on write, or reports a full disk only at a sync, reads can fail too
+/// until the disk has room. The storage then tests the disk by reading its whole file again.
+/// Reopening takes at most a fifth of the time, so recovery can take five times as long as a start.
 ///
 /// # Slow disks
 ///
