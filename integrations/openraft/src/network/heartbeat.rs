@@ -3,6 +3,11 @@
 //! openraft has one heartbeat in flight for each follower. So an unanswered one is repeated at the
 //! usual interval, and the answer to any copy counts. That is safe for reads, because each copy
 //! leaves after the time that openraft has recorded. An earlier heartbeat's answer would be unsafe.
+//!
+//! An answer counts for 2 s, so a leader that is cut off believes for 2 s that it leads. That is
+//! safe, because each read waits for an answer to a later heartbeat. Once openraft's lease has
+//! ended, the leader answers a probe only after the next answer of a majority, so that handles find
+//! its successor first.
 
 use std::time::Duration;
 

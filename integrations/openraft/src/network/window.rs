@@ -3,6 +3,14 @@
 //! A far link needs megabytes in flight. On a thin link they would only delay heartbeats and reads,
 //! and their memory would multiply with the shards. So each shard has a small window of its own. It
 //! borrows more as far as its measured rate and latency ask, from an amount that all shards share.
+//!
+//! For each follower, a shard may have 256 KiB of entries in flight, and one batch beyond that. All
+//! shards of a state machine share another 4 MiB for each peer. The measured rate outlasts idle
+//! times, so only a leader's first burst of writes has to find it.
+//!
+//! A batch holds the bytes that the follower confirms within an election timeout, from 256 KiB to
+//! 1 MiB, or one entry. After an idle second it holds 256 KiB, because the link may have become
+//! thin. Only the first batch after a new start of replication may always have 1 MiB.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

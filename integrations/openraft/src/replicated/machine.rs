@@ -15,11 +15,14 @@ use serde::de::DeserializeOwned;
 /// replica](crate::Replicated::stopped), and in `apply` it does so again at each start, until the
 /// program is corrected.
 ///
-/// A snapshot that CBOR cannot carry, such as one nested over 256 deep, stops the replica too.
+/// A snapshot that CBOR cannot carry stops the replica too. Examples are a snapshot that is nested
+/// over 256 deep, and one with a large `u128` inside a tagged enum or a flattened struct.
 ///
 /// All five types travel as CBOR, and commands and snapshots are saved that way. A later version of
 /// your program must still decode them, and must apply a saved command as before. Upgrade all
-/// replicas before you write a new kind of command.
+/// replicas before you write a new kind of command. An old leader refuses such a command. An
+/// upgraded leader accepts it, but old followers stop there until you upgrade them. If they are the
+/// majority, all writes fail meanwhile.
 ///
 /// A replica of an older program ignores a new field of a command or query, unless the type has
 /// `#[serde(deny_unknown_fields)]`. If the field is not empty, zero or false, the replica warns,

@@ -71,6 +71,10 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// `apply`. They also wait there if disks or links are the limit. Each shard has its own queue.
 /// Reads wait only for the writes that are in the log, and elections and readiness for none.
 ///
+/// Suppose that 30 writes arrive each second, and `apply` manages 20. The group then finishes
+/// nearly 20 a second. Most of the others fail as `Overloaded` shortly before their deadlines, and
+/// some time out.
+///
 /// Writes begin in the order of their arrival, so a burst that the group can finish within its
 /// deadlines succeeds whole. When callers give up, the newest writes take their places. So no write
 /// has more writes ahead of it than at its arrival, but concurrent writes have no promised order.
@@ -95,6 +99,32 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// - Reads wait behind the writes that fill a connection if a node lowers `in_flight_max`, or sets
 ///   `held_max` below 512 MiB. Keep the defaults, or bound the writes.
 ///
+/// # Full and far links
+///
+/// A leader has about 4 MiB in flight to each node, which limits the rate over a long distance.
+/// Commands of over 1 MiB are sent one after the other, and each takes up to six round trips. A
+/// single command that takes several seconds to send makes the nodes unready meanwhile.
+///
+/// A new leader sends the end of its log again before it commits. After large commands on a thin
+/// link, that takes seconds.
+///
+/// Followers that share one thin uplink get uneven parts of it, so heavy writers can make one
+/// follower fall behind and become unready. That follower catches up only with the bandwidth that
+/// the writers leave free.
+///
+/// # Disks and file descriptors
+///
+/// Once a disk has hung for 5 s, its replica fails its condition, and logs the name of its file. A
+/// leader that cannot commit without its own disk lets the others elect a new one. If all disks are
+/// slow, writes take longer, and the replicas stay ready.
+///
+/// A snapshot shares the disk with writes. Most writes keep their speed, and saving the snapshot
+/// takes twice as long as on an idle disk. A snapshot is saved in parts of 1 MiB, and on a slow
+/// disk a few writes wait for up to two parts.
+///
+/// A leader that is out of file descriptors serves over the connections that it has. It hands the
+/// leadership to another voter once a running voter cannot connect to it.
+///
 /// # A link that drops large packets
 ///
 /// If the leader's link drops large packets, the others elect a new leader within 20 s of the first
@@ -110,13 +140,21 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// its handle has searched for the leader for 4 s. A replica that ends with an error makes
 /// [`Node::health`] fail. A shard that was moved away or stopped affects neither.
 ///
+/// A replica that is neither a voter nor a learner searches for the leader only when it has a
+/// request. Such a replica of a shard stays ready even if the search fails. The condition of a
+/// voter that has lost its file names the voters for which it waits.
+///
+/// `chinwag status` and the metrics count a voter as missing if it is silent, or has had work
+/// without progress for 5 s. These times grow with [`Settings::election_timeout`].
+///
 /// The metrics `chinwag_raft_group_*` describe each running replica, with the labels `group` and
 /// `shard`. The other `chinwag_raft_*` metrics are sums for the node. Alert on
 /// `replicas_leaderless`, `replicas_differing`, `entries_behind` and `failures_total`.
 ///
 /// A replica whose snapshot differs from the leader's logs an error and keeps running. The
 /// difference can be harmless: a snapshot may hold local data, or a field that only some replicas
-/// have during a rollout.
+/// have during a rollout. The report of such a field ends when all replicas are upgraded and have
+/// taken a snapshot.
 pub struct Replicated<S: StateMachine> {
     router: Arc<Router>,
     shards: Arc<Routers>,

@@ -2,12 +2,41 @@
 //!
 //! Elections are openraft's: the voters elect a new leader when heartbeats stop. A leader that
 //! stops or leaves hands over in `crate::handover`, and `crate::failover` replaces one that has
-//! crashed.
+//! crashed. Those two rules also serve `crate::start`, so they are outside this machine.
 //!
 //! A follower is *silent* if it has answered no heartbeat for 2 s. It is *stalled* if it has lacked
 //! entries for 5 s without progress. Heartbeats are small and need no disk, so it may still answer
 //! them. It is *live* while gossip says so. A disk *hangs* once a transaction has lasted 5 s. All
 //! figures are the defaults of [`Timing`].
+//!
+//! The machine reads the time, openraft's state, and a table of peers that one prober fills.
+//! `timers.rs` gives the reason for each duration. These are the rules:
+//!
+//! - `Readiness`: the replica is not ready if its disk has hung for 5 s, it has heard no leader for
+//!   2 s, or its state is 4 s old.
+//! - `CatchUp`: each second, the replica asks for the leader's last entry and waits for it. That
+//!   gives the age of its state.
+//! - `LeaderLag`: if that wait lasts over a second, the replica asks how slow the leader's writes
+//!   are. Its state may then be up to 16 s older.
+//! - `Search`: a replica that has heard no leader for 1 s finds out whether it still votes. A
+//!   learner asks for the log.
+//! - `Preferred`: the leader hands over to a shard's preferred voter that has been ready for 10 to
+//!   640 s.
+//! - `Progress`: the leader probes a follower that lacks entries and confirms none.
+//! - `Links`: the leader sends padded probes if a live follower is stalled, or last answered 1 to
+//!   5 s ago. It pauses if a majority loses them but answers later heartbeats.
+//! - `Majority`: the leader pauses its heartbeats, in turns of 4 s, if no majority has answered for
+//!   2 s, or only the other voters could commit.
+//! - `Accepts`: the leader hands over to the next id if a live voter is silent while the leader's
+//!   node fails to accept connections.
+//! - `Learners`: the leader removes a learner that is gone, or itself if it has become one.
+//!
+//! `Links` waits for a sign of trouble, because a lost probe stops its connection. Regular probes
+//! would cause endless elections in a group that sends only small messages over links with a wrong
+//! MTU.
+//!
+//! The rules in `history/` protect data, and an old answer could mislead them. So they never read
+//! the table of peers. Neither do the check of a successor and a handle's search for the leader.
 
 use std::collections::BTreeMap;
 use std::mem;

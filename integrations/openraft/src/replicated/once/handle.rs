@@ -46,6 +46,24 @@ const NO_OUTPUT: &str = "the write was applied, but its output is no longer save
 ///     client.write(command).await
 /// }
 /// ```
+///
+/// # Writes that still fail
+///
+/// A write can still fail as "may have run". It is then applied at most once, perhaps later.
+///
+/// - No leader has answered within the timeout. Raise [`Sessions::timeout`].
+/// - The write was repeated, and the group has forgotten its session. By default, the group keeps
+///   the 4,096 most recently written sessions. Share one handle, or raise
+///   [`Sessions::sessions_max`] on all handles.
+/// - The write was repeated, and its output was dropped. By default, a replica saves the latest
+///   16 MiB of outputs. Raise [`Once::outputs_len_max`].
+///
+/// If you call `write` again, also after your process has restarted, the group treats that call as
+/// a new write.
+///
+/// Sessions never expire by time. If the group has forgotten the session of an idle handle, the
+/// next write opens a new one. If more sessions are busy than the group keeps, they keep displacing
+/// each other, so writes are slow and can time out.
 pub struct Sessions<S: StateMachine> {
     group: Replicated<Once<S>>,
     sessions_max: NonZeroU32,
