@@ -22,6 +22,11 @@ use crate::slots::Slots;
 ///
 /// If the holder's host is lost, calls can fail until the holder is suspected. That takes about
 /// 2 s, or 9 s with `Config::wan`.
+///
+/// If only the link from this node to the holder is cut, calls fail until that link works again.
+/// The holder keeps the slot while it reaches most voters, and no other node relays the calls.
+///
+/// This client has no one-way messages.
 #[derive(Debug)]
 pub struct SlotClient<S> {
     slots: Slots,

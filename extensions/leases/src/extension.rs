@@ -136,6 +136,10 @@ impl Leases {
     /// The node stops competing one term after [`Slots::next`] last waited. Before the first call,
     /// that term begins once a leader is known. A lease that is given up goes to another candidate.
     ///
+    /// To use the slot as a lock, call this method each time, and afterwards drop both the lease
+    /// and the handle. Each election takes 16 of the 512 bytes of the node's metadata, so many
+    /// locks at once fail with [`LeasesError::Metadata`].
+    ///
     /// # Errors
     /// As [`Leases::spread`].
     pub fn elect(&self, name: &str) -> Result<Slots, LeasesError> {

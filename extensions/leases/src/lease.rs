@@ -16,6 +16,16 @@ use crate::shared::LOG;
 use crate::slots::Slots;
 
 /// The exclusive right to act for one slot. It is renewed until it is dropped or handed over.
+///
+/// # Faults of the network and of clocks
+///
+/// A node that reaches some nodes, but no majority of the voters, hands its slots and their state
+/// to those nodes.
+///
+/// While the whole network or most voters stall, slots have no holder. Nodes keep their state, but
+/// a node can lose it if it reconnects more than half a term later than the others.
+///
+/// New leases can be delayed if the voters' wall clocks differ by over half a term.
 #[must_use = "dropping a lease releases it"]
 pub struct Lease {
     slots: Slots,
@@ -149,7 +159,8 @@ impl Lease {
     ///
     /// If the state is too large or the link too slow, do not call this method. Send the state and
     /// this lease's token yourself to the node that [`Lease::ending`] returns, and then drop the
-    /// lease. The receiver may use the state if that token is its [`Lease::predecessor`].
+    /// lease. The receiver may use the state if that token is its [`Lease::predecessor`]. A state
+    /// that can reach no other node is lost when its node leaves.
     ///
     /// # Errors
     /// See [`HandOverError`]. A final failure is also counted, and logged if another node competes.

@@ -45,7 +45,7 @@ pub use extension::{Leases, LeasesExtension};
 pub use lease::Lease;
 pub use slots::{Held, Slots};
 
-/// The examples of the guide to sharding, compiled and run.
+/// The examples of the guide to leases, compiled and run.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/leases.md")]
 struct ShardingGuide;

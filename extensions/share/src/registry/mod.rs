@@ -114,6 +114,10 @@ impl RegistryExtension {
 /// member's entries are removed when it leaves, dies or restarts. The copy of a leaving node stays
 /// current until its handlers have ended.
 ///
+/// A copy of a member's entries always shows a state that the member has had, and never returns to
+/// an older state. While a live member cannot be reached, its entries are marked `is_stale`, and
+/// watches get `Change::Stale`.
+///
 /// A leave waits up to 2 s until the connected members have applied the changes that were made
 /// before it began. A slow watch reports those last values before their removal, up to
 /// [`LAST_VALUES_LEN_MAX`](crate::limits::LAST_VALUES_LEN_MAX). It skips a value that the member

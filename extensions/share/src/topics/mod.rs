@@ -75,6 +75,8 @@ impl TopicsExtension {
     /// then breaks that member's stream. The default is [`MEMBER_WAIT_MAX`]. The queue drains in
     /// steps of about 128 KiB, so a link must carry that much in this time. A pause of this node
     /// does not count, and a change of the connection may take five times as long.
+    ///
+    /// Raise it for links below 200 kB/s, or round trips above 300 ms.
     pub const fn stall_timeout(self, stall_timeout: Duration) -> Self {
         Self { stall_timeout, ..self }
     }
@@ -147,6 +149,10 @@ impl TopicsExtension {
 ///
 /// A message arrives at most once, and in its publisher's order. There is no order between
 /// publishers, and no replay. The handle is cheap to clone, and does not keep the node alive.
+///
+/// If a message is lost, a gap arrives before that publisher's next message. A publisher that the
+/// subscriber has never seen, as behind a partition, causes no gap. Key rotations and orderly
+/// leaves cause no gap for connected subscribers.
 ///
 /// The condition `topics` of [`Node::readiness`] waits like that of the
 /// [registry](crate::Registry). Members that this node does not hear are listed by
