@@ -46,6 +46,7 @@ use super::pool::lock;
 ///   until virtual time has caught up. The wait on a `Condvar` also takes its real time.
 ///   A host that sleeps outside of `spawn_blocking` and `Disk::unblock` gets a warning, because
 ///   that holds up none of its tasks.
+/// - C's `pthread_cond_timedwait` ends at once.
 /// - Keys that are generated in a run are predictable.
 /// - A replay runs the story twice, because the first run of a process fills lazy statics.
 /// - [`check_bytes`](crate::check_bytes) runs on the caller's thread, where `HashMap` and `rand`

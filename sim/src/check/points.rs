@@ -27,7 +27,8 @@ impl World {
     ///
     /// If all seeds pass and none has reached the point, [`check`](super::check) panics with its
     /// name. A replay does not, nor does a run for which `SIM_SEEDS` names fewer seeds than the
-    /// test. Points count from the call that starts the hosts.
+    /// test. Points count from the call that starts the hosts, but not in the `Drop` of a process
+    /// that has ended.
     pub fn must_reach(&self, name: &str) {
         self.orders(|orders| orders.demanded_points.insert(name.to_owned()));
     }

@@ -38,6 +38,8 @@ const REPORTED_RUN_BEGINS: &str = "the reported run begins here";
 /// randomness that the failure needs, with each fault as short and weak as possible.
 /// Shrinking stops after a minute.
 ///
+/// A story that is stuck for a simulated hour fails. A longer [`World::run_for`] is fine.
+///
 /// A seed must always give the same run. So one seed in 16, and at least one, is run twice, and the
 /// two runs are compared. With `SIM_TWICE=all` in the environment, every seed is. A failure that
 /// does not recur when its seed is repeated is reported too, with a list of likely causes.
@@ -56,7 +58,8 @@ const REPORTED_RUN_BEGINS: &str = "the reported run begins here";
 /// [strict](World::strict) story tests nothing, if `seeds` is empty, or if an environment variable
 /// is invalid.
 ///
-/// On Unix, a call of `std::process::exit` in the story or on a host aborts the test binary.
+/// On Unix, a call of `std::process::exit` in the story or on a host aborts the test binary. The
+/// message names the host.
 pub fn check<F, S>(seeds: Range<u64>, story: F)
 where
     F: Fn(World) -> S + Sync,

@@ -26,6 +26,9 @@ impl World {
     ///   `calm` count in any case. A fault since then excuses them, as does a host that stays down.
     ///   A story without `calm` is calm once each host has been ready, if no fault has begun and it
     ///   has stopped no process. If it causes errors on purpose, it must await `calm` after them.
+    ///   `converges_within` watches for repeated exits for at most a minute, which is too short if
+    ///   each process runs for over 20 s before it fails. Then let the story go on for three times
+    ///   as long as a process could run.
     /// - **`shutdown`:** A program that is asked to terminate returns an error, or outlasts its
     ///   grace period. It is excused by a fault in the last 30 s, a peer that is down or has
     ///   restarted in the last 10 s, or a node that is not ready. A broken connection that the

@@ -244,7 +244,8 @@ impl World {
     /// `boot` runs at every start of a node's process, also after a crash. Use it to add services
     /// and to spawn the process's other tasks.
     ///
-    /// Without [`World::regions`], the nodes are in the data centres `eu` and `us` by turns.
+    /// The nodes have ids from 1. Without [`World::regions`], they are in the data centres `eu` and
+    /// `us` by turns.
     ///
     /// # Panics
     /// If called twice, because a world has one cluster. The test fails if the nodes do not see

@@ -17,6 +17,41 @@ const TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// let harsher = everyday.clone().with([FaultKind::LostHost]);
 /// let milder = everyday.without([FaultKind::FailingDisk]).exempt([0]);
 /// ```
+///
+/// # Which kinds a chaos enables
+///
+/// One kind can hide the bugs of another. A restart or a change of the view, for example, can
+/// repair damaged state before the story sees it. So each chaos enables only some of the allowed
+/// kinds. In a [strict](crate::World::strict) world, it draws one probability for them: 10, 30, 50
+/// or 70 %. Kinds that need many tries get up to 20 % more. These kinds have a fixed probability:
+///
+/// | kind | probability |
+/// |---|---|
+/// | `StartOrder` | 90 % |
+/// | `FaultAtPoint` | 70 % |
+/// | `StalledTask`, `SyncLatency` | 50 %, whatever else is enabled |
+///
+/// Half of the draws also concentrate on a few faults:
+///
+/// | draws | what differs |
+/// |---|---|
+/// | 1 in 10 | Only rolling restarts come. |
+/// | 1 in 10 | `CutInSend` comes more often. Of the others, only `BadConnections` and `StartOrder` may come. |
+/// | 2 in 10 | `FaultAtPoint` comes more often, and crashes the hosts that reach one to three chosen points. The other kinds that restart a process are left out. Half of these draws also leave out the errors of disks and of `accept`. |
+/// | 1 in 10 | `CrashAfterError` comes more often, and itself fails a write or a sync each time. |
+///
+/// A chaos of three minutes or more may instead have [one long outage](FaultKind::LongSilence).
+///
+/// In a world that is not strict, the probability is 30, 50 or 70 %, and no draw concentrates.
+///
+/// # When the faults come
+///
+/// A fault comes about every 1 to 6 s, and most last 0.25 to 30 s. Up to a third closely follow the
+/// beginning or end of another. Half of the faults of disks hit all hosts.
+///
+/// A fault in a send, or in an operation of the disk, waits for one of the next 32. Three in four
+/// faults in sends count only sends of one rare sort: within a stream, just after a write to the
+/// disk, or on a new connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "pass it to `World::chaos`"]
 pub struct Chaos {
@@ -192,6 +227,15 @@ pub enum FaultKind {
     /// A [point](chinwag::point) is the cue for a kill, a power cut or a partition of its host or
     /// another, as far as those kinds are allowed. Rare points get their share beside hot ones,
     /// and some seeds aim at only one to three points.
+    ///
+    /// The n-th time that a point is reached in a chaos, it triggers a waiting fault with odds of
+    /// 1 in 3n. In three draws of four, the fault hits the host that has reached the point, and
+    /// otherwise any host. The points of an exempt host trigger faults of other hosts.
+    ///
+    /// A crash at one point can keep a program from reaching another, which is why some seeds aim
+    /// at few points. Such a seed draws a moment in the first half of the chaos, and chooses among
+    /// the points that are new after it. A point is chosen with odds of 1 in 2, the first two times
+    /// that it is reached. From then on, its odds are 1 in n.
     FaultAtPoint,
     /// A host crashes within 3 s after an operation of its disk has failed. It needs
     /// [`FaultKind::Kill`] or [`FaultKind::PowerOff`]. It may also cause that error, if
@@ -200,14 +244,18 @@ pub enum FaultKind {
     /// Throughout the chaos, tasks stall for 1 to 128 ms at an awaited [point](chinwag::point),
     /// before they see the answer of a call, or at their start. It needs [`FaultKind::Pause`].
     ///
-    /// Only a task that a node or its runtime has spawned stalls at its start. To stall a task of
-    /// `tokio::spawn` there, begin it with an awaited point.
+    /// Every second task stalls. After a stall, its point, method or `spawn` stalls no other task
+    /// of that host for three times as long. So a hot loop still makes progress.
+    ///
+    /// Only a task that a node or its runtime has spawned stalls at its start, which includes some
+    /// of chinwag's own. tokio can hold back a task of `tokio::spawn` only as `preempt_tasks` does,
+    /// which can fail a correct program. So begin such a task with an awaited point.
     ///
     /// While a program terminates, each new stall takes at most 8 ms, and all together at most
     /// 100 ms.
     StalledTask,
-    /// Throughout the chaos, each sync takes a random time of up to 32 ms. It needs
-    /// [`FaultKind::SlowDisk`].
+    /// Throughout the chaos, each sync takes a random time, below a limit of 2 to 32 ms that the
+    /// chaos draws. It needs [`FaultKind::SlowDisk`]. It pauses while a program terminates.
     SyncLatency,
 }
 

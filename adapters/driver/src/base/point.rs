@@ -33,7 +33,9 @@ pub async fn point(name: &'static str) {
 /// Names a place like [`point`], in code that cannot await. No task is stalled here.
 ///
 /// If the simulator crashes the process at this point, the code still runs on to its next `await`.
-/// But it can no longer send anything, and its disk fails.
+/// But it can no longer send anything, and its disk fails. It can still change memory that it
+/// shares with the story. So the story may see a disk error from a crashed process, and must not
+/// treat that error as a bug.
 #[inline]
 pub fn plain_point(name: &'static str) {
     if let Some(observer) = observer::installed() {
