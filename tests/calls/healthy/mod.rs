@@ -2,6 +2,11 @@
 //!
 //! A seed draws a [`Plan`]: a link, and bursts of one kind of work from node 1. Nothing may fail,
 //! and each burst must end within 1.5 times its [ideal time](Plan::ideal).
+//!
+//! The work is calls, messages, streams, topics, puts, Raft's writes or snapshots. A burst's bytes
+//! ideally move at the link's rate, or at 4 MiB a round trip if that is less. The ideal time adds
+//! twelve round trips to that. Callers that wait for answers get longer, and each of them sends at
+//! most 50 requests in a burst.
 
 mod plan;
 mod raft;
