@@ -124,7 +124,7 @@ pub(crate) fn minimise_while<S: Parts>(
 }
 
 /// Drops as many parts of `group` as the failure allows, and returns whether it dropped any. It
-/// tries all parts, then halves, and so on down to single parts (Zeller's ddmin, without
+/// tries all parts, then halves, and so on down to single parts (Zeller's ddmin, with only the
 /// complements).
 fn drop_parts<S: Parts>(
     best: &mut Minimised<S, S::Outcome>,

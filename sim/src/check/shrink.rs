@@ -32,8 +32,8 @@ pub(super) struct Shrunk {
     pub(super) needed: Needed,
 }
 
-/// The parts of a run whose removal alone has made its failure vanish. Shrinking may stop before it
-/// has tried every part.
+/// The parts of a run whose removal alone ends its failure, or gives the control seed the same
+/// failure. Shrinking may stop before it has tried every part.
 #[derive(Default)]
 pub(super) struct Needed {
     pub(super) faults: BTreeSet<usize>,

@@ -25,7 +25,7 @@ pub(super) fn rule(text: &str) -> Result<Defect, String> {
 /// Searches the selected stories (scenarios of calls), and returns whether no state is stuck. An
 /// incomplete search is reported, but does not fail.
 pub(super) fn command(args: &ExhaustiveArgs) -> bool {
-    // The script that builds the patched copy sets this variable, so that the copy searches.
+    // The script sets this variable, so that the patched copy does not run the script again.
     if let Some(rule) = args.without
         && std::env::var_os("CHINWAG_PLANTED").is_none()
     {

@@ -226,7 +226,8 @@ pub const FAMILIES: [&str; 25] = [
 
 impl Fault {
     /// Returns the name of the fault's family in [`FAMILIES`] or [`ODD_FAMILIES`]. A link fault
-    /// with several effects gets the first family that matches.
+    /// with several effects gets the first family that matches. Corruption must come first, because
+    /// the oracles learn from that name that payloads can be forged.
     pub fn family(&self) -> &'static str {
         match self {
             Self::Link { quality, .. } => match quality {

@@ -17,7 +17,7 @@ use crate::error::SyncError;
 use crate::limits::{MEMBER_WAIT_MAX, TIMEOUT_DEFAULT};
 
 /// The time after this node adds an extension during which other members are likely to be adding it
-/// too. During this time, frequent waits too ask members directly if they have not announced it.
+/// too. Only during this time does `Probing::WhileStarting` ask members directly.
 const STARTING_TIME: Duration = Duration::from_secs(5);
 
 /// The time between two checks whether the node has joined.

@@ -135,7 +135,7 @@ impl Absent {
         due.into_iter().filter(|run| !is_read(run)).map(|run| run.id).collect()
     }
 
-    /// Records a dead or left publisher. Returns its run if its record is news.
+    /// Records a dead or left publisher. Returns its run if that calls for a gap now.
     fn insert(&mut self, gone: &GoneMember, now: Now) -> Option<Run> {
         let member = &gone.member;
         let run = Run::of(&gone.member);

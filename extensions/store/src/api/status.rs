@@ -40,7 +40,7 @@ fn status(census: &Census<'_>) -> PartStatus {
         ids(live.chain(census.missing()))
     };
 
-    // A replica that is alone makes its roster when it first needs one.
+    // A replica that is alone may have no roster to vote in yet, but is not missing.
     if !census.is_alone() {
         status.missing = &voters - &ids(census.voting());
     }

@@ -195,9 +195,9 @@ impl<'a> Exchange<'a> {
         Ok(begun)
     }
 
-    /// Cleans up after missed purges: adopts the peer's floor (its greatest purged timestamp), and
-    /// drops the local documents up to that floor that the peer lacks or holds in an older version
-    /// (PROTOCOL.md §6.5.6).
+    /// Cleans up after missed purges: adopts the peer's floor, up to which tombstones may have been
+    /// purged. Drops the local documents up to that floor that the peer lacks or holds in an older
+    /// version, except tombstones and unsettled writes (PROTOCOL.md §6.5.6).
     async fn cleanse(
         &mut self,
         state: &State,
@@ -206,10 +206,12 @@ impl<'a> Exchange<'a> {
     ) -> Result<(), Status> {
         let replica = self.replica;
 
-        // Under an earlier release, the peer may have missed the same purges as this replica.
+        // Under an earlier release, the peer may have missed the same purges as this replica. It
+        // then reports fewer of them than most voters, so a later exchange must cleanse.
         let agreed = replica.standing.census(|census| census.own_absence())?;
         if theirs.absence(replica.me).generation < agreed.generation {
-            // The other voters' ledgers may instead be from before this replica was seated.
+            // The other voters' ledgers may instead be from before this replica was seated, so
+            // fetch them again.
             let until = replica.node()?.now().mono + replica.config.timeout;
             let others = replica.standing.peers();
             join_all(others.into_iter().map(|id| peers::hail(replica, id, until))).await;

@@ -299,7 +299,7 @@ struct UnderWay {
 }
 
 impl UnderWay {
-    /// Runs the exchange. If it fails, also ends the pause before the next one.
+    /// Runs the exchange. If a failure needs a pause, waits it out and wakes the `Exchanger`.
     async fn run(self) {
         let shared = self.shared.clone();
         let runtime = shared.replica.runtime();
@@ -311,7 +311,8 @@ impl UnderWay {
 
         shared.replica.counters().exchanges_failed += 1;
         if is_unfinished(&status) {
-            // Such a failure is no setback, so the next exchange needs no pause.
+            // The exchange has reached a time limit, or the peer has lost its vote or its storage,
+            // or does not know this replica yet. None of these needs a pause.
             lock(&shared.setbacks).clear(self.peer);
             shared.spread.request_exchange(self.peer);
             return;

@@ -30,7 +30,7 @@ pub(crate) async fn write(
     remaining: Duration,
 ) -> Result<Outcome<AnyValue>, Status> {
     let (command, len) = match (replica.shared.shell.check_command)(command) {
-        // A lone voter sends no batches. Its disk saves far more than one at a time.
+        // A lone voter's writes count no bytes, because the limit for links would slow its disk.
         Ok((command, _)) if is_lone_voter(&member) => (command, 0),
         Ok((command, len)) => (command, len + ENTRY_OVERHEAD),
         Err(why) => {
@@ -88,7 +88,7 @@ pub(crate) async fn write(
 
 /// Returns the least silence after which the followers elect another leader. A waiting write is
 /// refused then, so that its handle knows that it has not run, and can repeat it at that leader.
-/// With `silence_max`, the clients of a cut-off leader would reach its successor up to 0.4 s later.
+/// Waiting for `Timing::silence_max` instead would delay the clients of a cut-off leader.
 fn time_to_election(member: &RaftMember) -> Duration {
     let config = member.raft.config();
     Duration::from_millis(config.election_timeout_max + config.election_timeout_min)
