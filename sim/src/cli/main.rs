@@ -52,7 +52,7 @@ enum Command {
     /// and chinwag as shipped
     Lifeguard(lifeguard::LifeguardArgs),
     /// How long each preset takes to know that a host has vanished, how long a pause it forgives,
-    /// and what it sends at rest, as the table of `docs/benchmarks.md`
+    /// and what it sends at rest, as the table of `benches/RESULTS.md`
     Detection(detection::DetectionArgs),
     /// How long the sides of a split take to see only themselves, and how many datagrams that costs
     Split(split::SplitArgs),

@@ -1,5 +1,5 @@
 //! Measures how long each preset takes to detect a vanished host, and which pauses it tolerates.
-//! This produces the table in `docs/benchmarks.md` (`chinwag-sim detection`).
+//! This produces the table in `benches/RESULTS.md` (`chinwag-sim detection`).
 //!
 //! Hosts vanish one after another, at random times drawn from the seed. They send no resets, so
 //! only their silence reveals it. A death counts as detected when half of the cluster has declared

@@ -1,5 +1,5 @@
 //! Measures how long the two sides of a partition take to remove each other from their views, and
-//! the traffic that costs. This produces the table in `docs/benchmarks.md` (`chinwag-sim split`).
+//! the traffic that costs. This produces the table in `benches/RESULTS.md` (`chinwag-sim split`).
 
 use std::time::Duration;
 

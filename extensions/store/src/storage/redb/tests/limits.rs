@@ -1,5 +1,5 @@
 //! Files with a journal and without, on full and throttled disks. `TEST_FULL_SIZE=1` runs these
-//! tests with the sizes of `docs/benchmarks.md`, and `--nocapture` shows their figures.
+//! tests with the sizes of `benches/RESULTS.md`, and `--nocapture` shows their figures.
 
 use std::ops::Range;
 use std::time::Duration;
