@@ -3,6 +3,10 @@
 //!
 //! Copy [`Tracing`], and add it to each node for both roles. This program keeps its spans in memory
 //! and prints them. A real one would give the SDK an OTLP exporter.
+//!
+//! The interceptor makes each call a child of the current `tracing` span, so use `instrument` on
+//! the tasks that you spawn. It uses the global propagator, so set one, and include
+//! `BaggagePropagator` if you use baggage.
 
 use std::error::Error;
 use std::process::ExitCode;

@@ -6,7 +6,8 @@
 //! defines a service and its client, and [`#[message]`](message) a message. [`Client`],
 //! [`Balanced`] and [`FanOut`] make calls, which fail with a [`Status`]; [`Consistency`] chooses
 //! members; [`Clock`] gives timestamps; [`Watch`] has the events. [`guide`] shows how services are
-//! written, called and tested, and [`chinwag`] has the whole map.
+//! written, called and tested, [`guide::streams`] covers streams, and [`chinwag`] has the whole
+//! map.
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -19,6 +20,11 @@ struct Readme;
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/membership.md")]
 struct MembershipGuide;
+
+/// The program of the guide to calls by key, compiled.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/owners.md")]
+struct OwnersGuide;
 
 /// The programs of the guide to the clock.
 #[cfg(doctest)]
@@ -52,13 +58,25 @@ struct ExtensionsGuide;
 
 /// How services are written, called and tested.
 ///
-/// [messages.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/messages.md
-/// [protocol.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/protocol.md
-/// [service.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/service.md
-/// [leases.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/owners.md#owners-without-leases
-/// [simulation.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
+/// [calls by key]: https://github.com/chinwag-rs/chinwag/blob/main/docs/owners.md
+/// [groups]: https://github.com/chinwag-rs/chinwag/blob/main/docs/membership.md#groups
+/// [messages]: https://github.com/chinwag-rs/chinwag/blob/main/docs/messages.md
+/// [one connection]: https://github.com/chinwag-rs/chinwag/blob/main/docs/protocol.md
+/// [streams]: https://github.com/chinwag-rs/chinwag/blob/main/docs/streams.md
+/// [testing a service]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
+/// [the store]: https://github.com/chinwag-rs/chinwag/blob/main/docs/store.md
 #[doc = include_str!("../docs/rpc.md")]
-pub mod guide {}
+pub mod guide {
+    /// How streams, subscriptions, files and raw bytes are sent.
+    ///
+    /// [call]: https://github.com/chinwag-rs/chinwag/blob/main/docs/rpc.md
+    /// [calls by key]: https://github.com/chinwag-rs/chinwag/blob/main/docs/owners.md
+    /// [larger buffers]: https://github.com/chinwag-rs/chinwag/blob/main/docs/data-centres.md#what-distance-costs
+    #[doc = include_str!("../docs/streams.md")]
+    #[doc = ""]
+    #[doc = include_str!("files.md")]
+    pub mod streams {}
+}
 
 mod adapter;
 #[cfg(feature = "signal")]

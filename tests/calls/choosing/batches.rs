@@ -1,4 +1,4 @@
-//! The batches of `docs/owners.md`.
+//! The batches of the rustdoc of `Node::owners`.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ pub(crate) async fn touch_all(
         for user in batch {
             let server = match &reply {
                 Ok(server) => server.to_native(),
-                // Each key has another member in second place, so the batch cannot move as a whole.
+                // The keys have different second owners, so each key goes singly.
                 Err(_) => touch(visits, user).await?,
             };
             served.insert(user, server);

@@ -1,21 +1,22 @@
-//! The code of `docs/membership.md` and `docs/owners.md`.
+//! The code of the rustdoc of `Node::set_selector` and `Node::owners`.
 
 use super::batches::{Visits, touch, touch_all};
 use super::weighted::use_weights;
 use super::*;
 
-const MEMBERSHIP: &str = include_str!("../../../docs/membership.md");
-const SHARDING: &str = include_str!("../../../docs/owners.md");
+const SET_SELECTOR: &str = include_str!("../../../adapters/driver/src/node/handle.rs");
+const OWNERS: &str = include_str!("../../../adapters/driver/src/node/find.rs");
 
 #[test]
-fn the_guides_show_the_tested_code() {
-    for (guide, file) in
-        [(MEMBERSHIP, include_str!("weighted.rs")), (SHARDING, include_str!("batches.rs"))]
+fn the_rustdoc_shows_the_tested_code() {
+    for (source, file) in
+        [(SET_SELECTOR, include_str!("weighted.rs")), (OWNERS, include_str!("batches.rs"))]
     {
         let file = file.replace('\r', "").replace("pub(crate) ", "");
         let (heading, code) = file.split_once("\n\n").expect("it has a heading");
-        let guide = guide.replace('\r', "").replace("use chinwag_tokio::", "use chinwag::");
-        assert!(guide.contains(code), "{heading}");
+        let docs = source.replace('\r', "").replace("\n    ///\n", "\n    /// \n");
+        let docs = docs.replace("\n    /// ", "\n");
+        assert!(docs.contains(code), "{heading}");
     }
 }
 

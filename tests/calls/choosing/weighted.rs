@@ -1,10 +1,10 @@
-//! The selector of `docs/membership.md`.
+//! The selector of the rustdoc of `Node::set_selector`.
 
 use chinwag::cluster::WeakNode;
 use chinwag::select::{NodeSelector, Picks, SelectError, Spread, Topology};
 use chinwag::{Consistency, Node, NodeId};
 
-/// Picks a single member in proportion to its metadata entry `weight`, which defaults to 100.
+/// Picks one member in proportion to its metadata entry `weight`, which defaults to 100.
 pub(crate) struct Weighted {
     /// The node owns its selector, so a `Node` here would keep the node alive for ever.
     node: WeakNode,

@@ -1,4 +1,4 @@
-//! The quorum write and the authenticating interceptor of `docs/rpc.md`, and failed fan-outs.
+//! The quorum write and the authenticating interceptor of the rustdoc, and failed fan-outs.
 
 mod failures;
 mod headers;
@@ -16,12 +16,18 @@ use self::tokens::{Account, AccountClient, Authenticate, SendToken};
 use self::write::{Put, Replica, write};
 use super::*;
 
+const FAN_OUT: &str = include_str!("../../../adapters/driver/src/call/fan_out.rs");
+const INTERCEPTOR: &str = include_str!("../../../adapters/driver/src/stats/interceptor.rs");
+
 #[test]
-fn the_guide_shows_the_tested_code() {
-    let guide = include_str!("../../../docs/rpc.md").replace('\r', "");
-    for file in [include_str!("write.rs"), include_str!("tokens.rs")] {
-        let (_, code) = file.split_once("\n\n").expect("it has a heading");
-        assert!(guide.contains(&code.replace("pub(crate) ", "")), "{code}");
+fn the_rustdoc_shows_the_tested_code() {
+    for (source, file) in
+        [(FAN_OUT, include_str!("write.rs")), (INTERCEPTOR, include_str!("tokens.rs"))]
+    {
+        let file = file.replace('\r', "").replace("pub(crate) ", "");
+        let (heading, code) = file.split_once("\n\n").expect("it has a heading");
+        let docs = source.replace('\r', "").replace("\n///\n", "\n/// \n").replace("\n/// ", "\n");
+        assert!(docs.contains(code), "{heading}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! The interceptors of `docs/rpc.md`.
+//! The interceptors of the rustdoc of `Interceptor`.
 
 use chinwag_tokio::{CallInfo, Code, Context, Interceptor, Status, service};
 

@@ -1,4 +1,4 @@
-//! The quorum write of `docs/rpc.md`.
+//! The quorum write of the rustdoc of `FanOut`.
 
 use std::{collections::BTreeMap, sync::Mutex};
 

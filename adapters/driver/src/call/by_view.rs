@@ -44,6 +44,12 @@ use crate::serve::service::{Handler, Service, StreamHandler};
 /// It is implemented for [`Client`], [`Balanced`], [`FanOut`], the client of a slot, and the
 /// clients that [`#[service]`](crate::service) generates. For chunks, it is implemented for
 /// [`Outgoing`] and [`StreamCall`].
+///
+/// Without `by_view`, the compiler says that a `View<T>` is no `Message`, or no `T`. The method
+/// borrows the client, so set options such as `timeout` first.
+///
+/// A handler can also declare its chunks as `Outgoing<View<T>>`. If a message declares those
+/// chunks, write `outgoing = View<T>` there too.
 pub trait ByView {
     /// The type with the same methods, which take views.
     type Sender;

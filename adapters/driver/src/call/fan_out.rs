@@ -52,6 +52,69 @@ use crate::serve::service::{Handler, Service};
 /// Ask more members than you need. `select(Quorum)` picks just enough, so one member that leaves
 /// fails the fan-out. Write with [`first_and_finish_rest`](FanOut::first_and_finish_rest), and read
 /// with [`first_and_cancel_rest`](FanOut::first_and_cancel_rest).
+///
+/// In a handler, use `cx.fan_out(..)`, which passes on the deadline.
+///
+/// # A quorum write
+///
+/// This program writes to all members of a cluster of three, and returns once a majority has the
+/// value. It counts the majority from the number of replicas, because a node that is cut off soon
+/// lists only itself. `all()` includes this node, until it has announced its leave.
+///
+/// ```
+/// use std::{collections::BTreeMap, sync::Mutex};
+///
+/// use chinwag_tokio::{Status, View, chinwag::Node, message, service};
+///
+/// const REPLICAS: usize = 3;
+///
+/// #[message(name = "put")]
+/// struct Put {
+///     key: u64,
+///     value: u64,
+///     stamp: u64,
+/// }
+///
+/// /// The latest stamp and value of each key.
+/// #[derive(Default)]
+/// struct Replica(Mutex<BTreeMap<u64, (u64, u64)>>);
+///
+/// #[service(name = "replica")]
+/// impl Replica {
+///     async fn put(&self, put: View<Put>) {
+///         let new = (put.stamp.to_native(), put.value.to_native());
+///         let mut entries = self.0.lock().expect("no handler panics");
+///         let entry = entries.entry(put.key.to_native()).or_insert(new);
+///         *entry = new.max(*entry);
+///     }
+/// }
+///
+/// async fn write(node: &Node, key: u64, value: u64) -> Result<(), Status> {
+///     let members: Vec<_> = node.members().all().map(|member| member.id).collect();
+///     let majority = members.len().max(REPLICAS) / 2 + 1;
+///
+///     let put = Put { key, value, stamp: node.clock().now().get() };
+///     node.fan_out::<Replica>(members).first_and_finish_rest(majority, &put).await?;
+///     Ok(())
+/// }
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let mut nodes: Vec<chinwag_tokio::Node> = Vec::new();
+///     for id in 1..=3 {
+///         let seeds = nodes.first().map(|first| first.local_addr().to_string());
+///         let builder = chinwag_tokio::Node::builder(id, "127.0.0.1:0".parse()?).seeds(seeds);
+///         let node = builder.start().await?;
+///         node.add_service(Replica::default())?;
+///         nodes.push(node);
+///     }
+///     nodes[0].wait_for(|view| view.live() == 3, std::time::Duration::from_secs(60)).await?;
+///     Ok(write(&nodes[0], 1, 42).await?)
+/// }
+/// ```
+///
+/// A failed write may still be stored on some members, and this program never repairs a member that
+/// has missed a write.
 pub struct FanOut<S> {
     target: Target,
     members: Vec<NodeId>,
@@ -370,7 +433,8 @@ impl<S> fmt::Debug for FanOut<S> {
 ///
 /// A handler can pass it on with `?`. The status has the code `AppError`, and may have run. It
 /// carries the first [typed error](Status::app_error) among the failures, other than the leases'
-/// `NotHolder`.
+/// `NotHolder`, which would make the caller repeat the write. Its text lists the failed members, or
+/// says that there were too few.
 #[non_exhaustive]
 pub struct FanOutError<M: Method> {
     /// The number of successful replies that were needed.

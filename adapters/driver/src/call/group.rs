@@ -59,7 +59,7 @@ impl Group {
     }
 
     /// Chooses members of the group with the node's selector, never this node itself. A majority
-    /// means a majority of the group.
+    /// means a majority of the group. This node counts towards it only if it is in the group.
     ///
     /// # Errors
     /// [`SelectError`] if the group has too few members for `level`.

@@ -125,6 +125,9 @@ impl CallOptions {
     /// also leave half of the peer's capacity free, and no other call waits behind them to begin.
     ///
     /// - Requests and replies of up to 8 KiB do not yield once they are sent, unlike small chunks.
+    /// - Background calls get half of the connection's limits on open calls and streams, and
+    ///   further ones wait. If all open ones are streams without a timeout, a further one fails
+    ///   after 2 s, so bound their number.
     /// - A running handler keeps its place under its service's `handlers_max`.
     /// - The class acts within one connection, and not on a link that several peers share.
     /// - It extends neither a deadline nor a leave. Choose a [`timeout`](Self::timeout) that allows

@@ -37,6 +37,9 @@ use crate::stats::meter::{Measured, Meter};
 /// [`Client::open`](crate::Client::open). Dropping it cancels the call.
 ///
 /// It is a [`Stream`](futures_core::Stream) of the handler's chunks.
+///
+/// After a short partition, a stream resumes within 2 s if both ends run on Linux 6.15 or later.
+/// Elsewhere, TCP's backoff can double the outage.
 pub struct StreamCall<M: Streaming> {
     // Declared first so that it is dropped first. The reader then cancels the call, because it
     // knows whether the call has already ended.

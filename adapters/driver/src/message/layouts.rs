@@ -13,6 +13,9 @@ use chinwag_core::rpc::{AppError, CallPart, Fingerprint, LayoutHashes};
 /// If caller and handler both know the layout of a part and it differs at any depth, the call
 /// fails as [`SchemaMismatch`](crate::Code::SchemaMismatch) and does not run.
 ///
+/// A handler's error is compared only if the method declares it, as with `error = E` of the macros.
+/// Otherwise `Status::app_error` returns `None` for an error whose type has changed.
+///
 /// ```
 /// use chinwag::{Layout, Layouts, Message};
 ///

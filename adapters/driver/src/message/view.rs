@@ -48,6 +48,10 @@ const WIDE_ALIGN: usize = 4096;
 ///
 /// A view is compared, hashed and displayed as its archived value is. `#[message(derive(..))]`
 /// gives an archived type those traits. To print the value with `{:?}`, write `*view`.
+///
+/// A map in a view has archived keys. Look up a `String` key with a `&str`, and a `u64` with
+/// `&ArchivedU64::from_native(7)`. For other keys, a `HashMap` has `get_with`, which takes your key
+/// and a function that compares it with an archived one.
 pub struct View<T: Archive> {
     bytes: Bytes,
     /// Whether `bytes` are known to be the view's own allocation.
@@ -92,6 +96,9 @@ impl<T: Payload> View<T> {
     }
 
     /// Encodes `value` into a view that can be kept, and sent any number of times.
+    ///
+    /// It only borrows the value, so it works under a lock. Release the lock before any `await`. A
+    /// type without `#[message]` needs the trait `Widths`, which checks that each `usize` fits.
     ///
     /// ```
     /// # use std::sync::Mutex;

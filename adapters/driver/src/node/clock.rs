@@ -46,6 +46,16 @@ impl Clock {
 
     /// Returns [`Clock::now`] paired with this node's id. Such stamps are unique in the cluster,
     /// and totally ordered.
+    ///
+    /// Choose a stamp's form by its use:
+    ///
+    /// - For a key in a database, use `Stamp::to_bytes` and `from_bytes`. The 16 bytes sort as the
+    ///   stamps do. The text does not, because `@10` is before `@9`.
+    /// - For a web client, use `to_string` and `parse`, as in `1790000000000000.0000@7`. serde
+    ///   writes the node's id as a JSON number, and JavaScript rounds numbers above 2^53. Ids that
+    ///   come from names are that large.
+    /// - For a date, use `SystemTime::from(timestamp)` and `Timestamp::try_from(time)`. A date
+    ///   keeps the microseconds, but not the order within one.
     pub fn stamp(&self) -> Stamp {
         Stamp { time: self.now(), node: self.node.id }
     }
@@ -85,6 +95,53 @@ impl Clock {
     /// restarts with the last bound as its [`Builder::clock_floor`](crate::Builder::clock_floor)
     /// issues no timestamp twice, even if the wall clock has stepped back. For that, call this
     /// method and store its result more often than every quarter of `drift_max`.
+    ///
+    /// ```no_run
+    /// use std::fs::{self, File};
+    /// use std::io::{self, Write};
+    /// use std::time::Duration;
+    ///
+    /// use chinwag_tokio::{Node, Timestamp};
+    /// use tokio::task::spawn_blocking;
+    ///
+    /// fn save(bound: Timestamp) -> io::Result<()> {
+    ///     let mut file = File::create("clock.new")?;
+    ///     write!(file, "{bound}")?;
+    ///     file.sync_all()?;
+    ///     fs::rename("clock.new", "clock")?;
+    ///     File::open(".")?.sync_all()
+    /// }
+    ///
+    /// #[tokio::main]
+    /// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    ///     let floor = match fs::read_to_string("clock") {
+    ///         Ok(text) => text.parse()?,
+    ///         Err(error) if error.kind() == io::ErrorKind::NotFound => Timestamp::default(),
+    ///         Err(error) => return Err(error.into()),
+    ///     };
+    ///     let builder = Node::builder(1, "127.0.0.1:7000".parse()?);
+    ///     let node = builder.clock_floor(floor).start().await?;
+    ///
+    ///     let clock = node.clock();
+    ///     node.spawn(async move {
+    ///         // This loop goes on during the leave, in which handlers still take timestamps.
+    ///         loop {
+    ///             if let Some(bound) = clock.persist_bound()
+    ///                 && let Ok(Err(error)) = spawn_blocking(move || save(bound)).await
+    ///             {
+    ///                 eprintln!("the clock's bound is not saved: {error}");
+    ///             }
+    ///             tokio::time::sleep(Duration::from_millis(50)).await;
+    ///         }
+    ///     });
+    ///     Ok(node.run(async { Ok(()) }, std::future::pending::<()>()).await?)
+    /// }
+    /// ```
+    ///
+    /// By default, each bound is 250 ms ahead of the clock, and a new one is due after half of that
+    /// time. The clock never waits for the disk. So it can pass the saved bound before the first
+    /// save, while the disk stalls, or just after it has jumped ahead. A crash at such a moment
+    /// leaves the latest timestamps unprotected.
     pub fn persist_bound(&self) -> Option<Timestamp> {
         self.node.clock.persist_bound(self.node.runtime.now().wall)
     }

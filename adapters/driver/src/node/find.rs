@@ -19,9 +19,71 @@ impl Node {
     /// owns keys as soon as it has joined, even before it has added its services.
     ///
     /// Member lists can differ briefly, and throughout a partition. Two nodes can then both
-    /// consider themselves the first owner. [The guide][sharding] says how to handle that.
+    /// consider themselves the first owner. [The guide][by-key] says how to handle that.
     ///
-    /// [sharding]: https://github.com/chinwag-rs/chinwag/blob/main/docs/owners.md
+    /// [by-key]: https://github.com/chinwag-rs/chinwag/blob/main/docs/owners.md
+    ///
+    /// # Batches
+    ///
+    /// This program makes one call for each owner of many keys:
+    ///
+    /// ```
+    /// use std::collections::BTreeMap;
+    ///
+    /// use chinwag::{Balanced, Context, Node, NodeId, Status, service};
+    ///
+    /// struct Visits;
+    ///
+    /// #[service(name = "visits")]
+    /// impl Visits {
+    ///     /// Returns the id of the node that has served the users.
+    ///     #[method(name = "touch", idempotent)]
+    ///     async fn touch(&self, cx: &Context, _users: Vec<u64>) -> u64 {
+    ///         cx.runtime().id().get()
+    ///     }
+    /// }
+    ///
+    /// /// Returns the same bytes on every host, unlike `to_ne_bytes` or `std::hash`.
+    /// fn key(user: u64) -> [u8; 8] {
+    ///     user.to_be_bytes()
+    /// }
+    ///
+    /// async fn touch(visits: &Balanced<Visits>, user: u64) -> Result<u64, Status> {
+    ///     Ok(VisitsClient(visits.by_key(key(user))).touch(vec![user]).await?.to_native())
+    /// }
+    ///
+    /// /// Makes one call for each owner, and returns the node that has served each user.
+    /// async fn touch_all(
+    ///     node: &Node,
+    ///     visits: &Balanced<Visits>,
+    ///     users: &[u64],
+    /// ) -> Result<BTreeMap<u64, u64>, Status> {
+    ///     let mut batches = BTreeMap::<NodeId, Vec<u64>>::new();
+    ///     for &user in users {
+    ///         let owner = node.owners(key(user), 1).expect("this node is a member")[0];
+    ///         batches.entry(owner).or_default().push(user);
+    ///     }
+    ///
+    ///     let mut served = BTreeMap::new();
+    ///     for (owner, batch) in batches {
+    ///         let reply = VisitsClient(node.client(owner)).touch(batch.clone()).await;
+    ///         for user in batch {
+    ///             let server = match &reply {
+    ///                 Ok(server) => server.to_native(),
+    ///                 // The keys have different second owners, so each key goes singly.
+    ///                 Err(_) => touch(visits, user).await?,
+    ///             };
+    ///             served.insert(user, server);
+    ///         }
+    ///     }
+    ///     Ok(served)
+    /// }
+    /// ```
+    ///
+    /// `owners` also names a member that lacks the service or cannot be reached. The keys of a
+    /// failed batch therefore go singly, with `by_key`. Do not send a batch with `by_key` of its
+    /// first key: if that owner is passed over, the other keys reach the wrong member. For a client
+    /// with `among(&group)`, use `group.owners`.
     ///
     /// # Errors
     /// [`SelectError`] if the cluster has fewer than `count` nodes.

@@ -140,6 +140,8 @@ impl Guest {
     /// Returns the latest member list, as streamed by the member that this guest follows. While no
     /// member answers, the last list stays. [`Snapshot::local`] is the guest, which is not counted,
     /// and [`Snapshot::gone`] has the members that died or left most recently.
+    ///
+    /// If the followed member loses its host, the list can stand still for 10 s.
     pub fn members(&self) -> Members {
         self.node.members()
     }

@@ -204,7 +204,78 @@ impl Node {
         Ok(picks)
     }
 
-    /// Replaces the selector that [`Node::select`] uses.
+    /// Replaces the selector that [`Node::select`] uses. Balanced clients without a selector of
+    /// their own use it from their next call.
+    ///
+    /// # A selector of your own
+    ///
+    /// A member that tries a new release should get few calls. With this selector, that member
+    /// calls `node.set_metadata_entry("weight", "5")`:
+    ///
+    /// ```
+    /// use chinwag::cluster::WeakNode;
+    /// use chinwag::select::{NodeSelector, Picks, SelectError, Spread, Topology};
+    /// use chinwag::{Consistency, Node, NodeId};
+    ///
+    /// /// Picks one member in proportion to its metadata entry `weight`, which defaults to 100.
+    /// struct Weighted {
+    ///     /// The node owns its selector, so a `Node` here would keep the node alive for ever.
+    ///     node: WeakNode,
+    /// }
+    ///
+    /// impl Weighted {
+    ///     fn draw(&self, among: &Topology) -> Option<NodeId> {
+    ///         let node = self.node.upgrade()?;
+    ///         let view = node.members();
+    ///         let weight = |id| {
+    ///             let entry = view.get(id).and_then(|member| member.metadata.get("weight"));
+    ///             u64::from(entry.and_then(|text| text.parse::<u32>().ok()).unwrap_or(100))
+    ///         };
+    ///
+    ///         let total: u64 = among.iter().map(weight).sum();
+    ///         let ticket = node.runtime().rng().next_u64().checked_rem(total)?;
+    ///         let mut sum = 0;
+    ///         among.iter().find(|id| {
+    ///             sum += weight(*id);
+    ///             ticket < sum
+    ///         })
+    ///     }
+    /// }
+    ///
+    /// impl NodeSelector for Weighted {
+    ///     fn select(
+    ///         &self,
+    ///         among: &Topology,
+    ///         level: Consistency,
+    ///         picks: &mut Picks,
+    ///     ) -> Result<(), SelectError> {
+    ///         if level == Consistency::One
+    ///             && let Some(member) = self.draw(among)
+    ///         {
+    ///             picks.clear();
+    ///             picks.push(member);
+    ///             return Ok(());
+    ///         }
+    ///         Spread.select(among, level, picks)
+    ///     }
+    ///
+    ///     fn allows_ejection(&self) -> bool {
+    ///         true
+    ///     }
+    /// }
+    ///
+    /// fn use_weights(node: &Node) {
+    ///     node.set_selector(Weighted { node: node.downgrade() });
+    /// }
+    /// ```
+    ///
+    /// - Override `allows_ejection`. It is `false` by default, and a sick member then keeps its
+    ///   whole share of the calls, and fails them.
+    /// - Answer every level. A balanced call asks for `One`. If it cannot use that member, it also
+    ///   asks for `Two`, `Three` and `All`. Here `Spread` answers those, so even a member of weight
+    ///   0 can get a call when others fail. To exclude a member, use a [group](Node::group).
+    /// - Pick only from `among`. It holds the members that this call may use, which can be fewer
+    ///   than the member list has.
     pub fn set_selector(&self, selector: impl NodeSelector + 'static) {
         self.shared().selector.store(Arc::new(Box::new(selector)));
         self.shared().has_selector.store(true, Ordering::Relaxed);

@@ -144,6 +144,12 @@ impl Node {
     /// Sets one entry of this node's metadata atomically, so concurrent changes to other entries
     /// are kept. Keep it short: all entries share 512 bytes.
     ///
+    /// [`Node::members`] shows the change only a moment later. [`Node::wait_for`] can await it.
+    ///
+    /// These keys are reserved: `dc` for the data centre, `name` for the name, and all that begin
+    /// with `chinwag.`. So is `store`: a replica of the store overwrites it, and any value of one
+    /// byte makes a member count as a replica.
+    ///
     /// # Errors
     /// See [`MetadataError`]; nothing has changed then.
     pub fn set_metadata_entry(&self, key: &str, value: &str) -> Result<(), MetadataError> {
@@ -221,7 +227,8 @@ impl Node {
         self.command(EvictError::HasLeft, |membership, now| membership.evict(now, id))
     }
 
-    /// Sends a small payload to every member, which gets it as an event at most once.
+    /// Sends a small payload to every member, which gets it as an event at most once. That holds
+    /// for each process, so a member that restarts while the payload spreads can get it again.
     ///
     /// # Errors
     /// See [`BroadcastError`].

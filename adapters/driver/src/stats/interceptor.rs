@@ -23,33 +23,67 @@ use crate::stats::trace::{self, Parent, TraceContext, TraceIds};
 /// they wrap the whole call, including the wait for a connection. On an inbound call they wrap the
 /// handler, and run in the handler's task.
 ///
-/// Write a header with [`Headers::set`]. A caller can send any header, and after
-/// [`Headers::push`] the handler would read the caller's value, which comes first.
+/// In this program, one interceptor sends a token. Another checks it, and tells the handler who is
+/// calling:
 ///
 /// ```
-/// use chinwag::{CallInfo, Code, Interceptor, Status};
+/// use chinwag_tokio::{CallInfo, Code, Context, Interceptor, Status, service};
 ///
-/// struct Token(&'static [u8]);
+/// /// Sends a token with each call.
+/// struct SendToken(&'static str);
 ///
-/// /// Added with `Role::Outbound`, it sends the token.
-/// struct Send(Token);
-/// impl Interceptor for Send {
+/// impl Interceptor for SendToken {
 ///     fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
-///         Ok(call.headers_mut().set("token", self.0.0)?)
+///         Ok(call.headers_mut().set("token", self.0.as_bytes())?)
 ///     }
 /// }
 ///
-/// /// Added with `Role::Inbound`, it requires the token, and names the user for the handler.
-/// struct Check(Token);
-/// impl Interceptor for Check {
+/// /// Refuses calls without a known token. Its function returns the user who has a token.
+/// struct Authenticate(fn(&[u8]) -> Option<&'static str>);
+///
+/// impl Interceptor for Authenticate {
 ///     fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
-///         match call.headers().get("token") {
-///             Some(token) if token == self.0.0 => Ok(call.headers_mut().set("user", b"ada")?),
-///             _ => Err(Status::new(Code::AppError, "not for you")),
-///         }
+///         let Some(user) = call.headers().get("token").and_then(self.0) else {
+///             return Err(Status::new(Code::AppError, "the token is missing or unknown"));
+///         };
+///         call.headers_mut().remove("token"); // so that no handler can log it
+///         Ok(call.headers_mut().set("user", user.as_bytes())?)
 ///     }
 /// }
+///
+/// struct Account;
+///
+/// #[service(name = "account")]
+/// impl Account {
+///     #[method(name = "user")]
+///     async fn user(&self, cx: &Context) -> String {
+///         String::from_utf8_lossy(cx.headers().get("user").unwrap_or_default()).into()
+///     }
+/// }
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     use chinwag_tokio::{Node, Role};
+///
+///     let users = Authenticate(|token| (token == b"7f3a").then_some("ada"));
+///     let builder = Node::builder(1, "127.0.0.1:0".parse()?).interceptor(Role::Inbound, users);
+///     let node = builder.interceptor(Role::Outbound, SendToken("7f3a")).start().await?;
+///     node.add_service(Account)?;
+///
+///     let forged = node.client(1).header("user", b"root")?;
+///     assert_eq!(*AccountClient(forged).user().await?, *"ada");
+///     Ok(())
+/// }
 /// ```
+///
+/// - Write a header with [`Headers::set`]. A caller can send any header, and after
+///   [`Headers::push`] the handler would read the caller's value, which comes first.
+/// - Every caller needs a token, because interceptors also see the calls of extensions, and a
+///   guest's call for the member list. So give `SendToken` to each node and guest before any node
+///   checks tokens. A guest's builder takes it without a `Role`.
+/// - Nested calls do not inherit these headers. They carry the token of the node that makes them.
+/// - Headers are encrypted only if the cluster has a secret. A real check should also compare
+///   tokens in constant time.
 pub trait Interceptor: Send + Sync + 'static {
     /// Returns the span in which the call or its handler runs, in place of chinwag's own. It is
     /// asked before any `before`, and the first interceptor that returns a span decides.

@@ -39,6 +39,9 @@ const TRACEPARENT_LEN: usize = 55;
 /// If a call's headers are full, it goes without `traceparent` and `tracestate`. The limit is the
 /// peer's `headers_len_max`. But a stream or a one-way message that opens a connection is fitted to
 /// its own node's limit, so give all nodes the same one.
+///
+/// The store sends concurrent puts or gets together, in a span named `group`. That span is a child
+/// of the first caller's span, and has links to those of the others.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TraceContext {
     trace_id: u128,

@@ -121,7 +121,7 @@ pub struct Config {
     /// The default, 16,384, is split into two pools. Calls with at most 10 s left have 1,024 slots,
     /// so that under overload they wait at the caller and not in handlers. Long polls,
     /// subscriptions and other calls with more time have the rest. Any other value is one pool for
-    /// all calls.
+    /// all calls. Long polls can then use up that pool, and delay short calls.
     pub in_flight_max: u32,
     /// Bytes of the largest message body that is accepted: 1,024..=128 MiB. Default 16 MiB, because
     /// each connection may hold such a message in memory whole.
@@ -149,6 +149,10 @@ pub struct Config {
     /// and this side's calls each have this much. Default 64 MiB: a thousand windows for chunks of
     /// 64 KiB. Unless it is lowered, further streams of this node's own calls use the node's
     /// overflow budget.
+    ///
+    /// By default, 894 uploads to one peer can be open with chunks of 64 KiB, and fewer with larger
+    /// ones. A further upload waits. If the open ones have no timeout, it fails as `Overloaded`
+    /// after `room_wait_max`.
     pub stream_reserve_max: u32,
     /// Bytes by which the receive windows of all streams together may grow beyond their initial
     /// size: ..=1 GiB. Default 16 MiB. When that is used up, a stream that is read fast grows into
@@ -209,6 +213,9 @@ pub struct Config {
     /// The maximum bytes that one `poll_transmit` adds: 4 KiB..=16 MiB. Default 256 KiB: larger
     /// writes gain nothing, and smaller ones let a peer on another core start earlier. On a thin
     /// link, a write takes only about 64 KiB of chunks and large bodies.
+    ///
+    /// A small call cannot overtake the write that is under way. On a thin link, that write can
+    /// reach 144 KiB, and encryption holds back a second one.
     pub transmit_len_max: usize,
 
     /// Bytes of a fragment: 16 KiB..=1 MiB, a multiple of 16. Default 64 KiB: 50 µs at 10 Gbit/s. A

@@ -176,6 +176,19 @@ impl Status {
 
     /// Returns whether a handler may have run, wholly or in part. `false` is certain, so a retry
     /// cannot run the call twice.
+    ///
+    /// | code | may have run |
+    /// |---|---|
+    /// | `AppError`, `Cancelled`, `Internal` | yes |
+    /// | `UnknownService`, `UnknownMethod`, `SchemaMismatch` | no |
+    /// | `Overloaded` | if the answer was dropped, or an earlier attempt may have run |
+    /// | `Unavailable` | if an earlier attempt may have run, or a subscription has ended |
+    /// | `DeadlineExceeded`, `PeerGone` | unless [`never_sent`](Self::never_sent) |
+    /// | `ConnectionLost` | if the whole request was sent |
+    /// | `TooLarge` | if the answer or a stream's chunk was too large |
+    ///
+    /// These are the usual cases, so do not infer the result from the code. For example, if a
+    /// handler returns the failure of a nested call, the result is `true` for every code.
     pub const fn may_have_run(&self) -> bool {
         matches!(self.reach, Reach::MayHaveRun)
     }

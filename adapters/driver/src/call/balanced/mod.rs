@@ -123,7 +123,8 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// A member is *silent* if its connection has brought no byte for 1.5 s after a call, although it
 /// was pinged. Until bytes arrive, it gets calls and streams only if no other member is left. A
 /// slow handler does not make a member silent. Nor does a link that loses only this node's
-/// packets, for as long as the member's bytes still arrive.
+/// packets, for as long as the member's bytes still arrive. Below 1 Mbit/s, this node's own large
+/// writes can make a member seem silent.
 ///
 /// A slow member gives its turn to a member of its data centre that has fewer open calls, and no
 /// more errors among its last eight replies. It keeps a turn now and then. An open call no longer
@@ -286,6 +287,9 @@ impl<S: Service> Balanced<S> {
     /// lack the service or the method do not count, nor do those whose method
     /// [needs](Service::NEEDS) a condition that they have never met, nor up to 32 members that are
     /// leaving. For a stream that sends chunks, that holds with any limit.
+    ///
+    /// With fewer than three attempts, a call can fail while the node learns which members have the
+    /// service. To avoid that, publish a role in the metadata, and use [`among`](Self::among).
     #[must_use]
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts.max(1);
