@@ -60,7 +60,7 @@
 //! | messages that change, and other formats | [`Layouts`], [`check_layouts`], [`codec`], [the guide][messages] |
 //! | calls | [`Node::client`], [`Node::balanced`], [`Node::fan_out`], [`Status`], [`Code`] |
 //! | the choice of members | [`Node::select`], [`Consistency`], [`Node::group`], [`NodeSelector`] |
-//! | who owns a key | [`Balanced::by_key`], [`Node::owners`], [the guide][sharding] |
+//! | who owns a key | [`Balanced::by_key`], [`Node::owners`], [the guide][owners] |
 //! | calls without being a member | [`Guest`], [`GuestBuilder`], [`Caller::is_guest`] |
 //! | timestamps | [`Node::clock`], [`Clock`], [`Stamp`], [the guide][clock] |
 //! | extensions | [`ClusterExtension`], [`Node::add_extension`], [`WeakNode`], [`Node::counter`], [`body`] |
@@ -71,10 +71,22 @@
 //! | a runtime of your own | [`Runtime`], [`runtime`] |
 //! | a driver of your own | [`protocol`], [`secure`] |
 //!
-//! Guides, in the repository's `docs/`: [membership], [services and calls][rpc],
-//! [running nodes][operations], [what error messages mean][troubleshooting], [extensions],
-//! [testing under faults][simulation], [porting].
+//! The guides are in the repository's `docs/`:
 //!
+//! - to learn: [the tutorial][tutorial], [concepts], [porting];
+//! - to build: [membership], [services and calls][rpc], [streams], [calls by key][owners],
+//!   [the store][store], [Raft][raft], [leases], [the registry and topics][share], [extensions],
+//!   [embedding the core][embedding], [testing under faults][simulation];
+//! - to operate: [running nodes][operations], [what error messages mean][troubleshooting].
+//!
+//! [tutorial]: https://github.com/chinwag-rs/chinwag/blob/main/docs/tutorial.md
+//! [concepts]: https://github.com/chinwag-rs/chinwag/blob/main/docs/concepts.md
+//! [streams]: https://github.com/chinwag-rs/chinwag/blob/main/docs/streams.md
+//! [store]: https://github.com/chinwag-rs/chinwag/blob/main/docs/store.md
+//! [raft]: https://github.com/chinwag-rs/chinwag/blob/main/docs/raft.md
+//! [leases]: https://github.com/chinwag-rs/chinwag/blob/main/docs/leases.md
+//! [share]: https://github.com/chinwag-rs/chinwag/blob/main/docs/registry-and-topics.md
+//! [embedding]: https://github.com/chinwag-rs/chinwag/blob/main/docs/embedding.md
 //! [security]: https://github.com/chinwag-rs/chinwag/blob/main/docs/security.md
 //! [clock]: https://github.com/chinwag-rs/chinwag/blob/main/docs/clock.md
 //! [membership]: https://github.com/chinwag-rs/chinwag/blob/main/docs/membership.md
@@ -82,7 +94,7 @@
 //! [rpc]: https://github.com/chinwag-rs/chinwag/blob/main/docs/rpc.md
 //! [operations]: https://github.com/chinwag-rs/chinwag/blob/main/docs/operations.md
 //! [troubleshooting]: https://github.com/chinwag-rs/chinwag/blob/main/docs/troubleshooting.md
-//! [sharding]: https://github.com/chinwag-rs/chinwag/blob/main/docs/leases.md
+//! [owners]: https://github.com/chinwag-rs/chinwag/blob/main/docs/owners.md
 //! [extensions]: https://github.com/chinwag-rs/chinwag/blob/main/docs/extensions.md
 //! [simulation]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
 //! [porting]: https://github.com/chinwag-rs/chinwag/blob/main/docs/porting.md
