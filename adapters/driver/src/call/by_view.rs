@@ -45,8 +45,8 @@ use crate::serve::service::{Handler, Service, StreamHandler};
 /// clients that [`#[service]`](crate::service) generates. For chunks, it is implemented for
 /// [`Outgoing`] and [`StreamCall`].
 ///
-/// Without `by_view`, the compiler says that a `View<T>` is no `Message`, or no `T`. The method
-/// borrows the client, so set options such as `timeout` first.
+/// Without `by_view`, the compiler says that a `View<T>` is not a `Message`, or not a `T`.
+/// `by_view` borrows the client, so set options such as `timeout` first.
 ///
 /// A handler can also declare its chunks as `Outgoing<View<T>>`. If a message declares those
 /// chunks, write `outgoing = View<T>` there too.

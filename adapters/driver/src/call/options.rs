@@ -121,11 +121,11 @@ impl CallOptions {
     /// Makes calls yield to the others of their connection, as repairs and backups should.
     ///
     /// While chunks or large messages of other calls wait, all background calls together get about
-    /// an eighth of the link. Otherwise they get all of it. That holds in both directions. They
-    /// also leave half of the peer's capacity free, and no other call waits behind them to begin.
+    /// an eighth of the link. Otherwise they get all of it. That holds in both directions. No
+    /// other call waits behind them to begin.
     ///
     /// - Requests and replies of up to 8 KiB do not yield once they are sent, unlike small chunks.
-    /// - Background calls get half of the connection's limits on open calls and streams, and
+    /// - Background calls may use half of the peer's capacity for open calls and streams, and
     ///   further ones wait. If all open ones are streams without a timeout, a further one fails
     ///   after 2 s, so bound their number.
     /// - A running handler keeps its place under its service's `handlers_max`.

@@ -157,7 +157,9 @@ impl Body for Never {
 }
 
 /// A body of raw bytes, which chinwag neither validates nor copies. The receiver's [`Bytes`] are
-/// aligned to 16. So a handler takes a raw request as `Bytes`, but returns a raw reply as `Raw`.
+/// aligned to 16.
+///
+/// A handler takes a raw request as `Bytes`, but returns a raw reply as `Raw`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Raw(pub Bytes);
 

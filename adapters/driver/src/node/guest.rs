@@ -141,7 +141,7 @@ impl Guest {
     /// member answers, the last list stays. [`Snapshot::local`] is the guest, which is not counted,
     /// and [`Snapshot::gone`] has the members that died or left most recently.
     ///
-    /// If the followed member loses its host, the list can stand still for 10 s.
+    /// If the host of the followed member fails, the list can be out of date for 10 s.
     pub fn members(&self) -> Members {
         self.node.members()
     }

@@ -207,6 +207,8 @@ impl Node {
     /// Replaces the selector that [`Node::select`] uses. Balanced clients without a selector of
     /// their own use it from their next call.
     ///
+    /// A `Box<dyn NodeSelector>` is a selector too, so your settings can choose one.
+    ///
     /// # A selector of your own
     ///
     /// A member that tries a new release should get few calls. With this selector, that member
