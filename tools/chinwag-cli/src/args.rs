@@ -332,9 +332,9 @@ pub(crate) enum Keys {
     ///
     /// Running guests that have only this key are shut out: give them the new secret first.
     ///
-    /// It fails if a member was declared dead for being silent, because that member may only be
-    /// paused and would return with the old key. Pass `--ignore-dead` if you know that its process
-    /// has ended.
+    /// The command fails if a member was declared dead for being silent, because that member may
+    /// only be paused and would return with the old key. Pass `--ignore-dead` if you know that its
+    /// process has ended.
     Remove {
         /// The key's id, as `list` prints it
         key: KeyId,

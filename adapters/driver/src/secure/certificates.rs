@@ -33,7 +33,7 @@ const INTERMEDIATES_MAX: usize = 4;
 ///
 /// The certificate names the node by its only URI, `spiffe://DOMAIN/CLUSTER/ID`, and may be used as
 /// a TLS server and client. `ID` is a number, which for the node `db-1` is
-/// `NodeId::from_name("db-1")`. The error of a start with another URI shows it too.
+/// `NodeId::from_name("db-1")`. If the URI is wrong, the start's error shows the right one.
 ///
 /// The log warns 14 days before the certificate expires, or when a fifth of its life remains if
 /// that is later.
