@@ -7,7 +7,7 @@
 //! | promise | check |
 //! |---|---|
 //! | no harm | If the reference serves all patient callers in half their timeouts, none of them fails |
-//! | a lone burst | It succeeds whole if the reference needs four fifths of its timeout. A store that has just started gets four more syncs |
+//! | a lone burst | It succeeds whole if the reference needs at most four fifths of its timeout. A store that has just started gets four more syncs |
 //! | use | At one to four times the capacity, over 0.7 of the capacity is useful, and all is normal 10 s later |
 //! | a stall | Raft, with one to three voters, is normal 10 s after a stall that has failed writes |
 //! | order | No write of the store overtakes one of the same key, and no cancelled write begins |

@@ -23,7 +23,9 @@ const TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// One kind can hide the bugs of another. A restart or a change of the view, for example, can
 /// repair damaged state before the story sees it. So each chaos enables only some of the allowed
 /// kinds. In a [strict](crate::World::strict) world, it draws one probability for them: 10, 30, 50
-/// or 70 %. Kinds that need many tries get up to 20 % more. These kinds have a fixed probability:
+/// or 70 %. Kinds that need many tries get up to 20 percentage points more.
+///
+/// The following kinds have a fixed probability:
 ///
 /// | kind | probability |
 /// |---|---|
@@ -36,7 +38,7 @@ const TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// | draws | what differs |
 /// |---|---|
 /// | 1 in 10 | Only rolling restarts come. |
-/// | 1 in 10 | `CutInSend` comes more often. Of the others, only `BadConnections` and `StartOrder` may come. |
+/// | 1 in 10 | `CutInSend` comes more often. Of the others, only `BadConnections`, `StartOrder`, `StalledTask` and `SyncLatency` may come. |
 /// | 2 in 10 | `FaultAtPoint` comes more often, and crashes the hosts that reach one to three chosen points. The other kinds that restart a process are left out. Half of these draws also leave out the errors of disks and of `accept`. |
 /// | 1 in 10 | `CrashAfterError` comes more often, and itself fails a write or a sync each time. |
 ///
@@ -255,7 +257,8 @@ pub enum FaultKind {
     /// 100 ms.
     StalledTask,
     /// Throughout the chaos, each sync takes a random time, below a limit of 2 to 32 ms that the
-    /// chaos draws. It needs [`FaultKind::SlowDisk`]. It pauses while a program terminates.
+    /// chaos draws. It needs [`FaultKind::SlowDisk`]. While a program terminates, syncs have no
+    /// such latency.
     SyncLatency,
 }
 

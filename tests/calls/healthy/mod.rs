@@ -5,8 +5,8 @@
 //!
 //! The work is calls, messages, streams, topics, puts, Raft's writes or snapshots. A burst's bytes
 //! ideally move at the link's rate, or at 4 MiB a round trip if that is less. The ideal time adds
-//! twelve round trips to that. Callers that wait for answers get longer, and each of them sends at
-//! most 50 requests in a burst.
+//! twelve round trips to that. The ideal time is longer if the callers wait for each answer. Such
+//! a caller sends at most 50 requests in a burst.
 
 mod plan;
 mod raft;
