@@ -203,7 +203,7 @@ pub trait Handler<M: Method>: Service {
 /// `incoming`, and sends its own through `outgoing`. Its reply ends the call in both directions,
 /// even if chunks are still in flight.
 ///
-/// In all else it behaves like [`Handler`]. `docs/streams.md` has an example of each shape.
+/// In all else it behaves like [`Handler`]. `docs/streams.md` has examples.
 pub trait StreamHandler<M: Streaming>: Service {
     /// Whether the handler may compute for long before it first awaits. See [`Handler::IS_LONG`].
     const IS_LONG: bool = false;

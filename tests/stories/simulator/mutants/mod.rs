@@ -63,8 +63,8 @@ struct SetUp {
 }
 
 impl SetUp {
-    /// Runs the cluster without a defect. Asserts that it passes, and that it produces every kind of
-    /// event that the defects affect.
+    /// Runs the cluster without a defect. Asserts that it passes, and that it produces every kind
+    /// of event that the defects affect.
     fn assert_sound(&self) -> RunOutcome {
         let outcome = self.run(None);
         assert_eq!(outcome.failure, None);
@@ -79,7 +79,7 @@ impl SetUp {
         outcome
     }
 
-    /// Injects each defect into node 1 or all nodes, and asserts that the expected oracle catches it.
+    /// Injects each defect into node 1 or all nodes, and asserts that its oracle catches it.
     fn assert_all_are_caught(&self) {
         let mut wrong = Vec::new();
         for &(words, defect, from, oracle) in self.cases() {

@@ -34,8 +34,8 @@ const CASES: &[Case] = &[
     ("takes every wake-up for its timer", Defect::FiresEarly, Some(0), "poll_contract"),
 ];
 
-/// Returns faults that expose every defect, and that correct machines survive. One node crashes, two
-/// are cut off for a while, one sets metadata, one broadcasts, and one has early timers.
+/// Returns faults that expose every defect, and that correct machines survive. One node crashes,
+/// two are cut off for a while, one sets metadata, one broadcasts, and one has early timers.
 fn plan(mutant: Option<Mutant>) -> Plan {
     let secs = Duration::from_secs;
     let cut = Fault::Cut { from: vec![6, 7], to: vec![0, 1, 2, 3, 4, 5], one_way: false };
