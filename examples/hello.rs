@@ -12,7 +12,7 @@ struct Hello {
 
 struct Greeter;
 
-#[service(name = "greeter")]
+#[service(name = "greeter")] // also generates `GreeterClient`
 impl Greeter {
     async fn hello(&self, hello: View<Hello>) -> Result<String, Status> {
         Ok(format!("Hello, {}!", hello.name)) // read in place, not copied
