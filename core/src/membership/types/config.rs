@@ -140,7 +140,8 @@ pub struct Config {
     /// [`Config::wan`].
     ///
     /// The driver switches it off if the advertised address is not the host's own, as behind a
-    /// proxy. `Builder::start` also switches it off on Windows.
+    /// proxy. `Builder::start` also switches it off on Windows. If you use `Builder::start_on`
+    /// on Windows, switch it off yourself.
     pub refusals: bool,
     /// Whether this node takes itself out of the cluster while its link is bad (§4.16). It has no
     /// effect without datagrams. Default false: a partition of a small cluster can look like a bad
