@@ -30,7 +30,12 @@ use crate::{leave, task};
 /// A wrong list of voters affects only the node that has it, unless a majority of that list is
 /// running. The other nodes then need that majority too. Restart the node with the right list, or
 /// stop it and then evict it. If you evict it while it runs behind a partition, a slot can get two
-/// holders.
+/// holders. Also evict other stopped voters on the wrong list, until at most half of that list
+/// remains.
+///
+/// If all wall clocks were set back behind the fencing tokens, wait until they reach their earlier
+/// time. To avoid that wait, you can stop all nodes and then start them again. But new tokens are
+/// then lower than old ones, so a database that checks tokens refuses the new ones.
 ///
 /// A voter is missing while the metric `chinwag_leases_voters_ready` is below
 /// `chinwag_leases_voters`. The nodes have different lists while `chinwag_leases_voter_lists` is
