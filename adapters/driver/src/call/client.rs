@@ -50,6 +50,7 @@ use crate::serve::service::{Handler, Service, StreamHandler};
 /// directions. The first call that needs the connection opens it. When the peer's limit of open
 /// calls is reached, further calls wait until their deadlines, and the waiting callers are served
 /// in rotation. A client and its clones count as one caller, whose calls begin in order.
+/// So give each task a new client, and reuse it, if one task's calls must not delay another's.
 pub struct Client<S> {
     pub(super) target: Target,
     service: PhantomData<fn() -> S>,
