@@ -20,6 +20,9 @@
 //! its part, and carries out that part's effects on the others. Open pings share one table, which
 //! maps each ack to the part that sent the ping.
 //!
+//! `Membership` iterates over all members in only three cases: to take a snapshot, to exchange
+//! member lists, and to search for seed nodes or observers (`docs/protocol.md` §4.15).
+//!
 //! [`Membership`] implements SWIM with all of Lifeguard: probes on a wall-clock schedule with
 //! indirect pings and pings over streams, suspicions that shrink with independent confirmations,
 //! refutation, rumours on every datagram, and anti-entropy by digest. `docs/protocol.md` §4 is the

@@ -20,6 +20,8 @@ use chinwag_core::rpc::config::COPY_LEN_MAX;
 use crate::base::sync::lock;
 
 /// The length of each live buffer, by the address of its first byte. Clones share the list.
+///
+/// The list may be locked while any other lock of the driver is held.
 #[derive(Clone, Default)]
 pub(crate) struct ReceivedBuffers(Arc<Mutex<BTreeMap<usize, usize>>>);
 
