@@ -37,6 +37,27 @@
 //!
 //! `tests/ecosystem` in the repository serves tonic and axum on these sockets. They read the
 //! system's clock, so they need [`simulate_system!`](crate::simulate_system).
+//!
+//! # How streams behave
+//!
+//! These rules also hold for the connections between simulated nodes.
+//!
+//! A stream's window begins at 128 KiB, and doubles in each round trip while the reader keeps up.
+//! It grows to twice the bytes that the link carries in a round trip, but never beyond 4 MiB. Loss
+//! does not shrink the window. Queued data moves at the link's current bandwidth.
+//!
+//! A lost segment is sent again after 200 ms. Each further loss doubles that wait, up to 1.6 s.
+//! Under chaos, and under the faults that a story schedules, each transmission is as likely to
+//! be lost as a datagram. In swarms, plans, tapes and on the command line, a lost segment instead
+//! needs 1 to 4 retransmissions, with equal odds. The same holds in the replay of a shrunk run
+//! whose token lacks a version suffix such as `.v2`.
+//!
+//! Streams close as on Linux. The stream of a killed process ends cleanly. A socket sends a reset
+//! if it is closed with unread input, or was never accepted. The reset arrives after the bytes that
+//! were already sent, and unsent bytes are lost. Bytes count as unsent if they wait for bandwidth
+//! or a retransmission, or exceed half of the window.
+//!
+//! A host has 16,384 ports for outgoing connections.
 
 mod addr;
 pub mod tcp;

@@ -25,6 +25,10 @@
 //! deterministic. `SIM_REPLAY=TOKEN` repeats one failing run from the token that it printed.
 //! `SIM_HASHES=FILE` appends the trace hash of each seed to a file.
 //!
+//! The report of a failure shows a repeated line at most three times. If several calls fail in the
+//! same way, it counts them and shows only the last. Lines that are logged inside `spawn_blocking`
+//! have no seed, host or time, and reach only a global `tracing` subscriber.
+//!
 //! A token is `SEED[.FAULTS[.calm-KINDS]][.VERSION]`. `FAULTS` is `none`, `all`, or the numbers of
 //! the faults that shrinking has kept. A story's faults are numbered in order, and random ones from
 //! 1000. In `0-3h2w1`, fault 3 is halved twice and has its weaker form 1. `KINDS` are the sources

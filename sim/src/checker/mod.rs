@@ -50,6 +50,14 @@
 //!
 //! Each oracle is a separate value that takes observations, so a test can feed it faulty ones and
 //! see that it reports a violation.
+//!
+//! # Rules without an oracle
+//!
+//! Only the tests of `core` and the conformance suite check these rules:
+//!
+//! - **Membership:** the probe schedule, digests, protection against replays, queue lengths, and
+//!   that the order of updates does not matter.
+//! - **Calls:** selectors, inherited deadlines, the causes of `PeerGone`, and the limit on retries.
 
 pub(crate) mod agreement;
 #[cfg(feature = "lab")]
