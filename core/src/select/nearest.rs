@@ -12,6 +12,9 @@ use super::{Consistency, NodeSelector, Picks, Preference, SelectError, Topology,
 /// ([`Member::rtt`](crate::membership::Member::rtt)); data centres that have not been measured come
 /// last, by name. The other levels are those of [`Spread`](super::Spread).
 ///
+/// A new node knows no round-trip times, and measures one member in each `probe_interval`. A guest
+/// never measures round-trip times.
+///
 /// Members of one data centre are selected in rotation, whatever their round trips. If the other
 /// data centres are about equally far, [`LocalFirst`](super::LocalFirst) spreads calls better.
 #[derive(Clone, Copy, Debug, Default)]
