@@ -1,5 +1,13 @@
 //! The driver's synchronisation primitives: short locks, a [`TaskWaker`] that wakes one task, and
 //! lists of waiting futures. `tests/wakers` checks them for lost wake-ups.
+//!
+//! # Order of locks
+//!
+//! To prevent deadlocks, nest the driver's locks only in these orders, from left to right:
+//!
+//! - the endpoint → the table of links, or the seal
+//! - the table of links, or a `SharedChannel` → a link → the link that replaces it → a `Pipe`
+//! - the list of watches → one watch
 
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
