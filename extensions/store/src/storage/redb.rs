@@ -74,7 +74,8 @@ const READS_MAX: usize = 256;
 ///
 /// After a disk error every call fails until the storage is reopened, because only reopening shows
 /// which writes the disk has kept. [`Store::close`](crate::Store::close) says how to do that while
-/// the node keeps running.
+/// the node keeps running. If only the disk's reads fail, a replica notices the fault at the first
+/// read of a key that is not in its cache.
 ///
 /// Opening reads and checks the whole file, so damage is an error then and not a wrong result
 /// later. That includes the last commit, unless a crash came just after it and took the journal's
