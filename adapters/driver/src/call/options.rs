@@ -125,10 +125,12 @@ impl CallOptions {
     /// other call waits behind them to begin.
     ///
     /// - Requests and replies of up to 8 KiB do not yield once they are sent, unlike small chunks.
+    ///   So send small blocks as the chunks of a stream.
     /// - Background calls may use half of the peer's capacity for open calls and streams, and
     ///   further ones wait. If all open ones are streams without a timeout, a further one fails
     ///   after 2 s, so bound their number.
-    /// - A running handler keeps its place under its service's `handlers_max`.
+    /// - A running handler keeps its place under its service's `handlers_max`. Move long repairs to
+    ///   another service, because they would otherwise use up that limit.
     /// - The class acts within one connection, and not on a link that several peers share.
     /// - It extends neither a deadline nor a leave. Choose a [`timeout`](Self::timeout) that allows
     ///   for an eighth of the link.
