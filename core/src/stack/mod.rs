@@ -13,6 +13,9 @@
 //! It has no services, retries or balancing, and logs nothing. It seals datagrams, but the driver
 //! wraps the streams in TLS. Guests can call it, but cannot use it as a seed.
 //!
+//! A `Stack` and the async driver leave their decisions to the same state machines: `Table`,
+//! `Drain`, `Silence` and `Connection`.
+//!
 //! [the guide]: https://github.com/chinwag-rs/chinwag/blob/main/docs/embedding.md#driving-the-core
 
 // Each file imports only those above it in this list, and no part knows the `Stack`:
