@@ -116,7 +116,8 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 ///
 /// Once a disk has hung for 5 s, its replica fails its condition, and logs the name of its file. A
 /// leader that cannot commit without its own disk lets the others elect a new one. If all disks are
-/// slow, writes take longer, and the replicas stay ready.
+/// slow, writes take longer, and the replicas stay ready. The limit of 5 s grows if you set
+/// `Settings::election_timeout` above 1 s.
 ///
 /// A snapshot shares the disk with writes. Most writes keep their speed, and saving the snapshot
 /// takes twice as long as on an idle disk. A snapshot is saved in parts of 1 MiB, and on a slow
