@@ -133,6 +133,8 @@ pub enum Event {
     /// [`pause_forgiven`](crate::membership::Config::pause_forgiven) at any cluster size. The view
     /// is now out of date. With up to 16 other members it is about to become empty, and with more
     /// it loses them only over minutes.
+    ///
+    /// If the whole network stalls, every node is cut off.
     CutOff,
     /// A member answers again after [`Event::CutOff`].
     Reconnected,
