@@ -93,6 +93,9 @@ const READS_MAX: usize = 256;
 /// key of a batch. Deleted keys leave room for new ones, and opening shrinks a file that is nearly
 /// empty. The file has holes, so `ls` can show twice as much as `du`.
 ///
+/// Keys that are written in random order need about twice as much space as keys that are written in
+/// ascending order.
+///
 /// # A full disk
 ///
 /// If the disk is merely full, the documents of a file with a journal stay readable, but
@@ -100,6 +103,9 @@ const READS_MAX: usize = 256;
 /// next [`save_mark`](Storage::save_mark), which a store tries each second. That takes as long as
 /// the first opening, and other calls wait meanwhile. If the file was deleted, moved or replaced,
 /// the replica stays unready until you move the file back or restart the process.
+///
+/// A read through the full replica can still fail, because a read saves any newer version that it
+/// finds on other replicas.
 ///
 /// A replica also starts while the disk is still full. It logs a warning, and is ready, because it
 /// still serves reads and deletes. It becomes unready at the first put that it cannot save, whether
