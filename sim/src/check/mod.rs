@@ -29,6 +29,22 @@
 //! same way, it counts them and shows only the last. Lines that are logged inside `spawn_blocking`
 //! have no seed, host or time, and reach only a global `tracing` subscriber.
 //!
+//! Before it reports a failing run, the simulator *shrinks* the run: it removes each fault that the
+//! failure does not need. The report marks a necessary fault with `it needs`. It marks a fault with
+//! `it has` if the simulator has not tried to remove that fault. A replay does not shrink, so it
+//! shows `it has`. So can a run whose shrinking has stopped at its limit of a minute or 150 runs.
+//!
+//! Shrinking also tries to switch off each of the following sources of randomness. The report lists
+//! the sources that are still on after the words `by chance it needs`, or `by chance it has`.
+//!
+//! | source | what it decides |
+//! |---|---|
+//! | `network` | the jitter of packets, and the random effects of link faults |
+//! | `tasks` | the order in which woken tasks run, and their stalls |
+//! | `splits` | the number of bytes that each read or write transfers |
+//! | `nodes` | early wake-ups, the order of events after a pause, whether a crash is a power cut, the time of a sync, and the data that a disk loses |
+//! | `story` | the results of the test's own calls of `world.choose` |
+//!
 //! A token is `SEED[.FAULTS[.calm-KINDS]][.VERSION]`. `FAULTS` is `none`, `all`, or the numbers of
 //! the faults that shrinking has kept. A story's faults are numbered in order, and random ones from
 //! 1000. In `0-3h2w1`, fault 3 is halved twice and has its weaker form 1. `KINDS` are the sources

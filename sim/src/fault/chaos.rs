@@ -223,8 +223,8 @@ pub enum FaultKind {
     DiskError,
     /// One `accept` fails as `ConnectionAborted`, and its connection is reset.
     AcceptError,
-    /// Opt-in: one byte of a synced file changes for good, without an error. In one run this
-    /// happens only on one host, and once to each file.
+    /// Opt-in: one bit of a synced file flips for good, without an error. In one run this happens
+    /// only on one host, and once to each file.
     DamagedByte,
     /// A [point](chinwag::point) is the cue for a kill, a power cut or a partition of its host or
     /// another, as far as those kinds are allowed. Rare points get their share beside hot ones,
@@ -244,7 +244,8 @@ pub enum FaultKind {
     /// [`FaultKind::DiskError`] is allowed.
     CrashAfterError,
     /// Throughout the chaos, tasks stall for 1 to 128 ms at an awaited [point](chinwag::point),
-    /// before they see the answer of a call, or at their start. It needs [`FaultKind::Pause`].
+    /// before they see the answer of a unary call, or at their start. It needs
+    /// [`FaultKind::Pause`].
     ///
     /// Every second task stalls. After a stall, its point, method or `spawn` stalls no other task
     /// of that host for three times as long. So a hot loop still makes progress.

@@ -416,6 +416,11 @@ pub struct Timed {
 }
 
 /// The faults of one simulated run, each with its start and end.
+///
+/// If a fault never ends and can keep nodes apart, the simulator does not check that the views
+/// converge. So the run can pass although the views stay different.
+///
+/// The command-line program reads a plan, or a `tape.json`, of at most 128 MiB.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {

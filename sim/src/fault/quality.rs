@@ -67,8 +67,9 @@ pub struct Quality {
     /// datagrams are dropped and stream data is delayed.
     #[serde(skip_serializing_if = "text::is_default")]
     pub bandwidth: Option<u32>,
-    /// The probability that a stream becomes half-open, in millionths. Its data then vanishes, and
-    /// the sender gets an error [`HALF_OPEN_FOR`] later.
+    /// The probability that a stream becomes half-open, in millionths. The stream then silently
+    /// loses all data, until the program closes it. If only the membership protocol is simulated,
+    /// the sender gets an error after 8 s ([`HALF_OPEN_FOR`]).
     #[serde(with = "text::share", skip_serializing_if = "text::is_default")]
     pub half_open: u32,
     /// The probability that a stream is reset, in millionths. Its data in flight is lost in both
