@@ -22,6 +22,13 @@ pub enum Output {
     /// Open a TCP stream to this address now, and report to
     /// [`Stack::handle_dialed`](super::Stack::handle_dialed). The dial needs no timer: if it takes
     /// too long, [`Close`](Self::Close) follows.
+    ///
+    /// To dial without blocking:
+    ///
+    /// 1. Start to connect. `EINPROGRESS` is not a failure.
+    /// 2. When the poller reports the stream as ready, call `take_error()`. If that finds an error,
+    ///    report the failure to `handle_dialed`.
+    /// 3. Otherwise, report `Dialed::Connected` once `peer_addr()` succeeds.
     Dial(SocketId, SocketAddr),
     /// Write [`Stack::unsent`](super::Stack::unsent) to the socket once, and report to
     /// [`Stack::handle_written`](super::Stack::handle_written). If the socket takes nothing, try
@@ -41,11 +48,19 @@ pub enum Output {
     /// Check that the peer's certificate names this node, and report to
     /// [`Stack::handle_verified`](super::Stack::handle_verified). Only a
     /// [certified](membership::Membership::set_certified) node asks for that.
+    ///
+    /// If your nodes use certificates, call `membership_mut().set_certified`, so that the stack
+    /// emits this output with each peer's id. Check the id with `chinwag::secure::Session::may_be`,
+    /// and pass the result to `handle_verified`.
     Verify(SocketId, NodeId),
     /// Pass this event to the user.
     Event(Event),
     /// The node has left, so the process may exit. Every call has ended, every socket is closed,
     /// and no output follows.
+    ///
+    /// The earlier event `LeaveCompleted` means only that the leave has been announced. If the
+    /// driver exits before `Exit`, or closes a socket before `Close`, a TCP reset can destroy the
+    /// last answers.
     Exit,
 }
 
@@ -57,6 +72,7 @@ pub enum Event {
     Membership(membership::Event),
     /// A peer has made a call. [Answer](super::Stack::respond) each, with
     /// [`UnknownService`](crate::rpc::Code::UnknownService) if the service is not yours.
+    /// That includes the requests for chinwag's internal services.
     ///
     /// Compare the [fingerprint](PeerRequest::method) too. If it differs, run nothing, and answer
     /// [`SchemaMismatch`](crate::rpc::Code::SchemaMismatch). Nodes send such requests on purpose,

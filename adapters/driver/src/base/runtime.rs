@@ -77,6 +77,10 @@ pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
 
 /// A boxed future that may borrow. An `#[inline(never)]` function that returns one is compiled only
 /// in this crate, whereas each crate that awaits an `async fn` compiles its body again.
+///
+/// A user's binary and each of its test programs would repeat that work after every edit, at the
+/// user's optimisation level. `nm -C -S` lists the functions that were compiled into an `rlib`.
+/// Tests check that boxing preserves a future's `Send` and `Sync`.
 pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The services that chinwag needs from an async runtime. The documentation of the module
@@ -296,10 +300,16 @@ pub trait Stream: Send {
     /// Removes the kernel's limit on unsent bytes, with [`lift_tcp_unsent_limit`]. A node calls
     /// this if [`limit_unsent_bytes`](crate::Builder::limit_unsent_bytes) is off. The default does
     /// nothing.
+    ///
+    /// Without this method, `limit_unsent_bytes(false)` has no effect. A stream that wraps another
+    /// `Stream` should forward the call.
     fn lift_unsent_limit(&self) {}
 
     /// Raises the kernel's receive buffer, with [`raise_tcp_receive_buffer`]. A node calls this
     /// once, when the stream has brought 256 KiB. The default does nothing.
+    ///
+    /// Without this method, transfers between distant hosts can stall on recent Linux kernels. A
+    /// stream that wraps another `Stream` should forward the call.
     ///
     /// # Errors
     /// If the stream can no longer be used. The node then closes it.

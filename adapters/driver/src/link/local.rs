@@ -1,5 +1,7 @@
 //! [`LocalCall`]: a call from a node to itself that does not finish at once. It uses no connection,
 //! but has the same handler and semantics as a remote call.
+//!
+//! Sending such a call through a connection would nearly double its cost.
 
 use std::cell::Cell;
 use std::future::Future;

@@ -506,6 +506,13 @@ impl Layouts {
 /// [differs](chinwag_core::rpc::LayoutHashes::differing) from the caller's
 /// [`method_layouts`](chinwag_core::rpc::Connection::method_layouts). The fingerprint of a stack's
 /// request has those already.
+///
+/// So with a `Stack`, compare your fingerprint, `own`, with the request's, `theirs`, in two steps:
+///
+/// 1. `own.get()` must equal `theirs.get()`.
+/// 2. `own.layouts().differing(theirs.layouts())` must be empty.
+///
+/// If either check fails, answer `SchemaMismatch`. For a streaming call, use `stream_fingerprint`.
 #[inline]
 pub fn call_fingerprint<M: Method>() -> Fingerprint {
     if const { Layouts::in_call::<M>().is_empty() } {

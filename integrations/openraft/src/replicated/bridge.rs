@@ -1,6 +1,9 @@
 //! A [`StateMachine`] in openraft's traits, for programs that pass it to [`start`](crate::start)
 //! and use openraft's own handle. Unlike [`Replicated`](crate::Replicated), this module changes
 //! with the version of openraft.
+//!
+//! This module and `start` are generic, so a crate that uses them directly compiles openraft's code
+//! itself. `Replicated` avoids that cost.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;

@@ -4,6 +4,8 @@
 //! inline, and writes the pending output. Reading never waits for writing. The state machine
 //! decides whether to write now or to yield to other tasks first. It is locked while it processes a
 //! batch, but never during a socket read or write.
+//!
+//! The task sends a lone call at once, and sends concurrent calls in batches.
 
 mod closing;
 mod log;

@@ -1,4 +1,11 @@
 //! Writes at a consistency level (PROTOCOL.md §6.3.1 to §6.3.4).
+//!
+//! A write starts with a `Plan`, which picks the peers that its level needs. If too few replicas
+//! are alive, the write fails there, before anything is stored.
+//!
+//! A write that is stored locally reaches the other replicas, even if its caller gets an error.
+//! `sync/spread.rs` sends the write in the background, and `sync/exchange.rs` later copies any
+//! writes that a replica has missed.
 
 use std::sync::Arc;
 
