@@ -240,6 +240,9 @@ impl<S: Service> Client<S> {
     /// [`Client::send`]. The member confirms messages in batches, after the first polls of their
     /// handlers, so a handler that blocks its thread delays the flush.
     ///
+    /// A one-way message has no answer. So even after a flush, this node's clock can be behind a
+    /// timestamp that a handler took. If the clock must pass that timestamp, make a call instead.
+    ///
     /// # Errors
     /// `DeadlineExceeded` if messages are still waiting; they stay queued. Any other status says
     /// how many messages may be lost, and why. A loss is reported once to each client that was
