@@ -242,6 +242,8 @@ impl Topics {
     /// `topic` is full; see [`TopicsExtension::stall_timeout`]. So the slowest subscriber sets the
     /// pace, which [`Topics::publish_now`] avoids. No call waits for a subscription to be read.
     ///
+    /// Publishing a message of the wrong type succeeds, but the subscription gets a gap.
+    ///
     /// If the call fails or is dropped, no subscriber gets the message. During [`Node::leave`] it
     /// works until the node's handlers have ended, and the leave still sends the queued messages.
     ///

@@ -3,7 +3,7 @@
 //! A user's crate compiles this module for each `S`, so keep it small.
 //!
 //! `Replicated` boxes the user's state machine and commands, so that openraft never sees their
-//! types. Only this module opens the boxes.
+//! types.
 //!
 //! The codec chooses the form of CBOR by a round trip of the typed value, and tags the value as a
 //! whole. So the shell encodes whole entries and requests, and never a command by itself.
