@@ -215,9 +215,9 @@ pub enum FaultKind {
     /// A process is killed in one of its next sends, so that perhaps only some peers get a message.
     /// Its host may lose power instead, if [`FaultKind::PowerOff`] is allowed.
     CrashInSend,
-    /// A fault comes soon after a process starts or ends, declares a member dead, or begins a slow
-    /// sync. It is a kill, a power cut, a pause or a partition, as far as those kinds are allowed.
-    /// It may also crash a host first, to hit its next start.
+    /// A fault comes within 3 s after a process starts or ends, declares a member dead, or begins a
+    /// slow sync. It is a kill, a power cut, a pause or a partition, as far as those kinds are
+    /// allowed. It may also crash a host first, to hit its next start.
     SecondFault,
     /// One open, read, write or sync of a disk fails, and the next one works.
     DiskError,

@@ -1,8 +1,8 @@
 //! Calls: clients, balanced clients, fan-outs and streaming calls.
 //!
-//! A call takes no global lock, and never waits for the node's membership state machine. Each
-//! thread records the statistics of calls in its own shard. When a new link to a peer replaces an
-//! old link, the unsent calls move to the new link.
+//! A call takes no global lock, and never waits for the node's membership state machine. The
+//! statistics of calls are sharded by thread. When a new link to a peer replaces an old link, the
+//! unsent calls move to the new link.
 
 mod admission;
 pub(crate) mod balanced;
