@@ -191,10 +191,10 @@ pub(crate) struct Certificate {
 pub(crate) enum Command {
     /// Show whether the members, Raft, the store and the leases can serve, and if not, why
     ///
-    /// VOTERS counts the voters that work, and SPARE how many more may be lost. LAG is the number
-    /// of entries that the slowest replica of a Raft group lacks. With more than 20 parts, shards
-    /// in the same state share a line. A condition that no node meets is listed as a part that is
-    /// down. Empty columns are omitted.
+    /// VOTERS counts the voters that work, and SPARE how many more may be lost. LEADER names a
+    /// Raft group's leader. LAG is the number of entries that the slowest replica of a Raft group
+    /// lacks. With more than 20 parts, shards in the same state share a line. A condition that no
+    /// node meets is listed as a part that is down. Empty columns are omitted.
     ///
     /// `missing` lists the voters that are down, starting or failed, or whose writes have made no
     /// progress for 5 s. A hung disk shows only once something is written. `no link` names two
