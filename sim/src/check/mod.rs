@@ -29,6 +29,9 @@
 //! same way, it counts them and shows only the last. Lines that are logged inside `spawn_blocking`
 //! have no seed, host or time, and reach only a global `tracing` subscriber.
 //!
+//! The seed, host and time in a log line come from a span with the target `chinwag_sim`. If your
+//! subscriber filters by target, allow that target.
+//!
 //! Before it reports a failing run, the simulator *shrinks* the run: it removes each fault that the
 //! failure does not need. The report marks a necessary fault with `it needs`. It marks a fault with
 //! `it has` if the simulator has not tried to remove that fault. A replay does not shrink, so it
