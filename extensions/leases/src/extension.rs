@@ -142,8 +142,8 @@ impl Leases {
     /// that term begins once a leader is known. A lease that is given up goes to another candidate.
     ///
     /// To use the slot as a lock, call this method each time, and afterwards drop both the lease
-    /// and the handle. Each election takes 16 of the 512 bytes of the node's metadata, so many
-    /// locks at once fail with [`LeasesError::Metadata`].
+    /// and the handle. Each election takes 16 of the 512 bytes of the node's metadata. So a node
+    /// can compete for only about 30 locks at once, and more fail with [`LeasesError::Metadata`].
     ///
     /// # Errors
     /// As [`Leases::spread`].
