@@ -255,6 +255,10 @@ impl<R> Builder<R> {
     /// Such a node chooses loopback only if all seeds are on its host, and are written as addresses
     /// or as `localhost`. Set the address yourself if the host has only a link-local one, or if it
     /// has temporary IPv6 addresses and does not run Linux. A NAT must keep port numbers.
+    ///
+    /// If other nodes reach this node through a proxy on this node's own host, switch off
+    /// `Config::refusals` on this node. A refused connection at the proxy does not show that this
+    /// node has ended.
     #[must_use]
     pub fn advertise(mut self, addr: SocketAddr) -> Self {
         self.advertise = Some(addr);

@@ -18,6 +18,12 @@ use crate::secure::{self, CertificateFault, RefusalReason, Secret};
 /// the old key. Finish each step on every member, in any order, before the next step. Then no call
 /// fails and no member is suspected.
 ///
+/// # Replays after a restart
+///
+/// A restarted node refuses datagrams dated before its start. But if a sender's clock is ahead,
+/// datagrams that it sent just before the restart are dated after the restart. An attacker can
+/// replay each of those datagrams once.
+///
 /// # Versions of rustls
 ///
 /// chinwag builds with versions before 0.23.46, but they have known weaknesses:
