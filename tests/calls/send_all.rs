@@ -1,4 +1,4 @@
-//! `send_all` cuts a buffer into the chunks that a method allows (`docs/streams.md`, "Sending a file").
+//! `send_all` cuts a buffer into the chunks that a method allows (`docs/streams.md`).
 
 use chinwag::{Incoming, Outgoing, Raw, service};
 
