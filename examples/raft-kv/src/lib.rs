@@ -1,4 +1,8 @@
 //! A linearizable key/value service on `chinwag-openraft` (`docs/raft.md`): its state machine.
+//!
+//! To try moving a shard (`docs/raft-operations.md`), run this example with `--shards 16`. To
+//! change a shard's voters from the command line, run `chinwag raft` with the cluster name
+//! `raft-kv` and the group name `kv.raft`.
 #![forbid(unsafe_code)]
 
 use std::collections::BTreeMap;

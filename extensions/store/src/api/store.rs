@@ -178,6 +178,10 @@ impl Store {
     /// are absent. So one broken voter of three does not stop a new replica. With `Config::lan`,
     /// the new replica is then ready within 30 s after it has copied the documents.
     ///
+    /// Suppose that you replace the disk of one of three voters. That voter stays unready until it
+    /// reaches both other voters, because a `Quorum` write that was on the old disk may now exist
+    /// on only one of them. `Node::readiness` names the voters not yet reached.
+    ///
     /// # Errors
     /// [`ReadError::Closed`] if the store was closed or its node ended first.
     pub async fn ready(&self) -> Result<(), ReadError> {

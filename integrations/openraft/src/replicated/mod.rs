@@ -156,6 +156,10 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// difference can be harmless: a snapshot may hold local data, or a field that only some replicas
 /// have during a rollout. The report of such a field ends when all replicas are upgraded and have
 /// taken a snapshot.
+///
+/// Such a replica is reported as `differing`. If a rollout has added a field to the state, wait
+/// until all replicas are upgraded and have taken a snapshot. Otherwise make `apply` deterministic.
+/// Then repair the wrong replicas one at a time, by restarting each without its file.
 pub struct Replicated<S: StateMachine> {
     router: Arc<Router>,
     shards: Arc<Routers>,
