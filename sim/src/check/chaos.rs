@@ -16,6 +16,14 @@ impl World {
     /// A start that needs its disk or another host can fail under chaos. Run it with
     /// [`Supervisor::restarting_after`](super::Supervisor::restarting_after), or leave out kinds.
     ///
+    /// If your program starts slowly, the chaos may end while `processes` is still waiting for the
+    /// program. In that case, call `chaos` again after `processes`.
+    ///
+    /// To test whether the failure detector's timeouts are long enough for your network, write a
+    /// story without chaos. The simulator fails such a run if a live member is declared dead. With
+    /// chaos, the test would usually pass even if the timeouts were too short, because the
+    /// simulator allows a member to be declared dead whenever a fault could be the cause.
+    ///
     /// When all seeds have passed, [`check`](super::check) prints the number of faults of each
     /// kind. `cargo test -- --nocapture` shows it.
     ///

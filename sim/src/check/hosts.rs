@@ -122,6 +122,8 @@ impl World {
     /// Calls `hook` with the index of each host whose process crashes, before its tasks and
     /// services are dropped. A test with its own storage uses the hook to discard unsynced data,
     /// and to refuse later writes from `Drop`. A [`Disk`] does both by itself.
+    ///
+    /// Unlike a real crash, a simulated crash runs `Drop`.
     pub fn on_crash(&self, hook: impl Fn(u32) + Send + Sync + 'static) {
         self.orders(|orders| orders.on_crash.push(Arc::new(hook)));
     }

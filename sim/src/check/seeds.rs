@@ -38,6 +38,9 @@ const REPORTED_RUN_BEGINS: &str = "the reported run begins here";
 /// randomness that the failure needs, with each fault as short and weak as possible.
 /// Shrinking stops after a minute.
 ///
+/// If your story makes some runs long, give those runs to high seeds, such as 90 to 99. The lowest
+/// failing seed then usually has a short run, which is quicker to investigate.
+///
 /// A story that is stuck for a simulated hour fails. A longer [`World::run_for`] is fine.
 ///
 /// A seed must always give the same run. So one seed in 16, and at least one, is run twice, and the
@@ -45,7 +48,8 @@ const REPORTED_RUN_BEGINS: &str = "the reported run begins here";
 /// does not recur when its seed is repeated is reported too, with a list of likely causes.
 ///
 /// A run that takes 10 s of real time prints its seed and its virtual time, and does so again at
-/// 20 s, 40 s and so on.
+/// 20 s, 40 s and so on. These lines help you to find a stuck run. If the virtual time hardly
+/// advances, look for a loop in your code that retries without waiting.
 ///
 /// Runs execute on separate threads outside any async runtime, even if `check` is called inside
 /// one. Their log lines reach the caller's `tracing` subscriber, with the seed, host and virtual
