@@ -88,6 +88,10 @@ impl<R> Builder<R> {
     /// file's keys, which lets a node rejoin after it has missed a whole rotation, or had a wrong
     /// secret.
     ///
+    /// If a node has no keyring file and must restart before the old key is removed, start it with
+    /// both secrets: the old one in `Builder::secret`, and the new one in `Builder::also_accept`.
+    /// Then repeat the completed steps of the rotation on that node, because it has forgotten them.
+    ///
     /// On Windows, and on a file system that cannot sync directories, a power cut can undo the last
     /// change.
     #[must_use]

@@ -37,6 +37,13 @@ pub const KEYSPACE_LEN_MAX: usize = 255;
 
 /// The maximum number of keyspaces in a store. Each exchange (a comparison of two replicas) sends
 /// the digests of all keyspaces in one message.
+///
+/// If the replicas together have more keyspaces, the log names keyspaces that do not fit. Delete
+/// all keys of another keyspace. The store purges that keyspace after the time `purge_after`. Until
+/// then, do not add or wipe a replica, because a joining replica blocks purges.
+///
+/// If a wiped replica is already stuck joining, back up the keyspace that it lacks. Then stop and
+/// `forget` the voter that has this keyspace. Writes that only this voter holds are lost.
 pub const KEYSPACES_MAX: usize = 256;
 
 /// The maximum number of keys queued for sending to one replica in the background. Further keys are
