@@ -16,6 +16,14 @@ use chinwag_core::rpc::{AppError, CallPart, Fingerprint, LayoutHashes};
 /// A handler's error is compared only if the method declares it, as with `error = E` of the macros.
 /// Otherwise `Status::app_error` returns `None` for an error whose type has changed.
 ///
+/// `Millis(u64)` and `Seconds(u64)` have the same layout, so a change from one to the other is not
+/// detected. To detect such a change, give `Millis` a tag from the start: `#[layout(tag = "ms")]`.
+/// The tag is part of the layout, so calls fail with `SchemaMismatch` after a change to `Seconds`.
+///
+/// Layouts are not compared if the caller sends no layout. That happens with old chinwag releases,
+/// and with a hand-written `impl Message` that lacks `LAYOUTS`. `#[service(strict)]` refuses such
+/// callers.
+///
 /// ```
 /// use chinwag::{Layout, Layouts, Message};
 ///

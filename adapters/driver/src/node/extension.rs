@@ -19,6 +19,9 @@ use crate::node::handle::Node;
 /// `init` runs in the caller's task, without a time limit. The node neither lists nor orders its
 /// extensions. If one is added twice, its second `add_service` fails.
 ///
+/// To depend on another extension, give your settings struct a field for the other extension's
+/// handle. The handle is the value that `add_extension` returns.
+///
 /// ```
 /// use chinwag::{AddServiceError, ClusterExtension, Node};
 ///

@@ -113,6 +113,10 @@ pub trait Service: Sized + Send + Sync + 'static {
     ///
     /// A call without a deadline waits for its turn, unless the node is leaving.
     ///
+    /// A leaving node must finish its calls within `drain_timeout`. During a leave, a queued call
+    /// may start as late as halfway through `drain_timeout`. Its handler then has only the other
+    /// half. So set `drain_timeout` to twice the duration of your slowest handler.
+    ///
     /// A handler keeps its place while it makes a call. So handlers that call the same service,
     /// here or on another node, can wait for each other until their deadlines.
     fn handlers_max(&self) -> Option<usize> {
