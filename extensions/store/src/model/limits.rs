@@ -39,8 +39,9 @@ pub const KEYSPACE_LEN_MAX: usize = 255;
 /// the digests of all keyspaces in one message.
 ///
 /// If the replicas together have more keyspaces, the log names keyspaces that do not fit. Delete
-/// all keys of another keyspace. The store purges that keyspace after the time `purge_after`. Until
-/// then, do not add or wipe a replica, because a joining replica blocks purges.
+/// all keys of another keyspace that you no longer need. The store purges that keyspace after the
+/// time `purge_after`. Until then, do not add or wipe a replica, because a joining replica blocks
+/// purges.
 ///
 /// If a wiped replica is already stuck joining, back up the keyspace that it lacks. Then stop and
 /// `forget` the voter that has this keyspace. Writes that only this voter holds are lost.
