@@ -43,8 +43,9 @@ pub const KEYSPACE_LEN_MAX: usize = 255;
 /// time `purge_after`. Until then, do not add or wipe a replica, because a joining replica blocks
 /// purges.
 ///
-/// If a wiped replica is already stuck joining, back up the keyspace that it lacks. Then stop and
-/// `forget` the voter that has this keyspace. Writes that only this voter holds are lost.
+/// If a wiped replica is already stuck joining, save the documents of the keyspace that it lacks.
+/// Read them with `scan` on each replica, because an export can fail or omit this keyspace. Then
+/// stop and `forget` the voter that has the keyspace. Writes that only this voter holds are lost.
 pub const KEYSPACES_MAX: usize = 256;
 
 /// The maximum number of keys queued for sending to one replica in the background. Further keys are
