@@ -104,6 +104,14 @@ impl Hosts {
         Ok(())
     }
 
+    /// Makes later connections of the host at index `place` use CUBIC. Without this, they use the
+    /// congestion control of this system.
+    pub fn use_cubic(&self, place: usize) -> io::Result<()> {
+        let Host { name, interface, .. } = &self.hosts[place];
+        let network = format!("{}/24", addr(0));
+        ip(&["-n", name, "route", "change", &network, "dev", interface, "congctl", "cubic"])
+    }
+
     /// Returns the `nsenter` argument that enters the host at index `place`.
     pub fn entry(&self, place: usize) -> String {
         format!("--net=/run/netns/{}", self.hosts[place].name)

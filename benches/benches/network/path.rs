@@ -91,11 +91,12 @@ impl Path {
         // With a short queue, the device would drop the bursts of an unlimited link.
         let script = format!(
             "ip link set {interface} mtu {mtu} txqueuelen 20000
-            ip route change 192.0.2.0/24 dev {interface} congctl cubic
             echo 4096 16384 {send_buffer} >/proc/sys/net/ipv4/tcp_wmem
             echo 4096 131072 33554432 >/proc/sys/net/ipv4/tcp_rmem"
         );
         chinwag_hosts::run("nsenter", &[&hosts.entry(place), "sh", "-ec", &script])?;
+        hosts.use_cubic(place)?;
+
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         runtime.worker_threads(1).on_thread_start(hosts.thread_entry(place)).enable_all().build()
     }
