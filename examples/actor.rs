@@ -15,7 +15,8 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chinwag::{AddServiceError, Node, Status, View, message, service};
+use chinwag::error::AddServiceError;
+use chinwag::{Node, Status, View, message, service};
 use chinwag_sim::{World, check, millis, secs};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, interval, sleep};

@@ -7,12 +7,14 @@ use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, ToSocketAddrs as _};
 use std::{collections::BTreeMap, error::Error, process::ExitCode, sync::LazyLock};
 
+use chinwag::cluster::{Epoch, Metadata};
+use chinwag::messages::Message;
 use chinwag::protocol::membership::{Dialed, Local};
 use chinwag::protocol::stack::{Call, Event, Output, PeerRequest, SocketId, Stack};
 use chinwag::protocol::time::{Instant, Now, WallTime};
 use chinwag::protocol::{clock::SharedHlc, endpoint::Endpoint, rpc, seal::Seal};
 use chinwag::secure::{Ring, Session, Tls};
-use chinwag::{Bytes, Code, Config, Epoch, Member, Message, Metadata, NodeId, Secret, Status};
+use chinwag::{Bytes, Code, Config, Member, NodeId, Secret, Status};
 use chinwag::{Timestamp, View, message, messages::call_fingerprint};
 use mio::net::{TcpListener, TcpStream, UdpSocket};
 use mio::{Events, Interest, Poll, Token, Waker};

@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use chinwag_tokio::chinwag::Node;
-use chinwag_tokio::{
-    Code, Config, Context, Message, NodeId, Role, Service, Status, View, message, service,
-};
+use chinwag_tokio::messages::Message;
+use chinwag_tokio::server::Role;
+use chinwag_tokio::{Code, Config, Context, NodeId, Service, Status, View, message, service};
 
 /// The length of a replica's pause, similar to a garbage collection or a slow disk access.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -238,7 +238,7 @@ mod tests {
                 if node.id() != NodeId::new(1) {
                     node.add_service(replica.clone())?;
                 }
-                Ok::<_, chinwag_tokio::AddServiceError>(replica)
+                Ok::<_, chinwag_tokio::error::AddServiceError>(replica)
             };
             let (mut nodes, handles) = world.cluster_of(4, boot).await;
             let client = nodes.remove(0);

@@ -9,7 +9,9 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chinwag::{ClusterExtension, Event, MetadataError, Node, NodeId, Snapshot, Watch, WeakNode};
+use chinwag::cluster::{Snapshot, WeakNode};
+use chinwag::error::MetadataError;
+use chinwag::{ClusterExtension, Event, Node, NodeId, Watch};
 use chinwag_tokio::{Config, Node as TokioNode};
 use futures_lite::future::or;
 use tokio::sync::watch;

@@ -13,7 +13,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use chinwag_tokio::protocol::rpc;
-use chinwag_tokio::{CallInfo, Code, Context, Interceptor, Node, Outgoing, Role, Status, service};
+use chinwag_tokio::server::{CallInfo, Interceptor, Role};
+use chinwag_tokio::{Code, Context, Node, Outgoing, Status, service};
 use opentelemetry::baggage::BaggageExt as _;
 use opentelemetry::propagation::{Extractor, Injector, TextMapCompositePropagator};
 use opentelemetry::trace::{Status as SpanStatus, TraceContextExt as _, TracerProvider as _};

@@ -17,9 +17,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use chinwag::{
-    Code, Context, Group, Identity, Node, Outgoing, Picks, Status, View, WeakNode, message, service,
-};
+use chinwag::cluster::WeakNode;
+use chinwag::select::{Group, Picks};
+use chinwag::{Code, Context, Identity, Node, Outgoing, Status, View, message, service};
 use chinwag_admin::Admin;
 use chinwag_examples::web::{self, Answer, answer};
 use chinwag_tokio::Secret;

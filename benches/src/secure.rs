@@ -16,7 +16,8 @@ use std::task::{Context, Poll, Waker};
 
 use chinwag::fuzzing::{self, Encryption};
 use chinwag::runtime::Stream;
-use chinwag::{NodeId, Secret, SecurityMode};
+use chinwag::security::SecurityMode;
+use chinwag::{NodeId, Secret};
 use chinwag_core::clock::Timestamp;
 use chinwag_core::id::{Epoch, Fence};
 use chinwag_core::seal::OVERHEAD;

@@ -15,8 +15,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::Node;
+use chinwag::cluster::WeakNode;
+use chinwag::monitoring::{OPENMETRICS_END, OPENMETRICS_TYPE};
 use chinwag::runtime::BoxFuture;
-use chinwag::{Node, OPENMETRICS_END, OPENMETRICS_TYPE, WeakNode};
 use futures_util::future::{Either, select};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};

@@ -3,7 +3,8 @@
 
 use std::ops::Range;
 
-use chinwag::{AddServiceError, Node, Timestamp};
+use chinwag::error::AddServiceError;
+use chinwag::{Node, Timestamp};
 use chinwag_sim::{World, check_bytes};
 use chinwag_store::{Document, Key, RedbStorage, Storage, Version};
 

@@ -2,7 +2,8 @@
 //! replica lies: each field of its requests and answers comes from the input (the store's
 //! `PROTOCOL.md` §6.6).
 
-use chinwag::{AddServiceError, Bytes, Consistency, Node};
+use chinwag::error::AddServiceError;
+use chinwag::{Bytes, Consistency, Node};
 use chinwag_sim::{World, check_bytes, millis};
 use chinwag_store::fuzzing::{Honest, KEYS};
 

@@ -16,9 +16,10 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
+use chinwag::Secret;
 use chinwag::fuzzing::Encryption;
 use chinwag::runtime::Stream;
-use chinwag::{Secret, SecurityMode};
+use chinwag::security::SecurityMode;
 use chinwag_sim::choices::Bytes;
 use chinwag_sim::node::Engine;
 

@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use chinwag::View;
 use chinwag::limits::DEPTH_MAX;
-use chinwag::{Body, Payload, View};
+use chinwag::messages::{Body, Payload};
 use rkyv::util::AlignedVec;
 
 use crate::input::Input;

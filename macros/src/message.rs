@@ -71,7 +71,7 @@ impl Arguments {
     fn impls(&self, root: &Path, input: &DeriveInput) -> TokenStream {
         let mut generics = input.generics.clone();
         if !generics.params.is_empty() {
-            let bound = parse_quote!(Self: #root::Payload + #root::Described);
+            let bound = parse_quote!(Self: #root::messages::Payload + #root::messages::Described);
             generics.make_where_clause().predicates.push(bound);
         }
         let (parameters, arguments, bounds) = generics.split_for_impl();
@@ -85,18 +85,23 @@ impl Arguments {
         };
         let mut impls = TokenStream::new();
         if self.wire.name.is_some() {
-            impls.extend(implement(quote!(Message), self.wire.items(root, &quote!(Message))));
+            impls.extend(implement(
+                quote!(messages::Message),
+                self.wire.items(root, &quote!(messages::Message)),
+            ));
             impls.extend(
-                self.wire.stream_items(root).map(|items| implement(quote!(Streaming), items)),
+                self.wire
+                    .stream_items(root)
+                    .map(|items| implement(quote!(messages::Streaming), items)),
             );
         }
         if let Some(name) = &self.app_error {
             let items = quote! {
                 const NAME: &'static str = #name;
-                const LAYOUT: ::core::option::Option<#root::TypeLayout> =
-                    ::core::option::Option::Some(#root::TypeLayout::of::<Self>());
+                const LAYOUT: ::core::option::Option<#root::messages::TypeLayout> =
+                    ::core::option::Option::Some(#root::messages::TypeLayout::of::<Self>());
                 fn layout_hash() -> ::core::option::Option<#root::protocol::layout::LayoutHash> {
-                    #root::Layouts::error_hash::<Self>()
+                    #root::messages::Layouts::error_hash::<Self>()
                 }
                 fn __explain(
                     &self,
@@ -105,7 +110,7 @@ impl Arguments {
                     #root::__private::explain_payload(self, __error)
                 }
             };
-            impls.extend(implement(quote!(AppError), items));
+            impls.extend(implement(quote!(messages::AppError), items));
         }
         impls
     }

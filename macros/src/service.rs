@@ -174,8 +174,8 @@ impl Service {
             #[doc = #doc]
             #[derive(Clone, Debug)]
             #[allow(dead_code)]
-            #vis struct #wrapper<T = #root::Never>(pub T);
-            impl #ident for #root::Never { #(#unreachable)* }
+            #vis struct #wrapper<T = #root::messages::Never>(pub T);
+            impl #ident for #root::messages::Never { #(#unreachable)* }
         };
         let server = (parse_quote!(#wrapper<__T>), parse_quote!(<__T: #ident>));
         let called = (parse_quote!(#wrapper), Generics::default());
@@ -208,7 +208,7 @@ impl Service {
                 const HAS_OWN_MAILBOX: bool = #has_own_mailbox;
                 #limit
                 #needs
-                fn methods(__methods: &mut #root::Methods<Self>) { #(#enrolments)* }
+                fn methods(__methods: &mut #root::server::Methods<Self>) { #(#enrolments)* }
             }
             #(#methods)*
             #(#handlers)*

@@ -89,7 +89,7 @@ impl Wire {
             type Reply = #reply;
             const NAME: &'static str = #name;
             const IDEMPOTENT: bool = #is_idempotent;
-            const LAYOUTS: #root::Layouts = #root::Layouts::#of #(.with_error::<#error>())*;
+            const LAYOUTS: #root::messages::Layouts = #root::messages::Layouts::#of #(.with_error::<#error>())*;
             const __IS_ERROR: #root::__private::ErrorTest = {
                 #[allow(unused_imports)]
                 use #root::__private::Opaque as _;
@@ -101,8 +101,9 @@ impl Wire {
 
     /// The items of `impl Streaming`, if the method streams.
     pub(crate) fn stream_items(&self, root: &Path) -> Option<TokenStream> {
-        let [incoming, outgoing] = [&self.incoming, &self.outgoing]
-            .map(|chunk| chunk.as_ref().map_or_else(|| quote!(#root::Never), |ty| quote!(#ty)));
+        let [incoming, outgoing] = [&self.incoming, &self.outgoing].map(|chunk| {
+            chunk.as_ref().map_or_else(|| quote!(#root::messages::Never), |ty| quote!(#ty))
+        });
         let len_max = self.chunk_len_max.iter();
         let is_subscription = self.subscription.is_some();
         let checks = [

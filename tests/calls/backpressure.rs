@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-use chinwag::StreamCall;
+use chinwag::client::StreamCall;
 use chinwag_tests::authority::{Authority, FOR_EVER, reload};
 use futures_util::{StreamExt, stream};
 

@@ -2,7 +2,8 @@
 
 use std::cell::Cell;
 
-use chinwag::{Nearest, Raw, Spread};
+use chinwag::Raw;
+use chinwag::select::{Nearest, Spread};
 use chinwag_share::{Item, TopicsExtension};
 use chinwag_tests::log::Log;
 use futures_lite::future::or;

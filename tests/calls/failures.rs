@@ -3,7 +3,8 @@
 use std::future::poll_fn;
 use std::pin::pin;
 
-use chinwag::{CallInfo, Interceptor, Role, message};
+use chinwag::message;
+use chinwag::server::{CallInfo, Interceptor, Role};
 use chinwag_sim::fault::Fault;
 use chinwag_tests::cases::{check_cases, in_turn};
 use futures_util::future::{Either, select};

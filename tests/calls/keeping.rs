@@ -83,8 +83,8 @@ impl Part {
     /// Calls `M` with `BODY_LEN` bytes in this place.
     async fn call<M>(self, client: &Client<Shelf>) -> Result<(), Status>
     where
-        M: chinwag::Method<Request = Raw>,
-        Shelf: chinwag::Handler<M>,
+        M: chinwag::messages::Method<Request = Raw>,
+        Shelf: chinwag::server::Handler<M>,
     {
         let (bytes, empty) = (zeros(BODY_LEN), zeros(0));
         let request = match self {
@@ -183,7 +183,8 @@ fn s5_12_4_a_message_is_charged_until_its_handler_ends_and_not_until_its_receipt
         }
 
         let stats = nodes[1].stats();
-        let begun = stats.method(chinwag::Role::Inbound, "shelf", "stall").expect("called").calls;
+        let begun =
+            stats.method(chinwag::server::Role::Inbound, "shelf", "stall").expect("called").calls;
         let budget = small_limits().request_budget as usize;
         assert!(begun <= (budget / BODY_LEN) as u64, "{begun} handlers hold their message");
     });

@@ -1,7 +1,8 @@
 //! Calls during a leave (`docs/protocol.md` §5.9.5), and the guards that delay it (§4.11.5).
 
 use chinwag::limits::LEAVE_GUARD_WAIT_MAX;
-use chinwag::{Context, Health, service};
+use chinwag::monitoring::Health;
+use chinwag::{Context, service};
 use chinwag_tests::log::Log;
 use chinwag_tests::seeds;
 

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use chinwag::error::AddServiceError;
 use chinwag::protocol::rng::Rng;
-use chinwag::{AddServiceError, Bytes, Context, Outgoing, service};
+use chinwag::{Bytes, Context, Outgoing, service};
 use chinwag_tests::cases::{case, check_cases, combine, in_turn};
 use chinwag_tests::seeds;
 use tokio::sync::Semaphore;

@@ -36,8 +36,9 @@ mod zeros;
 
 use std::time::Duration;
 
+use chinwag::cluster::OnRuntime;
 use chinwag::protocol::rpc;
-use chinwag::{Builder, Client, Code, Config, Guest, Node, OnRuntime, Status};
+use chinwag::{Builder, Client, Code, Config, Guest, Node, Status};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::keys::secret;

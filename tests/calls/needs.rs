@@ -1,6 +1,9 @@
 //! Services and methods that need a condition of their node (`docs/protocol.md` §5.5.6).
 
-use chinwag::{AddServiceError, Condition, Outgoing, Spread, service};
+use chinwag::error::AddServiceError;
+use chinwag::monitoring::Condition;
+use chinwag::select::Spread;
+use chinwag::{Outgoing, service};
 
 use super::*;
 

@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use chinwag::{CallInfo, Interceptor, Outgoing, Role, service};
+use chinwag::server::{CallInfo, Interceptor, Role};
+use chinwag::{Outgoing, service};
 use chinwag_tests::life::lock;
 
 use super::*;

@@ -1,7 +1,9 @@
 //! The methods for porting a program from an RPC library that calls by address (`docs/porting.md`).
 
+use chinwag::client::NodeOrGuest;
+use chinwag::cluster::Snapshot;
 use chinwag::codec::Cbor;
-use chinwag::{Bytes, Context, NodeOrGuest, Raw, Snapshot, service};
+use chinwag::{Bytes, Context, Raw, service};
 
 use super::*;
 
@@ -101,7 +103,7 @@ fn a_balanced_client_can_include_its_own_node() {
         assert_eq!(called(all().among(&without(2))).await, [3, 0, 3]);
         for key in 0..6 {
             let owner = nodes[0].owners([key], 1).expect("there are members")[0];
-            let desk = DeskClient(all().selector(chinwag::Rendezvous::new(&[key])));
+            let desk = DeskClient(all().selector(chinwag::select::Rendezvous::new(&[key])));
             assert_eq!(desk.ask().await.expect("answered").0, owner.get());
         }
         nodes[0].remove_service::<Desk>();

@@ -7,8 +7,9 @@ mod outage;
 mod program;
 mod silence;
 
+use chinwag::Balanced;
 use chinwag::protocol::rng::Rng;
-use chinwag::{Balanced, Nearest, PowerOfTwo, Rendezvous};
+use chinwag::select::{Nearest, PowerOfTwo, Rendezvous};
 use chinwag_tests::cases::{case, check_cases, combine, in_turn};
 use chinwag_tests::log::Log;
 use futures_lite::future::or;
@@ -203,7 +204,7 @@ fn the_next_region_shares_the_calls_of_a_sick_one_also_long_after_a_common_outag
         cluster.caller.set_selector(Nearest);
         let failing = |id| (id, Sickness::Fails(Code::Internal));
         cluster.set_sick((2..=8).map(failing));
-        cluster.load_with(1, |it| it.selector(chinwag::Spread), || 20).await;
+        cluster.load_with(1, |it| it.selector(chinwag::select::Spread), || 20).await;
         world.run_for(secs(70)).await;
         cluster.set_sick((2..=4).map(failing));
         let outcome = cluster.load(2).await;

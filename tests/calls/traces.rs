@@ -1,6 +1,7 @@
 //! A nested call carries the headers of its trace, as far as they fit.
 
-use chinwag::{Context, TraceContext, service};
+use chinwag::monitoring::TraceContext;
+use chinwag::{Context, service};
 
 use super::*;
 
@@ -48,7 +49,7 @@ fn the_state_follows_its_own_trace_and_never_makes_the_headers_too_large() {
         ("invalid", |it| it, ""),
         (PARENT, |it| it.header("tracestate", b"own=1").expect("it fits"), "parent own=1"),
         (PARENT, |it| it.traced(TraceContext::new(7, 7, true).expect("valid")), "parent"),
-        (PARENT, |it| it.with_options(chinwag::CallOptions::new()), "parent a=1 b=2"),
+        (PARENT, |it| it.with_options(chinwag::client::CallOptions::new()), "parent a=1 b=2"),
         (PARENT, filled::<8_100>, "parent"),
         (PARENT, filled::<8_180>, ""),
     ];

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 use std::time::Duration;
 
+use chinwag::messages::Message;
+use chinwag::select::{NodeSelector, Picks, SelectError, Topology};
+use chinwag::server::Handler;
 use chinwag::{
-    Bytes, Consistency, Context, Handler, Incoming, Message, Node, NodeSelector, Outgoing, Picks,
-    Raw, SelectError, Status, Topology, View, message, service,
+    Bytes, Consistency, Context, Incoming, Node, Outgoing, Raw, Status, View, message, service,
 };
 use chinwag_sim::{World, millis, secs};
 use tokio::sync::Semaphore;

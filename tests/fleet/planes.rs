@@ -1,6 +1,7 @@
 //! Networks that block UDP, or silently drop established connections.
 
-use chinwag::{Config, Event, Planes};
+use chinwag::cluster::Planes;
+use chinwag::{Config, Event};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{check, millis, secs};
 

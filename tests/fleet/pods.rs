@@ -12,7 +12,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{Builder, Config, Event, Health, Member, Node, OnRuntime, Watch};
+use chinwag::cluster::OnRuntime;
+use chinwag::monitoring::Health;
+use chinwag::{Builder, Config, Event, Member, Node, Watch};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, millis, secs};
 
@@ -244,7 +246,7 @@ impl Fleet {
             let is_near = |other: &&u32| self.apart.contains(other) == self.apart.contains(&host);
             let near: BTreeSet<u32> =
                 awake.iter().filter(is_near).copied().filter(|&other| other != host).collect();
-            let (view, health) = (self.node(host).view(), self.node(host).health());
+            let (view, health) = (self.node(host).members(), self.node(host).health());
             let seen: BTreeSet<u32> = view.members().iter().map(host_of).collect();
             let is_alone = near.is_empty() && self.pods.len() > 1;
             let (oracle, holds) = if is_alone {

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use chinwag::{Config, Health, State};
+use chinwag::Config;
+use chinwag::cluster::State;
+use chinwag::monitoring::Health;
 use chinwag_sim::{check, millis, secs};
 
 use super::pods::{Fleet, hold};
@@ -61,8 +63,8 @@ fn s4_7_2_a_node_that_restarts_learns_who_has_died_and_left() {
         hold(fleet.settle().await);
         let node = world.restart(0).await;
         world.run_for(secs(1)).await;
-        let gone = |it: &chinwag::GoneMember| (it.member.id.get(), it.member.state);
-        let mut gone: Vec<_> = node.view().gone().iter().map(gone).collect();
+        let gone = |it: &chinwag::cluster::GoneMember| (it.member.id.get(), it.member.state);
+        let mut gone: Vec<_> = node.members().gone().iter().map(gone).collect();
         gone.sort_unstable();
         assert_eq!(gone, [(4, State::Left), (5, State::Dead)]);
     });

@@ -37,7 +37,7 @@ fn values_beyond_the_limits_are_refused() {
         node.set_metadata_entry("a", &"x".repeat(250)).expect("it fits");
         node.set_metadata_entry("b", &"x".repeat(245)).expect("it fits");
         assert_fails(leases.leader("0"), "cannot be announced");
-        node.set_metadata(chinwag::Metadata::new()).expect("it fits");
+        node.set_metadata(chinwag::cluster::Metadata::new()).expect("it fits");
         let names = (0..NAMES_MAX).map(|name| leases.leader(&name.to_string()).expect("added"));
         let _names: Vec<_> = names.collect();
         assert_fails(leases.leader("more"), "use more slots");

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{Metadata, Node, NodeId};
+use chinwag::cluster::Metadata;
+use chinwag::{Node, NodeId};
 use chinwag_leases::limits::SLOTS_MAX;
 use chinwag_leases::{HandOverError, Lease, Leases, Slots};
 use chinwag_sim::check::At;
@@ -218,7 +219,12 @@ fn a_node_withdraws_and_returns_and_an_observer_only_routes() {
         slots.clear();
         assert_eq!(held().await, [0, 0, 0]);
         assert!(
-            nodes.iter().all(|node| node.view().local().metadata.get("chinwag.leases").is_none())
+            nodes.iter().all(|node| node
+                .members()
+                .local()
+                .metadata
+                .get("chinwag.leases")
+                .is_none())
         );
 
         // The name can be reopened with another slot count. Holding a lease keeps the node

@@ -5,9 +5,9 @@ use std::future::ready;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
-use chinwag::{
-    Builder, Client, ClusterExtension, Config, Consistency, GuestBuilder, Methods, Node,
-};
+use chinwag::cluster::GuestBuilder;
+use chinwag::server::Methods;
+use chinwag::{Builder, Client, ClusterExtension, Config, Consistency, Node};
 use chinwag_leases::{Lease, Leases, Slots};
 use chinwag_share::{Registry, RegistryExtension, Topics, TopicsExtension};
 use chinwag_sim::World;

@@ -4,9 +4,11 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use chinwag::messages::Method;
 use chinwag::protocol::id::fnv1a;
 use chinwag::protocol::rpc::Fingerprint;
-use chinwag::{Bytes, Code, Context, Handler, Method, Node, Raw, Status, service};
+use chinwag::server::Handler;
+use chinwag::{Bytes, Code, Context, Node, Raw, Status, service};
 use chinwag_leases::Leases;
 use chinwag_share::{RegistryExtension, TopicsExtension};
 use chinwag_sim::fault::DiskFault;

@@ -1,6 +1,8 @@
 //! How a guest chooses its source, and when it moves on (`docs/protocol.md` §5.15.6, §5.15.7).
 
-use chinwag::{Config, ConnectError, Guest, Health, Node};
+use chinwag::error::ConnectError;
+use chinwag::monitoring::Health;
+use chinwag::{Config, Guest, Node};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::keys::secret;
 use chinwag_tests::life::desk::PeerClient;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
+use chinwag::cluster::WorkGuard;
 use chinwag::protocol::rpc;
-use chinwag::{Config, Consistency, Node, NodeRuntime, Raw, WorkGuard, service};
+use chinwag::{Config, Consistency, Node, NodeRuntime, Raw, service};
 use chinwag_leases::Leases;
 use chinwag_share::{Item, TopicsExtension};
 use chinwag_sim::fault::Quality;

@@ -4,8 +4,9 @@ use std::future::pending;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chinwag::cluster::WorkGuard;
 use chinwag::protocol::rpc;
-use chinwag::{Config, Consistency, Node, NodeRuntime, Status, WorkGuard};
+use chinwag::{Config, Consistency, Node, NodeRuntime, Status};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::life::{Error, lock};
 use chinwag_tests::log::Log;

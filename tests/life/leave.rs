@@ -185,7 +185,7 @@ fn an_open_handler_uses_balanced_while_all_other_members_are_replaced() {
         nodes[0].remove_service::<Peer>();
         let (leaver, mut events) = (nodes[3].clone(), nodes[3].watch());
         let job = async move {
-            let is_replaced = |view: &chinwag::Snapshot| {
+            let is_replaced = |view: &chinwag::cluster::Snapshot| {
                 view.members().iter().map(|member| member.id.get()).eq([1, 5])
             };
             leaver.wait_for(is_replaced, secs(10)).await.expect("the view is current");

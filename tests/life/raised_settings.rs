@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use chinwag::cluster::OnRuntime;
 use chinwag::protocol::rpc;
-use chinwag::{Builder, Config, Context, Node, OnRuntime, Raw, service};
+use chinwag::{Builder, Config, Context, Node, Raw, service};
 use chinwag_leases::Leases;
 use chinwag_leases::limits::TERM_DEFAULT;
 use chinwag_share::limits::{MEMBER_WAIT_MAX, TIMEOUT_DEFAULT};

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
-use chinwag::{ConditionState, Consistency, Health, Node};
+use chinwag::monitoring::{ConditionState, Health};
+use chinwag::{Consistency, Node};
 use chinwag_leases::Leases;
 use chinwag_sim::{check, secs};
 use chinwag_store::{MemoryStorage, StoreExtension};

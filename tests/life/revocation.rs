@@ -1,6 +1,7 @@
 //! Three of four nodes reload a revocation list that names the fourth, and one then evicts it.
 
-use chinwag::{Config, Health, Node};
+use chinwag::monitoring::Health;
+use chinwag::{Config, Node};
 use chinwag_sim::{World, check, secs};
 use chinwag_tests::authority::{Authority, FOR_EVER, reload};
 use chinwag_tests::keys::secret;

@@ -2,7 +2,9 @@
 
 use std::future::pending;
 
-use chinwag::{Health, Node, RunError};
+use chinwag::Node;
+use chinwag::error::RunError;
+use chinwag::monitoring::Health;
 use chinwag_sim::{check, secs};
 use chinwag_store::StoreExtension;
 use chinwag_tests::life::Error;
@@ -33,7 +35,7 @@ fn a_node_is_unready_until_its_set_up_has_ended_although_that_awaits_ready() {
         assert_eq!(node.readiness().to_string(), "set-up is waiting: it is starting");
         running.await.expect("it was stopped");
         assert_eq!(statuses(node), [503; 3]);
-        assert_eq!(nodes[1].members().gone()[0].member.state, chinwag::State::Left);
+        assert_eq!(nodes[1].members().gone()[0].member.state, chinwag::cluster::State::Left);
     });
 }
 

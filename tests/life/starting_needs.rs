@@ -1,6 +1,7 @@
 //! Methods and slots that need a condition which has never been met (`docs/protocol.md` §5.5.6).
 
-use chinwag::{Code, Condition, Context, Incoming, Node, NodeId, NodeRuntime, Status, service};
+use chinwag::monitoring::Condition;
+use chinwag::{Code, Context, Incoming, Node, NodeId, NodeRuntime, Status, service};
 use chinwag_leases::Leases;
 use chinwag_sim::{check, millis, secs};
 use chinwag_tests::life::parts::Parts;

@@ -4,7 +4,9 @@ use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use chinwag::{Health, Node, NodeRuntime, RunError};
+use chinwag::error::RunError;
+use chinwag::monitoring::Health;
+use chinwag::{Node, NodeRuntime};
 use chinwag_sim::{check, secs};
 use chinwag_tests::life::Error;
 use chinwag_tests::log::Log;
@@ -38,7 +40,7 @@ fn an_error_or_a_panic_of_a_critical_task_ends_the_run_with_a_leave() {
         let failed = run_with(&nodes[0], fail_after(1), world.run_for(secs(60))).await;
         assert_eq!(failed, Err("task worker has failed: the queue is gone".into()));
         assert_eq!(log.of(1, "the queue is gone").len(), 1);
-        assert_eq!(nodes[2].members().gone()[0].member.state, chinwag::State::Left);
+        assert_eq!(nodes[2].members().gone()[0].member.state, chinwag::cluster::State::Left);
 
         let failed = run_with(&nodes[1], async { panic!("on purpose") }, pending::<()>()).await;
         assert_eq!(failed, Err("task worker has failed: it panicked: on purpose".into()));

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chinwag::Codec;
 use chinwag::Node;
 use chinwag::codec::CborCodec;
+use chinwag::messages::Codec;
 use chinwag_openraft::bridge::{self, Machine, Proposal};
 use chinwag_openraft::{RedbLog, StartError};
 use chinwag_sim::check::At;

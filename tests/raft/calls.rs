@@ -1,9 +1,8 @@
 //! Calls between members that openraft makes only in rare races. The test plays the leader.
 
-use chinwag::{
-    Cbor, Client, Context, Handler, Incoming, Method, Methods, Never, Node, Outgoing, Raw, Service,
-    Status, StreamHandler, Streaming,
-};
+use chinwag::messages::{Cbor, Method, Never, Streaming};
+use chinwag::server::{Handler, Methods, StreamHandler};
+use chinwag::{Client, Context, Incoming, Node, Outgoing, Raw, Service, Status};
 use chinwag_openraft::RedbLog;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis};

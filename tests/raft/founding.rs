@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
-use chinwag::{CallInfo, Node, NodeId, Role};
+use chinwag::server::{CallInfo, Role};
+use chinwag::{Node, NodeId};
 use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};

@@ -9,8 +9,8 @@ mod shapes;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use chinwag::Codec;
 use chinwag::codec::CborCodec;
+use chinwag::messages::Codec;
 use chinwag_openraft::bridge::Proposal;
 use openraft::Membership;
 use openraft::entry::RaftEntry;

@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{CallInfo, Code, Interceptor, Node, Role, Status};
+use chinwag::server::{CallInfo, Interceptor, Role};
+use chinwag::{Code, Node, Status};
 use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_sim::fault::{DiskFault, Fault, Quality};
 use chinwag_sim::{Handles, World, millis, secs};

@@ -54,7 +54,7 @@ struct Setup {
 
 /// Runs the replica of a node, and starts it again after a failure of the disk.
 async fn run_replica(
-    node: chinwag::WeakNode,
+    node: chinwag::cluster::WeakNode,
     voters: &'static [u64],
     disk: Disk,
     map: Map,

@@ -1,6 +1,6 @@
 //! Groups of one name that meet after a recovery.
 
-use chinwag::Health;
+use chinwag::monitoring::Health;
 use chinwag_openraft::{Replicated, Settings};
 use chinwag_sim::{World, millis, secs};
 use chinwag_tests::cases::{case, check_cases};

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use chinwag::{CallInfo, Code, Interceptor, Role, Status};
+use chinwag::server::{CallInfo, Interceptor, Role};
+use chinwag::{Code, Status};
 use chinwag_openraft::Settings;
 use chinwag_sim::{check, secs};
 

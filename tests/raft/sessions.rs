@@ -10,7 +10,8 @@ mod table;
 
 use std::num::NonZeroU32;
 
-use chinwag::{Node, Role, Status};
+use chinwag::server::Role;
+use chinwag::{Node, Status};
 use chinwag_openraft::{Once, RedbLog, Replicated, Sessions, Settings};
 use chinwag_sim::{Handles, World, secs};
 

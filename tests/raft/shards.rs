@@ -5,7 +5,9 @@ mod loading;
 mod many;
 mod moves;
 
-use chinwag::{Guest, Health, Node, Role};
+use chinwag::monitoring::Health;
+use chinwag::server::Role;
+use chinwag::{Guest, Node};
 use chinwag_openraft::{Once, RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
@@ -360,10 +362,10 @@ fn a_leader_that_completes_its_interrupted_removal_steps_down() {
         for host in [1, 2] {
             let runtime = node(&world, host).runtime();
             let end = runtime.now().mono + secs(5);
-            let refuse = Refuse(move |call: &chinwag::CallInfo| {
+            let refuse = Refuse(move |call: &chinwag::server::CallInfo| {
                 call.method().ends_with("vote") && runtime.now().mono < end
             });
-            node(&world, host).add_interceptor(chinwag::Role::Outbound, refuse);
+            node(&world, host).add_interceptor(chinwag::server::Role::Outbound, refuse);
         }
         world.now_goes_wrong().kill(0);
         world.start(0).await;

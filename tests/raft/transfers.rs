@@ -1,6 +1,7 @@
 //! Replication of entries and snapshots that exceed one batch.
 
-use chinwag::{Node, Role};
+use chinwag::Node;
+use chinwag::server::Role;
 use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_sim::fault::{DiskFault, Quality};
 use chinwag_sim::{World, check, millis, secs};

@@ -2,7 +2,7 @@
 //! `calls` covers a snapshot that ends inside the log, and `shards::leaders` covers a leadership
 //! transfer that never expires.
 
-use chinwag::{CallInfo, Role};
+use chinwag::server::{CallInfo, Role};
 use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_sim::fault::{DiskFault, Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};

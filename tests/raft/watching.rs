@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use chinwag::{CallInfo, Health, Role};
+use chinwag::monitoring::Health;
+use chinwag::server::{CallInfo, Role};
 use chinwag_openraft::Settings;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};

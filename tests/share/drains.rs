@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use chinwag::cluster::State;
+use chinwag::cluster::{OnRuntime, State};
 use chinwag::protocol::rpc;
-use chinwag::{Builder, Config, Node, NodeId, OnRuntime};
+use chinwag::{Builder, Config, Node, NodeId};
 use chinwag_share::GapReason::Disconnected;
 use chinwag_share::{Change, SetError};
 use chinwag_sim::fault::Quality;
@@ -21,7 +21,7 @@ pub(crate) async fn in_drain<T>(world: &World, host: u32, work: impl Future<Outp
     let node = world.node(host).expect("it runs");
     let guard = node.work_guard("last job").expect("in time");
     let job = async {
-        while node.view().local().state != State::Left {
+        while node.members().local().state != State::Left {
             world.run_for(millis(50)).await;
         }
         let output = work.await;

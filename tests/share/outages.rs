@@ -193,7 +193,7 @@ fn a_leave_that_meets_a_join_causes_no_gap() {
             world.run_for(millis(1)).await;
         }
         let leaver = 1 + world.choose(2);
-        while leaver == 2 && world.node(2).is_some_and(|node| node.view().live() == 1) {
+        while leaver == 2 && world.node(2).is_some_and(|node| node.members().live() == 1) {
             world.run_for(millis(1)).await;
         }
         world.run_for((delay + millis(1)) * world.choose(100) / 10).await;

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{Bytes, Node, NodeId, WeakNode};
+use chinwag::cluster::WeakNode;
+use chinwag::{Bytes, Node, NodeId};
 use chinwag_sim::{World, millis, secs};
 use chinwag_store::{Document, Key, MemoryStorage, Storage, Store, StoreExtension};
 use chinwag_tests::hooked::{Call, Hooked, Hooks};

@@ -23,7 +23,7 @@ async fn start(id: u64, seeds: &[Node]) -> Node {
 
 async fn see_each_other(nodes: &[Node]) {
     for node in nodes {
-        let is_whole = |view: &chinwag::Snapshot| view.members().len() == nodes.len() - 1;
+        let is_whole = |view: &chinwag::cluster::Snapshot| view.members().len() == nodes.len() - 1;
         node.wait_for(is_whole, PATIENCE).await.expect("they connect");
     }
 }

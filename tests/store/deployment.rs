@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{Builder, Bytes, Config, Node, NodeId, OnRuntime, Timestamp, View};
+use chinwag::cluster::OnRuntime;
+use chinwag::{Builder, Bytes, Config, Node, NodeId, Timestamp, View};
 use chinwag_sim::{World, millis, secs};
 use chinwag_store::{
     Document, Key, Keyspace, OpenError, ReplicaState, Storage, Store, StoreExtension, Version,

@@ -1,6 +1,7 @@
 //! Replicas whose files fill their simulated disks.
 
-use chinwag::{Consistency, Health, Node};
+use chinwag::monitoring::Health;
+use chinwag::{Consistency, Node};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{Handles, World, check, secs};
 use chinwag_store::{Keyspace, RedbStorage, Store, StoreExtension};

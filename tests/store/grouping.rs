@@ -5,7 +5,8 @@ use std::io;
 use std::sync::{Arc, Mutex};
 
 use chinwag::Consistency::{All, None as Local, Quorum};
-use chinwag::{CallInfo, Interceptor, Node, Role, Status, Timestamp};
+use chinwag::server::{CallInfo, Interceptor, Role};
+use chinwag::{Node, Status, Timestamp};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Document, ReadError, Storage, Version, WriteError};

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chinwag::monitoring::Health;
 use chinwag::protocol::time::Instant;
-use chinwag::{Bytes, Consistency, Health, Node, NodeRuntime};
+use chinwag::{Bytes, Consistency, Node, NodeRuntime};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{IsKept, Key, Keyspace, ReadError, StoreExtension, WriteError};
 use chinwag_tests::hooked::{Call, Hooked, Hooks};

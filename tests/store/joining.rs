@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
+use chinwag::Bytes;
 use chinwag::Consistency::{All, LocalQuorum, None as Local, One, Quorum};
-use chinwag::{Bytes, Metadata};
+use chinwag::cluster::Metadata;
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{check, millis, secs};
 use chinwag_store::limits::{KEYSPACES_MAX, SCANNED_LEN_MAX};

@@ -8,7 +8,8 @@ use std::convert::Infallible;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use chinwag::{Bytes, WeakNode};
+use chinwag::Bytes;
+use chinwag::cluster::WeakNode;
 use chinwag_sim::{World, check, millis};
 use chinwag_store::{Document, Entry, Key, MemoryStorage, Storage, Version};
 

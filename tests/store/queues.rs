@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{CallInfo, Code, Consistency, Interceptor, Node, Role, Status};
+use chinwag::server::{CallInfo, Interceptor, Role};
+use chinwag::{Code, Consistency, Node, Status};
 use chinwag_sim::{Handles, World, check, millis, secs};
 use chinwag_store::{Keyspace, StoreExtension};
 use chinwag_tests::timed_disk::{Commits, Speed, TimedDisk};

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use chinwag::{Consistency, Health, Node};
+use chinwag::monitoring::Health;
+use chinwag::{Consistency, Node};
 use chinwag_sim::fault::{DiskFault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Keyspace, RedbStorage, StoreExtension};

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chinwag::{Builder, Certificates, Config, Node, Secret};
+use chinwag::security::Certificates;
+use chinwag::{Builder, Config, Node, Secret};
 use chinwag_sim::{World, secs};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, IsCa, Issuer,

@@ -2,7 +2,8 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use chinwag::{AddServiceError, Node};
+use chinwag::Node;
+use chinwag::error::AddServiceError;
 use chinwag_sim::{World, check};
 
 use crate::cases::BY_SEED;

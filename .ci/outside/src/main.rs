@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use chinwag_store::{MemoryStorage, StoreExtension};
 use chinwag_tokio::chinwag::Node;
-use chinwag_tokio::{
-    Config, Consistency, Context, Handler, Message, Methods, Service, Status, View, rkyv,
-};
+use chinwag_tokio::messages::Message;
+use chinwag_tokio::server::{Handler, Methods};
+use chinwag_tokio::{Config, Consistency, Context, Service, Status, View, rkyv};
 
 #[derive(rkyv::Archive, rkyv::Serialize)]
 #[rkyv(crate = rkyv)]

@@ -14,16 +14,18 @@ mod sockets;
 
 pub use adapter::Compio;
 pub use chinwag;
-// rustdoc would show every name of a glob, so the names to show follow it.
+#[doc(hidden)]
+pub use chinwag::__private;
 #[cfg(feature = "secure")]
 pub use chinwag::Secret;
-#[doc(hidden)]
-pub use chinwag::*;
+// Only the trait. The derive macro of that name is this crate's own.
+pub use chinwag::protocol::layout::Layout;
 pub use chinwag::{
     Balanced, Builder, ByView, Bytes, Client, Clock, ClusterExtension, Code, Config, Consistency,
     Context, Event, Identity, Incoming, Member, Members, NodeId, NodeRuntime, Outgoing, Raw,
-    Runtime, Status, Timestamp, View, Watch, body, client, cluster, codec, error, limits, messages,
-    monitoring, on, plain_point, point, protocol, rkyv, runtime, security, select, server, with,
+    Runtime, Service, Status, Timestamp, View, Watch, body, client, cluster, codec, error, limits,
+    messages, monitoring, node_runtime, on, plain_point, point, protocol, rkyv, runtime, security,
+    select, server, with,
 };
 #[cfg(feature = "macros")]
 pub use chinwag_macros::{

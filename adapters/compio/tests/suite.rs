@@ -10,10 +10,9 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use chinwag_compio::{
-    Compio, Context, Handler, LeaveError, Methods, Node, Runtime, Secret, SendWrapper, Service,
-    StartError, Status, View, WaitError,
-};
+use chinwag_compio::error::{LeaveError, StartError, WaitError};
+use chinwag_compio::server::{Handler, Methods};
+use chinwag_compio::{Compio, Context, Node, Runtime, Secret, SendWrapper, Service, Status, View};
 use chinwag_conformance::probe::{Hang, PATIENCE, cluster, echo, start};
 use chinwag_conformance::tools::{Tally, poll_and_drop};
 use chinwag_conformance::{Host, Story};

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::protocol::rpc;
-use chinwag::{Code, Node, Role};
+use chinwag::server::Role;
+use chinwag::{Code, Node};
 use futures_lite::future::{or, zip};
 
 use crate::Host;

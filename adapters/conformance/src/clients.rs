@@ -3,10 +3,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{
-    Bytes, CallInfo, Code, Consistency, Context, Interceptor, Node, Raw, Role, Status, TRACEPARENT,
-    TraceContext, View, message, service,
-};
+use chinwag::monitoring::{TRACEPARENT, TraceContext};
+use chinwag::server::{CallInfo, Interceptor, Role};
+use chinwag::{Bytes, Code, Consistency, Context, Node, Raw, Status, View, message, service};
 use futures_lite::future::{or, zip};
 
 use crate::Host;

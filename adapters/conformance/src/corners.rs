@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::protocol::rpc;
+use chinwag::server::{CallInfo, Interceptor, Role};
 use chinwag::{
-    CallInfo, Client, Code, Context, Incoming, Interceptor, Node, Outgoing, Raw, Role, Status,
-    View, message, service,
+    Client, Code, Context, Incoming, Node, Outgoing, Raw, Status, View, message, service,
 };
 use futures_lite::future::zip;
 

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use chinwag::error::ConnectError;
 use chinwag::protocol::rpc;
+use chinwag::server::{CallInfo, Interceptor, Role};
 use chinwag::{
-    CallInfo, Code, Config, ConnectError, Consistency, Context, Event, Guest, Interceptor, Node,
-    Role, Service, Status, View, message, service,
+    Code, Config, Consistency, Context, Event, Guest, Node, Service, Status, View, message, service,
 };
 
 use crate::Host;

@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use chinwag::client::StreamCall;
 use chinwag::protocol::membership::Planes;
 use chinwag::protocol::rpc;
-use chinwag::{
-    Client, Code, Config, Context, Node, Raw, Status, StreamCall, View, message, service,
-};
+use chinwag::{Client, Code, Config, Context, Node, Raw, Status, View, message, service};
 use futures_lite::future::zip;
 
 use crate::Host;

@@ -40,7 +40,7 @@ impl Library {
 
 impl ClusterExtension for Library {
     type Output = [u64; 2];
-    type Error = chinwag::AddServiceError;
+    type Error = chinwag::error::AddServiceError;
 
     async fn init(self, node: &Node) -> Result<[u64; 2], Self::Error> {
         yield_now().await;

@@ -4,8 +4,9 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use chinwag::error::StartError;
 use chinwag::runtime::Runtime;
-use chinwag::{Code, Config, Node, StartError};
+use chinwag::{Code, Config, Node};
 use futures_lite::future::{or, zip};
 
 use crate::counted::Counted;

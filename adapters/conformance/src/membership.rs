@@ -3,10 +3,11 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{
-    AddServiceError, BroadcastError, ClusterExtension, Config, Consistency, Event, EvictError,
-    LeaveError, Member, MetadataError, Node, Planes, SendError, Snapshot, WaitError, Watch,
+use chinwag::cluster::{Planes, Snapshot};
+use chinwag::error::{
+    AddServiceError, BroadcastError, EvictError, LeaveError, MetadataError, SendError, WaitError,
 };
+use chinwag::{ClusterExtension, Config, Consistency, Event, Member, Node, Watch};
 
 use crate::Host;
 use crate::patient_nodes::{cluster, start};
@@ -75,7 +76,7 @@ pub async fn a_restart_replaces_the_old_run(host: &dyn Host) {
     let epoch = new.epoch();
     assert!(epoch > old_epoch, "a later run");
     for (node, _) in &nodes {
-        let is_new = |view: &chinwag::Snapshot| {
+        let is_new = |view: &chinwag::cluster::Snapshot| {
             view.get(3.into()).is_some_and(|member| member.epoch == epoch)
         };
         node.wait_for(is_new, PATIENCE).await.expect("the new run");
@@ -237,7 +238,7 @@ pub async fn an_extension_uses_the_node_like_anybody(host: &dyn Host) {
     node.pin_metadata_entry("pinned", "1").expect("there is room");
     node.pin_metadata_entry("listen", &"x".repeat(1_000)).expect_err("it is too long");
     for (round, wanted) in [("1", Some("1")), ("2", Some("other"))] {
-        let metadata = chinwag::Metadata::new().with("round", round).expect("it is short");
+        let metadata = chinwag::cluster::Metadata::new().with("round", round).expect("it is short");
         node.set_metadata(metadata.with("pinned", "other").expect("short")).expect("it fits");
         let is_new = |view: &Snapshot| view.local().metadata.get("round") == Some(round);
         let view = node.wait_for(is_new, PATIENCE).await.expect("the view has it");
@@ -271,10 +272,10 @@ pub async fn after_its_end_a_node_says_so_to_every_verb(host: &dyn Host) {
     let node = &nodes[0].0;
     node.shutdown().await;
     assert_eq!(node.broadcast(b"all"), Err(BroadcastError::HasLeft));
-    assert_eq!(node.add_seed("db:7000"), Err(chinwag::AddSeedError::HasLeft));
-    assert_eq!(node.evict(2), Err(chinwag::EvictError::HasLeft));
+    assert_eq!(node.add_seed("db:7000"), Err(chinwag::error::AddSeedError::HasLeft));
+    assert_eq!(node.evict(2), Err(chinwag::error::EvictError::HasLeft));
     let moved = node.set_advertised(node.advertised_addr()).await;
-    assert_eq!(moved, Err(chinwag::AdvertiseError::HasLeft));
+    assert_eq!(moved, Err(chinwag::error::AdvertiseError::HasLeft));
     assert_eq!(node.send(2, b"one"), Err(SendError::HasLeft));
     assert_eq!(node.set_metadata_entry("key", "value"), Err(MetadataError::HasLeft));
     assert_eq!(node.remove_metadata_entry("key"), Err(MetadataError::HasLeft));

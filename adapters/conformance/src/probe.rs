@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{
-    Builder, Client, Config, Context, Epoch, Handler, Message, Methods, Node, OnRuntime, Service,
-    Status, View,
-};
+use chinwag::cluster::{Epoch, OnRuntime};
+use chinwag::messages::Message;
+use chinwag::server::{Handler, Methods};
+use chinwag::{Builder, Client, Config, Context, Node, Service, Status, View};
 use futures_lite::future::yield_now;
 
 use crate::Host;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use chinwag::{
-    AddServiceError, Code, Context, Fingerprint, Handler, Message, Methods, Service, Status, View,
-    message, service,
-};
+use chinwag::error::AddServiceError;
+use chinwag::messages::{Fingerprint, Message};
+use chinwag::server::{Handler, Methods};
+use chinwag::{Code, Context, Service, Status, View, message, service};
 use futures_lite::future::{or, zip};
 
 use crate::Host;

@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use chinwag::messages::{Message, Streaming};
 use chinwag::protocol::rpc;
-use chinwag::{
-    Bytes, Code, Context, Handler, Incoming, Message, Methods, Outgoing, Raw, Service, Status,
-    StreamHandler, Streaming, View,
-};
+use chinwag::server::{Handler, Methods, StreamHandler};
+use chinwag::{Bytes, Code, Context, Incoming, Outgoing, Raw, Service, Status, View};
 use futures_lite::StreamExt;
 use futures_lite::future::{or, zip};
 
@@ -444,7 +443,7 @@ pub async fn streams_and_calls_share_a_connection(host: &dyn Host) {
         assert_eq!(call.await, Ok(190 * number as u64));
     }
     let stats = one.stats();
-    let sum = stats.method(chinwag::Role::Outbound, "flows", "sum").expect("called");
+    let sum = stats.method(chinwag::server::Role::Outbound, "flows", "sum").expect("called");
     assert_eq!((sum.calls, sum.in_flight, sum.latency.count()), (200, 0, 200));
     assert_eq!(sum.errors, []);
 }

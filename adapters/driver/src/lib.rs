@@ -50,21 +50,21 @@
 //!
 //! | for | see |
 //! |---|---|
-//! | the start of a node, and its settings | [`Node::builder`], [`Builder`], [`Config`], [`StartError`] |
+//! | the start of a node, and its settings | [`Node::builder`], [`Builder`], [`Config`], [`error::StartError`] |
 //! | who is in the cluster | [`Node::members`], [`Node::watch`], [`Node::wait_for`], [`Event`] |
 //! | readiness, and the leave | [`Node::run`], [`Node::spawn_critical`], [`Node::http_response`], [`Node::ready`], [`Node::leave`], [`Node::work_guard`] |
-//! | seeds | [`Builder::seeds`], [`SeedProvider`], [`Node::add_seed`], [`Node::remove_seed`] |
+//! | seeds | [`Builder::seeds`], [`cluster::SeedProvider`], [`Node::add_seed`], [`Node::remove_seed`] |
 //! | services | [`#[service]`](service), [`#[message]`](macro@message), [`Node::add_service`], [`Context`], [`View`] |
 //! | caches and relays that do not encode again | [`View::of`], [`View::detach`], [`ByView`] |
-//! | services without macros | [`server`], [`Message`] |
-//! | messages that change, and other formats | [`Layouts`], [`check_layouts`], [`codec`], [the guide][messages] |
+//! | services without macros | [`server`], [`messages::Message`] |
+//! | messages that change, and other formats | [`messages::Layouts`], [`messages::check_layouts`], [`codec`], [the guide][messages] |
 //! | calls | [`Node::client`], [`Node::balanced`], [`Node::fan_out`], [`Status`], [`Code`] |
-//! | the choice of members | [`Node::select`], [`Consistency`], [`Node::group`], [`NodeSelector`] |
+//! | the choice of members | [`Node::select`], [`Consistency`], [`Node::group`], [`select::NodeSelector`] |
 //! | who owns a key | [`Balanced::by_key`], [`Node::owners`], [the guide][owners] |
-//! | calls without being a member | [`Guest`], [`GuestBuilder`], [`Caller::is_guest`] |
-//! | timestamps | [`Node::clock`], [`Clock`], [`Stamp`], [the guide][clock] |
-//! | extensions | [`ClusterExtension`], [`Node::add_extension`], [`WeakNode`], [`Node::counter`], [`body`] |
-//! | counters, and metrics for Prometheus | [`Node::stats`], [`Stats`], [`Metric`], [`Node::connections`] |
+//! | calls without being a member | [`Guest`], [`cluster::GuestBuilder`], [`server::Caller::is_guest`] |
+//! | timestamps | [`Node::clock`], [`Clock`], [`cluster::Stamp`], [the guide][clock] |
+//! | extensions | [`ClusterExtension`], [`Node::add_extension`], [`cluster::WeakNode`], [`Node::counter`], [`body`] |
+//! | counters, and metrics for Prometheus | [`Node::stats`], [`monitoring::Stats`], [`monitoring::Metric`], [`Node::connections`] |
 //! | encryption | [`Builder::secret`], [`Secret`], [`Node::security`], [the guide][security] |
 //! | time, tasks and randomness for libraries | [`NodeRuntime`], [`Node::current`] |
 //! | places for the simulator to count, and to aim faults at | [`point`], [`plain_point`] |
@@ -103,8 +103,8 @@
 //! and `#[service]`. The adapters have both on by default. `json`, `cbor` and `prost` add [bodies
 //! in those formats](codec), and `tower` makes a client a `tower::Service`. `uuid` lets a message
 //! hold a `Uuid`; [`with`] has wrappers for other foreign types. `serde` reads and writes
-//! [`Config`] and [`protocol::rpc::Config`], and writes [`Stats`], [`Member`], [`Event`] and
-//! [`Snapshot`]. `metrics` reports statistics to the crate of that name. `http` adds a server for
+//! [`Config`] and [`protocol::rpc::Config`], and writes [`monitoring::Stats`], [`Member`], [`Event`] and
+//! [`cluster::Snapshot`]. `metrics` reports statistics to the crate of that name. `http` adds a server for
 //! health checks and metrics. `fuzzing` is for chinwag's own fuzz targets and benches. The crate
 //! needs Rust 1.88 or newer.
 //!
@@ -228,23 +228,15 @@ pub use node::extension::ClusterExtension;
 pub use node::guest::Guest;
 pub use node::handle::Node;
 pub use node::on;
-#[doc(hidden)]
-#[expect(deprecated, reason = "programs name it here")]
-pub use node::on::NodeOn;
 #[cfg(feature = "secure")]
 pub use secure::secret::Secret;
 pub use serve::context::Context;
 
-// The guides import these two from the root, so the rustdoc shows them there.
+// The guides import these from the root, so the rustdoc shows them there.
 #[doc(inline)]
 pub use self::cluster::{Identity, NodeRuntime};
-
-// These modules' items are also exported at the root, so programs that import them from there
-// compile.
-#[doc(hidden)]
-pub use self::{
-    client::*, cluster::*, error::*, messages::*, monitoring::*, security::*, select::*, server::*,
-};
+#[doc(inline)]
+pub use self::server::Service;
 
 /// Members, their states and metadata, seeds, timestamps, and the life of a [`Node`].
 pub mod cluster {

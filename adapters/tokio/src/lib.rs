@@ -4,7 +4,7 @@
 //!
 //! [`Node`] is where everything begins, and [`Builder`] has its settings. [`#[service]`](service)
 //! defines a service and its client, and [`#[message]`](message) a message. [`Client`],
-//! [`Balanced`] and [`FanOut`] make calls, which fail with a [`Status`]; [`Consistency`] chooses
+//! [`Balanced`] and [`client::FanOut`] make calls, which fail with a [`Status`]; [`Consistency`] chooses
 //! members; [`Clock`] gives timestamps; [`Watch`] has the events. [`guide`] shows how services are
 //! written, called and tested, [`guide::streams`] covers streams, and [`chinwag`] has the whole
 //! map.
@@ -84,16 +84,18 @@ mod signal;
 
 pub use adapter::Tokio;
 pub use chinwag;
-// rustdoc would show every name of a glob, so the names to show follow it.
+#[doc(hidden)]
+pub use chinwag::__private;
 #[cfg(feature = "secure")]
 pub use chinwag::Secret;
-#[doc(hidden)]
-pub use chinwag::*;
+// Only the trait. The derive macro of that name is this crate's own.
+pub use chinwag::protocol::layout::Layout;
 pub use chinwag::{
     Balanced, Builder, ByView, Bytes, Client, Clock, ClusterExtension, Code, Config, Consistency,
     Context, Event, Identity, Incoming, Member, Members, NodeId, NodeRuntime, Outgoing, Raw,
-    Runtime, Status, Timestamp, View, Watch, body, client, cluster, codec, error, limits, messages,
-    monitoring, on, plain_point, point, protocol, rkyv, runtime, security, select, server, with,
+    Runtime, Service, Status, Timestamp, View, Watch, body, client, cluster, codec, error, limits,
+    messages, monitoring, node_runtime, on, plain_point, point, protocol, rkyv, runtime, security,
+    select, server, with,
 };
 #[cfg(feature = "macros")]
 pub use chinwag_macros::{

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use chinwag::protocol::rpc;
 use chinwag_share::{Item, TopicsExtension};
-use chinwag_tokio::{
-    Bytes, Code, Config, Node, Outgoing, PowerOfTwo, Raw, Status, message, service,
-};
+use chinwag_tokio::select::PowerOfTwo;
+use chinwag_tokio::{Bytes, Code, Config, Node, Outgoing, Raw, Status, message, service};
 
 use crate::path::{Buffers, Ends};
 use crate::{Arrivals, CHUNK_LEN, Case, Health, MEMBERS, ROUND_TRIP, percent_bad, small_call_time};

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use chinwag::{
-    Balanced, Client, Code, Context, Handler, Methods, Nearest, Node, Runtime, Service, Status,
-    View,
-};
+use chinwag::select::Nearest;
+use chinwag::server::{Handler, Methods};
+use chinwag::{Balanced, Client, Code, Context, Node, Runtime, Service, Status, View};
 
 use super::contender::Caller;
 use super::counted;

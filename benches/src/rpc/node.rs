@@ -8,9 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chinwag::cluster::OnRuntime;
+use chinwag::messages::{Message, Method};
+use chinwag::server::{Handler, Methods};
 use chinwag::{
-    Builder, Client, Config, Context, Handler, Message, Method, Methods, Node, NodeId, OnRuntime,
-    Raw, Runtime, Secret, Service, Status, View,
+    Builder, Client, Config, Context, Node, NodeId, Raw, Runtime, Secret, Service, Status, View,
 };
 
 use super::contender::{Caller, Setup};

@@ -80,7 +80,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_channel::Receiver;
-use chinwag::{Node, Runtime, Secret, StartError, Watch};
+use chinwag::error::StartError;
+use chinwag::{Node, Runtime, Secret, Watch};
 use futures_lite::future::or;
 use serde_json::Value;
 use tracing_subscriber::filter::LevelFilter;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use chinwag::Codec;
 use chinwag::codec::CborCodec;
+use chinwag::messages::Codec;
 use chinwag_openraft::RedbLog;
 use chinwag_openraft::bridge::{self, Machine};
 use chinwag_openraft::openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};

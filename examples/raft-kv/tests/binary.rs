@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use chinwag::Codec;
 use chinwag::codec::CborCodec;
+use chinwag::messages::Codec;
 use chinwag_admin::{Administration, GetStatus};
 use chinwag_tests::child::{KillOnDrop, command_with_fillable_disk};
 use chinwag_tokio::Guest;

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use chinwag::{Metric, MetricKind};
+use chinwag::monitoring::{Metric, MetricKind};
 use serde_json::Value;
 
 use crate::examples::shards::Cache;
@@ -123,7 +123,8 @@ fn prometheus_accepts_the_metrics() {
             |line: &str| format!("{line}{}\n", if line.starts_with('#') { "" } else { " 1" });
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("page");
-        let page = page.lines().map(stamped).collect::<String>() + chinwag::OPENMETRICS_END;
+        let page =
+            page.lines().map(stamped).collect::<String>() + chinwag::monitoring::OPENMETRICS_END;
         fs::write(&file, page).expect("written");
         let mut import = Command::new(promtool());
         import.args(["tsdb", "create-blocks-from", "openmetrics"]).arg(file).arg(dir.path());

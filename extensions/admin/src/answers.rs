@@ -1,11 +1,13 @@
 //! The replies of the admin service, as plain data.
 //!
 //! Tools and nodes of different versions call each other. So if one of these types changes, its
-//! message needs a new [`NAME`](chinwag::Message::NAME).
+//! message needs a new [`NAME`](chinwag::messages::Message::NAME).
 
 use chinwag::Layout;
+use chinwag::Node;
+use chinwag::monitoring::Metric;
 use chinwag::protocol::time::{Now, nanos};
-use chinwag::{Metric, Node, Role};
+use chinwag::server::Role;
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// The version and the wall-clock time of a running node.
@@ -60,7 +62,7 @@ pub struct GoneMember {
 impl GoneMember {
     /// Converts `gone`, and computes its age at the time `now`. `now` must come from the clock of
     /// the node or guest whose member list contains `gone`.
-    pub fn new(gone: &chinwag::GoneMember, now: Now) -> Self {
+    pub fn new(gone: &chinwag::cluster::GoneMember, now: Now) -> Self {
         let member = &gone.member;
         let death = member.death.as_deref();
         Self {
@@ -76,7 +78,7 @@ impl GoneMember {
     }
 }
 
-/// The ids of a node's encryption keys, as [`KeyId::get`](chinwag::KeyId::get) returns them.
+/// The ids of a node's encryption keys, as [`KeyId::get`](chinwag::security::KeyId::get) returns them.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 #[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]

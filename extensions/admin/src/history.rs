@@ -73,7 +73,8 @@ impl History {
 
 #[cfg(test)]
 mod tests {
-    use chinwag::{Epoch, Member};
+    use chinwag::Member;
+    use chinwag::cluster::Epoch;
 
     use super::*;
 

@@ -34,7 +34,8 @@ pub use status::{ConditionReport, GetStatus, NodeStatus, PartReport};
 
 use std::sync::Arc;
 
-use chinwag::{AddServiceError, ClusterExtension, Node};
+use chinwag::error::AddServiceError;
+use chinwag::{ClusterExtension, Node};
 
 use history::History;
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chinwag::{Layout, Layouts, Message, Node};
+use chinwag::messages::{Layouts, Message};
+use chinwag::{Layout, Node};
 use rkyv::{Archive, Serialize};
 
 use crate::{Administration, Describe};

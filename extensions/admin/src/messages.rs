@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use chinwag::{Layout, Layouts, Message};
+use chinwag::Layout;
+use chinwag::messages::{Layouts, Message};
 use rkyv::{Archive, Serialize};
 
 use crate::answers::{Counts, Description, GoneMember, Keys, SeenEvent};
@@ -116,7 +117,7 @@ impl Message for ListKeys {
 }
 
 /// A command that makes the node accept an additional secret, with
-/// [`Security::install`](chinwag::Security::install).
+/// [`Security::install`](chinwag::security::Security::install).
 ///
 /// A [`Guest`](chinwag::Guest) sends this message encrypted only if it has a secret itself. `Debug`
 /// does not show the secret.
@@ -141,11 +142,11 @@ impl fmt::Debug for InstallKey {
 }
 
 /// A command that switches the node's encryption to another installed key. See
-/// [`Security::use_key`](chinwag::Security::use_key).
+/// [`Security::use_key`](chinwag::security::Security::use_key).
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
 pub struct UseKey {
-    /// The id of the key to use, from [`KeyId::get`](chinwag::KeyId::get).
+    /// The id of the key to use, from [`KeyId::get`](chinwag::security::KeyId::get).
     pub key: u32,
 }
 
@@ -157,11 +158,11 @@ impl Message for UseKey {
 }
 
 /// A command that makes the node stop accepting a key, with
-/// [`Security::remove`](chinwag::Security::remove). It fails while a live member uses the key.
+/// [`Security::remove`](chinwag::security::Security::remove). It fails while a live member uses the key.
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
 pub struct RemoveKey {
-    /// The id of the key to remove, from [`KeyId::get`](chinwag::KeyId::get).
+    /// The id of the key to remove, from [`KeyId::get`](chinwag::security::KeyId::get).
     pub key: u32,
 }
 

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::messages::{Layouts, Message, Never, Streaming};
 use chinwag::part::Part;
-use chinwag::{
-    Context, Handler, Incoming, Layout, Layouts, Message, Never, Outgoing, Raw, Status,
-    StreamHandler, Streaming, View,
-};
+use chinwag::server::{Handler, StreamHandler};
+use chinwag::{Context, Incoming, Layout, Outgoing, Raw, Status, View};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::service::{Administration, refused};

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
-use chinwag::{
-    Code, Context, Handler, KeyId, Methods, Node, Secret, Security, SecurityMode, Service, Status,
-    View, WeakNode,
-};
+use chinwag::cluster::WeakNode;
+use chinwag::security::{KeyId, Security, SecurityMode};
+use chinwag::server::{Handler, Methods};
+use chinwag::{Code, Context, Node, Secret, Service, Status, View};
 
 use crate::Admin;
 use crate::answers::{Counts, Description, GoneMember, Keys, SeenEvent};
@@ -181,7 +181,7 @@ impl fmt::Debug for Administration {
 mod tests {
     /// Guards the wire format, because tools and nodes of different releases call each other.
     #[test]
-    fn the_messages_do_not_change() -> Result<(), chinwag::LayoutsError> {
-        chinwag::check_layouts::<super::Administration>("src/service.layouts")
+    fn the_messages_do_not_change() -> Result<(), chinwag::error::LayoutsError> {
+        chinwag::messages::check_layouts::<super::Administration>("src/service.layouts")
     }
 }

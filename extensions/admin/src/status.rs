@@ -1,7 +1,9 @@
 //! [`GetStatus`]: a node's readiness, and its view of each part that needs a majority.
 
+use chinwag::messages::{Layouts, Message};
+use chinwag::monitoring::ConditionState;
 use chinwag::part::PartStatus;
-use chinwag::{ConditionState, Layout, Layouts, Message, Node};
+use chinwag::{Layout, Node};
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// A request for a node's [`NodeStatus`]. The node asks no other, so it needs no majority. Releases

@@ -1,7 +1,9 @@
 //! Forwards a command to the node's own `chinwag-store` replica. The call names the store's service
 //! and method by strings, so that this crate does not depend on `chinwag-store`.
 
-use chinwag::{Bytes, Code, Context, Handler, Method, Methods, Node, Raw, Service, Status};
+use chinwag::messages::Method;
+use chinwag::server::{Handler, Methods};
+use chinwag::{Bytes, Code, Context, Node, Raw, Service, Status};
 
 /// Asks the store replica on `node` to forget the replica `id`. Fails if `node` has no store.
 /// Only the deadline of the command `cx` limits the wait, because the voters may have much to copy.

@@ -3,10 +3,11 @@
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use chinwag::{
-    CallOptions, Client, Code, Handler, Message, Method, Payload, Received, Route, RouteViews,
-    Service, State, Status, View,
-};
+use chinwag::client::{CallOptions, Route, RouteViews};
+use chinwag::cluster::State;
+use chinwag::messages::{Message, Method, Payload, Received};
+use chinwag::server::Handler;
+use chinwag::{Client, Code, Service, Status, View};
 
 use crate::error::NotHolder;
 use crate::shared::ended;

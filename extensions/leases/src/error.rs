@@ -4,7 +4,8 @@ use std::fmt;
 use std::time::Duration;
 
 use chinwag::body::EncodeError;
-use chinwag::{AddServiceError, Malformed, MetadataError, MetricError, NodeId, Status, message};
+use chinwag::error::{AddServiceError, Malformed, MetadataError, MetricError};
+use chinwag::{NodeId, Status, message};
 
 use crate::limits::{NAME_LEN_MAX, NAMES_MAX, SLOTS_MAX, TERM_RANGE, VOTERS_MAX};
 

@@ -5,7 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use chinwag::{Described, NodeId, Received, body};
+use chinwag::messages::{Described, Received};
+use chinwag::{NodeId, body};
 
 use crate::error::{HandOverError, InheritError};
 use crate::hand_over::{Passing, report};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use chinwag::WorkGuard;
+use chinwag::cluster::WorkGuard;
 use chinwag::limits::LEAVE_GUARD_WAIT_MAX;
 
 use crate::shared::{Shared, lock};

@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chinwag::cluster::State;
 use chinwag::protocol::id::fnv1a_from;
 use chinwag::protocol::rng::mix;
-use chinwag::{Member, Node, NodeId, State};
+use chinwag::{Member, Node, NodeId};
 
 use crate::error::LeasesError;
 use crate::limits::NAMES_MAX;

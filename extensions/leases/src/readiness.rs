@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chinwag::cluster::Cause;
+use chinwag::cluster::{Cause, Epoch};
+use chinwag::error::MetricError;
+use chinwag::monitoring::{Condition, Gauge};
 use chinwag::protocol::time::Instant;
-use chinwag::{Code, Condition, Epoch, Gauge, MetricError, Node, NodeId, Status, Watch};
+use chinwag::{Code, Node, NodeId, Status, Watch};
 use futures_lite::future::or;
 use tracing::{error, warn};
 
@@ -163,7 +165,7 @@ async fn reach(shared: &Shared, id: NodeId) -> Result<(), Status> {
 
 /// Tells the quorum of the evicted nodes (rule 14). One that was live gets time to end its leases.
 fn note_evictions(Shared { node, quorum, term, runtime, .. }: &Shared) {
-    let Some(view) = node.upgrade().map(|node| node.view()) else { return };
+    let Some(view) = node.upgrade().map(|node| node.members()) else { return };
     let gone = |id| view.gone().iter().find(|gone| gone.member.id == id);
     let is_evicted = |id| {
         let Some(gone) = gone(id) else { return false };

@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use chinwag::protocol::id::{fnv1a, fnv1a_from};
 use chinwag::protocol::time::{Instant, Now};
-use chinwag::{Code, Node, NodeId, Picks, Rendezvous, Status, Topology};
+use chinwag::select::{Picks, Rendezvous, Topology};
+use chinwag::{Code, Node, NodeId, Status};
 use tokio::sync::{Notify, oneshot};
 
 use crate::conflict::{self, Conflicts};
@@ -255,8 +256,12 @@ impl Set {
         let begins_check = self.update(|state, _| {
             let slots = (&*self.name, self.count);
             let conflicts = state.conflicts.hashes();
-            let others =
-                Competitors::read(node.view().members(), slots, self.shared.settings, &conflicts);
+            let others = Competitors::read(
+                node.members().members(),
+                slots,
+                self.shared.settings,
+                &conflicts,
+            );
 
             let before = mem::replace(&mut state.others, others);
             let has_changed = before.candidates != state.others.candidates

@@ -5,12 +5,13 @@ use std::iter;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use chinwag::client::CallOptions;
+use chinwag::cluster::{Epoch, WeakNode};
+use chinwag::error::MetricError;
+use chinwag::monitoring::{Counter, Gauge};
 use chinwag::protocol::id::{fnv1a, fnv1a_from};
 use chinwag::protocol::time::nanos;
-use chinwag::{
-    CallOptions, Client, Code, Counter, Epoch, Gauge, Member, MetricError, Node, NodeId,
-    NodeRuntime, Service, Status, WeakNode,
-};
+use chinwag::{Client, Code, Member, Node, NodeId, NodeRuntime, Service, Status};
 use tokio::sync::{Notify, Semaphore};
 
 use crate::error::LeasesError;

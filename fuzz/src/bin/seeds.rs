@@ -7,7 +7,7 @@ use std::error::Error;
 use std::fs;
 use std::path::PathBuf;
 
-use chinwag::Body;
+use chinwag::messages::Body;
 use chinwag_core::id::Fence;
 use chinwag_core::membership::Plane;
 use chinwag_fuzz::forge::{CLUSTER, epoch, home};

@@ -3,7 +3,8 @@
 
 use std::panic::catch_unwind;
 
-use chinwag::{AddServiceError, Node};
+use chinwag::Node;
+use chinwag::error::AddServiceError;
 use chinwag_sim::{World, check_bytes, secs};
 
 /// Runs a simulated test that passes only if `bytes` make each `World::choose` return 0.

@@ -9,7 +9,8 @@
 
 use std::time::Duration;
 
-use chinwag::{Cause, Event, Watch};
+use chinwag::cluster::Cause;
+use chinwag::{Event, Watch};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::raft::TransferLeaderRequest;

@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use chinwag::{Cbor, Code};
+use chinwag::Code;
+use chinwag::messages::Cbor;
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use openraft::vote::{RaftLeaderId, RaftVote};

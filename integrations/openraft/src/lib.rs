@@ -36,7 +36,8 @@ mod verbatim;
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use chinwag::{AddServiceError, Node};
+use chinwag::Node;
+use chinwag::error::AddServiceError;
 pub use openraft;
 use openraft::errors::Fatal;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};

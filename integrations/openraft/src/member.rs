@@ -4,7 +4,8 @@ use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use chinwag::{LeaveGuard, Node, WeakNode};
+use chinwag::Node;
+use chinwag::cluster::{LeaveGuard, WeakNode};
 use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;

@@ -4,7 +4,8 @@
 use std::marker::PhantomData;
 
 use chinwag::codec::{CborCodec, CodecError};
-use chinwag::{Bytes, Cbor, Codec, Encoded, Method, Never, Raw, Streaming};
+use chinwag::messages::{Cbor, Codec, Encoded, Method, Never, Streaming};
+use chinwag::{Bytes, Raw};
 use openraft::raft::{
     AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,

@@ -15,8 +15,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::cluster::WeakNode;
 use chinwag::codec::{CborCodec, CodecError};
-use chinwag::{Bytes, Cbor, Code, Codec, Method, NodeRuntime, Raw, Status, Streaming, WeakNode};
+use chinwag::messages::{Cbor, Codec, Method, Streaming};
+use chinwag::{Bytes, Code, NodeRuntime, Raw, Status};
 use futures_lite::future::or;
 use futures_lite::{Stream, StreamExt};
 use openraft::base::BoxStream;

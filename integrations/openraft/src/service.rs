@@ -4,11 +4,11 @@ use std::fmt::Display;
 use std::future::pending;
 use std::sync::Arc;
 
+use chinwag::cluster::State;
 use chinwag::codec::CborCodec;
-use chinwag::{
-    Bytes, Cbor, Code, Codec, Context, Handler, Incoming, Method, Methods, Never, Outgoing, Raw,
-    Received, Service, State, Status, StreamHandler,
-};
+use chinwag::messages::{Cbor, Codec, Method, Never, Received};
+use chinwag::server::{Handler, Methods, StreamHandler};
+use chinwag::{Bytes, Code, Context, Incoming, Outgoing, Raw, Service, Status};
 use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;

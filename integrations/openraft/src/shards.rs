@@ -7,10 +7,11 @@
 use std::marker::PhantomData;
 use std::time::Duration;
 
+use chinwag::client::{CallOptions, StreamCall};
+use chinwag::messages::{Method, Received, Streaming};
 use chinwag::protocol::rpc::config::NAME_LEN_MAX;
-use chinwag::{
-    CallOptions, Client, Code, Method, Methods, Received, Service, Status, StreamCall, Streaming,
-};
+use chinwag::server::Methods;
+use chinwag::{Client, Code, Service, Status};
 
 use crate::group::RaftGroup;
 

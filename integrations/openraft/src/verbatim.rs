@@ -5,8 +5,9 @@
 //! The body is a sequence of parts, each after its length as a little-endian `u64`. The first part
 //! is a [`Head`] in CBOR, and every further part is one entry.
 
+use chinwag::Bytes;
 use chinwag::codec::{CborCodec, CodecError};
-use chinwag::{Bytes, Codec};
+use chinwag::messages::Codec;
 use openraft::entry::RaftEntry;
 use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::alias::{LogIdOf, VoteOf};

@@ -22,7 +22,7 @@ pub(super) fn expand(service: &Service, client: &Ident) -> TokenStream {
 
     let (parameters, _, bounds) = generics.split_for_impl();
     let mut routed = generics.clone();
-    routed.params.push(parse_quote!(__C: #root::RouteViews<Service = #called>));
+    routed.params.push(parse_quote!(__C: #root::client::RouteViews<Service = #called>));
     let (routed, ..) = routed.split_for_impl();
 
     quote! {
@@ -58,12 +58,12 @@ fn method(root: &Path, call: &Call) -> TokenStream {
     quote! {
         #conditions
         /// Sends a view of the request.
-        #vis async fn #ident<__R: #root::Payload>(
+        #vis async fn #ident<__R: #root::messages::Payload>(
             self,
             __request: &#root::View<__R>,
         ) -> ::core::result::Result<#output, #root::Status>
         where
-            #method: #root::Method<Request = __R>,
+            #method: #root::messages::Method<Request = __R>,
         {
             #root::ByView::by_view(self.0).#send.await
         }

@@ -185,7 +185,7 @@ impl Call {
         let doc = format!("The method `{}`.", wire.name.as_ref()?.value());
         let request = self.request.body(root);
         let check = self.request.hook(root);
-        let items = wire.items(root, &quote!(Method));
+        let items = wire.items(root, &quote!(messages::Method));
         let inference = self.inference.iter();
         let stream_items = wire.stream_items(root).into_iter();
         Some(quote! {
@@ -195,12 +195,12 @@ impl Call {
             #vis struct #method;
             #(#conditions #inference)*
             #conditions
-            impl #root::Method for #method {
+            impl #root::messages::Method for #method {
                 type Request = #request;
                 #items
                 #check
             }
-            #(#conditions impl #root::Streaming for #method { #stream_items })*
+            #(#conditions impl #root::messages::Streaming for #method { #stream_items })*
         })
     }
 
@@ -217,16 +217,16 @@ impl Call {
         let Service { root, server: (server, generics), receiver: (owner, this), .. } = service;
         let (parameters, _, bounds) = generics.split_for_impl();
         let (handler, streams) = match wire.is_streaming() {
-            false => (quote!(Handler), quote!()),
+            false => (quote!(server::Handler), quote!()),
             true => {
                 let streams = quote! {
-                    __incoming: #root::Incoming<<#method as #root::Streaming>::In>,
-                    __outgoing: #root::Outgoing<<#method as #root::Streaming>::Out>,
+                    __incoming: #root::Incoming<<#method as #root::messages::Streaming>::In>,
+                    __outgoing: #root::Outgoing<<#method as #root::messages::Streaming>::Out>,
                 };
-                (quote!(StreamHandler), streams)
+                (quote!(server::StreamHandler), streams)
             }
         };
-        let reply = quote!(<#method as #root::Method>::Reply);
+        let reply = quote!(<#method as #root::messages::Method>::Reply);
         let expected = if self.is_one_way { quote!(()) } else { reply.clone() };
         // A reply of the wrong type is reported at the function's return type.
         let result = quote!(#root::__private::IntoReply::<#expected>::into_reply(__reply));
@@ -247,7 +247,7 @@ impl Call {
                 async fn #handle(
                     &self,
                     __cx: &#root::Context,
-                    __request: #root::Received<<#method as #root::Method>::Request>,
+                    __request: #root::messages::Received<<#method as #root::messages::Method>::Request>,
                     #streams
                 ) -> ::core::result::Result<#reply, #root::Status> {
                     #take

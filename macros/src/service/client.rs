@@ -26,7 +26,7 @@ pub(super) fn expand(service: &Service) -> TokenStream {
         let methods = calls.map(|call| method(root, call, &quote!(route)));
         quote! {
             #[allow(dead_code, private_bounds)]
-            impl<__C: #root::Route<#called>> #client<__C> { #(#methods)* }
+            impl<__C: #root::client::Route<#called>> #client<__C> { #(#methods)* }
         }
     });
     let by_view = by_view::expand(service, &client);
@@ -74,8 +74,8 @@ pub(super) fn output(root: &Path, call: &Call) -> TokenStream {
     if call.is_one_way {
         quote!(())
     } else if call.wire.is_streaming() {
-        quote!(#root::StreamCall<#method>)
+        quote!(#root::client::StreamCall<#method>)
     } else {
-        quote!(#root::Received<<#method as #root::Method>::Reply>)
+        quote!(#root::messages::Received<<#method as #root::messages::Method>::Reply>)
     }
 }

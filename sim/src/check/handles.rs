@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use chinwag::{Epoch, Node, WeakNode};
+use chinwag::Node;
+use chinwag::cluster::{Epoch, WeakNode};
 
 use super::world::{IfRunning, World};
 use crate::base::pool::lock;

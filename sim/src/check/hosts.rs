@@ -35,7 +35,8 @@ impl World {
     /// second with `Config::lan`.
     ///
     /// ```
-    /// use chinwag::{AddServiceError, Node};
+    /// use chinwag::error::AddServiceError;
+    /// use chinwag::Node;
     /// use chinwag_sim::{check, millis};
     ///
     /// check(0..1, |world| async move {

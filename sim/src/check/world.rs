@@ -8,9 +8,10 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use chinwag::cluster::OnRuntime;
 use chinwag::protocol::time::Instant;
 use chinwag::runtime::{BoxFuture, Timer};
-use chinwag::{Builder, Config, Node, OnRuntime, Runtime};
+use chinwag::{Builder, Config, Node, Runtime};
 
 use super::at::At;
 use super::handles::Handles;
@@ -429,7 +430,8 @@ impl World {
     /// [`Guest`] beside the node. The guest ends when that process does.
     ///
     /// ```
-    /// use chinwag::{AddServiceError, Guest, Node};
+    /// use chinwag::error::AddServiceError;
+    /// use chinwag::{Guest, Node};
     /// use chinwag_sim::check::check;
     ///
     /// check(0..2, |world| async move {

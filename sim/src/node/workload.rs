@@ -9,11 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use chinwag::messages::Message;
 use chinwag::protocol::clock::DRIFT_MAX_DEFAULT;
-use chinwag::{
-    Client, Context, Handler, Message, Methods, Node, Runtime as _, Service, Status, Timestamp,
-    View,
-};
+use chinwag::server::{Handler, Methods};
+use chinwag::{Client, Context, Node, Runtime as _, Service, Status, Timestamp, View};
 use futures_util::future::poll_immediate;
 
 use self::oddities::WorkloadState;
@@ -515,7 +514,7 @@ impl User {
                 node.remove_service::<Guest>();
             }
             let was_there = node.remove_service::<Guest>();
-            if node.members().local().state == chinwag::State::Left {
+            if node.members().local().state == chinwag::cluster::State::Left {
                 // The node has left and removes its services itself, so this one may be gone.
                 return;
             }

@@ -11,7 +11,8 @@ use std::convert::identity;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use chinwag::{CallOptions, Context, service};
+use chinwag::client::CallOptions;
+use chinwag::{Context, service};
 use futures_lite::future::or;
 
 use self::files::{Files, RATE, Transfer};

@@ -142,7 +142,8 @@ fn an_owner_whose_handlers_hang_keeps_its_keys() {
         paced(&world, 200, async |_| client.poll().await.expect_err("it hangs")).await;
 
         let stats = nodes[2].stats();
-        let polls = stats.method(chinwag::Role::Inbound, "worker", "poll").expect("offered");
+        let polls =
+            stats.method(chinwag::server::Role::Inbound, "worker", "poll").expect("offered");
         assert_eq!((polls.calls, worker.begun(0).len()), (200, 200));
     });
 }

@@ -1,6 +1,7 @@
 //! The warning of `select` on a node that is cut off, and so is a quorum by itself.
 
-use chinwag::{Consistency, Health};
+use chinwag::Consistency;
+use chinwag::monitoring::Health;
 use chinwag_tests::log::Log;
 
 use super::*;

@@ -1,6 +1,6 @@
 //! Members that lack a method (`docs/protocol.md` §5.5.8).
 
-use chinwag::Role;
+use chinwag::server::Role;
 
 use super::*;
 

@@ -6,9 +6,8 @@
 
 use std::time::Duration;
 
-use chinwag::{
-    Balanced, Builder, Code, Config, Context, Incoming, Node, OnRuntime, Status, service,
-};
+use chinwag::cluster::OnRuntime;
+use chinwag::{Balanced, Builder, Code, Config, Context, Incoming, Node, Status, service};
 use chinwag_sim::{World, check, millis, secs};
 use futures_util::future::{join, join_all};
 

@@ -73,7 +73,7 @@ impl Program {
 
     async fn wait_for_views(&self) {
         let nodes = self.nodes.borrow().clone();
-        let is_current = |view: &chinwag::Snapshot| {
+        let is_current = |view: &chinwag::cluster::Snapshot| {
             let knows = |node: &Node| view.get(node.id()).is_some_and(|m| m.epoch == node.epoch());
             nodes.iter().all(knows)
         };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-use chinwag::Nearest;
+use chinwag::select::Nearest;
 
 use super::*;
 

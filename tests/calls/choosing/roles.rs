@@ -1,6 +1,7 @@
 //! A member that changes its role keeps its data centre, and all watchers hear of the change.
 
-use chinwag::{Consistency, Event, Metadata, State, Watch};
+use chinwag::cluster::{Metadata, State};
+use chinwag::{Consistency, Event, Watch};
 
 use super::*;
 
@@ -65,7 +66,7 @@ fn s4_13_updated_follows_a_recovery_exactly_if_the_metadata_differs() {
             let id = nodes[0].id();
 
             world.now_goes_wrong().lasting(secs(4)).partition([0], [1, 2, 3]);
-            let is_suspected = |view: &chinwag::Snapshot| {
+            let is_suspected = |view: &chinwag::cluster::Snapshot| {
                 view.get(id).is_some_and(|member| member.state == State::Suspect)
             };
             nodes[1].wait_for(is_suspected, secs(4)).await.expect("it is suspected");

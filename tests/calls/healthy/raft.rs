@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-use chinwag::Role;
+use chinwag::server::Role;
 use chinwag_openraft::{RedbLog, Replicated, Settings, StateMachine};
 use chinwag_sim::secs;
 use chinwag_tests::wait::until;

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::task::{self, Poll};
 use std::time::Duration;
 
+use chinwag::messages::{Method, Received};
 use chinwag::protocol::rpc::Priority;
-use chinwag::{Client, Context, Handler, Method, NodeRuntime, Raw, Received, Status};
+use chinwag::server::Handler;
+use chinwag::{Client, Context, NodeRuntime, Raw, Status};
 
 use super::body;
 use super::causes::Payload;

@@ -1,6 +1,8 @@
 //! [`Party`]: a node or the guest, as a caller.
 
-use chinwag::{Client, Clock, Guest, Members, Node, NodeRuntime, Security, Service, Stats, Watch};
+use chinwag::monitoring::Stats;
+use chinwag::security::Security;
+use chinwag::{Client, Clock, Guest, Members, Node, NodeRuntime, Service, Watch};
 
 use super::op::{Host, id_of};
 

@@ -3,10 +3,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use chinwag::{
-    Bytes, CallInfo, Code, Context, Handler, Incoming, Interceptor, Method, Methods, Node,
-    Outgoing, Raw, Service, Status, service,
-};
+use chinwag::messages::Method;
+use chinwag::server::{CallInfo, Handler, Interceptor, Methods};
+use chinwag::{Bytes, Code, Context, Incoming, Node, Outgoing, Raw, Service, Status, service};
 
 use super::attempt::{Clients, Manner};
 use super::body;

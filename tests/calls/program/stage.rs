@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use chinwag::{Builder, Config, Event, Guest, Node, OnRuntime, Role, Runtime};
+use chinwag::cluster::OnRuntime;
+use chinwag::server::Role;
+use chinwag::{Builder, Config, Event, Guest, Node, Runtime};
 use chinwag_sim::{World, secs};
 use chinwag_tests::clocks::skew;
 use chinwag_tests::keys::secret;

@@ -169,7 +169,8 @@ impl<S: Stage> Story<'_, S> {
         let sees = |observer: Host, host: Host| {
             let (view, node) = (self.stage.party(observer)?.members(), self.stage.node(host)?);
             let member = view.get(id_of(host).into())?;
-            (member.epoch == node.epoch() && member.state == chinwag::State::Alive).then_some(())
+            (member.epoch == node.epoch() && member.state == chinwag::cluster::State::Alive)
+                .then_some(())
         };
         let sees_all = |observer| (0..NODES).all(|host| sees(observer, host).is_some());
         self.wait_until(|| (0..=GUEST).all(sees_all)).await

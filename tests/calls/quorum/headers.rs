@@ -1,6 +1,8 @@
 //! The methods that replace, remove and append headers.
 
-use chinwag::{Context, Headers, HeadersError, service};
+use chinwag::client::Headers;
+use chinwag::error::HeadersError;
+use chinwag::{Context, service};
 use chinwag_sim::check;
 
 fn headers(pairs: &[(&str, &str)]) -> Headers {

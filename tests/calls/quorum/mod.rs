@@ -9,7 +9,8 @@ mod write;
 use std::cell::Cell;
 use std::sync::Arc;
 
-use chinwag::{Context, Role, View, service};
+use chinwag::server::Role;
+use chinwag::{Context, View, service};
 use chinwag_tests::seeds;
 
 use self::tokens::{Account, AccountClient, Authenticate, SendToken};

@@ -1,6 +1,7 @@
 //! The calls that are still open when a fan-out has its replies.
 
-use chinwag::{ByView, FanOut};
+use chinwag::ByView;
+use chinwag::client::FanOut;
 
 use super::*;
 

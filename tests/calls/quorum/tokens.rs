@@ -1,6 +1,7 @@
 //! The interceptors of the rustdoc of `Interceptor`.
 
-use chinwag_tokio::{CallInfo, Code, Context, Interceptor, Status, service};
+use chinwag_tokio::server::{CallInfo, Interceptor};
+use chinwag_tokio::{Code, Context, Status, service};
 
 /// Sends a token with each call.
 pub(crate) struct SendToken(pub(crate) &'static str);

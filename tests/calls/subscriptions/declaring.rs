@@ -1,7 +1,7 @@
 //! The ways to declare a subscription, and its deadline.
 
-use chinwag::messages::stream_fingerprint;
-use chinwag::{Method, Never, Streaming, message};
+use chinwag::message;
+use chinwag::messages::{Method, Never, Streaming, stream_fingerprint};
 
 use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chinwag::{CallInfo, Interceptor, Role};
+use chinwag::server::{CallInfo, Interceptor, Role};
 use tokio::sync::broadcast;
 
 use super::rooms::{Rooms, follow};

@@ -7,7 +7,8 @@ mod rooms;
 
 use std::sync::{Arc, Mutex};
 
-use chinwag::{Balanced, Context, NodeId, Outgoing, StreamCall, service};
+use chinwag::client::StreamCall;
+use chinwag::{Balanced, Context, NodeId, Outgoing, service};
 use futures_util::future::{Either, select};
 
 use super::*;

@@ -6,7 +6,8 @@ mod ledger;
 use std::panic::catch_unwind;
 use std::time::Duration;
 
-use chinwag::{Builder, Config, Node, NodeRuntime, OnRuntime};
+use chinwag::cluster::OnRuntime;
+use chinwag::{Builder, Config, Node, NodeRuntime};
 use chinwag_leases::Leases;
 use chinwag_sim::fault::Fault;
 use chinwag_sim::{World, check, millis, secs, step};

@@ -14,10 +14,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use chinwag::codec::{CodecError, Encoded};
-use chinwag::{
-    Bytes, Client, Codec, Context, Handler, Incoming, Method, Methods, Never, Outgoing, Raw,
-    Received, Service, Status, StreamHandler, Streaming,
-};
+use chinwag::messages::{Codec, Method, Never, Received, Streaming};
+use chinwag::server::{Handler, Methods, StreamHandler};
+use chinwag::{Bytes, Client, Context, Incoming, Outgoing, Raw, Service, Status};
 
 /// The recorded lines of each method. Clones share them.
 #[derive(Clone, Default)]

@@ -6,7 +6,8 @@
 
 use std::path::{Path, PathBuf};
 
-use chinwag::{Node, Role};
+use chinwag::Node;
+use chinwag::server::Role;
 use chinwag_openraft::{Once, RedbLog, Replicated, Settings};
 use chinwag_sim::disk::Disk;
 use chinwag_sim::{World, check, secs};

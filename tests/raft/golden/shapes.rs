@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::ffi::CString;
 use std::net::IpAddr;
 
-use chinwag::Codec;
 use chinwag::codec::CborCodec;
+use chinwag::messages::Codec;
 use chinwag_openraft::{Once, StateMachine};
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::SeqCst;
 
-use chinwag::Health;
+use chinwag::monitoring::Health;
 use chinwag_openraft::BackupError;
 use chinwag_sim::{millis, secs};
 

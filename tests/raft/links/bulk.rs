@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use chinwag::{
-    Bytes, Cbor, Client, Context, Incoming, Method, Methods, Never, Node, Outgoing, Raw, Service,
-    Status, StreamHandler, Streaming,
-};
+use chinwag::messages::{Cbor, Method, Never, Streaming};
+use chinwag::server::{Methods, StreamHandler};
+use chinwag::{Bytes, Client, Context, Incoming, Node, Outgoing, Raw, Service, Status};
 use chinwag_sim::millis;
 
 /// The streams on each link. The window of one stream alone would not fill the socket's buffer.

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{Node, Role};
+use chinwag::Node;
+use chinwag::server::Role;
 use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{Handles, World, check, millis, secs};

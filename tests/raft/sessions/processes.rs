@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
-use chinwag::Role;
+use chinwag::server::Role;
 use chinwag_openraft::{Once, RedbLog, Replicated};
 use chinwag_tests::child::KillOnDrop;
 use chinwag_tokio::{Guest, Node};

@@ -1,8 +1,9 @@
 //! The rules and the encodings of `Once`, without a group. Its commands are opaque, so they are
 //! written as JSON here.
 
+use chinwag::Bytes;
 use chinwag::codec::CborCodec;
-use chinwag::{Bytes, Codec};
+use chinwag::messages::Codec;
 use chinwag_openraft::{Once, StateMachine};
 use raft_kv::Kv;
 use serde::Serialize;

@@ -3,7 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{CallInfo, Node, Role};
+use chinwag::Node;
+use chinwag::server::{CallInfo, Role};
 use chinwag_openraft::{RedbLog, Replicated};
 use chinwag_sim::check::At;
 use chinwag_sim::fault::{Fault, Quality};

@@ -5,8 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use chinwag::Node;
+use chinwag::cluster::WeakNode;
 use chinwag::protocol::rng::Rng;
-use chinwag::{Node, WeakNode};
 use chinwag_openraft::{LogFault, RedbLog, ReplicaError, Replicated, Settings, StateMachine};
 use chinwag_sim::disk::Disk;
 use chinwag_sim::fault::{Fault, Quality};

@@ -95,7 +95,7 @@ impl Oracle {
             record.epochs.extend(record.process.node.upgrade().map(|node| node.epoch()));
         }
         let process = self.records[me].process.clone();
-        let Some(view) = process.node.upgrade().map(|node| node.view()) else { return };
+        let Some(view) = process.node.upgrade().map(|node| node.members()) else { return };
         let mut by_member = BTreeMap::<NodeId, (usize, State)>::new();
         for entry in process.registry.list("") {
             self.records[me].causes.assert_passed(cause(&entry));
@@ -118,7 +118,7 @@ impl Oracle {
     /// Checks, after a flush by `me`, that no member in its view lists entries of a state from
     /// before write number `writes`.
     fn flushed(&mut self, me: usize, writes: usize) {
-        let Some(view) = self.records[me].process.node.upgrade().map(|node| node.view()) else {
+        let Some(view) = self.records[me].process.node.upgrade().map(|node| node.members()) else {
             return;
         };
         for reader in 0..self.records.len() {

@@ -154,7 +154,7 @@ impl Oracle {
 
 impl Reader {
     fn note_gone(&mut self, own: &Process) {
-        let Some(view) = own.node.upgrade().map(|node| node.view()) else { return };
+        let Some(view) = own.node.upgrade().map(|node| node.members()) else { return };
         let gone = view.gone().iter().filter(|it| it.member.has("chinwag.topics", "1"));
         self.gone.extend(gone.map(|it| (it.member.id, it.member.epoch)));
     }

@@ -1,9 +1,8 @@
 //! A guest under faults: it finds the members again, and no member ever takes it for one.
 
-use chinwag::{
-    AddServiceError, Consistency, Context, Event, Guest, Member, Node, NodeSelector, Picks,
-    SelectError, Topology, View, message, service,
-};
+use chinwag::error::AddServiceError;
+use chinwag::select::{NodeSelector, Picks, SelectError, Topology};
+use chinwag::{Consistency, Context, Event, Guest, Member, Node, View, message, service};
 use chinwag_sim::check::{World, check, secs};
 
 #[message(name = "who", reply = u64, idempotent)]

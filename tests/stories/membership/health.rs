@@ -6,9 +6,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
+use chinwag::cluster::Cause;
+use chinwag::monitoring::Health;
 use chinwag::protocol::time::Now;
 use chinwag::runtime::{BoxFuture, Listener, Stream, Timer, UdpSocket};
-use chinwag::{Cause, Config, Event, Health, Node, Runtime};
+use chinwag::{Config, Event, Node, Runtime};
 use chinwag_sim::check::{World, check, millis, secs};
 use chinwag_tests::authority::{Authority, FOR_EVER, reload};
 use chinwag_tests::keys::secret;
@@ -44,7 +46,7 @@ fn s4_17_a_node_that_is_cut_off_says_so_and_is_not_ready() {
                 (Health::CutOff, true, false)
             );
             let live = if count <= 17 { 1 } else { count as usize };
-            assert_eq!(nodes[0].view().live(), live, "§4.18.5");
+            assert_eq!(nodes[0].members().live(), live, "§4.18.5");
             assert!(nodes[1..].iter().all(|node| node.health().is_ready()));
             world.run_for(secs(5)).await;
             assert_eq!(
@@ -109,11 +111,11 @@ fn s4_15_2_a_killed_process_is_known_soon_after_its_listener_closes() {
             let (processes, nodes) = Process::cluster(&world, &hosts, count).await;
             let listener = processes[count - 1].kill();
             world.run_for(millis(late + u64::from(world.choose(30)))).await;
-            assert_eq!(nodes[0].view().live(), count, "its host has not refused yet");
+            assert_eq!(nodes[0].members().live(), count, "its host has not refused yet");
             drop(listener);
             world.run_for(millis(100)).await;
             for node in &nodes[..count - 1] {
-                let view = node.view();
+                let view = node.members();
                 let death = view.gone().first().and_then(|gone| gone.member.death.as_ref());
                 assert_eq!(death.map(|death| death.cause), Some(Cause::Refused), "{late} ms");
             }
@@ -138,7 +140,7 @@ fn s4_9_1_pods_that_restart_with_each_others_address_are_seen_there_soon() {
         nodes[4] = Process::on(&world, 3).start(5, addrs[0], seeds[1]).await;
         world.run_for(secs(2)).await;
         for (node, moved) in nodes.iter().flat_map(|node| [(node, &nodes[3]), (node, &nodes[4])]) {
-            let seen = node.view().get(moved.id()).map(|it| (it.addr, it.epoch));
+            let seen = node.members().get(moved.id()).map(|it| (it.addr, it.epoch));
             assert_eq!(seen, Some((moved.advertised_addr(), moved.epoch())), "by {node:?}");
         }
     });
@@ -172,7 +174,7 @@ impl Process {
             processes.push(process);
         }
         world.run_for(secs(3)).await;
-        assert!(nodes.iter().all(|node| node.view().live() == count));
+        assert!(nodes.iter().all(|node| node.members().live() == count));
         (processes, nodes)
     }
 

@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chinwag::{Event, Health, Member, Node, Watch};
+use chinwag::monitoring::Health;
+use chinwag::{Event, Member, Node, Watch};
 use chinwag_sim::check::{World, millis, secs};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_tests::cases::{Case, case, check_cases, combine, in_turn};
@@ -51,7 +52,7 @@ fn draw(world: &World, lost: u32, count: u32) -> (Vec<u32>, Vec<u32>) {
 
 fn assert_see_only_each_other(nodes: &[Node], hosts: &[u32]) {
     for &host in hosts {
-        let view = nodes[host as usize].view();
+        let view = nodes[host as usize].members();
         assert_eq!(view.members().len() + 1, hosts.len(), "host {host} of {hosts:?}: {view:?}");
     }
 }
@@ -182,7 +183,7 @@ fn a_stall_of_the_whole_network_empties_every_view_unless_it_is_short() {
 /// Returns whether each of `nodes` lists exactly the others, at their present addresses.
 fn list_each_other(nodes: &[Node]) -> bool {
     let is_running = |member: &Member| nodes.iter().any(|it| it.advertised_addr() == member.addr);
-    let mut views = nodes.iter().map(Node::view);
+    let mut views = nodes.iter().map(Node::members);
     views.all(|view| view.live() == nodes.len() && view.members().iter().all(is_running))
 }
 

@@ -4,7 +4,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use chinwag::{Cause, Event, Node, Watch};
+use chinwag::cluster::Cause;
+use chinwag::{Event, Node, Watch};
 use chinwag_sim::check::{World, check};
 use chinwag_sim::fault::{Fault, Quality};
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chinwag::{
-    Balanced, Builder, CallInfo, Code, Config, Guest, Interceptor, Node, Rendezvous, Role, Status,
-};
+use chinwag::select::Rendezvous;
+use chinwag::server::{CallInfo, Interceptor, Role};
+use chinwag::{Balanced, Builder, Code, Config, Guest, Node, Status};
 use chinwag_sim::check::{World, check, millis, secs};
 use chinwag_sim::fault::{Fault, Quality};
 
@@ -101,9 +101,10 @@ fn a_balanced_call_may_have_run_if_any_attempt_may_have() {
     check(0..2, |world| async move {
         let nodes = world.cluster(3, |node| node.add_service(Echo)).await;
         let owner = |key: &u8| {
-            let mut picks = chinwag::Picks::new();
+            let mut picks = chinwag::select::Picks::new();
             let (on, one) = (nodes[0].topology(), chinwag::Consistency::One);
-            chinwag::NodeSelector::select(&Rendezvous::new(&[*key]), &on, one, &mut picks).ok();
+            chinwag::select::NodeSelector::select(&Rendezvous::new(&[*key]), &on, one, &mut picks)
+                .ok();
             picks[0] == nodes[1].id()
         };
         let key = (0..).find(owner).expect("node 2 owns some key");

@@ -28,7 +28,7 @@ pub(crate) async fn all_call_all(nodes: &[Node]) {
     }
 }
 
-pub(crate) fn total(nodes: &[Node], count: impl Fn(&chinwag::Stats) -> u64) -> u64 {
+pub(crate) fn total(nodes: &[Node], count: impl Fn(&chinwag::monitoring::Stats) -> u64) -> u64 {
     nodes.iter().map(|node| count(&node.stats())).sum()
 }
 

@@ -2,7 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use chinwag::{Code, Guest, GuestBuilder, OnRuntime, Security, SecurityMode, Status};
+use chinwag::cluster::{GuestBuilder, OnRuntime};
+use chinwag::security::{Security, SecurityMode};
+use chinwag::{Code, Guest, Status};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::authority::{Authority, FOR_EVER, reload};
 use chinwag_tests::keys::secret;

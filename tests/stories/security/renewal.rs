@@ -1,7 +1,8 @@
 //! A subscription goes on while keys, certificates and revocation lists are renewed, and ends with
 //! the reason when its own credential is no longer trusted (`docs/protocol.md` §5.9.3, §5.13.5).
 
-use chinwag::{Node, Outgoing, Raw, Status, StreamCall, View, message, service};
+use chinwag::client::StreamCall;
+use chinwag::{Node, Outgoing, Raw, Status, View, message, service};
 use chinwag_sim::{World, check, secs};
 use chinwag_tests::authority::{Authority, FOR_EVER, reload};
 use chinwag_tests::keys::{rotate, secret};

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
-use chinwag::{Builder, Certificates, Config, Event, Node, OnRuntime, SecurityMode, Watch};
+use chinwag::cluster::OnRuntime;
+use chinwag::security::{Certificates, SecurityMode};
+use chinwag::{Builder, Config, Event, Node, Watch};
 use chinwag_sim::{World, check, secs};
 use chinwag_tests::authority::Authority;
 use chinwag_tests::keys::secret;

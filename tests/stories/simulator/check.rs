@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use chinwag::{AddServiceError, Context, Node, Status, View, message, service};
+use chinwag::error::AddServiceError;
+use chinwag::{Context, Node, Status, View, message, service};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs, step};
 

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use chinwag::{AddServiceError, Node, View, message, service};
+use chinwag::error::AddServiceError;
+use chinwag::{Node, View, message, service};
 use chinwag_sim::{World, check, secs};
 use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::reports::{assert_says, is_replay, nothing, replay, report};

@@ -18,7 +18,8 @@ pub mod parts;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{Builder, Config, Consistency, Guest, Node, OnRuntime, Status};
+use chinwag::cluster::OnRuntime;
+use chinwag::{Builder, Config, Consistency, Guest, Node, Status};
 use chinwag_sim::{World, millis, secs};
 use futures_util::future::{join_all, join5};
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 use chinwag_admin::{
     Count, Counts, Describe, Evict, GoneMember, Leave, ListEvents, MethodCounts, SeenEvent,
 };
-use chinwag_tokio::{Code, Metric, NodeId};
+use chinwag_tokio::monitoring::Metric;
+use chinwag_tokio::{Code, NodeId};
 use serde_json::{Value, json};
 
 use crate::gone::death;

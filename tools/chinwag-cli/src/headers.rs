@@ -1,6 +1,9 @@
 //! [`SendHeaders`]: adds the headers of the command line to every call.
 
-use chinwag_tokio::{CallInfo, Headers, HeadersError, Interceptor, Status};
+use chinwag_tokio::Status;
+use chinwag_tokio::client::Headers;
+use chinwag_tokio::error::HeadersError;
+use chinwag_tokio::server::{CallInfo, Interceptor};
 
 use crate::session::Failure;
 

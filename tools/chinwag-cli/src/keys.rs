@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use chinwag_admin::{InstallKey, Keys, ListKeys, RemoveKey, UseKey};
 use chinwag_tokio::chinwag::text;
+use chinwag_tokio::cluster::Cause;
 use chinwag_tokio::protocol::seal::KEY_ID_KEY;
-use chinwag_tokio::{Cause, KeyId, Member, NodeId, Secret};
+use chinwag_tokio::security::KeyId;
+use chinwag_tokio::{Member, NodeId, Secret};
 use serde_json::json;
 
 use crate::gone;

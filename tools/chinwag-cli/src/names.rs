@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use chinwag_admin::GoneMember;
-use chinwag_tokio::{Member, NodeId, Snapshot};
+use chinwag_tokio::cluster::Snapshot;
+use chinwag_tokio::{Member, NodeId};
 use serde_json::Value;
 
 /// The number of members that a list names before it only counts the rest.

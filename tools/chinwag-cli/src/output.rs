@@ -3,7 +3,7 @@
 use std::io::{self, Write as _};
 use std::time::{Duration, UNIX_EPOCH};
 
-pub(crate) use chinwag_tokio::text::printable;
+pub(crate) use chinwag_tokio::chinwag::text::printable;
 use ratatui::text::Span;
 use serde_json::Value;
 

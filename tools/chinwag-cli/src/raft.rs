@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chinwag_admin::{Administration, BackupTaken, SetVoters, TakeBackup};
-use chinwag_tokio::text::sync_folder_of;
+use chinwag_tokio::chinwag::text::sync_folder_of;
 use clap::Subcommand;
 use serde_json::json;
 use tempfile::NamedTempFile;

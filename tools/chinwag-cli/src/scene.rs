@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag_admin::{Count, Counts, GoneMember};
+use chinwag_tokio::cluster::Snapshot;
 use chinwag_tokio::protocol::time::Now;
-use chinwag_tokio::{Event, Member, Snapshot};
+use chinwag_tokio::{Event, Member};
 use serde::{Serialize, Serializer};
 use tokio::signal;
 use tokio::sync::{mpsc, watch};

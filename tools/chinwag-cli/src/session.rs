@@ -7,12 +7,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use chinwag_admin::Administration;
+use chinwag_tokio::cluster::GuestBuilder;
+use chinwag_tokio::error::{ConnectError, SecretError};
 use chinwag_tokio::limits::FOLLOW_TIMEOUT;
+use chinwag_tokio::messages::{Message, Payload};
 use chinwag_tokio::protocol::rpc;
-use chinwag_tokio::{
-    Certificates, Code, ConnectError, Guest, GuestBuilder, Handler, Member, Message, NodeId,
-    Payload, Secret, SecretError, Status, Tokio, View,
-};
+use chinwag_tokio::security::Certificates;
+use chinwag_tokio::server::Handler;
+use chinwag_tokio::{Code, Guest, Member, NodeId, Secret, Status, Tokio, View};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use rkyv::api::high::HighDeserializer;

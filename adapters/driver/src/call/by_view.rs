@@ -65,7 +65,7 @@ pub trait ByView {
 pub struct ViewSender<C>(C);
 
 /// A client that can make a unary call with a view. An extension implements it beside
-/// [`Route`](crate::Route), which gives its client [`ByView`].
+/// [`Route`](crate::client::Route), which gives its client [`ByView`].
 pub trait RouteViews {
     /// The service that is called.
     type Service: Service;

@@ -125,7 +125,10 @@ impl<S: Service> Client<S> {
     /// of the reply.
     ///
     /// ```
-    /// # use chinwag::{Client, Context, Handler, Message, Methods, Reply, Service, Status, View};
+    /// # use chinwag::client::Reply;
+    /// # use chinwag::messages::Message;
+    /// # use chinwag::server::{Handler, Methods};
+    /// # use chinwag::{Client, Context, Service, Status, View};
     /// # #[derive(rkyv::Archive, rkyv::Serialize)]
     /// # struct Hello;
     /// # impl Message for Hello { type Reply = (); const NAME: &'static str = "hello"; }
@@ -172,7 +175,9 @@ impl<S: Service> Client<S> {
     /// [`Client::flush`] reports whether all handlers have started.
     ///
     /// ```
-    /// # use chinwag::{Client, Handler, Message, Status};
+    /// # use chinwag::messages::Message;
+    /// # use chinwag::server::Handler;
+    /// # use chinwag::{Client, Status};
     /// # #[derive(rkyv::Archive, rkyv::Serialize)]
     /// # struct Line(u64);
     /// # impl Message for Line { type Reply = (); const NAME: &'static str = "line"; }
@@ -257,8 +262,12 @@ impl<S: Service> Client<S> {
     /// for the member, so a missing handler is reported later, in place of a chunk or of the reply.
     ///
     /// ```
-    /// # use chinwag::{Client, Message, Methods, Never, Raw};
-    /// # use chinwag::{Service, Status, StreamHandler, Streaming};
+    /// # use chinwag::messages::{Message, Never};
+    /// # use chinwag::server::Methods;
+    /// # use chinwag::{Client, Raw};
+    /// # use chinwag::messages::Streaming;
+    /// # use chinwag::server::StreamHandler;
+    /// # use chinwag::{Service, Status};
     /// # #[derive(rkyv::Archive, rkyv::Serialize)]
     /// # struct Upload { name: String }
     /// # impl Message for Upload { type Reply = u64; const NAME: &'static str = "upload"; }

@@ -27,7 +27,10 @@ use crate::serve::service::{Handler, Service};
 /// quorum. See [`Node::fan_out`](crate::Node::fan_out).
 ///
 /// ```
-/// # use chinwag::{Context, FanOutError, Handler, Message, Methods, Node};
+/// # use chinwag::error::FanOutError;
+/// # use chinwag::messages::Message;
+/// # use chinwag::server::{Handler, Methods};
+/// # use chinwag::{Context, Node};
 /// # use chinwag::{Service, Status, View};
 /// # #[derive(rkyv::Archive, rkyv::Serialize)]
 /// # struct Read { key: u64 }

@@ -10,13 +10,15 @@ use crate::stats::trace::{Parent, TraceContext};
 
 /// The time limits, the headers, the class and the parent span of calls.
 ///
-/// [`Client`](crate::Client), [`Balanced`](crate::Balanced) and [`FanOut`](crate::FanOut) accept
+/// [`Client`](crate::Client), [`Balanced`](crate::Balanced) and [`FanOut`](crate::client::FanOut) accept
 /// all options at once through `with_options`. They also have a method of the same name for each
 /// option except [`urgent`](Self::urgent).
 ///
 /// ```
 /// # use std::time::Duration;
-/// # use chinwag::{CallOptions, HeadersError, Node, Service};
+/// # use chinwag::client::CallOptions;
+/// # use chinwag::error::HeadersError;
+/// # use chinwag::{Node, Service};
 /// # fn example<Cache: Service>(node: &Node) -> Result<(), HeadersError> {
 /// let options = CallOptions::new().timeout(Duration::from_secs(1)).header("tenant", b"acme")?;
 /// let one = node.client::<Cache>(2).with_options(options.clone());
@@ -193,7 +195,7 @@ macro_rules! call_options {
             }
 
             /// Sets how long each call may take: see
-            /// [`CallOptions::timeout`](crate::CallOptions::timeout).
+            /// [`CallOptions::timeout`](crate::client::CallOptions::timeout).
             #[must_use]
             pub fn timeout(mut self, timeout: std::time::Duration) -> Self {
                 self.target.options = self.target.options.timeout(timeout);
@@ -201,7 +203,7 @@ macro_rules! call_options {
             }
 
             /// Lets calls wait until the peer answers or is gone: see
-            /// [`CallOptions::without_timeout`](crate::CallOptions::without_timeout).
+            /// [`CallOptions::without_timeout`](crate::client::CallOptions::without_timeout).
             #[must_use]
             pub fn without_timeout(mut self) -> Self {
                 self.target.options = self.target.options.without_timeout();
@@ -209,7 +211,7 @@ macro_rules! call_options {
             }
 
             /// Ends calls at `deadline` at the latest: see
-            /// [`CallOptions::until`](crate::CallOptions::until).
+            /// [`CallOptions::until`](crate::client::CallOptions::until).
             #[must_use]
             pub fn until(mut self, deadline: chinwag_core::time::Instant) -> Self {
                 self.target.options = self.target.options.until(deadline);
@@ -217,7 +219,7 @@ macro_rules! call_options {
             }
 
             /// Makes calls yield to the others of their connection: see
-            /// [`CallOptions::background`](crate::CallOptions::background).
+            /// [`CallOptions::background`](crate::client::CallOptions::background).
             #[must_use]
             pub fn background(mut self) -> Self {
                 self.target.options = self.target.options.background();
@@ -225,7 +227,7 @@ macro_rules! call_options {
             }
 
             /// Sets the parent span of the calls: see
-            /// [`CallOptions::traced`](crate::CallOptions::traced).
+            /// [`CallOptions::traced`](crate::client::CallOptions::traced).
             #[must_use]
             pub fn traced(mut self, parent: crate::stats::trace::TraceContext) -> Self {
                 self.target.options = self.target.options.traced(parent);
@@ -235,7 +237,7 @@ macro_rules! call_options {
             /// Adds a header to each call.
             ///
             /// # Errors
-            /// As [`CallOptions::header`](crate::CallOptions::header).
+            /// As [`CallOptions::header`](crate::client::CallOptions::header).
             pub fn header(
                 mut self,
                 key: &str,

@@ -26,7 +26,7 @@ pub enum ConditionState {
     /// [health](crate::Node::health).
     Waiting,
     /// The part is broken on this node, so the node's health is
-    /// [`Failed`](crate::Health::Failed).
+    /// [`Failed`](crate::monitoring::Health::Failed).
     Failed,
 }
 

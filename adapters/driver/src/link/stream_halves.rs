@@ -138,7 +138,7 @@ impl DeadlineOrigin {
 /// send more, so a slow reader slows down only this stream's sender.
 ///
 /// The stream ends when the other end has finished, or at once if the chunk type is
-/// [`Never`](crate::Never). If the call fails earlier, the stream yields that error once and ends.
+/// [`Never`](crate::messages::Never). If the call fails earlier, the stream yields that error once and ends.
 /// A handler that returns ends its call too. So a task that reads on after that gets the chunks
 /// that have arrived, and then the error `Cancelled`, unless the caller had already finished.
 ///
@@ -177,7 +177,7 @@ impl<B: Body> Incoming<B> {
     }
 
     /// Waits until the stream's connection takes no new calls, as
-    /// [`StreamCall::replaced`](crate::StreamCall::replaced).
+    /// [`StreamCall::replaced`](crate::client::StreamCall::replaced).
     pub fn replaced(&self) -> Replaced {
         self.end.replaced()
     }
@@ -319,7 +319,7 @@ impl<B: Body> Outgoing<B> {
 
 impl Outgoing<Raw> {
     /// Sends `bytes` of any length, as chunks of the method's
-    /// [`CHUNK_LEN_MAX`](crate::Streaming::CHUNK_LEN_MAX). The chunks are slices of `bytes`. Empty
+    /// [`CHUNK_LEN_MAX`](crate::messages::Streaming::CHUNK_LEN_MAX). The chunks are slices of `bytes`. Empty
     /// bytes send no chunk. If the future is dropped, the first chunks may have been sent.
     ///
     /// # Errors
@@ -336,7 +336,7 @@ impl Outgoing<Raw> {
 
 impl<B> Outgoing<B> {
     /// Waits until the stream's connection takes no new calls, as
-    /// [`StreamCall::replaced`](crate::StreamCall::replaced).
+    /// [`StreamCall::replaced`](crate::client::StreamCall::replaced).
     pub fn replaced(&self) -> Replaced {
         self.end.replaced()
     }

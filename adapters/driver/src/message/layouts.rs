@@ -8,7 +8,7 @@ use chinwag_core::layout::{LayoutHash, TypeLayout};
 use chinwag_core::rpc::{AppError, CallPart, Fingerprint, LayoutHashes};
 
 /// The deep layouts of the parts of a method: the value of
-/// [`Message::LAYOUTS`](crate::Message::LAYOUTS).
+/// [`Message::LAYOUTS`](crate::messages::Message::LAYOUTS).
 ///
 /// If caller and handler both know the layout of a part and it differs at any depth, the call
 /// fails as [`SchemaMismatch`](crate::Code::SchemaMismatch) and does not run.
@@ -25,7 +25,8 @@ use chinwag_core::rpc::{AppError, CallPart, Fingerprint, LayoutHashes};
 /// callers.
 ///
 /// ```
-/// use chinwag::{Layout, Layouts, Message};
+/// use chinwag::messages::{Layouts, Message};
+/// use chinwag::Layout;
 ///
 /// #[derive(rkyv::Archive, rkyv::Serialize)]
 /// #[rkyv(derive(Layout))]

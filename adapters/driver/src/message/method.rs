@@ -23,7 +23,7 @@ use crate::message::width::Check;
 use crate::message::{archive, width};
 
 /// A type that can be the body of a message: any [`Payload`] or a [`View`] of it, which are both
-/// received as that view; [`Raw`], which is received as [`Bytes`]; or [`Encoded`](crate::Encoded),
+/// received as that view; [`Raw`], which is received as [`Bytes`]; or [`Encoded`](crate::messages::Encoded),
 /// which holds a serde or prost type. The trait is sealed.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the body of a message",
@@ -230,7 +230,7 @@ pub(super) mod sealed {
 /// ```
 /// #[derive(rkyv::Archive, rkyv::Serialize)]
 /// struct Hello { name: String }
-/// fn is_payload<T: chinwag::Payload>() {}
+/// fn is_payload<T: chinwag::messages::Payload>() {}
 /// is_payload::<Hello>();
 /// ```
 #[diagnostic::on_unimplemented(
@@ -307,7 +307,8 @@ pub trait Message: Payload + Sized {
 /// whose request is [`Raw`] is declared on a marker type:
 ///
 /// ```
-/// use chinwag::{Method, Raw};
+/// use chinwag::messages::Method;
+/// use chinwag::Raw;
 ///
 /// struct Resize;
 /// impl Method for Resize {
@@ -388,7 +389,8 @@ impl<M: Message> Method for M {
 /// | a body | a body | bidirectional: a session |
 ///
 /// ```
-/// use chinwag::{Message, Never, Raw, Streaming};
+/// use chinwag::messages::{Message, Never, Streaming};
+/// use chinwag::Raw;
 ///
 /// #[derive(rkyv::Archive, rkyv::Serialize)]
 /// struct Upload { name: String }

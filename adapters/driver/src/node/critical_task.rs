@@ -40,7 +40,7 @@ impl Node {
     /// A leave waits for the task as for a [work guard](Node::work_guard), also if the task is
     /// spawned during the leave. So **the task must end** when [`Node::leaving`] returns, or when
     /// its lease is ending. A task that serves handlers, or flushes what they have written, awaits
-    /// [`WorkGuard::drained`](crate::WorkGuard::drained) instead. An eviction and
+    /// [`WorkGuard::drained`](crate::cluster::WorkGuard::drained) instead. An eviction and
     /// [`Node::shutdown`] do not wait for the task.
     ///
     /// If the task panics or returns an error, the condition `task NAME` fails. [`Node::run`] then

@@ -8,7 +8,7 @@ use crate::node::handle::Node;
 /// members and spawn tasks, all through the public [`Node`]. `docs/extensions.md` describes how to
 /// write and test one, and its lifecycle.
 ///
-/// Its tasks and services should hold only a [`WeakNode`](crate::WeakNode), clients, clocks and
+/// Its tasks and services should hold only a [`WeakNode`](crate::cluster::WeakNode), clients, clocks and
 /// watches, because these do not keep the node alive. A simulated leave or crash ends the node
 /// anyway, so only a test that drops its last handle finds a leaked `Node`.
 ///
@@ -23,7 +23,8 @@ use crate::node::handle::Node;
 /// handle. The handle is the value that `add_extension` returns.
 ///
 /// ```
-/// use chinwag::{AddServiceError, ClusterExtension, Node};
+/// use chinwag::error::AddServiceError;
+/// use chinwag::{ClusterExtension, Node};
 ///
 /// struct Hear;
 ///

@@ -57,11 +57,13 @@ use crate::stats::interceptor::Interceptor;
 ///
 /// Dropping the last clone ends the guest.
 ///
-/// [`Caller::is_guest`]: crate::Caller::is_guest
-/// [`CallInfo::is_guest`]: crate::CallInfo::is_guest
+/// [`Caller::is_guest`]: crate::server::Caller::is_guest
+/// [`CallInfo::is_guest`]: crate::server::CallInfo::is_guest
 ///
 /// ```
-/// # use chinwag::{Context, Handler, Message, Methods, Service, Status, View};
+/// # use chinwag::messages::Message;
+/// # use chinwag::server::{Handler, Methods};
+/// # use chinwag::{Context, Service, Status, View};
 /// # #[derive(rkyv::Archive, rkyv::Serialize)]
 /// # struct Hello;
 /// # impl Message for Hello { type Reply = (); const NAME: &'static str = "hello"; }

@@ -23,7 +23,7 @@ impl Node {
             .shared()
             .membership(|membership| (membership.is_evicted(), membership.is_cut_off()));
         let (is_evicted, is_cut_off) = standing.unwrap_or_default();
-        let view = self.view();
+        let view = self.members();
         let security = self.shared().node.security.as_ref();
         let distrust = security.and_then(|security| security.certificate_trouble());
 

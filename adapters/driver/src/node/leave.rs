@@ -43,7 +43,7 @@ impl Node {
     ///
     /// ```
     /// # async fn hand_over() {}
-    /// # fn example(node: &chinwag::Node) -> Result<(), chinwag::LeaveGuardError> {
+    /// # fn example(node: &chinwag::Node) -> Result<(), chinwag::error::LeaveGuardError> {
     /// let guard = node.leave_guard("shard handover")?;
     /// node.spawn(async move {
     ///     guard.leaving().await;
@@ -69,7 +69,7 @@ impl Node {
     ///
     /// ```
     /// # async fn flush() {}
-    /// # fn example(node: &chinwag::Node) -> Result<(), chinwag::LeaveGuardError> {
+    /// # fn example(node: &chinwag::Node) -> Result<(), chinwag::error::LeaveGuardError> {
     /// let guard = node.work_guard("write buffer")?;
     /// node.spawn(async move {
     ///     guard.drained().await; // no handler writes any more
@@ -109,7 +109,7 @@ impl Node {
     ///    [guards](Node::leave_guard), while everything works as before.
     /// 2. **Announcement.** The others report the node as left. New calls are refused as
     ///    [`Unavailable`](crate::Code::Unavailable), never run.
-    ///    [Subscriptions](crate::Streaming::IS_SUBSCRIPTION) from and to the node end.
+    ///    [Subscriptions](crate::messages::Streaming::IS_SUBSCRIPTION) from and to the node end.
     /// 3. **Drain.** The node waits for open handlers, accepted one-way messages and
     ///    [work guards](Node::work_guard). They can still use the cluster.
     /// 4. **End.** The node is *drained*. It finishes its own calls and messages, and closes its
@@ -158,7 +158,7 @@ impl Node {
 impl Context {
     /// Waits until the handler's node has announced its leave, or has ended. A long poll should
     /// end then: its client's next call goes to another node, and the leave would wait for it until
-    /// `drain_timeout`. A [subscription](crate::Streaming::IS_SUBSCRIPTION) ends by itself.
+    /// `drain_timeout`. A [subscription](crate::messages::Streaming::IS_SUBSCRIPTION) ends by itself.
     pub fn leaving(&self) -> Leaving {
         Leaving::new(&self.shared().node.life, Phase::Announced)
     }

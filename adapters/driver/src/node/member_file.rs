@@ -64,7 +64,7 @@ impl MemberFile {
                 pause.await;
                 while watch.try_next().is_some() {}
 
-                let seen = weak.upgrade().map(|node| (node.view(), node.now().mono));
+                let seen = weak.upgrade().map(|node| (node.members(), node.now().mono));
                 let Some((view, now)) = seen else { return };
                 let members = view.members().iter().take(SEEDS_MAX);
                 let addrs: Vec<_> = members.map(|member| member.addr).collect();

@@ -19,12 +19,6 @@ impl Node {
         self.shared().view.members()
     }
 
-    /// Returns the latest member list. This is an alias of [`Node::members`].
-    #[doc(hidden)]
-    pub fn view(&self) -> Members {
-        self.members()
-    }
-
     /// Returns the node's `Config::pause_forgiven`, or zero if the node has ended.
     #[doc(hidden)]
     pub fn pause_forgiven(&self) -> Duration {

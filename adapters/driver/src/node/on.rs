@@ -83,13 +83,6 @@ impl<R: Ambient> Node<R> {
     pub fn current() -> Option<Self> {
         handle::Node::current().map(Self::from)
     }
-
-    /// Returns the wrapped node, without the runtime marker `R`.
-    #[doc(hidden)]
-    #[deprecated(note = "use `into`")]
-    pub fn into_inner(self) -> handle::Node {
-        self.inner
-    }
 }
 
 impl<R: Ambient> Guest<R> {
@@ -104,8 +97,3 @@ impl<R: Ambient> Guest<R> {
         Self::builder(seeds.into_iter().map(|addr| addr.to_string()))
     }
 }
-
-/// A deprecated alias of [`Node`].
-#[doc(hidden)]
-#[deprecated(note = "use `on::Node`")]
-pub type NodeOn<R> = Node<R>;

@@ -105,7 +105,7 @@ impl Node {
     /// wait for the set-up of [`Node::run`], so that the set-up can call it.
     ///
     /// ```
-    /// # async fn example(node: chinwag::Node) -> Result<(), chinwag::NotReady> {
+    /// # async fn example(node: chinwag::Node) -> Result<(), chinwag::error::NotReady> {
     /// node.ready(std::time::Duration::from_secs(60)).await?;
     /// # Ok(())
     /// # }

@@ -12,11 +12,11 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 impl Node {
     /// Reports the node's [statistics](Node::stats) to the program's `metrics` recorder, now and
     /// then at intervals of `every` (at least 100 ms), until the node ends. The names are those of
-    /// [`Metric`](crate::Metric), with the label `node_id`. Call it after installing the recorder.
+    /// [`Metric`](crate::monitoring::Metric), with the label `node_id`. Call it after installing the recorder.
     /// A second call does nothing.
     ///
     /// `metrics-exporter-prometheus` writes durations as a summary, unless you pass
-    /// [`Metric::duration_buckets`](crate::Metric::duration_buckets) to its
+    /// [`Metric::duration_buckets`](crate::monitoring::Metric::duration_buckets) to its
     /// `set_buckets_for_metric`.
     pub fn record_metrics(&self, every: Duration) {
         if self.shared().links.counters.recorders.fetch_add(1, Ordering::Relaxed) > 0 {

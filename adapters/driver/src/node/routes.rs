@@ -12,9 +12,9 @@ impl Node {
     ///
     /// | path | status 200, and not 503, if | body |
     /// |---|---|---|
-    /// | `/live` | [`health().is_live()`](crate::Health::is_live) | the health |
-    /// | `/health` | [`health().is_ready()`](crate::Health::is_ready) | the health |
-    /// | `/ready` | [`readiness().is_ready()`](crate::Readiness::is_ready) | `ready`, or all reasons |
+    /// | `/live` | [`health().is_live()`](crate::monitoring::Health::is_live) | the health |
+    /// | `/health` | [`health().is_ready()`](crate::monitoring::Health::is_ready) | the health |
+    /// | `/ready` | [`readiness().is_ready()`](crate::monitoring::Readiness::is_ready) | `ready`, or all reasons |
     /// | `/metrics` | always | [`Node::stats`], for Prometheus |
     ///
     /// Call it from your HTTP server. If you have none, use `serve_http`, of the feature `http`.

@@ -17,7 +17,8 @@ impl Node {
     ///
     /// ```
     /// # async fn fill_cache() -> std::io::Result<()> { Ok(()) }
-    /// # use chinwag::{Node, RunError};
+    /// # use chinwag::error::RunError;
+    /// # use chinwag::Node;
     /// # async fn example(node: Node, stop: impl Future) -> Result<(), RunError> {
     /// let set_up = async {
     ///     fill_cache().await?; // also open files, and add extensions and services

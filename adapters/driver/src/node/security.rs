@@ -122,7 +122,7 @@ impl Security<'_> {
     }
 
     /// Returns how many connections were refused since the start, for each reason. Refused
-    /// datagrams are counted in [`Stats::seal`](crate::Stats::seal).
+    /// datagrams are counted in [`Stats::seal`](crate::monitoring::Stats::seal).
     pub fn refusals(&self) -> BTreeMap<RefusalReason, u64> {
         self.keys.refusals()
     }
@@ -170,7 +170,7 @@ impl Security<'_> {
     }
 
     /// Returns the live members that announce no certificate. While this node is
-    /// [transitional](crate::Certificates::transitional), the secret authenticates connections with
+    /// [transitional](crate::security::Certificates::transitional), the secret authenticates connections with
     /// them.
     pub fn uncertified(&self) -> Vec<NodeId> {
         let members = self.node.members();

@@ -29,7 +29,7 @@ const INTERMEDIATES_MAX: usize = 4;
 
 /// The paths of the PEM files with a node's certificate, its private key and its trusted roots. The
 /// files are read at the start, and at every
-/// [`reload_certificates`](crate::Security::reload_certificates).
+/// [`reload_certificates`](crate::security::Security::reload_certificates).
 ///
 /// The certificate names the node by its only URI, `spiffe://DOMAIN/CLUSTER/ID`, and may be used as
 /// a TLS server and client. `ID` is a number, which for the node `db-1` is
@@ -94,7 +94,7 @@ impl Certificates {
     }
 
     /// Also allows connections with nodes that have only the secret, until
-    /// [`require_certificates`](crate::Security::require_certificates) is called. Use this while a
+    /// [`require_certificates`](crate::security::Security::require_certificates) is called. Use this while a
     /// running cluster adopts certificates.
     #[must_use]
     pub fn transitional(mut self) -> Self {

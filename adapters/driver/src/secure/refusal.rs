@@ -21,7 +21,7 @@ pub(super) const MAGIC_FIRST: u8 = 0xc7;
 const TLS_FIRST: [Option<u8>; 2] = [Some(0x15), Some(0x16)];
 
 /// The reason why an encrypted connection was refused, by either end. See
-/// [`Security::refusals`](crate::Security::refusals).
+/// [`Security::refusals`](crate::security::Security::refusals).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum RefusalReason {

@@ -20,8 +20,8 @@ const WRITE: &str = "CHINWAG_WRITE_LAYOUTS";
 /// the file in. A relative path starts at the package, where cargo runs tests.
 ///
 /// ```no_run
-/// # fn example<Shop: chinwag::Service>() -> Result<(), chinwag::LayoutsError> {
-/// chinwag::check_layouts::<Shop>("tests/shop.layouts")?;
+/// # fn example<Shop: chinwag::Service>() -> Result<(), chinwag::error::LayoutsError> {
+/// chinwag::messages::check_layouts::<Shop>("tests/shop.layouts")?;
 /// # Ok(())
 /// # }
 /// ```

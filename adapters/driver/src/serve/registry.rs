@@ -66,11 +66,11 @@ pub(crate) struct About {
     /// connection's task.
     pub(crate) pace: Pace,
     /// Whether one-way messages are handled one at a time
-    /// ([`Handler::IS_SERIAL`](crate::Handler::IS_SERIAL)).
+    /// ([`Handler::IS_SERIAL`](crate::server::Handler::IS_SERIAL)).
     pub(crate) is_serial: bool,
-    /// As [`StreamHandler::IS_BACKGROUND`](crate::StreamHandler::IS_BACKGROUND).
+    /// As [`StreamHandler::IS_BACKGROUND`](crate::server::StreamHandler::IS_BACKGROUND).
     pub(crate) is_background: bool,
-    /// As [`Streaming::IS_SUBSCRIPTION`](crate::Streaming::IS_SUBSCRIPTION).
+    /// As [`Streaming::IS_SUBSCRIPTION`](crate::messages::Streaming::IS_SUBSCRIPTION).
     pub(super) is_subscription: bool,
     /// Whether the request's bytes are validated before the handler runs. The time for that grows
     /// with their length.

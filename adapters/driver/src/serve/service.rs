@@ -19,7 +19,9 @@ use crate::serve::enrolment::{Enrolment, Inner};
 /// A named group of methods.
 ///
 /// ```
-/// use chinwag::{Context, Handler, Message, Methods, Service, Status, View};
+/// use chinwag::messages::Message;
+/// use chinwag::server::{Handler, Methods};
+/// use chinwag::{Context, Service, Status, View};
 ///
 /// #[derive(rkyv::Archive, rkyv::Serialize)]
 /// struct Hello { name: String }
@@ -51,7 +53,7 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// The service's name on the wire, 1 to 255 bytes. It must be unique within a node.
     const NAME: &'static str;
 
-    /// Whether to refuse a call that does not send its [`Layouts`](crate::Layouts) (the full
+    /// Whether to refuse a call that does not send its [`Layouts`](crate::messages::Layouts) (the full
     /// structure of its types) when the method has them on this node. Default `false`: such a call
     /// runs if its fingerprint matches, so that nodes can adopt layouts one at a time.
     const IS_STRICT: bool = false;
@@ -147,7 +149,7 @@ impl<S: Service> Service for Arc<S> {
 
 /// How a [`Service`] answers one method. Written as a plain `async fn`.
 ///
-/// `M` is a [`Message`](crate::Message), whose request arrives as a [`View`](crate::View) of it, or
+/// `M` is a [`Message`](crate::messages::Message), whose request arrives as a [`View`](crate::View) of it, or
 /// any other [`Method`].
 ///
 /// For a peer's call, a handler that is known to be short is first polled in the connection's task,
@@ -162,7 +164,9 @@ impl<S: Service> Service for Arc<S> {
 /// Sending a message to a service that does not handle it is a compile error:
 ///
 /// ```compile_fail
-/// # use chinwag::{Client, Context, Handler, Message, Methods, Service, Status, View};
+/// # use chinwag::messages::Message;
+/// # use chinwag::server::{Handler, Methods};
+/// # use chinwag::{Client, Context, Service, Status, View};
 /// # #[derive(rkyv::Archive, rkyv::Serialize)]
 /// # struct Hello;
 /// # impl Message for Hello { type Reply = (); const NAME: &'static str = "hello"; }
@@ -213,14 +217,14 @@ pub trait StreamHandler<M: Streaming>: Service {
     const IS_LONG: bool = false;
 
     /// Whether the stream carries what other handlers produce, and so must outlast them in a leave.
-    /// [`WorkGuard::drained`](crate::WorkGuard::drained) does not wait for it. The leave itself
+    /// [`WorkGuard::drained`](crate::cluster::WorkGuard::drained) does not wait for it. The leave itself
     /// does, so end the stream once `drained` has returned.
     ///
     /// If work under a lease needs the stream, wait for
-    /// [`WorkGuard::drained_last`](crate::WorkGuard::drained_last) instead.
+    /// [`WorkGuard::drained_last`](crate::cluster::WorkGuard::drained_last) instead.
     ///
     /// It does not make the stream yield to other calls. The caller chooses that, with
-    /// [`CallOptions::background`](crate::CallOptions::background).
+    /// [`CallOptions::background`](crate::client::CallOptions::background).
     const IS_BACKGROUND: bool = false;
 
     /// The names of the conditions that this method needs, beside [`Service::NEEDS`].

@@ -42,7 +42,7 @@ impl Gauge {
     }
 }
 
-/// The reading of a [`Counter`] or a [`Gauge`] in [`Stats`](crate::Stats).
+/// The reading of a [`Counter`] or a [`Gauge`] in [`Stats`](crate::monitoring::Stats).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExtensionMetric {

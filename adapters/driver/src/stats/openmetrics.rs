@@ -35,7 +35,7 @@ impl Stats {
     /// # async fn example(node: chinwag::Node) {
     /// let mut page = String::new();
     /// node.stats().to_openmetrics(&mut page);
-    /// page.push_str(chinwag::OPENMETRICS_END);
+    /// page.push_str(chinwag::monitoring::OPENMETRICS_END);
     /// # }
     /// ```
     pub fn to_openmetrics(&self, out: &mut String) {

@@ -5,12 +5,14 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag_tokio::client::Headers;
+use chinwag_tokio::cluster::Epoch;
 use chinwag_tokio::protocol::clock::SharedHlc;
 use chinwag_tokio::protocol::rpc::{
     Body, Config, Connection, Event, Fingerprint, Hello, Receiver, Request, Shape, Side, Transmit,
 };
 use chinwag_tokio::protocol::time::{Instant, Now, WallTime};
-use chinwag_tokio::{Epoch, Headers, Node, NodeId};
+use chinwag_tokio::{Node, NodeId};
 use tokio::runtime::Builder;
 
 use crate::common::{ALLOCATED, turn};

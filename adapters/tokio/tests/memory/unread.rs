@@ -1,8 +1,8 @@
 //! A peer that requests endless streams and never reads them.
 
 use chinwag_conformance::tools::eventually;
+use chinwag_tokio::messages::{Method, Streaming};
 use chinwag_tokio::protocol::rpc::{Config, Shape};
-use chinwag_tokio::{Method, Streaming};
 
 use crate::common::{ALLOCATED, CHUNK_LEN, MIB, Pour, alone, runtime, start};
 use crate::dialer::{Dialer, Dialing};

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use chinwag_conformance::probe::PATIENCE;
+use chinwag_tokio::Bytes;
 use chinwag_tokio::chinwag::Node;
+use chinwag_tokio::messages::{Method, Streaming};
 use chinwag_tokio::protocol::rpc::{Body, Config, Fingerprint, Headers, Request, Shape, StreamRef};
-use chinwag_tokio::{Bytes, Method, Streaming};
 
 use crate::common::{ALLOCATED, CHUNK_LEN, Flow, Hold, KIB, MIB, Stall, alone, runtime};
 use crate::dialer::{Dialer, Dialing};

@@ -8,10 +8,11 @@ use chinwag_conformance::Watchdog;
 use chinwag_conformance::probe::{PATIENCE, patient, sees};
 use chinwag_conformance::tools::Tally;
 use chinwag_tokio::chinwag::Node;
+use chinwag_tokio::messages::{Message, Method, Streaming};
 use chinwag_tokio::protocol::rpc;
+use chinwag_tokio::server::{Handler, Methods, StreamHandler};
 use chinwag_tokio::{
-    Bytes, Config, Context, Handler, Incoming, Message, Method, Methods, Outgoing, Raw, Runtime,
-    Service, Status, StreamHandler, Streaming, Tokio, View,
+    Bytes, Config, Context, Incoming, Outgoing, Raw, Runtime, Service, Status, Tokio, View,
 };
 
 /// Runs `story` on two threads. Stories run one at a time, because some saturate the host and one

@@ -8,8 +8,9 @@ use chinwag_conformance::probe::{Echo, PATIENCE, Probe, patient, sees};
 use chinwag_conformance::tools::Tally;
 use chinwag_tests::authority::Authority;
 use chinwag_tests::keys::secret;
+use chinwag_tokio::error::{KeyError, RemoveKeyError};
 use chinwag_tokio::protocol::rpc;
-use chinwag_tokio::{Event, KeyError, NodeId, RemoveKeyError, Secret, Tokio, chinwag};
+use chinwag_tokio::{Event, NodeId, Secret, Tokio, chinwag};
 
 use crate::recording::{Record, Recording};
 

@@ -7,7 +7,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use chinwag_tokio::{Config, Message, Method, Metric, Never, Node, Raw, Secret, Streaming};
+use chinwag_tokio::messages::{Message, Method, Never, Streaming};
+use chinwag_tokio::monitoring::Metric;
+use chinwag_tokio::{Config, Node, Raw, Secret};
 use tempfile::{NamedTempFile, TempDir, TempPath};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -124,31 +126,4 @@ async fn a_node_starts_from_the_keyring_file_and_writes_it_alike() {
     assert_ne!(fs::read_to_string(&file).expect("written"), recorded);
     security.use_key(keys[0]).expect("used");
     assert_eq!(fs::read_to_string(&file).expect("written"), recorded);
-}
-
-#[tokio::test]
-#[expect(deprecated, reason = "a program of f4f2c7d")]
-async fn the_names_of_f4f2c7d_still_work() {
-    use chinwag_tokio::protocol::rpc;
-    use chinwag_tokio::{NodeId, NodeOn, Picks, Role, Tokio};
-
-    let config = Config { suspicion_mult: 1_000, told_deaths_doubted: false, ..Config::local() };
-    let windows = rpc::Config { request_window_max: 128 << 20, ..rpc::Config::default() };
-    let listen = "127.0.0.1:0".parse().expect("an address");
-    let started = NodeOn::<Tokio>::builder(1, listen).config(config).rpc(windows).start().await;
-    let node: Node = started.expect("started");
-    assert_eq!(node.id(), NodeId::new(1));
-
-    let side = |role| match role {
-        Role::Caller => "caller",
-        Role::Callee => "callee",
-    };
-    assert_eq!([Role::Outbound, Role::Inbound].map(side), ["caller", "callee"]);
-
-    let mut picks = Picks::new();
-    picks.extend_from_slice(&[4, 3, 2, 1].map(NodeId::new));
-    picks.sort();
-    picks.retain(|id| id.get() != 2);
-    assert_eq!(picks.pop(), Some(NodeId::new(4)));
-    assert_eq!(picks.into_vec(), [1, 3].map(NodeId::new));
 }

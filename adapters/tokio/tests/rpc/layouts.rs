@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use chinwag_tokio::chinwag::Node;
+use chinwag_tokio::messages::{
+    Described, Layouts, Message, Method, Received, TypeLayout, check_layouts, layouts_text,
+};
 use chinwag_tokio::protocol::rpc::Config;
+use chinwag_tokio::server::{Handler, Methods};
 use chinwag_tokio::{
-    Code, Context, Described, Handler, Incoming, Layout, Layouts, Message, Method, Methods,
-    Outgoing, Received, Service, Status, TypeLayout, View, check_layouts, layouts_text, message,
-    service,
+    Code, Context, Incoming, Layout, Outgoing, Service, Status, View, message, service,
 };
 use rkyv::with::{AsBox, Niche, Skip};
 

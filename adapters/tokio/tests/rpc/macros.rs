@@ -2,10 +2,11 @@
 
 use std::sync::Mutex;
 
+use chinwag_tokio::messages::{Method, Streaming};
 use chinwag_tokio::protocol::rpc::Config;
+use chinwag_tokio::server::Handler;
 use chinwag_tokio::{
-    Bytes, Code, Context, Handler, Incoming, Method, Outgoing, Raw, Status, Streaming, View,
-    message, service,
+    Bytes, Code, Context, Incoming, Outgoing, Raw, Status, View, message, service,
 };
 use tokio::sync::mpsc;
 

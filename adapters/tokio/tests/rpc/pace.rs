@@ -5,8 +5,10 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use chinwag_conformance::probe::{PATIENCE, sees};
+use chinwag_tokio::messages::Message;
 use chinwag_tokio::protocol::rpc;
-use chinwag_tokio::{Client, Code, Handler, Message, Status, View, message, service};
+use chinwag_tokio::server::Handler;
+use chinwag_tokio::{Client, Code, Status, View, message, service};
 
 use crate::common::{in_time, lock, start};
 

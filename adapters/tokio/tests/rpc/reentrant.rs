@@ -12,12 +12,13 @@ use std::time::Duration;
 use chinwag_conformance::probe::{PATIENCE, patient, sees};
 use chinwag_conformance::tools::eventually;
 use chinwag_tokio::chinwag::{Node, WeakNode};
+use chinwag_tokio::cluster::SeedProvider;
 use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::protocol::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
 use chinwag_tokio::runtime::BoxFuture;
+use chinwag_tokio::server::{Interceptor, Role};
 use chinwag_tokio::{
-    Bytes, Client, Context, Incoming, Interceptor, Outgoing, Raw, Role, Runtime, SeedProvider,
-    Status, Tokio, View, message, service,
+    Bytes, Client, Context, Incoming, Outgoing, Raw, Runtime, Status, Tokio, View, message, service,
 };
 
 /// Weak references to both nodes, and the number of values that have called them.

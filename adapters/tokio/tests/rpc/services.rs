@@ -3,8 +3,10 @@
 
 use chinwag_conformance::probe::{PATIENCE, sees};
 use chinwag_tokio::chinwag::Node;
+use chinwag_tokio::messages::Message;
 use chinwag_tokio::protocol::rpc;
-use chinwag_tokio::{Client, Code, Context, Handler, Message, Methods, Service, Status, View};
+use chinwag_tokio::server::{Handler, Methods};
+use chinwag_tokio::{Client, Code, Context, Service, Status, View};
 
 use crate::common::{on_threads, start};
 
@@ -131,11 +133,11 @@ mod endings {
     use std::time::Duration;
 
     use chinwag_conformance::probe::{Echo, Hang, PATIENCE, Probe, sees};
+    use chinwag_tokio::cluster::Cause;
+    use chinwag_tokio::error::{AddServiceError, LeaveError, WaitError};
     use chinwag_tokio::node_runtime::JoinError;
     use chinwag_tokio::protocol::rpc;
-    use chinwag_tokio::{
-        AddServiceError, Cause, Config, Event, Guest, LeaveError, Status, Tokio, WaitError,
-    };
+    use chinwag_tokio::{Config, Event, Guest, Status, Tokio};
     use tokio::runtime::{Builder, Handle, Runtime};
 
     use crate::common::{in_time, start, start_on};

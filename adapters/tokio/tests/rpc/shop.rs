@@ -5,8 +5,9 @@ use std::fmt;
 use std::time::Duration;
 
 use chinwag_conformance::probe::patient;
+use chinwag_tokio::messages::AppError;
 use chinwag_tokio::rkyv::{Archive, Deserialize, Serialize};
-use chinwag_tokio::{AppError, Code, Consistency, Context, Node, Status, View, message, service};
+use chinwag_tokio::{Code, Consistency, Context, Node, Status, View, message, service};
 
 #[derive(Archive, Serialize, Deserialize, Debug, PartialEq)]
 enum ShopError {
@@ -124,7 +125,7 @@ async fn errors_come_back_as_they_were_from_members_with_the_role() {
     }
 
     // Probes have measured everybody after a few rounds.
-    let is_measured = |view: &chinwag_tokio::Snapshot| {
+    let is_measured = |view: &chinwag_tokio::cluster::Snapshot| {
         view.members().iter().all(|member| member.rtt.is_some_and(|rtt| !rtt.is_zero()))
     };
     front.wait_for(is_measured, Duration::from_secs(60)).await.expect("round trips");

@@ -6,7 +6,8 @@ use std::task::Poll;
 
 use chinwag_conformance::probe::{PATIENCE, cluster, patient, sees};
 use chinwag_conformance::{Host, Story};
-use chinwag_tokio::{Node, Runtime, Secret, StartError, Tokio};
+use chinwag_tokio::error::StartError;
+use chinwag_tokio::{Node, Runtime, Secret, Tokio};
 use tokio::runtime::{Builder, Runtime as Executor};
 
 /// The runtime, and whether the clusters on it are encrypted.

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use chinwag_tokio::client::NodeOrGuest;
 use chinwag_tokio::protocol::rpc;
-use chinwag_tokio::{Config, Guest, Node, NodeOrGuest, Secret, service};
+use chinwag_tokio::{Config, Guest, Node, Secret, service};
 use tokio::runtime::{Builder, Runtime};
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -8,8 +8,10 @@ use std::sync::{Arc, Mutex};
 use chinwag_conformance::probe::{PATIENCE, sees};
 use chinwag_conformance::tools::Tally;
 use chinwag_tokio::chinwag::Node;
+use chinwag_tokio::messages::Message;
 use chinwag_tokio::protocol::rpc;
-use chinwag_tokio::{Client, Context, Handler, Message, Methods, Service, Status, View};
+use chinwag_tokio::server::{Handler, Methods};
+use chinwag_tokio::{Client, Context, Service, Status, View};
 use tokio::task::JoinSet;
 
 use crate::common::{in_time, lock, start};

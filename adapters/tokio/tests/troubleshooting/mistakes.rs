@@ -8,10 +8,8 @@ use std::time::Duration;
 
 use chinwag_tests::keys::secret;
 use chinwag_tests::log::Log;
-use chinwag_tokio::{
-    Builder, Code, Consistency, Node, Secret, SecretError, StartError, Tokio, View, message,
-    service,
-};
+use chinwag_tokio::error::{SecretError, StartError};
+use chinwag_tokio::{Builder, Code, Consistency, Node, Secret, Tokio, View, message, service};
 
 use crate::Lines;
 

@@ -4,7 +4,8 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chinwag::{Payload, Runtime};
+use chinwag::Runtime;
+use chinwag::messages::Payload;
 use rkyv::rancor::Error;
 use rkyv::util::AlignedVec;
 

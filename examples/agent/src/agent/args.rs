@@ -6,7 +6,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use chinwag::{Builder, Certificates, Config, SecurityMode};
+use chinwag::security::{Certificates, SecurityMode};
+use chinwag::{Builder, Config};
 use clap::error::ErrorKind;
 use clap::{Parser, ValueEnum};
 

@@ -7,7 +7,8 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 
 use blocking::Unblock;
-use chinwag::{Consistency, Member, Metadata, Node, NodeId, Timestamp};
+use chinwag::cluster::Metadata;
+use chinwag::{Consistency, Member, Node, NodeId, Timestamp};
 use futures_lite::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use serde_json::{Map, Value, json};
 

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use chinwag::{KeyId, Node, RequireCertificatesError, Secret, SecretError, Security, SecurityMode};
+use chinwag::error::{RequireCertificatesError, SecretError};
+use chinwag::security::{KeyId, Security, SecurityMode};
+use chinwag::{Node, Secret};
 use serde_json::{Value, json};
 
 use super::commands::failure;

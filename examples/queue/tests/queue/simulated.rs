@@ -186,7 +186,7 @@ async fn roll_out(world: World) {
         is_over.set(true);
     };
     let load = async {
-        let queue = QueueClient(node_on(3).balanced().selector(chinwag::Spread));
+        let queue = QueueClient(node_on(3).balanced().selector(chinwag::select::Spread));
         for id in (0..).take_while(|_| !is_over.get()) {
             queue.submit(id, "acme".into()).await.expect("no call fails");
             world.run_for(millis(300)).await;

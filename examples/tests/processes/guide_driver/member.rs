@@ -2,8 +2,9 @@
 
 use std::thread;
 
-use chinwag::{Bytes, Code, Context, Incoming, Methods, Outgoing, Raw, Service, Status};
-use chinwag::{StreamHandler, View, message, messages::stream_fingerprint};
+use chinwag::server::{Methods, StreamHandler};
+use chinwag::{Bytes, Code, Context, Incoming, Outgoing, Raw, Service, Status};
+use chinwag::{View, message, messages::stream_fingerprint};
 use chinwag_core::rpc::{Fingerprint, Request};
 use chinwag_core::stack::{Event, Stack};
 use chinwag_core::time::Now;

@@ -10,7 +10,9 @@ use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use chinwag::{Bytes, Context, Handler, Method, Methods, Raw, Service, Status};
+use chinwag::messages::Method;
+use chinwag::server::{Handler, Methods};
+use chinwag::{Bytes, Context, Raw, Service, Status};
 use chinwag_core::membership::Event::{LeaveCompleted, Left};
 use chinwag_core::stack::{Call, Event, Stack};
 use chinwag_core::time::Now;
@@ -40,7 +42,7 @@ mod shown {
         let second = std::thread::spawn(move || super::on_any_port(|addr| run(2, addr, &seeds)));
 
         super::join(first).await;
-        let is_member = |view: &chinwag::Snapshot| view.get(2.into()).is_some();
+        let is_member = |view: &chinwag::cluster::Snapshot| view.get(2.into()).is_some();
         seed.wait_for(is_member, super::PATIENCE).await.expect("it has joined");
         seed.evict(2).expect("it is a member");
         super::join(second).await;

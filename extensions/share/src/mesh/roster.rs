@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::cluster::State;
-use chinwag::{Event, Member, Watch, WorkGuard};
+use chinwag::cluster::{State, WorkGuard};
+use chinwag::{Event, Member, Watch};
 use futures_lite::future::{or, zip};
 
 use super::protocol::{Protocol, Run, Sink};

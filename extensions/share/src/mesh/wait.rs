@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::cluster::Snapshot;
+use chinwag::monitoring::{Condition, Health};
 use chinwag::protocol::time::Instant;
-use chinwag::{Code, Condition, Health, Member};
+use chinwag::{Code, Member};
 use futures_util::future::join_all;
 
 use super::feeds::announces;
@@ -52,7 +53,7 @@ impl<P: Protocol> Mesh<P> {
 
         let late = loop {
             let Some(late) = self.wait(probing, TIMEOUT_DEFAULT, is_done).await else { return };
-            let Some(view) = self.node.upgrade().map(|node| node.view()) else { return };
+            let Some(view) = self.node.upgrade().map(|node| node.members()) else { return };
 
             // A node that hears none of several members is at fault itself.
             let member_count = self.with(|state, _| state.members(&view, &[]).count());
@@ -107,7 +108,7 @@ impl<P: Protocol> Mesh<P> {
         loop {
             // Created before the state is read, so that no notification is missed.
             let progress = self.progress.notified();
-            let view = self.node.upgrade()?.view();
+            let view = self.node.upgrade()?.members();
             let missing = self.with(|state, _| {
                 if state.is_closed {
                     return None;
@@ -132,7 +133,7 @@ impl<P: Protocol> Mesh<P> {
             Probing::WhileStarting | Probing::Never => return Vec::new(),
         };
 
-        let Some(view) = self.node.upgrade().map(|node| node.view()) else { return Vec::new() };
+        let Some(view) = self.node.upgrade().map(|node| node.members()) else { return Vec::new() };
         let unknown = view.members().iter().filter(|member| member.metadata.get(P::NAME).is_none());
         let asked = unknown.map(Run::of).filter(|run| !skipped.contains(run));
 

@@ -235,7 +235,7 @@ impl Registry {
     /// Returns the entries of one member, which may be this node, in the order of their keys. Its
     /// cost does not depend on the other members' entries.
     pub fn list_member(&self, member: impl Into<NodeId>) -> Vec<Entry> {
-        let view = self.mesh.node.upgrade().map(|node| node.view());
+        let view = self.mesh.node.upgrade().map(|node| node.members());
         let Some(run) = view.and_then(|view| view.get(member.into()).map(Run::of)) else {
             return Vec::new();
         };
@@ -296,7 +296,7 @@ impl Registry {
     /// ended. Omits entries of members that are gone or have restarted, because the table lags
     /// briefly behind the member list.
     fn read(&self, select: impl FnOnce(&Table) -> Vec<Entry>) -> Vec<Entry> {
-        let Some(view) = self.mesh.node.upgrade().map(|node| node.view()) else {
+        let Some(view) = self.mesh.node.upgrade().map(|node| node.members()) else {
             return Vec::new();
         };
 

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::cluster::{GoneMember, State};
+use chinwag::monitoring::Health;
 use chinwag::protocol::time::WallTime;
 use chinwag::server::Handler;
-use chinwag::{Context, Event, Health, Member, Members, Status, View, Watch};
+use chinwag::{Context, Event, Member, Members, Status, View, Watch};
 use futures_lite::future::or;
 
 use super::Messages;
@@ -98,7 +99,7 @@ pub(super) fn review(mesh: &Mesh<Messages>) -> Option<Members> {
             return None;
         }
 
-        let view = node.view();
+        let view = node.members();
         state.feeds.sink.review(&view, node.now(), effects);
         Some(view)
     })

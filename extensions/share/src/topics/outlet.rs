@@ -109,7 +109,7 @@ impl Outlet {
     #[inline(never)]
     fn introduce(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            if self.mesh.node.upgrade().is_none_or(|node| node.view().members().is_empty()) {
+            if self.mesh.node.upgrade().is_none_or(|node| node.members().members().is_empty()) {
                 return;
             }
 

@@ -167,7 +167,7 @@ async fn only_the_latest_forgotten_publishers_are_kept() {
     let last = absent::FORGOTTEN_MAX as u64 + 1;
     for gaps in [absent::FORGOTTEN_MAX + 1, 0] {
         (1..=last).for_each(|number| table.handle_detached(run(number), Detached::Gone));
-        assert_eq!(table.review(&node.view(), node.now(), |_| false).len(), gaps);
+        assert_eq!(table.review(&node.members(), node.now(), |_| false).len(), gaps);
     }
     assert_eq!([1, 2, last].map(|number| table.handle_return(run(number))), [false, true, true]);
 }

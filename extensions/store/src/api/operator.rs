@@ -1,9 +1,8 @@
 //! The RPC service through which tools inspect a replica. The command `chinwag store` uses it.
 
-use chinwag::{
-    Bytes, Code, Context, Handler, Layout, Layouts, Message, Method, Methods, NodeId, Raw, Service,
-    Status, View,
-};
+use chinwag::messages::{Layouts, Message, Method};
+use chinwag::server::{Handler, Methods};
+use chinwag::{Bytes, Code, Context, Layout, NodeId, Raw, Service, Status, View};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::store::Store;

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use chinwag::protocol::rng::mix;
 use chinwag::protocol::time::WallTime;
-use chinwag::{Context, Handler, Methods, Node, NodeId, Service, Status, Timestamp, View};
+use chinwag::server::{Handler, Methods};
+use chinwag::{Context, Node, NodeId, Service, Status, Timestamp, View};
 
 use crate::model::lock;
 use crate::replica::OpenError;
@@ -456,7 +457,7 @@ mod tests {
         check_cases(0..8, &cases, |world, lying| {
             let met = &met;
             async move {
-                let boot = |_: &Node| Ok::<(), chinwag::AddServiceError>(());
+                let boot = |_: &Node| Ok::<(), chinwag::error::AddServiceError>(());
                 let nodes = world.cluster(HONEST as usize + 1, boot).await;
                 let mut rng = Rng::new(mix(world.seed()));
                 let draw = move |count| rng.below_u64(count);

@@ -8,7 +8,8 @@
 
 use std::sync::Arc;
 
-use chinwag::{Headers, NodeId, Status};
+use chinwag::client::Headers;
+use chinwag::{NodeId, Status};
 
 use super::{Failure, Replica, members};
 use crate::roster::Roster;

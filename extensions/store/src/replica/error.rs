@@ -5,7 +5,8 @@
 
 use std::fmt;
 
-use chinwag::{Code, NodeId, SelectError, Status};
+use chinwag::select::SelectError;
+use chinwag::{Code, NodeId, Status};
 
 use crate::model::document::Version;
 use crate::model::key::KeyError;
@@ -36,10 +37,10 @@ pub enum OpenError {
     Mark,
     /// The node already has a store, or another service with the store's service name.
     #[error("{0}")]
-    Service(#[source] chinwag::AddServiceError),
+    Service(#[source] chinwag::error::AddServiceError),
     /// The node's metadata has no room for the entry `store`.
     #[error("{0}")]
-    Metadata(#[source] chinwag::MetadataError),
+    Metadata(#[source] chinwag::error::MetadataError),
 }
 
 /// The reason why an operation on the local replica failed.

@@ -7,7 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chinwag::{Caller, Member, Node, NodeId, Snapshot, State};
+use chinwag::cluster::{Snapshot, State};
+use chinwag::server::Caller;
+use chinwag::{Member, Node, NodeId};
 
 use crate::roster::census::{Heard, Peer};
 

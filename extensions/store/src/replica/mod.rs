@@ -45,7 +45,8 @@ pub(crate) mod writing;
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
-use chinwag::{Condition, Node, NodeId, NodeRuntime, Status};
+use chinwag::monitoring::Condition;
+use chinwag::{Node, NodeId, NodeRuntime, Status};
 
 use crate::model::config::Config;
 use crate::model::lock;

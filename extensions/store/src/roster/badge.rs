@@ -6,7 +6,8 @@
 //! Releases 0.1.1 and 0.1.2 send no badge, so their *holder* is unknown. Releases up to 0.1.4 know
 //! no keepers, so their badge has no *suffix*.
 
-use chinwag::{Headers, NodeId};
+use chinwag::NodeId;
+use chinwag::client::Headers;
 
 use super::claims::Invalid;
 use super::keepers::KeeperId;

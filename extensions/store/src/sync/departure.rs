@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::cluster::WorkGuard;
 use chinwag::limits::LEAVE_GUARD_WAIT_MAX;
 use chinwag::protocol::time::Instant;
-use chinwag::{NodeId, Status, Timestamp, WorkGuard};
+use chinwag::{NodeId, Status, Timestamp};
 use futures_lite::future::{or, zip};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;

@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chinwag::{Headers, NodeId};
+use chinwag::NodeId;
+use chinwag::client::Headers;
 
 use crate::roster::RosterId;
 use crate::roster::claims::Invalid;

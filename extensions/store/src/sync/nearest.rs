@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use chinwag::{NodeId, Topology};
+use chinwag::NodeId;
+use chinwag::select::Topology;
 
 /// Returns the members of `topology`: the local ones, and then each other data centre by its round
 /// trip. `turn` rotates the members of each data centre, to spread the load.

@@ -4,8 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::client::Reply;
+use chinwag::cluster::State;
+use chinwag::error::HeadersError;
+use chinwag::messages::Message;
 use chinwag::protocol::time::{Instant, WallTime};
-use chinwag::{Client, Code, Handler, HeadersError, Message, Node, NodeId, Reply, State, Status};
+use chinwag::server::Handler;
+use chinwag::{Client, Code, Node, NodeId, Status};
 
 use super::evidence::{self, RequestId};
 use super::service::StoreService;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use chinwag::protocol::endpoint::Reach;
 use chinwag::protocol::time::Instant;
-use chinwag::select::Candidate;
-use chinwag::{Code, Consistency, Node, NodeId, SelectError, Status, Topology};
+use chinwag::select::{Candidate, SelectError, Topology};
+use chinwag::{Code, Consistency, Node, NodeId, Status};
 use futures_lite::future::or;
 
 use super::cuts::CUT_WAIT;
@@ -243,7 +243,7 @@ impl Selection {
         let members = node.members();
         // The sort is stable, so it only moves the replicas that are not alive to the end.
         order.sort_by_key(|(id, _)| {
-            members.get(*id).is_none_or(|member| member.state != chinwag::State::Alive)
+            members.get(*id).is_none_or(|member| member.state != chinwag::cluster::State::Alive)
         });
 
         // Joining replicas come last, because they are asked only once they vote.

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use chinwag::{
-    Caller, Code, Context, Handler, Methods, Service, Snapshot, Status, Timestamp, View,
-};
+use chinwag::cluster::Snapshot;
+use chinwag::server::{Caller, Handler, Methods};
+use chinwag::{Code, Context, Service, Status, Timestamp, View};
 
 use crate::model::document::Document;
 use crate::model::key::Key;

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chinwag::protocol::time::{Instant, WallTime};
-use chinwag::{Consistency, Node, NodeId, SelectError};
+use chinwag::select::SelectError;
+use chinwag::{Consistency, Node, NodeId};
 use futures_lite::future::or;
 use tokio::sync::futures::Notified;
 

@@ -2,8 +2,9 @@
 
 use std::{fmt, io};
 
+use chinwag::Bytes;
 use chinwag::codec::{CborCodec, CodecError};
-use chinwag::{Bytes, Codec};
+use chinwag::messages::Codec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::{fmt, io};
 
-use chinwag::AddServiceError;
+use chinwag::error::AddServiceError;
 
 use super::history::other_kind;
 

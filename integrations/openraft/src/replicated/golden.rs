@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use chinwag::Service;
 use chinwag::codec::CborCodec;
-use chinwag::{Cbor, Codec, Service};
+use chinwag::messages::{Cbor, Codec};
 use chinwag_tokio::Node;
 use openraft::{EntryPayload, Vote};
 

@@ -30,7 +30,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chinwag::__private::Grace;
-use chinwag::{Cbor, Guest, MetricError, Node, NodeId, Status};
+use chinwag::error::MetricError;
+use chinwag::messages::Cbor;
+use chinwag::{Guest, Node, NodeId, Status};
 
 use self::bridge::Types;
 pub use self::error::ReplicaError;

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use chinwag::{Cbor, Code, Guest, Members, NodeRuntime, Status, WeakNode};
+use chinwag::cluster::WeakNode;
+use chinwag::messages::Cbor;
+use chinwag::{Code, Guest, Members, NodeRuntime, Status};
 
 use super::history::Claim;
 use super::replica::RaftMember;

@@ -2,7 +2,8 @@
 //! another node's id or belongs to another cluster. The oracles do not check an impostor's view,
 //! only what the other nodes believe about it.
 
-use chinwag::{Node, StartError};
+use chinwag::Node;
+use chinwag::error::StartError;
 
 use super::Cluster;
 use super::processes::Post;

@@ -1,7 +1,8 @@
 //! Starts, ends and crashes the processes of a [`Cluster`].
 
 use chinwag::__private::simulated;
-use chinwag::{Builder, Node, NodeId, OnRuntime, Timestamp};
+use chinwag::cluster::OnRuntime;
+use chinwag::{Builder, Node, NodeId, Timestamp};
 
 use super::processes::Post;
 use super::{Cluster, Startup};

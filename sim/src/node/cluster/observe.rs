@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use chinwag::__private::simulated;
-use chinwag::{Node, StartError, Timestamp, Watch};
+use chinwag::error::StartError;
+use chinwag::{Node, Timestamp, Watch};
 
 use super::processes::{Post, Process};
 use super::watcher::Watcher;

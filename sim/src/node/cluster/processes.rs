@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::ops::{Index, IndexMut, Range};
 use std::sync::{Arc, Mutex};
 
-use chinwag::{Node, NodeId, StartError, Timestamp, Watch};
+use chinwag::error::StartError;
+use chinwag::{Node, NodeId, Timestamp, Watch};
 
 use super::setup::{HasReturned, Setup, Startup};
 use super::supervised::{Supervised, Terminations};

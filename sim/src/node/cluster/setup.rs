@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use chinwag::cluster::OnRuntime;
 use chinwag::runtime::BoxFuture;
-use chinwag::{Builder, Config, Node, OnRuntime};
+use chinwag::{Builder, Config, Node};
 
 use crate::checker::mutant::Mutant;
 use crate::node::supervisor::Supervisor;

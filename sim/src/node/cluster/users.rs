@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::task::{Context, Waker};
 
-use chinwag::Metadata;
+use chinwag::cluster::Metadata;
 
 use super::Cluster;
 use super::processes::Post;

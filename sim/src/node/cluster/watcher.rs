@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use chinwag::{Event, Members, State, Timestamp};
+use chinwag::cluster::State;
+use chinwag::{Event, Members, Timestamp};
 
 use super::processes::{Process, Processes};
 use crate::base::trace::record::RecordKind;

@@ -15,9 +15,9 @@ use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 
-use chinwag::{
-    Builder, Bytes, CallInfo, Client, Context, Interceptor, Node, OnRuntime, Role, Status,
-};
+use chinwag::cluster::OnRuntime;
+use chinwag::server::{CallInfo, Interceptor, Role};
+use chinwag::{Builder, Bytes, Client, Context, Node, Status};
 
 use super::{CallPlan, Guest, Manner, PATIENCE, User, Work};
 use crate::base::choices::Odds;

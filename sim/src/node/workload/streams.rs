@@ -6,10 +6,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{
-    Body, CallReader, Client, Context, Incoming, Method, Node, Outgoing, Received, Status,
-    StreamHandler, Streaming, Timestamp, View,
-};
+use chinwag::client::CallReader;
+use chinwag::messages::{Body, Method, Received, Streaming};
+use chinwag::server::StreamHandler;
+use chinwag::{Client, Context, Incoming, Node, Outgoing, Status, Timestamp, View};
 use futures_util::future::{join, select};
 
 use super::{HURRY, Here, PATIENCE, User, Work, is_after};
@@ -97,8 +97,8 @@ macro_rules! shapes {
 }
 
 shapes! {
-    Upload, "upload", Part, chinwag::Never;
-    Download, "download", chinwag::Never, Part;
+    Upload, "upload", Part, chinwag::messages::Never;
+    Download, "download", chinwag::messages::Never, Part;
     Chat, "chat", Part, Part;
 }
 
@@ -127,7 +127,7 @@ impl Piece for Part {
     }
 }
 
-impl Piece for chinwag::Never {
+impl Piece for chinwag::messages::Never {
     fn make(_: &Talk, _: u32) -> Option<Self> {
         None
     }

@@ -12,9 +12,9 @@ use std::ops::{Bound, Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag_tokio::{
-    Body, Bytes, Code, Epoch, Layout, NodeId, Stamp, Status, message, rkyv, service,
-};
+use chinwag_tokio::cluster::{Epoch, Stamp};
+use chinwag_tokio::messages::Body;
+use chinwag_tokio::{Bytes, Code, Layout, NodeId, Status, message, rkyv, service};
 
 use self::draw::{Dice, Draw, draw};
 use crate::cluster;

@@ -1,8 +1,7 @@
 //! serde and prost types as bodies.
 
-use chinwag_tokio::{
-    Bytes, Cbor, Code, Incoming, Json, Outgoing, Proto, Raw, Status, message, service,
-};
+use chinwag_tokio::messages::{Cbor, Json, Proto};
+use chinwag_tokio::{Bytes, Code, Incoming, Outgoing, Raw, Status, message, service};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster;

@@ -7,12 +7,11 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
+use chinwag_tokio::cluster::{Epoch, Incarnation, Stamp};
 use chinwag_tokio::codec::CborCodec;
+use chinwag_tokio::messages::{Body, Cbor, Json, Payload, TypeLayout};
 use chinwag_tokio::with::{AsEncoded, AsString, AsText, AsUnixTime, AsVec, Map};
-use chinwag_tokio::{
-    Body, Bytes, Cbor, Epoch, Incarnation, Json, NodeId, Payload, Stamp, Timestamp, TypeLayout,
-    View, message, rkyv,
-};
+use chinwag_tokio::{Bytes, NodeId, Timestamp, View, message, rkyv};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

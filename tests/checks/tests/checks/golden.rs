@@ -7,7 +7,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use chinwag_tokio::codec::{CborCodec, JsonCodec, ProtoCodec};
-use chinwag_tokio::{Cbor, Codec, Json, Proto, layouts_text, service};
+use chinwag_tokio::messages::{Cbor, Codec, Json, Proto, layouts_text};
+use chinwag_tokio::service;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]

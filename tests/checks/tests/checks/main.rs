@@ -74,7 +74,7 @@ trait Forest {
 
 #[test]
 fn the_crate_can_have_another_path() {
-    let text = chinwag_tokio::layouts_text::<ForestService>().expect("a valid service");
+    let text = chinwag_tokio::messages::layouts_text::<ForestService>().expect("a valid service");
     assert!(text.contains("forest.tree request.children[value]: like forest.tree request\n"));
 }
 

@@ -53,7 +53,7 @@ async fn services_and_messages_can_be_named_like_type_parameters() {
     assert_eq!(CClient(node.client(1)).by_view().double(&view).await.expect("answered").0, 8);
 }
 
-fn view_of<T: chinwag_tokio::Payload>(value: &T) -> View<T> {
+fn view_of<T: chinwag_tokio::messages::Payload>(value: &T) -> View<T> {
     View::new(body::encode(value).expect("encoded")).expect("valid")
 }
 

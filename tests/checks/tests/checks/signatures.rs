@@ -5,9 +5,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use chinwag_tokio::messages::{Json, Method, layouts_text};
 use chinwag_tokio::{
-    Bytes as Blob, Code, Context as Call, Json, Method, Outgoing, Raw, Service, Status, View,
-    View as Seen, layouts_text, message, service,
+    Bytes as Blob, Code, Context as Call, Outgoing, Raw, Service, Status, View, View as Seen,
+    message, service,
 };
 
 use crate::cluster;

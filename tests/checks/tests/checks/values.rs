@@ -8,8 +8,9 @@ use std::fmt::Debug;
 use std::net::SocketAddr;
 
 use chinwag_tokio::codec::{CborCodec, JsonCodec, ProtoCodec};
+use chinwag_tokio::messages::{Cbor, Codec, Json};
 use chinwag_tokio::protocol::rng::Rng;
-use chinwag_tokio::{Bytes, Cbor, Code, Codec, Json, Status, service};
+use chinwag_tokio::{Bytes, Code, Status, service};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

@@ -2,9 +2,8 @@
 
 use std::sync::Mutex;
 
-use chinwag_tokio::{
-    ByView, Context, Json, Method, Outgoing, Received, Status, View, layouts_text, message, service,
-};
+use chinwag_tokio::messages::{Json, Method, Received, layouts_text};
+use chinwag_tokio::{ByView, Context, Outgoing, Status, View, message, service};
 
 use crate::cluster;
 

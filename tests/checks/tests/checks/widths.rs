@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::AtomicUsize;
 
+use chinwag_tokio::messages::Body;
 use chinwag_tokio::rkyv::rancor::{Failure, Fallible};
 use chinwag_tokio::rkyv::with::{AsBox, AtomicLoad, Lock, Niche, Relaxed};
 use chinwag_tokio::with::{AsString, AsText, Identity, MapKV, Skip};
-use chinwag_tokio::{Body, Incoming, Outgoing, Status, View, message, rkyv, service};
+use chinwag_tokio::{Incoming, Outgoing, Status, View, message, rkyv, service};
 
 use crate::cluster;
 

@@ -1,4 +1,4 @@
-use chinwag_tokio::Method;
+use chinwag_tokio::messages::Method;
 
 #[derive(serde::Serialize, serde::Deserialize)]
 struct Query;

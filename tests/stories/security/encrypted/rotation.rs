@@ -4,7 +4,10 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{Builder, Config, Event, Guest, Health, KeyId, Node, OnRuntime, Security, Watch};
+use chinwag::cluster::OnRuntime;
+use chinwag::monitoring::Health;
+use chinwag::security::{KeyId, Security};
+use chinwag::{Builder, Config, Event, Guest, Node, Watch};
 use chinwag_sim::fault::Fault;
 use chinwag_sim::{World, check, millis, secs, step, step_back};
 use chinwag_tests::authority::{Authority, reload};

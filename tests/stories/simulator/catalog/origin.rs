@@ -4,9 +4,8 @@ use std::io::{self, Write as _};
 use std::sync::Arc;
 
 use chinwag_sim::disk::Disk;
-use chinwag_tokio::{
-    Incoming, Node, Raw, Status, View, WeakNode, message, plain_point, point, service,
-};
+use chinwag_tokio::cluster::WeakNode;
+use chinwag_tokio::{Incoming, Node, Raw, Status, View, message, plain_point, point, service};
 use tokio::sync::{Mutex, watch};
 
 use super::files::{Unfinished, disk_error, verify_upload};

@@ -3,13 +3,15 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use chinwag::{Cause, Event, LeaveError, Node, NodeRuntime, WaitError, Watch};
+use chinwag::cluster::Cause;
+use chinwag::error::{LeaveError, WaitError};
+use chinwag::{Event, Node, NodeRuntime, Watch};
 use chinwag_conformance::probe::{Hang, Probe, echo};
 use chinwag_sim::{World, check, millis, secs, step_back};
 
 use super::{assert_says, nothing, report};
 
-fn probe(node: &Node) -> Result<(), chinwag::AddServiceError> {
+fn probe(node: &Node) -> Result<(), chinwag::error::AddServiceError> {
     node.add_service(Probe::default())
 }
 
@@ -117,7 +119,7 @@ fn an_aborted_node_is_known_to_be_dead_like_a_killed_one() {
         world.calm().converges_within(secs(30)).await;
         world.start(2).await;
         world.calm().converges_within(secs(30)).await;
-        assert_eq!(nodes[0].view().live(), 3);
+        assert_eq!(nodes[0].members().live(), 3);
     });
 }
 
@@ -170,8 +172,8 @@ fn one_host_restarts_while_other_faults_go_on() {
         let again = world.restart(3).await;
         assert!(again.epoch() > nodes[3].epoch());
         world.run_for(secs(30)).await;
-        assert_eq!(again.view().live(), 3);
-        assert!(again.view().get(nodes[0].id()).is_none(), "the partition goes on");
+        assert_eq!(again.members().live(), 3);
+        assert!(again.members().get(nodes[0].id()).is_none(), "the partition goes on");
         world.calm().converges_within(secs(120)).await;
     });
 }
@@ -233,7 +235,7 @@ fn a_story_may_broadcast_and_evict() {
         world.calm().converges_within(secs(30)).await;
         world.restart(3).await;
         world.calm().converges_within(secs(30)).await;
-        assert_eq!(nodes[0].view().live(), 4);
+        assert_eq!(nodes[0].members().live(), 4);
     });
 }
 

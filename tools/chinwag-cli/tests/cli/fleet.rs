@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use chinwag_admin::{Administration, Describe, Description, GoneMember, Keys, ListGone, ListKeys};
-use chinwag_tokio::{Cause, Context, Handler, Methods, NodeId, Secret, Service, Status, View};
+use chinwag_tokio::cluster::Cause;
+use chinwag_tokio::server::{Handler, Methods};
+use chinwag_tokio::{Context, NodeId, Secret, Service, Status, View};
 use serde_json::Value;
 use tokio::time::timeout;
 

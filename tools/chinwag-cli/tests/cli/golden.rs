@@ -1,7 +1,8 @@
 //! `chinwag status` against the answers and the JSON of releases (`tests/golden/README.md`).
 
 use chinwag_admin::{GetStatus, NodeStatus};
-use chinwag_tokio::{Bytes, Context, Handler, Methods, Service, Status, View, body};
+use chinwag_tokio::server::{Handler, Methods};
+use chinwag_tokio::{Bytes, Context, Service, Status, View, body};
 use serde_json::Value;
 
 use crate::cluster::{Cluster, ended, texts};

@@ -1,7 +1,8 @@
 //! The tool in a cluster whose interceptor checks headers.
 
 use chinwag_admin::Admin;
-use chinwag_tokio::{CallInfo, Code, Interceptor, Role, Status};
+use chinwag_tokio::server::{CallInfo, Interceptor, Role};
+use chinwag_tokio::{Code, Status};
 
 use crate::cluster::{Cluster, ended, failure, texts, tool};
 

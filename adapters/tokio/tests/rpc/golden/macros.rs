@@ -8,9 +8,11 @@ use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::time::Duration;
 
+use chinwag_tokio::client::Headers;
+use chinwag_tokio::messages::{AppError, Body, Method, Streaming, check_layouts, layouts_text};
+use chinwag_tokio::server::Handler;
 use chinwag_tokio::{
-    AppError, Body, Bytes, Context, Handler, Headers, Incoming, Method, Outgoing, Raw, Service,
-    Status, Streaming, View, check_layouts, layouts_text, message, service,
+    Bytes, Context, Incoming, Outgoing, Raw, Service, Status, View, message, service,
 };
 
 use super::{assert_lines, golden};

@@ -10,7 +10,8 @@
 use std::sync::Arc;
 
 use chinwag::protocol::time::Instant;
-use chinwag::{Bytes, Consistency, Node, NodeId, SelectError, Status};
+use chinwag::select::SelectError;
+use chinwag::{Bytes, Consistency, Node, NodeId, Status};
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 

@@ -28,8 +28,10 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use async_channel::Receiver;
+use chinwag::cluster::WeakNode;
+use chinwag::monitoring::Condition;
 use chinwag::runtime::BoxFuture;
-use chinwag::{Bytes, Condition, Node, NodeId, NodeRuntime, WeakNode};
+use chinwag::{Bytes, Node, NodeId, NodeRuntime};
 use futures_util::FutureExt as _;
 
 use super::error::Failure;

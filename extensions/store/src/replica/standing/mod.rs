@@ -27,8 +27,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use chinwag::cluster::WeakNode;
+use chinwag::error::MetadataError;
 use chinwag::protocol::time::{Instant, WallTime};
-use chinwag::{Bytes, MetadataError, Node, NodeId, Timestamp, WeakNode};
+use chinwag::{Bytes, Node, NodeId, Timestamp};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 

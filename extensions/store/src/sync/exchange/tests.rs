@@ -1,5 +1,7 @@
+use chinwag::error::AddServiceError;
 use chinwag::protocol::time::WallTime;
-use chinwag::{AddServiceError, Context, Handler, Methods, Node, Service, View};
+use chinwag::server::{Handler, Methods};
+use chinwag::{Context, Node, Service, View};
 use chinwag_sim::{World, check, millis, secs};
 
 use super::transfer::TOO_LONG;

@@ -4,8 +4,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use chinwag::client::Reply;
+use chinwag::messages::{Message, Received};
 use chinwag::protocol::time::Instant;
-use chinwag::{Client, Code, Handler, Message, NodeId, Received, Reply, Status};
+use chinwag::server::Handler;
+use chinwag::{Client, Code, NodeId, Status};
 
 use crate::model::document::Document;
 use crate::model::key::Key;

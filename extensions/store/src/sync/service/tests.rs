@@ -1,5 +1,6 @@
+use chinwag::cluster::Epoch;
 use chinwag::protocol::clock::Timestamp;
-use chinwag::{Client, Epoch, Node};
+use chinwag::{Client, Node};
 use chinwag_sim::{World, check, millis, secs};
 
 use super::*;
@@ -21,10 +22,10 @@ struct Stranger {
 }
 
 impl Stranger {
-    async fn call<M: chinwag::Message>(
+    async fn call<M: chinwag::messages::Message>(
         &self,
         message: &M,
-    ) -> Result<chinwag::Received<M::Reply>, Status>
+    ) -> Result<chinwag::messages::Received<M::Reply>, Status>
     where
         StoreService: Handler<M>,
     {
@@ -49,7 +50,8 @@ async fn stores_and_stranger(
     count: usize,
     is_replica: bool,
 ) -> (Vec<Store>, Stranger) {
-    let nodes = world.cluster(count + 1, |_: &Node| Ok::<(), chinwag::AddServiceError>(())).await;
+    let nodes =
+        world.cluster(count + 1, |_: &Node| Ok::<(), chinwag::error::AddServiceError>(())).await;
     let mut stores = Vec::new();
     for node in &nodes[..count] {
         let extension = StoreExtension::new(MemoryStorage::new())
@@ -572,9 +574,9 @@ fn the_clock_of_the_only_other_replica_counts_while_it_lives() {
 
 /// Replicas and tools of different releases call each other.
 #[test]
-fn the_messages_do_not_change() -> Result<(), chinwag::LayoutsError> {
-    chinwag::check_layouts::<StoreService>("src/replica/wire.layouts")?;
-    chinwag::check_layouts::<crate::operator::Operator>("src/api/operator.layouts")
+fn the_messages_do_not_change() -> Result<(), chinwag::error::LayoutsError> {
+    chinwag::messages::check_layouts::<StoreService>("src/replica/wire.layouts")?;
+    chinwag::messages::check_layouts::<crate::operator::Operator>("src/api/operator.layouts")
 }
 
 /// PROTOCOL.md §6.5.8.

@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use chinwag::messages::{Cbor, Method};
 use chinwag::protocol::time::Instant;
-use chinwag::{Cbor, Code, Method, Status};
+use chinwag::{Code, Status};
 use futures_lite::future::or;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -13,8 +13,9 @@ use std::mem::take;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use chinwag::Code;
+use chinwag::cluster::Epoch;
 use chinwag::protocol::time::Instant;
-use chinwag::{Code, Epoch};
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::Notify;

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use chinwag::NodeRuntime;
+use chinwag::messages::Cbor;
 use chinwag::protocol::time::Instant;
-use chinwag::{Cbor, NodeRuntime};
 use futures_lite::future::or;
 use futures_lite::{FutureExt as _, StreamExt as _};
 use futures_util::future::BoxFuture;

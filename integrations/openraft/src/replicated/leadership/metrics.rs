@@ -3,7 +3,9 @@
 
 use std::sync::Mutex;
 
-use chinwag::{Counter, Gauge, MetricError, Node};
+use chinwag::Node;
+use chinwag::error::MetricError;
+use chinwag::monitoring::{Counter, Gauge};
 
 use crate::lock;
 use crate::replicated::name::GroupName;

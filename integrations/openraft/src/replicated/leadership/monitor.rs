@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use chinwag::cluster::{Epoch, Snapshot, State};
+use chinwag::monitoring::Condition;
 use chinwag::protocol::time::Instant;
-use chinwag::{Condition, Epoch, Snapshot, State};
 
 use super::facts::Facts;
 use super::messages::{Unready, Verdict, slow_disk};

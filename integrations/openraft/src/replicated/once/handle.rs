@@ -6,8 +6,9 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::messages::Cbor;
 use chinwag::protocol::time::Instant;
-use chinwag::{Cbor, Code, NodeRuntime, Status};
+use chinwag::{Code, NodeRuntime, Status};
 use futures_lite::future::or;
 use futures_util::FutureExt as _;
 use tokio::sync::oneshot;

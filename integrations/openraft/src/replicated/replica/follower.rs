@@ -5,10 +5,9 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use chinwag::{
-    Bytes, Cbor, Code, Context, Handler, Incoming, Method, Never, NodeRuntime, Outgoing, Raw,
-    Received, Status, StreamHandler,
-};
+use chinwag::messages::{Cbor, Method, Never, Received};
+use chinwag::server::{Handler, StreamHandler};
+use chinwag::{Bytes, Code, Context, Incoming, NodeRuntime, Outgoing, Raw, Status};
 use futures_lite::future::poll_once;
 use openraft::Snapshot;
 use openraft::async_runtime::WatchReceiver;

@@ -5,8 +5,9 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use chinwag::NodeRuntime;
+use chinwag::monitoring::Counter;
 use chinwag::protocol::time::Instant;
-use chinwag::{Counter, NodeRuntime};
 
 use crate::lock;
 use crate::replicated::TARGET;

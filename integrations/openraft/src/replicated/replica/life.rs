@@ -7,7 +7,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{Code, Condition, WeakNode};
+use chinwag::Code;
+use chinwag::cluster::WeakNode;
+use chinwag::monitoring::Condition;
 use futures_lite::future::or;
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;

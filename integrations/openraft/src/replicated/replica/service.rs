@@ -4,7 +4,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use chinwag::{Cbor, Code, Context, Handler, Methods, Service, Status};
+use chinwag::messages::Cbor;
+use chinwag::server::{Handler, Methods};
+use chinwag::{Code, Context, Service, Status};
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::SetOnce;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use chinwag::{
-    Code, Context, Handler, Incoming, Method, Outgoing, Received, Status, StreamHandler, Streaming,
-};
+use chinwag::messages::{Method, Received, Streaming};
+use chinwag::server::{Handler, StreamHandler};
+use chinwag::{Code, Context, Incoming, Outgoing, Status};
 
 use super::service::Replica;
 use crate::ReplicaError;

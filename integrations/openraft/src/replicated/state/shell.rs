@@ -15,7 +15,8 @@ use std::sync::Arc;
 
 use chinwag::__private::ignored_field;
 use chinwag::codec::{CborCodec, CodecError};
-use chinwag::{Bytes, Codec, Node};
+use chinwag::messages::Codec;
+use chinwag::{Bytes, Node};
 use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::alias::EntryOf;
 use openraft::{Entry, EntryPayload};

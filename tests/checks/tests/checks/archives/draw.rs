@@ -8,8 +8,9 @@ use std::ops::{Bound, Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag_tokio::cluster::{Epoch, Stamp};
 use chinwag_tokio::protocol::rng::Rng;
-use chinwag_tokio::{Bytes, Epoch, NodeId, Stamp, Timestamp};
+use chinwag_tokio::{Bytes, NodeId, Timestamp};
 
 pub(super) struct Dice {
     rng: Rng,

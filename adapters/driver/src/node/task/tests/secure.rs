@@ -4,12 +4,13 @@ use chinwag_core::membership::Certified;
 use chinwag_core::seal::KEY_ID_KEY;
 
 use super::*;
+use crate::NodeId;
 use crate::base::logged::logged;
 use crate::link::tests::{one_way, request};
 use crate::node::security::{RemoveKeyError, RequireCertificatesError, RequireError};
 use crate::secure::Secret;
 use crate::secure::tests::certificates::Authority;
-use crate::{NodeId, SecurityMode};
+use crate::security::SecurityMode;
 
 fn secret(seed: u8) -> Secret {
     Secret::from_bytes([seed; 32])

@@ -4,7 +4,10 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use chinwag::__private::ignored_field;
-use chinwag::{AddServiceError, Cbor, Context, Handler, Methods, Node, Service, Status};
+use chinwag::error::AddServiceError;
+use chinwag::messages::Cbor;
+use chinwag::server::{Handler, Methods};
+use chinwag::{Context, Node, Service, Status};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
