@@ -1,5 +1,4 @@
-//! This build against the files and values of the releases (`tests/golden/README.md`), and against a
-//! program of the first one.
+//! This build against the files and values of the releases (`tests/golden/README.md`).
 
 mod macros;
 

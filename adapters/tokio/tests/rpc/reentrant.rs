@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use chinwag_conformance::probe::{PATIENCE, patient, sees};
 use chinwag_conformance::tools::eventually;
-use chinwag_tokio::chinwag::{Node, WeakNode};
+use chinwag_tokio::chinwag::Node;
 use chinwag_tokio::cluster::SeedProvider;
+use chinwag_tokio::cluster::WeakNode;
 use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::protocol::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
 use chinwag_tokio::runtime::BoxFuture;
