@@ -119,6 +119,21 @@ fn a_leaving_node_refuses_calls_as_in_932c2604() {
     });
 }
 
+/// Balanced callers know from the beginning of this text that the member is only starting.
+#[test]
+fn a_starting_node_refuses_calls_as_in_75c9c8e8() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 2).await;
+        nodes[1].condition("store").set_waiting("it is copying");
+        nodes[1].add_service(Broken).expect("added");
+
+        let client = BrokenClient(nodes[0].client(nodes[1].id()));
+        let refusal = client.write().await.expect_err("the condition was never met");
+        assert_eq!((refusal.code, refusal.may_have_run()), (Code::Unavailable, false));
+        assert!(refusal.message.starts_with("the node is not ready yet: "), "{refusal}");
+    });
+}
+
 /// The request with which a balanced client asks whether a member has a method.
 struct Check<const IS_KNOWN: bool>;
 

@@ -24,9 +24,9 @@ use crate::keeping::{purges, purging_soon};
 use crate::uneven::Uneven;
 
 /// The releases that have a folder `forgotten`.
-const RELEASES: [&str; 10] = [
+const RELEASES: [&str; 13] = [
     "f4f2c7d", "f48584e1", "344bef83", "b9e977b3", "c5a69bc1", "bfe90230", "cf7fada8", "8102d770",
-    "7cbe2b11", "932c2604",
+    "7cbe2b11", "932c2604", "999ba6f9", "89a30c8b", "75c9c8e8",
 ];
 
 const MARKS: [&str; 5] = ["roster", "v1.roster", "v1.join", "v1.keepers", "v1.vetted"];
@@ -132,7 +132,7 @@ async fn start_all(world: World, files: Arc<[Saved; 3]>, release: &str) {
     world.now_goes_wrong().delay(millis(world.choose(30).into()), millis(world.choose(30).into()));
 
     let opened = nodes.iter().zip(&disks).map(|(node, disk)| open_late(&world, node, disk));
-    let _stores = join_all(opened).await;
+    let stores = join_all(opened).await;
     world.run_for(secs(20)).await;
 
     for (node, disk) in nodes.iter().zip(&disks) {
@@ -142,11 +142,16 @@ async fn start_all(world: World, files: Arc<[Saved; 3]>, release: &str) {
         assert!(!held.contains_key(&deleted_key()), "{release}: a deleted key returns on {id}");
         assert_eq!(held, files[0].versions(), "{release}: replica {id}");
     }
+
+    let users = |at: usize| stores[at].keyspace("users").expect("a name");
+    users(2).put("new", "x", Consistency::Quorum).await.expect("all replicas are ready");
+    let read = users(0).get("new", Consistency::Quorum).await.expect("all replicas are ready");
+    assert_eq!(read, Some("x".into()), "{release}");
 }
 
 #[test]
 #[ignore = "slow"]
-fn a_forgotten_replica_of_any_release_revives_no_key() {
+fn a_store_of_any_release_takes_a_write_and_revives_no_key() {
     let case_of = |(seed, release)| {
         let files = [1, 2, 3].map(|id| Saved::of_release(release, id));
         let has_key = |file: &Saved| file.documents.contains_key(&deleted_key());

@@ -65,3 +65,14 @@ impl Shared {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_notice_is_named_as_in_75c9c8e8() {
+        assert_eq!(NOTICE_METHOD, "chinwag.service-added");
+        assert_eq!(NOTICE_FINGERPRINT.get(), 0x1a18_0014_b447_8d2c);
+    }
+}

@@ -204,8 +204,12 @@ fn copy_logs(release: &str, ids: &[u64]) -> tempfile::TempDir {
     folder
 }
 
-/// Checks that the group has the commands 0 to 19, and takes another one.
+/// Checks that the group gets ready, has the commands 0 to 19, and takes another one.
 async fn assert_continues(replicas: &[(Node, Replicated<History>)]) {
+    for (node, _) in replicas {
+        node.ready(PATIENCE).await.expect("it has caught up");
+    }
+
     assert_eq!(replicas[2].1.write(20).await.expect("written"), 21);
     for (_, group) in replicas {
         assert_eq!(group.read(()).await.expect("read"), Vec::from_iter(0..=20));
@@ -224,13 +228,24 @@ async fn continue_on_the_files_of(release: &str, id: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_continues_on_the_files_of_each_release() {
+async fn a_group_continues_on_its_files_and_keeps_its_id() {
     let journalled: ProbeAnswer = decoded("8102d770", "standing.cbor");
     tokio::join!(
         continue_on_the_files_of("b9e977b3", 0),
         continue_on_the_files_of("c5a69bc1", GROUP),
         continue_on_the_files_of("8102d770", journalled.group().expect("the id of the group"))
     );
+}
+
+/// The other tests have the files of the other releases.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_group_of_each_release_continues() {
+    let restart = async |release| {
+        let folder = copy_logs(release, &[1, 2, 3]);
+        assert_continues(&start_group(folder.path(), Settings::default()).await).await;
+    };
+    let releases = ["bfe90230", "932c2604", "999ba6f9", "89a30c8b", "75c9c8e8"];
+    futures_util::future::join_all(releases.map(restart)).await;
 }
 
 /// The file of the only voter was copied during a checkpoint, so its commands are only in the two
