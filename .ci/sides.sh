@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The *sides* of `.ci/compat` and `.ci/beside`: one workspace for the tree and one for each release,
+# The *sides* of `.ci/compat` and `.ci/beside`: one workspace for the tree and one for a release,
 # which share a target folder. Source this file in the root of the repository.
 
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
@@ -14,17 +14,12 @@ fail() {
 
 # extract RELEASE FOLDER: the files of a release, with the tree's versions of all dependencies.
 extract() {
-    local lock
     git cat-file -e "$1^{commit}" 2>/dev/null ||
         fail "the history lacks the release $1: run \`git fetch --unshallow\`, or check out with" \
             "\`fetch-depth: 0\`"
     rm -rf "$2" && mkdir -p "$2"
     git archive "$1" | tar -x -C "$2"
-    for lock in {.,integrations,adapters/compio}/Cargo.lock; do
-        [ ! -f "$2/$lock" ] || cp "${lock#integrations/}" "$2/$lock"
-    done
-    # With a version of their own, cargo never takes the release's packages for the tree's.
-    find "$2" -name Cargo.toml -exec sed -i "s/^version = \"0\.1\.0\"/version = \"0.1.0+$1\"/" {} +
+    cp Cargo.lock "$2/"
     sed -i 's/opt-level = 2$/opt-level = 0/' "$2/Cargo.toml"
 }
 
@@ -32,13 +27,12 @@ extract() {
 add_programs() {
     cp -rp tests/upgrade "$1/"
     sed -i 's|^members = \[|&"upgrade", |' "$1/Cargo.toml"
-    [ -d "$1/extensions/leases" ] || sed -i -E '/^chinwag-(leases|openraft|share)/d' "$1/upgrade/Cargo.toml"
 }
 
-# lay_out RELEASE...: makes the sides. The tree's is a workspace of links, in which cargo reuses what
+# lay_out RELEASE: makes both sides. The tree's is a workspace of links, in which cargo reuses what
 # the tests have compiled.
 lay_out() {
-    local entry release
+    local entry
     # Another script would lose its sides, so wait for its end.
     mkdir -p "$work" && exec 8>"$work/lock" && flock 8
     rm -rf "$work/tree" && mkdir -p "$work/tree"
@@ -50,10 +44,8 @@ lay_out() {
         esac
     done
     add_programs "$work/tree"
-    for release; do
-        extract "$release" "$work/$release"
-        add_programs "$work/$release"
-    done
+    extract "$1" "$work/$1"
+    add_programs "$work/$1"
 }
 
 # build SIDE ARGUMENT...: `--workspace` and an example give every crate the features that it has in

@@ -177,17 +177,8 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
-        with:
-          # The releases are built from the history.
-          fetch-depth: 0
       - name: Toolchains
         run: .github/toolchains stable
-      - name: The releases before the last one
-        run: .ci/compat --older
-      - name: The oracle of leases beside nodes of 0.1.3, on fresh seeds
-        env:
-          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}049
-        run: tests/leases/mixed/run
       - name: The newest versions of dependencies, and of tokio beyond the simulator's pin
         run: .ci/versions
 

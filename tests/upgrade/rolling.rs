@@ -1,12 +1,13 @@
 //! Upgrades a cluster of three processes (`process/node.rs`) one at a time, and takes it back.
 //!
-//! Arguments: `nodes|keepers|groups|views|late FOLDER`. All but the first run the module of that
-//! name. The folder has the programs `release-process`, `release-tool`, `tree-process` and
+//! Arguments: `nodes|keepers|groups|views|late|stacks FOLDER`. All but the first run the module of
+//! that name. The folder has the programs `release-process`, `release-tool`, `tree-process` and
 //! `tree-tool`.
 
 mod groups;
 mod keepers;
 mod late;
+mod stacks;
 mod views;
 
 use std::collections::BTreeMap;
@@ -204,7 +205,7 @@ impl Cluster {
 }
 
 fn run() -> Outcome {
-    const USAGE: &str = "nodes|keepers|groups|views|late FOLDER";
+    const USAGE: &str = "nodes|keepers|groups|views|late|stacks FOLDER";
     let args = Vec::from_iter(std::env::args().skip(1));
     let [story, folder] = &args[..] else { return Err(USAGE.into()) };
     let folder = Path::new(folder);
@@ -224,6 +225,10 @@ fn run() -> Outcome {
         "late" => {
             late::add_service(folder, &released("latecomer"), &tree("latecomer"))?;
             late::add_service(folder, &tree("latecomer"), &released("latecomer"))
+        }
+        "stacks" => {
+            stacks::exchange(folder, &tree("sender"), &released("stack"))?;
+            stacks::exchange(folder, &released("sender"), &tree("stack"))
         }
         _ => Err(USAGE.into()),
     }

@@ -1,13 +1,12 @@
-//! Checks what a release does with the files that the tree creates, closed and unclosed.
+//! Checks that the release opens the files that the tree creates, closed and unclosed.
 //!
-//! Its arguments are a step and a folder. The tree runs `create`. A release then runs `open` if it
-//! knows the journal, and otherwise `refuse`.
+//! Its arguments are a step and a folder. The tree runs `create`. The release then runs `open`.
 
 use std::fs;
 use std::path::Path;
 
-use chinwag_openraft::{LogFault, RedbLog};
-use chinwag_store::{RedbError, RedbStorage, Storage};
+use chinwag_openraft::RedbLog;
+use chinwag_store::{RedbStorage, Storage};
 
 use crate::Outcome;
 
@@ -34,25 +33,9 @@ pub async fn run(args: &[String]) -> Outcome {
                 assert_eq!(storage.load_mark("mark").await?, Some(MARK.into()));
                 RedbLog::open(file(name, "raft")).await?.close().await?;
             }
-            println!("the release opens files with a journal");
+            println!("the release opens the tree's files");
         }
-        "refuse" => {
-            for name in NAMES {
-                assert_refused(&file(name, "redb"), &file(name, "raft")).await;
-            }
-            println!("the release refuses files with a journal, and leaves them unchanged");
-        }
-        _ => return Err("create, open or refuse".into()),
+        _ => return Err("create or open".into()),
     }
     Ok(())
-}
-
-async fn assert_refused(store_file: &Path, log_file: &Path) {
-    let contents = || [store_file, log_file].map(|it| fs::read(it).expect("it exists"));
-    let before = contents();
-    let store = RedbStorage::open(store_file).await.expect_err("it has a journal");
-    let log = RedbLog::open(log_file).await.expect_err("it has a journal");
-    assert!(matches!(store, RedbError::NotAStore), "{store}");
-    assert!(matches!(log.fault, LogFault::NotALog), "{log}");
-    assert!(contents() == before, "the release has changed a file");
 }

@@ -1,6 +1,5 @@
 //! One node of the rolling upgrade, under load. This file is compiled against the release and
-//! against the tree, so it may use only what f48584e1 has. The feature `letters` adds 344bef83's,
-//! and `parts` adds b9e977b3's. With `background`, half of the calls and streams are of that class.
+//! against the tree. Half of the calls and streams are background calls.
 //!
 //! Arguments: `ID PORT FOLDER [SEED]...`. It prints `listening PORT`, `opened COUNT` with the
 //! number of entries in its file, `acked +KEY` or `acked -KEY` for each acknowledged write or
@@ -13,9 +12,7 @@
 //! | `read ±KEY...` | reads the keys at `Quorum`, and waits until its own replica has them |
 //! | `leave` | ends the load, and leaves the cluster |
 
-#[cfg(feature = "letters")]
 mod letters;
-#[cfg(feature = "parts")]
 mod parts;
 
 use std::collections::BTreeSet;
@@ -69,11 +66,7 @@ impl Met {
 
     fn missing(&self, local: NodeId) -> Vec<(Traffic, NodeId)> {
         use Traffic::{Broadcast, Call, Direct, Letters, OneWay, Registry, Slot, Stream, Topic};
-        let mut kinds = vec![Call, OneWay, Stream, Broadcast, Direct];
-        kinds.extend(cfg!(feature = "letters").then_some(Letters));
-        if cfg!(feature = "parts") {
-            kinds.extend([Registry, Topic, Slot]);
-        }
+        let kinds = [Call, OneWay, Stream, Broadcast, Direct, Letters, Registry, Topic, Slot];
         let peers = (1..=3).map(NodeId::new).filter(|&peer| peer != local);
         let all = peers.flat_map(|peer| kinds.iter().map(move |&kind| (kind, peer)));
         all.filter(|pair| !self.lock().contains(pair)).collect()
@@ -156,7 +149,6 @@ struct Worker {
     node: Node,
     store: Store,
     keyspace: Keyspace,
-    #[cfg(feature = "parts")]
     parts: Arc<parts::Parts>,
     met: Met,
     is_leaving: Arc<AtomicBool>,
@@ -169,7 +161,6 @@ impl Worker {
         let mut calls = JoinSet::new();
         for len in [100_000, 100_001, 10_000, 10_001].into_iter().chain(0..10) {
             let (balanced, met) = (self.node.balanced::<Echoes>(), self.met.clone());
-            #[cfg(feature = "background")]
             let balanced = if len % 2 == 1 { balanced.background() } else { balanced };
             calls.spawn(async move {
                 let echo = Echo("e".repeat(len));
@@ -185,7 +176,7 @@ impl Worker {
     /// Sends everything that names its receiver. A peer that leaves or starts may refuse it.
     async fn streams_and_messages(&self) -> Outcome {
         self.node.broadcast(b"to all")?;
-        for peer in self.node.view().members().iter().map(|member| member.id) {
+        for peer in self.node.members().members().iter().map(|member| member.id) {
             // `meet` fails if they never arrive.
             let _may_be_gone = self.node.send(peer, b"to one");
             let _may_be_gone = self.node.client::<Echoes>(peer).one_way(&Note(1));
@@ -199,7 +190,6 @@ impl Worker {
     }
 
     async fn streams(&self, peer: NodeId) -> Result<(), Status> {
-        #[cfg(feature = "background")]
         Self::stream(self.node.client(peer).background()).await?;
         Self::stream(self.node.client(peer)).await
     }
@@ -229,7 +219,6 @@ impl Worker {
         if is_deleted {
             self.keyspace.delete(key.as_str(), Consistency::Quorum).await?;
         }
-        #[cfg(feature = "parts")]
         self.parts.write(&key).await?;
         println!("acked {}{key}", if is_deleted { '-' } else { '+' });
         Ok(())
@@ -240,17 +229,9 @@ impl Worker {
             .await?;
         self.repeat(tasks, "a call", |it, _| async move { it.calls().await });
         self.repeat(tasks, "a stream", |it, _| async move { it.streams_and_messages().await });
-        #[cfg(feature = "letters")]
         self.repeat(tasks, "a letter", |it, round| async move { letters::post(&it, round).await });
-        #[cfg(feature = "parts")]
-        {
-            self.repeat(tasks, "sharing", |it, round| async move { it.parts.share(round).await });
-            self.repeat(
-                tasks,
-                "a slot",
-                |it, round| async move { it.parts.call_slot(round).await },
-            );
-        }
+        self.repeat(tasks, "sharing", |it, round| async move { it.parts.share(round).await });
+        self.repeat(tasks, "a slot", |it, round| async move { it.parts.call_slot(round).await });
         self.repeat(tasks, "a write", |it, round| async move { it.write(round).await });
         Ok(())
     }
@@ -277,7 +258,6 @@ impl Worker {
         let missing = || self.met.missing(self.node.id());
         let met = until("traffic", || missing().is_empty()).await;
         met.map_err(|error| format!("{error}: {:?}", missing()))?;
-        #[cfg(feature = "parts")]
         self.parts.ready().await?;
         let exchanges = self.store.stats().exchanges;
         until("exchanges of the store", || self.store.stats().exchanges >= exchanges + 2).await?;
@@ -291,7 +271,6 @@ impl Worker {
     }
 
     async fn read(&self, acked: &[&str]) -> Outcome {
-        #[cfg(feature = "parts")]
         self.parts.check(acked).await?;
         for acked in acked.chunks(500) {
             // The local replica first: a read at `Quorum` could repair it.
@@ -367,24 +346,14 @@ async fn start(args: &[String]) -> Outcome<Worker> {
         .await?;
     tokio::spawn(follow(watch, met.clone()));
     node.add_service(Echoes(node.id(), met.clone()))?;
-    #[cfg(feature = "letters")]
     node.add_service(letters::Postbox::default())?;
     node.add_extension(Admin::default()).await?;
-    let replica = StoreExtension::new(storage).replicas(3).timeout(PATIENCE);
+    let replica = StoreExtension::new(storage).replicas_at_least(3).timeout(PATIENCE);
     let store = node.add_extension(replica.exchange_interval(3 * PAUSE)).await?;
-    #[cfg(feature = "parts")]
     let parts = Arc::new(parts::Parts::start(&node, &folder, &met).await?);
     println!("listening {}", node.local_addr().port());
     let keyspace = store.keyspace(KEYSPACE)?;
-    Ok(Worker {
-        node,
-        store,
-        keyspace,
-        #[cfg(feature = "parts")]
-        parts,
-        met,
-        is_leaving: Arc::default(),
-    })
+    Ok(Worker { node, store, keyspace, parts, met, is_leaving: Arc::default() })
 }
 
 #[tokio::main(worker_threads = 2)]

@@ -1,5 +1,5 @@
 //! One replica of the store, for `keepers.rs`. This file is compiled against the release and
-//! against the tree, so it may use only what bfe90230 has.
+//! against the tree.
 //!
 //! Its arguments and answers are those of `node.rs`. Only replica 1 may found a store.
 //!
@@ -28,11 +28,6 @@ const KEYSPACE: &str = "keepers";
 pub async fn run(args: &[String]) -> Outcome {
     let [id, port, folder, seeds @ ..] = args else { return Err("ID PORT FOLDER".into()) };
     let file = Path::new(folder).join(format!("{id}.redb"));
-    // The release will open this file too.
-    #[cfg(feature = "without-journal")]
-    if !file.exists() {
-        RedbStorage::open_without_journal(&file).await?;
-    }
     let storage = RedbStorage::open(file).await?;
     println!("opened {}", storage.scan(KEYSPACE, None, 1_000).await?.len());
     let node = Node::builder(id.parse::<u64>()?, format!("127.0.0.1:{port}").parse()?)
@@ -41,7 +36,7 @@ pub async fn run(args: &[String]) -> Outcome {
         .seeds(seeds)
         .start()
         .await?;
-    let replica = StoreExtension::new(storage).replicas(3).may_found(id == "1");
+    let replica = StoreExtension::new(storage).replicas_at_least(3).may_found(id == "1");
     let replica = replica.exchange_interval(INTERVAL).purge_interval(INTERVAL);
     let store = node.add_extension(replica.purge_after(INTERVAL)).await?;
     let keyspace = store.keyspace(KEYSPACE)?;

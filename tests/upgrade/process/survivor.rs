@@ -45,7 +45,7 @@ impl Handler<Echo> for Echoes {
 
 async fn call_everybody(node: Node) {
     loop {
-        for member in node.view().members() {
+        for member in node.members().members() {
             let _may_be_dead = node.client::<Echoes>(member.id).call(&Echo(1)).await;
         }
         sleep(Duration::from_millis(1)).await;
@@ -71,7 +71,7 @@ pub async fn run(args: &[String]) -> Outcome {
     }
     loop {
         match timeout(SETTLES_FOR, watch.next()).await {
-            Err(_) => println!("settled {}", node.view().members().len() + 1),
+            Err(_) => println!("settled {}", node.members().members().len() + 1),
             Ok(Some(Event::Died(member))) => {
                 let death = member.death.as_ref().ok_or("a death without a cause")?;
                 println!("died {} {}", member.id.get(), death.cause);

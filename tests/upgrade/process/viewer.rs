@@ -1,12 +1,11 @@
 //! One node of the story in `views.rs`. This file is compiled against the release and against the
-//! tree. With the feature `views` it sends views, and otherwise values.
+//! tree.
 //!
 //! Arguments: `ID PORT FOLDER [SEED]`. The command `call` has the node call the other member.
 
 use std::sync::Mutex;
 use std::time::Duration;
 
-#[cfg(feature = "views")]
 use chinwag_tokio::ByView;
 use chinwag_tokio::{Incoming, Node, NodeId, Outgoing, Secret, Status, View, message, service};
 
@@ -20,40 +19,14 @@ struct Order {
     items: Vec<(String, u128)>,
 }
 
-#[cfg(feature = "views")]
-type Sent = View<Order>;
-#[cfg(not(feature = "views"))]
-type Sent = Order;
-
-#[cfg(feature = "views")]
-fn pass_on(order: View<Order>) -> Result<Sent, Status> {
-    Ok(order)
-}
-
-#[cfg(not(feature = "views"))]
-fn pass_on(order: View<Order>) -> Result<Sent, Status> {
-    Ok(order.into_owned()?)
-}
-
-/// Calls a `method` of `sender` with `order`, as a view if this build can.
-macro_rules! send {
-    ($sender:ident.$method:ident($order:ident)) => {{
-        #[cfg(feature = "views")]
-        let sent = $sender.by_view().$method(&View::of(&$order)?).await?;
-        #[cfg(not(feature = "views"))]
-        let sent = $sender.$method(&$order).await?;
-        sent
-    }};
-}
-
 #[derive(Default)]
 struct Shop(Mutex<Option<View<Order>>>);
 
 #[service(name = "shop", strict)]
 impl Shop {
     #[method(name = "echo")]
-    async fn echo(&self, order: View<Order>) -> Result<Sent, Status> {
-        pass_on(order)
+    async fn echo(&self, order: View<Order>) -> Result<View<Order>, Status> {
+        Ok(order)
     }
 
     #[method(name = "put", one_way)]
@@ -62,9 +35,9 @@ impl Shop {
     }
 
     #[method(name = "take")]
-    async fn take(&self) -> Result<Sent, Status> {
+    async fn take(&self) -> Result<View<Order>, Status> {
         let order = self.0.lock().expect("a panic ends the process").take();
-        pass_on(order.expect("it was put"))
+        Ok(order.expect("it was put"))
     }
 
     /// Returns the request and one chunk, as chunks.
@@ -73,10 +46,10 @@ impl Shop {
         &self,
         order: View<Order>,
         mut incoming: Incoming<Order>,
-        mut outgoing: Outgoing<Sent>,
+        mut outgoing: Outgoing<View<Order>>,
     ) -> Result<(), Status> {
-        outgoing.send(&pass_on(order)?).await?;
-        outgoing.send(&pass_on(incoming.next().await.expect("one is sent")?)?).await
+        outgoing.send(&order).await?;
+        outgoing.send(&incoming.next().await.expect("one is sent")?).await
     }
 }
 
@@ -87,14 +60,15 @@ async fn call(node: &Node, peer: NodeId) -> Outcome<usize> {
 
     for len in [0, 1, 100, 10_000] {
         let order = Order { items: (0..len).map(|at| (format!("item number {at}"), at)).collect() };
-        let echoed = send!(shop.echo(order));
+        let view = View::of(&order)?;
+        let echoed = shop.by_view().echo(&view).await?;
 
-        send!(shop.put(order));
+        shop.by_view().put(&view).await?;
         shop.0.flush().await?;
         let taken = shop.take().await?;
 
-        let mut mirror = send!(shop.mirror(order));
-        send!(mirror.send(order));
+        let mut mirror = shop.by_view().mirror(&view).await?;
+        mirror.by_view().send(&view).await?;
         let request = mirror.next().await.ok_or("no first chunk")??;
         let chunk = mirror.next().await.ok_or("no second chunk")??;
 
@@ -115,7 +89,7 @@ pub async fn run(args: &[String]) -> Outcome {
         .start()
         .await?;
     node.add_service(Shop::default())?;
-    println!("opened {}", u8::from(cfg!(feature = "views")));
+    println!("opened 0");
     println!("listening {}", node.local_addr().port());
 
     for line in std::io::stdin().lines() {
@@ -123,7 +97,7 @@ pub async fn run(args: &[String]) -> Outcome {
             return Err("the only command is `call`".into());
         }
         node.wait_for(|view| view.live() == 2, PATIENCE).await?;
-        let peer = node.view().members()[0].id;
+        let peer = node.members().members()[0].id;
         println!("done {}", call(&node, peer).await?);
     }
     Ok(())

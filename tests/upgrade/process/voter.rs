@@ -1,6 +1,6 @@
 //! A node with replicas of five Raft groups, for `groups.rs`: one without a number, two shards of
-//! the same state machine, and two shards of another one in `Once`. It may use only what 7cbe2b11
-//! has. Node 1 founds the groups, and a node that does not vote is a learner.
+//! the same state machine, and two shards of another one in `Once`. Node 1 founds the groups, and
+//! a node that does not vote is a learner.
 //!
 //! Its arguments and answers are those of `node.rs`.
 //!

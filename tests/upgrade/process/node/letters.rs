@@ -1,5 +1,5 @@
-//! Traffic that needs 344bef83: a strict service by the macros, whose layouts both ends compare,
-//! and one-way messages that are confirmed and begin in order.
+//! Traffic of a strict service by the macros, whose layouts both ends compare, and one-way
+//! messages that are confirmed and begin in order.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -49,10 +49,10 @@ impl Postbox {
 /// has confirmed must have begun whole and in order.
 pub async fn post(worker: &Worker, round: u64) -> Outcome {
     let batch = (worker.node.epoch().get(), round);
-    for member in worker.node.view().members() {
+    for member in worker.node.members().members() {
         let postbox = PostboxClient(worker.node.client(member.id));
         let Ok(count) = post_to(&postbox, batch).await else { continue };
-        let view = worker.node.view();
+        let view = worker.node.members();
         if view.get(member.id).is_some_and(|now| now.epoch == member.epoch) {
             assert_eq!(count, COUNT, "letters that began in order at {}", member.id);
             worker.met.note(Traffic::Letters, member.id);

@@ -1,4 +1,4 @@
-//! Traffic that needs b9e977b3: the registry, topics, leases and a Raft group.
+//! Traffic of the registry, topics, leases and a Raft group.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -83,7 +83,7 @@ impl Parts {
         let epoch = self.node.epoch().get();
         self.registry.set("epoch", epoch.to_string())?;
         self.topics.publish("ticks", &Tick { epoch, round }).await?;
-        let view = self.node.view();
+        let view = self.node.members();
         for entry in self.registry.get("epoch") {
             let epoch = view.get(entry.member).map(|member| member.epoch.get().to_string());
             if entry.text() == epoch.as_deref() {
