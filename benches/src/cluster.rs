@@ -21,10 +21,10 @@ mod kinship;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use chinwag_sim::choices::Seeded;
+use chinwag_sim::base::choices::Seeded;
+use chinwag_sim::base::queue::{Queue, Timers};
 use chinwag_sim::fault::Fault;
 use chinwag_sim::network::{LATENCY_MIN, Network, StreamFate};
-use chinwag_sim::queue::{Queue, Timers};
 
 pub use self::chinwag::Chinwag;
 #[cfg(feature = "peers")]

@@ -20,7 +20,7 @@ use chinwag::Secret;
 use chinwag::fuzzing::Encryption;
 use chinwag::runtime::Stream;
 use chinwag::security::SecurityMode;
-use chinwag_sim::choices::Bytes;
+use chinwag_sim::base::choices::Bytes;
 use chinwag_sim::node::Engine;
 
 use crate::input::Input;

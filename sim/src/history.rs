@@ -50,11 +50,6 @@ pub trait Model: 'static {
     }
 }
 
-/// A deprecated alias of [`Completion`].
-#[doc(hidden)]
-#[deprecated(note = "use `Completion`")]
-pub type Outcome<A> = Completion<A>;
-
 /// The way in which an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Completion<A> {

@@ -57,16 +57,15 @@ pub mod history;
 #[cfg(feature = "tokio")]
 pub mod net;
 
-mod base;
-#[cfg(feature = "lab")]
-mod lab;
-#[cfg(feature = "lab")]
-mod search;
-
 // Public for the program, and for the tests and benchmarks of chinwag itself. Tests of services do
 // not need them, so they are hidden.
 #[doc(hidden)]
+pub mod base;
+#[doc(hidden)]
 pub mod checker;
+#[cfg(feature = "lab")]
+#[doc(hidden)]
+pub mod lab;
 #[doc(hidden)]
 pub mod network;
 #[doc(hidden)]
@@ -74,19 +73,9 @@ pub mod node;
 #[cfg(feature = "lab")]
 #[doc(hidden)]
 pub mod protocol;
-#[doc(hidden)]
-pub use {
-    base::{choices, clock, minimise, progress, queue, repeat, span, system, trace},
-    checker::mutant,
-    fault::swarm,
-};
 #[cfg(feature = "lab")]
 #[doc(hidden)]
-pub use {
-    lab::{detection, exhaustive, lifeguard, quarantine, split},
-    protocol as world,
-    search::{args, case, explore, run},
-};
+pub mod search;
 
 pub use check::{
     Handles, Process, Supervisor, World, check, check_bytes, check_bytes_isolated, millis, secs,

@@ -1,7 +1,7 @@
 //! Splits of large clusters.
 
 use chinwag::Config;
-use chinwag_sim::split::measure;
+use chinwag_sim::lab::split::measure;
 
 #[test]
 #[ignore = "slow"]

@@ -110,7 +110,8 @@ mod tests {
     /// Programs of the first releases name these modules, and no feature.
     #[test]
     fn the_simulator_has_its_searches_by_default() {
-        use chinwag_sim::{args, case::Case, choices::Seeded, run::run_with};
+        use chinwag_sim::base::choices::Seeded;
+        use chinwag_sim::search::{args, case::Case, run::run_with};
 
         let (scenario, _) = args::parse_token("v1.lan.3.1.5000.all").expect("a token");
         let case = Case::new(&scenario);

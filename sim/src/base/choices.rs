@@ -31,6 +31,7 @@ const DOMAINS: usize = 4;
 /// The purpose of a choice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
+#[non_exhaustive]
 pub enum Site {
     /// Whether the plan contains a fault family, and how many faults of that family.
     Family,

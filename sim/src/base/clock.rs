@@ -1,7 +1,7 @@
 //! A host's clocks as functions of true time (the simulator's own virtual time), with offset, drift
 //! and steps.
 
-pub use chinwag_core::time::nanos;
+pub(crate) use chinwag_core::time::nanos;
 use chinwag_core::time::{Instant, Now, WallTime};
 
 /// The true wall time at the start of every simulated run: 2023-11-14.

@@ -190,12 +190,6 @@ impl Story {
         true
     }
 
-    /// A deprecated alias of [`Story::record`].
-    #[deprecated(note = "use `record`")]
-    pub fn tell(&mut self, line: impl FnOnce() -> String) {
-        self.record(line);
-    }
-
     /// Returns the kept lines, oldest first.
     pub fn into_lines(mut self) -> Vec<String> {
         while self.drop_repeat(|_| true) {}

@@ -11,15 +11,15 @@ use crate::base::trace::{Story, Topic};
 
 /// The oracles (invariant checks) of one simulated cluster, with the injected defect, if any, and
 /// the last lines of the run's log. Times are nanoseconds of virtual time.
-pub struct Oracles {
+pub(crate) struct Oracles {
     nodes: usize,
     /// Whether the simulator passes its observations to the oracles. False in runs that only
     /// measure.
     pub(crate) are_on: bool,
     /// The views that the nodes have of each other.
-    pub views: Views,
+    pub(crate) views: Views,
     /// The real state of each node, and the checks of suspicions and deaths against that state.
-    pub deaths: Deaths,
+    pub(crate) deaths: Deaths,
     pub(crate) mutation: Mutation,
     pub(crate) story: Story,
     /// Whether all faults have ended and all views agree. While this is true, a healthy node may

@@ -4,8 +4,10 @@
 use std::process::Command;
 
 use anstream::{eprintln, println};
-pub(super) use chinwag_sim::exhaustive::connections::Defect;
-use chinwag_sim::exhaustive::connections::{ConnectionFindings, Search, Story, search, stories};
+pub(super) use chinwag_sim::lab::exhaustive::connections::Defect;
+use chinwag_sim::lab::exhaustive::connections::{
+    ConnectionFindings, Search, Story, search, stories,
+};
 use serde_json::{Value, json};
 
 use super::exhaustive::ExhaustiveArgs;

@@ -1,8 +1,8 @@
 //! The command `detection`: measures how quickly each preset detects a failed member.
 
 use anstream::println;
-use chinwag_sim::detection;
-use chinwag_sim::detection::Ends;
+use chinwag_sim::lab::detection;
+use chinwag_sim::lab::detection::Ends;
 use clap::Args;
 
 #[derive(Args)]

@@ -1,7 +1,7 @@
 //! The command `exhaustive`: searches every order of events in a small cluster.
 
 use anstream::{eprintln, println};
-use chinwag_sim::exhaustive::{ClusterFindings, INVARIANTS, Search, replay, search};
+use chinwag_sim::lab::exhaustive::{ClusterFindings, INVARIANTS, Search, replay, search};
 use clap::Args;
 use serde_json::json;
 

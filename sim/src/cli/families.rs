@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use anstream::{eprintln, println};
-use chinwag_sim::explore::{Search, search};
+use chinwag_sim::base::progress::Progress;
+use chinwag_sim::base::repeat::Twice;
 use chinwag_sim::fault::{FAMILIES, ODD_FAMILIES, watched_by};
-use chinwag_sim::progress::Progress;
-use chinwag_sim::repeat::Twice;
-use chinwag_sim::run::{Faults, Level, Scenario};
+use chinwag_sim::search::explore::{Search, search};
+use chinwag_sim::search::run::{Faults, Level, Scenario};
 use clap::Args;
 
 use super::timed;

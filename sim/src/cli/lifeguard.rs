@@ -2,7 +2,7 @@
 //! slow members.
 
 use anstream::println;
-use chinwag_sim::lifeguard::{self, Grid, Slowness};
+use chinwag_sim::lab::lifeguard::{self, Grid, Slowness};
 use clap::Args;
 use serde_json::json;
 

@@ -15,15 +15,17 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anstream::{eprintln, println};
-use chinwag_sim::args;
-use chinwag_sim::case::{self, Case};
+use chinwag_core::time::nanos;
+use chinwag_sim::base::progress::Progress;
+use chinwag_sim::base::repeat::{Twice, parse_seeds};
+use chinwag_sim::base::span::span;
+use chinwag_sim::base::trace::{write_timeline, write_trace};
 use chinwag_sim::checker::deaths::seconds;
-use chinwag_sim::clock::nanos;
-use chinwag_sim::explore::{Search, search};
 use chinwag_sim::fault::{Fault, Plan, Quality, Timed};
-use chinwag_sim::progress::Progress;
-use chinwag_sim::repeat::{Twice, parse_seeds};
-use chinwag_sim::run::{Faults, Level, RunOutcome, Scenario, run};
+use chinwag_sim::search::args;
+use chinwag_sim::search::case::{self, Case};
+use chinwag_sim::search::explore::{Search, search};
+use chinwag_sim::search::run::{Faults, Level, RunOutcome, Scenario, run};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use serde_json::{Value, json};
@@ -79,7 +81,7 @@ struct ClusterArgs {
     #[arg(long, value_enum, default_value = "protocol")]
     level: Level,
     /// Virtual time with faults; in `explore`, a calm phase follows
-    #[arg(long = "for", default_value = "60s", value_parser = args::span)]
+    #[arg(long = "for", default_value = "60s", value_parser = span)]
     span: Duration,
     /// local, fast, lan or wan
     #[arg(long, default_value = "lan", ignore_case = true, value_parser = presets())]
@@ -150,11 +152,11 @@ impl KeepArgs {
 
     fn keep(&self, scenario: &Scenario, outcome: &RunOutcome) -> Result<(), String> {
         if let Some(path) = &self.trace {
-            case::write_trace(&outcome.trace, path).map_err(|error| file_error(path, &error))?;
+            write_trace(&outcome.trace, path).map_err(|error| file_error(path, &error))?;
         }
         if let Some(path) = &self.timeline {
             let heading = case::heading(scenario, None);
-            case::write_timeline(&heading, &outcome.trace, path)
+            write_timeline(&heading, &outcome.trace, path)
                 .map_err(|error| file_error(path, &error))?;
         }
         Ok(())
@@ -373,7 +375,7 @@ fn shrink(scenario: &Scenario, outcome: &RunOutcome, args: &ExploreArgs) -> Resu
     let plan = small.scenario.plan();
     let present = small.scenario.scenario.nodes - small.scenario.scenario.absent.len();
     let span_s = seconds(small.scenario.scenario.span);
-    let choices = small.scenario.tape.as_ref().map(chinwag_sim::choices::Tape::len);
+    let choices = small.scenario.tape.as_ref().map(chinwag_sim::base::choices::Tape::len);
 
     eprintln!("seed {seed} FAILED: {}", what.as_deref().unwrap_or_default());
     eprintln!("made small in {} runs: {}", small.runs, left.unwrap_or_default());
@@ -419,7 +421,7 @@ fn show_search(found: &Search, wall_s: f64, unreached: &[&str], failures: &[Valu
             "healed_max_s": seconds(*healed_max), "healed_mean_s": healed_mean,
             "false_deaths": false_deaths, "excused": excused,
             "faults": found.applied, "fault_seeds": found.applied_seeds,
-            "events_emitted": found.emitted, "events_told": found.emitted,
+            "events_emitted": found.emitted,
             "unreached": unreached, "failures": failures,
         });
         println!("{report}");

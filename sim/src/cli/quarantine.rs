@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use anstream::println;
 use chinwag_core::membership::Config;
-use chinwag_sim::{args, quarantine};
+use chinwag_sim::base::span::span;
+use chinwag_sim::lab::quarantine;
+use chinwag_sim::search::args;
 use clap::Args;
 
 /// The cluster sizes for the runs in which all members have the same network trouble and none may
@@ -21,7 +23,7 @@ pub(super) struct QuarantineArgs {
     #[arg(long)]
     bad: Option<u32>,
     /// How long the links are bad
-    #[arg(long = "for", default_value = "120s", value_parser = args::span)]
+    #[arg(long = "for", default_value = "120s", value_parser = span)]
     span: Duration,
     /// Decides everything that is left to chance
     #[arg(long, default_value_t = 1)]

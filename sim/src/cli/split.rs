@@ -2,8 +2,8 @@
 //! views.
 
 use anstream::println;
-use chinwag_sim::args::preset;
-use chinwag_sim::split::{Split, measure};
+use chinwag_sim::lab::split::{Split, measure};
+use chinwag_sim::search::args::preset;
 use clap::Args;
 
 #[derive(Args)]

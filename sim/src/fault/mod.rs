@@ -29,15 +29,15 @@ pub use host::{DiskFault, HostFault};
 pub(crate) use mistakes::{Concern, Mistake};
 pub use odd::{Addresses, Answers, ODD_FAMILIES};
 pub(crate) use odd::{Impostor, Return};
-pub use quality::{HALF_OPEN_FOR, QUEUE_MAX, Quality};
+pub use quality::Quality;
+pub(crate) use quality::{HALF_OPEN_FOR, QUEUE_MAX};
 pub(crate) use trigger::{AtPoint, Cue, Trigger};
 pub use watched::watched_by;
 pub(crate) use weaker::weaker;
 
 /// The longest pause of one process that causes no death under any preset, even together with other
 /// mild faults.
-#[doc(hidden)]
-pub const MILD_PAUSE_MAX: Duration = Duration::from_secs(2);
+pub(crate) const MILD_PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// A list of node indices, in ascending order.
 pub type Nodes = Vec<u32>;
@@ -45,6 +45,7 @@ pub type Nodes = Vec<u32>;
 /// A fault, or a user operation, that the simulator can apply to a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
+#[non_exhaustive]
 pub enum Fault {
     /// The links from the nodes in `from` to the nodes in `to` lose, delay or damage payloads. An
     /// empty list means all nodes.
@@ -276,8 +277,7 @@ impl Fault {
 
     /// Returns whether this fault can explain that a running member is declared dead. Up to 5 %
     /// loss, small delays, duplicates and clock steps cannot.
-    #[doc(hidden)]
-    pub fn excuses_deaths(&self) -> bool {
+    pub(crate) fn excuses_deaths(&self) -> bool {
         match self {
             Self::Link { quality, .. } => {
                 let Quality { loss, burst, delay, jitter, mtu, bandwidth, .. } = *quality;
@@ -303,14 +303,12 @@ impl Fault {
     }
 
     /// Returns whether this is a fault of the network between nodes, rather than of one host.
-    #[doc(hidden)]
-    pub const fn is_between_nodes(&self) -> bool {
+    pub(crate) const fn is_between_nodes(&self) -> bool {
         matches!(self, Self::Link { .. } | Self::Cut { .. } | Self::Flap { .. })
     }
 
     /// Returns the index of the affected node, or `None` for a fault of the network between nodes.
-    #[doc(hidden)]
-    pub fn node(&self) -> Option<u32> {
+    pub(crate) fn node(&self) -> Option<u32> {
         match self {
             &Self::FullPause(node)
             | &Self::IoBlock(node)
@@ -343,16 +341,14 @@ impl Fault {
 
     /// Returns whether this is a user operation (leave, metadata change or broadcast) rather than a
     /// failure.
-    #[doc(hidden)]
-    pub const fn is_operation(&self) -> bool {
+    pub(crate) const fn is_operation(&self) -> bool {
         matches!(self, Self::Leave(_) | Self::Metadata(_) | Self::Broadcast(_))
     }
 
     /// Returns the affected nodes as two lists: senders and receivers, the sides of a cut, or the
     /// affected node and the second node involved, if any. An empty list means all nodes for a link
     /// fault, and otherwise none.
-    #[doc(hidden)]
-    pub fn sides(&self) -> (Nodes, Nodes) {
+    pub(crate) fn sides(&self) -> (Nodes, Nodes) {
         match self {
             Self::Link { from, to, .. }
             | Self::Cut { from, to, .. }
@@ -367,8 +363,7 @@ impl Fault {
     /// Returns this fault restricted to the nodes for which `stays` is true, or `None` if it needs
     /// a node or a side that is gone.
     #[must_use]
-    #[doc(hidden)]
-    pub fn among(&self, stays: impl Fn(u32) -> bool) -> Option<Self> {
+    pub(crate) fn among(&self, stays: impl Fn(u32) -> bool) -> Option<Self> {
         if self.node().is_some_and(|node| !stays(node)) {
             return None;
         }

@@ -44,7 +44,7 @@ pub enum Addresses {
 }
 
 /// The names of the fault families that only the odd swarm draws
-/// ([`swarm::odd`](crate::swarm::odd)).
+/// ([`swarm::odd`](super::swarm::odd)).
 pub const ODD_FAMILIES: [&str; 21] = [
     "no_streams",
     "opens_lost",

@@ -31,14 +31,13 @@ impl Plan {
 
     /// Returns whether the plan corrupts datagrams. A node without a key can then accept forged
     /// claims, so the rules of identity do not hold (§4.9).
-    #[doc(hidden)]
-    pub fn forges(&self) -> bool {
+    pub(crate) fn forges(&self) -> bool {
         self.faults.iter().any(Timed::forges)
     }
 
     /// Returns whether no fault of the plan can explain the death of a running member. A mild plan
     /// may have up to 5 % loss, short delays, duplicates, reordering, clock steps, and one pause of
-    /// up to [`MILD_PAUSE_MAX`].
+    /// up to `MILD_PAUSE_MAX`.
     #[doc(hidden)]
     pub fn is_mild(&self) -> bool {
         let mut pauses = 0;
@@ -72,8 +71,8 @@ impl Plan {
 
     /// Returns whether the plan has an endless fault that may keep calls from completing, or
     /// connections from opening.
-    #[doc(hidden)]
-    pub fn breaks_calls_for_ever(&self) -> bool {
+    #[cfg(feature = "lab")]
+    pub(crate) fn breaks_calls_for_ever(&self) -> bool {
         let breaks_streams = |fault: &Fault| match fault {
             Fault::Link { quality, .. } => {
                 quality.half_open > 0 || quality.reset > 0 || quality.proxy
@@ -102,8 +101,7 @@ impl Plan {
     /// # Errors
     /// A message that names the first invalid fault, such as one with an unknown node, a cut with
     /// an empty side, or a period below 1 ms.
-    #[doc(hidden)]
-    pub fn settle(&mut self, nodes: usize) -> Result<(), String> {
+    pub(crate) fn settle(&mut self, nodes: usize) -> Result<(), String> {
         for (number, timed) in self.faults.iter_mut().enumerate() {
             if let Err(reason) = timed.fault.validate(nodes) {
                 let family = timed.fault.family();

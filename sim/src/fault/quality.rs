@@ -63,13 +63,13 @@ pub struct Quality {
     /// is sent on them.
     #[serde(skip_serializing_if = "text::is_default")]
     pub proxy: bool,
-    /// The link's capacity, in bytes per second. If its queue is longer than [`QUEUE_MAX`],
+    /// The link's capacity, in bytes per second. If its queue is longer than 500 ms,
     /// datagrams are dropped and stream data is delayed.
     #[serde(skip_serializing_if = "text::is_default")]
     pub bandwidth: Option<u32>,
     /// The probability that a stream becomes half-open, in millionths. The stream then silently
     /// loses all data, until the program closes it. If only the membership protocol is simulated,
-    /// the sender gets an error after 8 s ([`HALF_OPEN_FOR`]).
+    /// the sender gets an error after 8 s.
     #[serde(with = "text::share", skip_serializing_if = "text::is_default")]
     pub half_open: u32,
     /// The probability that a stream is reset, in millionths. Its data in flight is lost in both
@@ -80,12 +80,10 @@ pub struct Quality {
 
 /// The longest time that a payload queues for a link of limited bandwidth. It models the oversized
 /// buffer of a home router.
-#[doc(hidden)]
-pub const QUEUE_MAX: Duration = Duration::from_millis(500);
+pub(crate) const QUEUE_MAX: Duration = Duration::from_millis(500);
 /// The time after which a sender detects a half-open stream, as by keepalives or an unanswered
 /// retransmission.
-#[doc(hidden)]
-pub const HALF_OPEN_FOR: Duration = Duration::from_secs(8);
+pub(crate) const HALF_OPEN_FOR: Duration = Duration::from_secs(8);
 
 impl Quality {
     /// Returns the quality of a link that loses the fraction `share` of its datagrams, from 0 to 1.
@@ -98,8 +96,7 @@ impl Quality {
     /// Combines two qualities of one link. Delays are added, and every other field takes the worse
     /// value.
     #[must_use]
-    #[doc(hidden)]
-    pub fn worse(self, other: &Self) -> Self {
+    pub(crate) fn worse(self, other: &Self) -> Self {
         Self {
             loss: self.loss.max(other.loss),
             burst: self.burst.max(other.burst),

@@ -4,8 +4,6 @@
 pub(crate) mod chaos;
 mod odd;
 
-#[expect(deprecated, reason = "programs may name it")]
-pub use odd::NOT_DRAWN;
 pub use odd::{odd_families, plan as odd};
 
 use std::time::Duration;

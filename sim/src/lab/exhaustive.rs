@@ -127,10 +127,6 @@ pub struct ClusterFindings {
     pub failure: Option<Counterexample>,
 }
 
-/// Another name of [`ClusterFindings`].
-#[deprecated(note = "use `ClusterFindings`")]
-pub type Found = ClusterFindings;
-
 /// The names of the invariants that are checked in every state.
 pub const INVARIANTS: [&str; 13] = [
     "incarnation_lattice",

@@ -22,7 +22,7 @@ use crate::base::choices::Seeded;
 use crate::base::pool::{self, lock};
 use crate::fault::{Fault, Plan};
 use crate::protocol::{DeclaredDeath, Setup, World};
-pub use crate::search::run::percentile as at;
+use crate::search::run::percentile;
 
 /// The number of members, as in the paper.
 pub const MEMBERS: usize = 128;
@@ -181,7 +181,7 @@ impl Row {
         };
         let times = |times: &[u64]| {
             json!({
-                "p50": at(times, 50).map(round), "p99": at(times, 99).map(round)
+                "p50": percentile(times, 50).map(round), "p99": percentile(times, 99).map(round)
             })
         };
 
@@ -330,7 +330,7 @@ pub fn table(rows: &[(&'static str, Row)]) -> String {
 
     let swim = rows.first().map(|(_, row)| row.clone()).unwrap_or_default();
     let percent = |count: u64, of: u64| 100.0 * real(count) / real(of.max(1));
-    let pair = |times: &[u64]| match (at(times, 50), at(times, 99)) {
+    let pair = |times: &[u64]| match (percentile(times, 50), percentile(times, 99)) {
         (Some(p50), Some(p99)) => format!("{p50:.1} / {p99:.1}"),
         _ => "-".to_owned(),
     };

@@ -42,11 +42,6 @@ const BANDWIDTH_USUAL: u32 = 125_000_000;
 /// only the random choices that they get.
 const LINKS_MAX: usize = 1 << 22;
 
-/// A deprecated alias of [`FaultCounts`].
-#[doc(hidden)]
-#[deprecated(note = "use `FaultCounts`")]
-pub type Struck = FaultCounts;
-
 /// The delay and damage that the network applies to one copy of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fate {

@@ -62,10 +62,6 @@
 //! | `shutdown`, `leaks` | nodes end within 2 s, without leaking tasks or sockets |
 
 mod activity;
-// This module belongs to the `search` layer. It is declared here only for its public path.
-#[cfg(feature = "lab")]
-#[path = "../search/at_node_level.rs"]
-mod at_node_level;
 pub(crate) mod bridge;
 #[cfg(feature = "lab")]
 mod clear;
@@ -103,8 +99,6 @@ mod waiting;
 pub(crate) mod workload;
 mod yields;
 
-#[cfg(feature = "lab")]
-pub use at_node_level::{run, run_with};
 pub(crate) use cluster::{
     Boot, Cluster, Configure, Hook, Obstacle, Program, Setup, Startup, Terminations,
 };

@@ -9,15 +9,12 @@ pub(crate) mod kernel;
 mod mutation;
 mod names;
 mod node;
-mod released;
 
 use chinwag_core::clock::DRIFT_MAX_DEFAULT;
 use chinwag_core::membership::{Config, Destination, Membership, Plane};
 use chinwag_core::time::Now;
 
 use self::host::{Host, Payload, Spares};
-#[expect(deprecated, reason = "programs may name them")]
-pub use self::released::{Burial, TOLD};
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::base::queue::{Queue, Timers};
 use crate::base::trace::TraceHash;
@@ -28,7 +25,7 @@ use crate::checker::machine::Machines;
 use crate::checker::mutant::Mutant;
 use crate::checker::oracles::Oracles;
 use crate::checker::suspicions::Suspicions;
-pub use crate::checker::tally::{EVENT_NAMES, Tally};
+use crate::checker::tally::Tally;
 use crate::fault::Plan;
 use crate::network::{FIRST_PORT, Network, SEEDS, node_at};
 

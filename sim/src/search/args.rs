@@ -3,7 +3,7 @@
 use chinwag_core::membership::Config;
 
 use crate::base::clock::nanos;
-pub use crate::base::span::span;
+use crate::base::span::span;
 use crate::fault::{Fault, Nodes, Plan, Timed};
 use crate::search::run::{Faults, Level, Scenario};
 

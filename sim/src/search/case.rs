@@ -12,7 +12,7 @@ use crate::base::choices::{Choices, Recorder, Seeded, Tape};
 use crate::base::minimise::{Minimised, Parts, TimeLimit, minimise_while};
 use crate::base::span::span_text;
 use crate::base::trace::timeline::Heading;
-pub use crate::base::trace::{write_timeline, write_trace};
+use crate::base::trace::{write_timeline, write_trace};
 use crate::fault::{Plan, Timed, text, weaker};
 use crate::search::args::{PRESETS, preset};
 use crate::search::run::{Faults, Level, RunOutcome, Scenario, plan_of, run_with};

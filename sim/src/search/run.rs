@@ -17,11 +17,12 @@ use crate::checker::calm::Simulation;
 use crate::checker::deaths::{Detection, converges_within, seconds};
 use crate::checker::mutant::Mutant;
 use crate::checker::oracles::Oracles;
+use crate::checker::tally::{EVENT_NAMES, Tally};
 use crate::checker::{Check, Violation, ensure};
 use crate::fault::Plan;
 use crate::fault::swarm;
 use crate::node::Calls;
-use crate::protocol::{EVENT_NAMES, Setup, Tally, World};
+use crate::protocol::{Setup, World};
 use crate::search::detection;
 
 const SECOND: u64 = 1_000_000_000;
@@ -124,11 +125,6 @@ impl fmt::Display for Failure {
         write!(f, "{violation}\n  at {:.6} s, event {event}", seconds(*at))
     }
 }
-
-/// A deprecated alias of [`RunOutcome`].
-#[doc(hidden)]
-#[deprecated(note = "use `RunOutcome`")]
-pub type Outcome = RunOutcome;
 
 /// The results of a run.
 #[derive(Clone, Debug, Default)]
@@ -330,7 +326,6 @@ impl RunOutcome {
             "bytes_per_node_s":
                 per(self.tally.datagram_bytes + self.tally.stream_bytes, node_seconds),
             "events_emitted": emitted,
-            "events_told": emitted,
             "calls": self.calls,
             "faults": self.applied,
             "failure": self.failure.as_ref().map(|failure| json!({

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use chinwag_sim::clock::nanos;
-use chinwag_sim::explore::{Search, search};
+use chinwag_core::time::nanos;
+use chinwag_sim::base::repeat::Twice;
 use chinwag_sim::fault::{Addresses, Answers, Fault, ODD_FAMILIES, Plan, Quality, Timed};
-use chinwag_sim::repeat::Twice;
-use chinwag_sim::run::{Faults, Level, Scenario};
+use chinwag_sim::search::explore::{Search, search};
+use chinwag_sim::search::run::{Faults, Level, Scenario};
 
 const SPAN: Duration = Duration::from_secs(40);
 

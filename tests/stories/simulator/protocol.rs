@@ -5,16 +5,16 @@ mod golden;
 
 use std::time::Duration;
 
-use chinwag_sim::args::parse_token;
-use chinwag_sim::case::{Case, shrink};
-use chinwag_sim::choices::{Bytes, Recorder, Seeded};
-use chinwag_sim::explore::search;
+use chinwag_sim::base::choices::{Bytes, Recorder, Seeded};
+use chinwag_sim::base::minimise::Parts as _;
+use chinwag_sim::base::repeat::Twice;
+use chinwag_sim::fault::swarm::odd_families;
 use chinwag_sim::fault::{FAMILIES, Fault, Plan};
-use chinwag_sim::minimise::Parts as _;
-use chinwag_sim::repeat::Twice;
-use chinwag_sim::run::{Faults, RunOutcome, Scenario, run, run_with};
-use chinwag_sim::swarm::odd_families;
-use chinwag_sim::world::{Setup, World};
+use chinwag_sim::protocol::{Setup, World};
+use chinwag_sim::search::args::parse_token;
+use chinwag_sim::search::case::{Case, shrink};
+use chinwag_sim::search::explore::search;
+use chinwag_sim::search::run::{Faults, RunOutcome, Scenario, run, run_with};
 
 const SECOND: u64 = 1_000_000_000;
 

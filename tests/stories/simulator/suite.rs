@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use chinwag_conformance::{Host, Story};
-use chinwag_sim::choices::{Choices, Seeded, Tape};
+use chinwag_sim::base::choices::{Choices, Seeded, Tape};
 use chinwag_sim::node::Engine;
 
 use chinwag::{Runtime, Secret};

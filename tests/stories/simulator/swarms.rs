@@ -1,9 +1,9 @@
 //! A few seeds of the search that `chinwag-sim explore --level node` makes.
 
-use chinwag_sim::args::parse_token;
-use chinwag_sim::explore::search;
-use chinwag_sim::repeat::Twice;
-use chinwag_sim::run::{Faults, Level, Scenario, run};
+use chinwag_sim::base::repeat::Twice;
+use chinwag_sim::search::args::parse_token;
+use chinwag_sim::search::explore::search;
+use chinwag_sim::search::run::{Faults, Level, Scenario, run};
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -51,9 +51,9 @@ fn whatever_goes_wrong_for_encrypted_clusters_breaks_no_rule() {
         if let Some((seed, outcome)) = found.failures.first() {
             panic!("seed {seed}: {}", outcome.failure.as_ref().expect("it failed"));
         }
-        let token = chinwag_sim::args::token(&scenario, "lan").expect("it has one");
+        let token = chinwag_sim::search::args::token(&scenario, "lan").expect("it has one");
         assert_eq!(
-            chinwag_sim::args::parse_token(&token).map(|(same, _)| same.is_encrypted),
+            chinwag_sim::search::args::parse_token(&token).map(|(same, _)| same.is_encrypted),
             Ok(true)
         );
     }

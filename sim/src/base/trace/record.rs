@@ -58,11 +58,6 @@ pub enum Belief {
     Left,
 }
 
-/// A deprecated alias of [`RecordKind`].
-#[doc(hidden)]
-#[deprecated(note = "use `RecordKind`")]
-pub type What = RecordKind;
-
 /// The kind of a trace record, with its details. JSON has the variant's name in lower case under
 /// `kind`, and its fields in the same object.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -259,17 +254,6 @@ impl Trace {
         if self.is_on {
             self.add(Record { at, node: node.into(), what: what() });
         }
-    }
-
-    /// A deprecated alias of [`Trace::record`].
-    #[deprecated(note = "use `record`")]
-    pub fn tell(
-        &mut self,
-        at: u64,
-        node: impl Into<Option<u32>>,
-        what: impl FnOnce() -> RecordKind,
-    ) {
-        self.record(at, node, what);
     }
 
     #[cold]

@@ -9,10 +9,6 @@ use crate::fault::{Addresses, Answers, Fault, ODD_FAMILIES, Plan, Timed};
 
 /// The offset of this swarm's family numbers, which keeps them apart from the ordinary swarm's.
 const FAMILY_FIRST: u32 = 100;
-/// The families that no swarm draws. The list is empty.
-#[deprecated = "every family is drawn"]
-pub const NOT_DRAWN: [&str; 0] = [];
-
 /// Draws a random plan of rare faults for `nodes` nodes. Each fault ends within `span` nanoseconds,
 /// or never.
 pub fn plan(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {

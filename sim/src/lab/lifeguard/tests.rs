@@ -38,7 +38,7 @@ fn false_positives_fall_in_the_published_order() {
         assert_eq!((row.runs, row.missed, row.first.len(), row.last.len()), (1, 0, 8, 8), "{name}");
         // Detection takes a few probes plus the shortest suspicion, which lasts 4 or 5 times
         // log10(128) probe intervals.
-        let median = at(&row.first, 50).expect("slow members are found");
+        let median = percentile(&row.first, 50).expect("slow members are found");
         assert!((8.0..16.0).contains(&median), "{name}: {median}");
         assert!(row.first <= row.last, "{name}");
     }

@@ -3,10 +3,10 @@
 mod node;
 mod protocol;
 
+use chinwag_sim::checker::mutant::{Defect, Mutant};
+use chinwag_sim::checker::tally::EVENT_NAMES;
 use chinwag_sim::fault::{FAMILIES, Fault, ODD_FAMILIES, Plan, watched_by};
-use chinwag_sim::mutant::{Defect, Mutant};
-use chinwag_sim::run::{Faults, Level, RunOutcome, Scenario, run};
-use chinwag_sim::world::EVENT_NAMES;
+use chinwag_sim::search::run::{Faults, Level, RunOutcome, Scenario, run};
 
 const SECOND: u64 = 1_000_000_000;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use chinwag_sim::checker::mutant::{Defect, Mutant};
 use chinwag_sim::fault::{Fault, Plan};
-use chinwag_sim::mutant::{Defect, Mutant};
-use chinwag_sim::run::Level;
+use chinwag_sim::search::run::Level;
 
 use super::{Case, SetUp, impostor};
 

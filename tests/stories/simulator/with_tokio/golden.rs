@@ -5,10 +5,10 @@ use std::iter::from_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag_sim::base::span::span;
 use chinwag_sim::disk::Disk;
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::net::{TcpListener, TcpStream};
-use chinwag_sim::span::span;
 use chinwag_sim::{Chaos, FaultKind, Process, Supervisor, World, millis, secs};
 use chinwag_tokio::{Node, plain_point, point};
 use futures_util::future::join_all;
