@@ -118,7 +118,8 @@ fn no_write_is_refused_for_its_epoch_after_restarts_with_clocks_set_back() {
             disk.hooks.stalls.store(50, Relaxed);
             let noted = noted.clone();
             async move {
-                let store = node.add_extension(StoreExtension::new(disk).replicas(3)).await?;
+                let store =
+                    node.add_extension(StoreExtension::new(disk).replicas_at_least(3)).await?;
                 node.spawn(keep_writing(store.clone(), noted));
                 Ok::<_, OpenError>(store)
             }

@@ -15,7 +15,7 @@ async fn fill_and_restart(world: &World, replicas: usize) -> (Handles<Store>, u6
     let own = world.clone();
     let boot = move |node: Node| {
         let storage = RedbStorage::open_simulated(&own.disk_of(&node), "store").expect("it opens");
-        async move { node.add_extension(StoreExtension::new(storage).replicas(replicas)).await }
+        async move { node.add_extension(StoreExtension::new(storage).replicas_at_least(replicas)).await }
     };
     let stores = world.cluster_of(replicas, boot).await.1;
     world.run_for(secs(5)).await;

@@ -379,7 +379,7 @@ fn who_has_never_spoken_counts_no_more_when_it_has_died() {
             }
             see(2).await;
             let silent = world.node(3).expect("it runs");
-            silent.set_metadata_entry("store", "1").expect("there is room");
+            silent.set_metadata_entry("store", "2").expect("there is room");
             drop(silent);
             see(3).await;
             world.run_for(secs(3)).await;

@@ -17,7 +17,7 @@ async fn cluster(world: &World, timeout: Duration) -> (Vec<Node>, Vec<Keyspace>)
     let boot = move |node: Node| {
         let disk = own_world.disk_of(&node);
         let storage = RedbStorage::open_simulated(&disk, "store").expect("it opens");
-        let extension = StoreExtension::new(storage).replicas(3).timeout(timeout);
+        let extension = StoreExtension::new(storage).replicas_at_least(3).timeout(timeout);
         async move { node.add_extension(extension).await }
     };
     let (nodes, stores) = world.cluster_of(3, boot).await;

@@ -179,7 +179,7 @@ async fn rewrite_on_slow_disks(world: &World, hangs: bool) -> Arc<Rewrites> {
     for node in &nodes {
         let hooks = Uneven { runtime: node.runtime(), write_time_max, hang: hang.clone() };
         let storage = Hooked { below: MemoryStorage::new(), hooks };
-        let extension = quick(StoreExtension::new(storage)).replicas(3);
+        let extension = quick(StoreExtension::new(storage)).replicas_at_least(3);
         let extension = extension.purge_interval(millis(20)).purge_after(millis(100));
         stores.push(node.add_extension(extension).await.expect("it opens"));
     }

@@ -56,7 +56,7 @@ fn a_replica_without_a_minimum_warns_once_when_it_has_another_voter() {
         let others = [
             in_memory(),
             in_memory().replicas_at_least(1),
-            in_memory().replicas(3),
+            in_memory().replicas_at_least(3),
             in_memory().may_found(false),
         ];
         for (node, extension) in nodes[1..].iter().zip(others) {

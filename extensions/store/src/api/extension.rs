@@ -121,23 +121,13 @@ impl StoreExtension {
         self.config.forget_after = time;
         self
     }
-}
-
-impl StoreExtension {
-    /// Sets the number of replicas, this one included. It has the same effect as
-    /// [`replicas_at_least`](Self::replicas_at_least), and overrides that setting.
-    #[must_use]
-    pub fn replicas(mut self, count: usize) -> Self {
-        self.config.replicas = Some(count);
-        self
-    }
 
     /// Sets the minimum number of replicas, this one included. `Quorum` and `All` assume at least
     /// `count` replicas, even if fewer have joined (PROTOCOL.md §6.3.8).
     ///
     /// Default 1: a replica that starts first and alone is a quorum by itself. So is one that
     /// restarts empty, until it has found the others. A replica therefore warns when it has another
-    /// voter, unless you set this, [`replicas`](Self::replicas) or `may_found(false)`.
+    /// voter, unless you set this or `may_found(false)`.
     #[must_use]
     pub fn replicas_at_least(mut self, count: usize) -> Self {
         self.config.replicas_min = Some(count);

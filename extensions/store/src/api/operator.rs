@@ -64,7 +64,6 @@ impl Handler<Describe> for Operator {
 }
 
 /// The request for the ids that [`Store::pending_hand_overs`] returns. Any caller may send it.
-/// Releases up to 0.1.4 answer with [`Code::UnknownMethod`].
 #[derive(Clone, Copy, Debug, Archive, Serialize)]
 #[rkyv(derive(Layout))]
 pub struct PendingHandOvers;

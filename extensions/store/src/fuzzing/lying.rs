@@ -2,25 +2,27 @@
 //! (PROTOCOL.md §6.6). The values come from a seed in the tests here, and from the fuzzer's
 //! input in the target `store_lies`.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use chinwag::protocol::rng::mix;
 use chinwag::protocol::time::WallTime;
 use chinwag::server::{Handler, Methods};
-use chinwag::{Context, Node, NodeId, Service, Status, Timestamp, View};
+use chinwag::{Context, Node, Service, Status, Timestamp, View};
 
 use crate::model::lock;
-use crate::replica::OpenError;
-use crate::replica::members;
 use crate::replica::wire::{
     Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, FreshnessClaim, MergeKeepers,
     Named, Purge, Read, ReadReply, ReadTurn, Replicate, ReplicateReply, Roots, RootsReply, Scan,
     Scanned, Ticket,
 };
+use crate::replica::{OpenError, Replica, members};
+use crate::roster::StorageId;
+use crate::roster::badge::{self, Badge, Phase};
 use crate::roster::claims::{StampClaim, later};
 use crate::roster::keepers::{KeepersClaim, RecordClaim};
 use crate::roster::ledger::{self, AbsenceClaim, LedgerClaim};
+use crate::sync::peers;
 use crate::sync::service::StoreService;
 
 mod honest;
@@ -57,20 +59,21 @@ type Draw = Box<dyn FnMut(u64) -> u64 + Send>;
 impl Liar {
     /// Makes `node` appear as a replica and answer the store's requests with random replies.
     ///
-    /// `draw(n)` supplies each random choice, in `0..n`. `honest` lists the real replicas, to which
-    /// the liar later sends requests.
+    /// The node has a seat with `storage`. `draw(n)` supplies each random choice, in `0..n`.
+    /// `honest` lists the real replicas, to which the liar later sends requests.
     fn join(
         node: &Node,
-        honest: impl IntoIterator<Item = NodeId>,
+        storage: StorageId,
+        honest: Vec<Arc<Replica>>,
         draw: impl FnMut(u64) -> u64 + Send + 'static,
     ) -> Result<Self, OpenError> {
-        let honest = honest.into_iter().map(NodeId::get).collect();
         let wall = node.now().wall;
         let epoch = node.epoch().get();
-        let lies = Lies { draw: Box::new(draw), wall, epoch, honest };
+        let lies = Lies { draw: Box::new(draw), wall, epoch, storage, honest };
         let liar = Self(Arc::new(Mutex::new(lies)));
         node.add_service(liar.clone()).map_err(OpenError::Service)?;
-        node.set_metadata_entry(members::KEY, "1").map_err(OpenError::Metadata)?;
+        node.set_metadata_entry(members::KEY, members::value(false))
+            .map_err(OpenError::Metadata)?;
         Ok(liar)
     }
 
@@ -91,32 +94,50 @@ impl Liar {
         let (to, what, keyspace) = self.draw(|lies| {
             lies.wall = node.now().wall;
             let to = lies.index(lies.honest.len());
-            (lies.honest[to], lies.index(9), lies.keyspace())
+            (lies.honest[to].me, lies.index(9), lies.keyspace())
         });
         let client = node.client::<StoreService>(to).timeout(PATIENCE);
+        let badge = self.draw(Lies::badge);
         let _answer = match what {
-            0 => client.call(&self.draw(|lies| replicate(lies, keyspace))).await.map(drop),
+            0 => peers::send(&client, &self.draw(|lies| replicate(lies, keyspace)), badge)
+                .await
+                .map(drop),
             1 => {
                 let keys = self.draw(|lies| lies.some(4, Lies::named));
-                client.call(&Read { keyspace, keys }).await.map(drop)
+                peers::send(&client, &Read { keyspace, keys }, badge).await.map(drop)
             }
             2 => {
                 let roster = self.draw(Lies::roster);
-                client.call(&Roots { roster }).await.map(drop)
+                peers::send(&client, &Roots { roster }, badge).await.map(drop)
             }
             3 => {
                 let ranges = self.draw(|lies| lies.some(70, Lies::range));
-                client.call(&Compare { keyspace, ranges }).await.map(drop)
+                peers::send(&client, &Compare { keyspace, ranges }, badge).await.map(drop)
             }
-            4 => client.call(&self.draw(|lies| fetch(lies, keyspace))).await.map(drop),
-            5 => client.call(&self.draw(|lies| confirm(lies, keyspace))).await.map(drop),
-            6 => client.call(&self.draw(|lies| scan(lies, keyspace))).await.map(drop),
+            4 => peers::send(&client, &self.draw(|lies| fetch(lies, keyspace)), badge)
+                .await
+                .map(drop),
+            5 => peers::send(&client, &self.draw(|lies| confirm(lies, keyspace)), badge)
+                .await
+                .map(drop),
+            6 => {
+                peers::send(&client, &self.draw(|lies| scan(lies, keyspace)), badge).await.map(drop)
+            }
             8 => {
                 let keepers = KeepersClaim(self.draw(|lies| lies.some(2, Lies::keeper)));
-                client.call(&MergeKeepers { keepers }).await.map(drop)
+                peers::send(&client, &MergeKeepers { keepers }, badge).await.map(drop)
             }
-            _ => client.call(&self.draw(|lies| purge(lies, keyspace))).await.map(drop),
+            _ => peers::send(&client, &self.draw(|lies| purge(lies, keyspace)), badge)
+                .await
+                .map(drop),
         };
+    }
+
+    /// Sets a badge on the reply to `cx`, and returns the locked generator for its body.
+    fn answer(&self, cx: &Context) -> MutexGuard<'_, Lies> {
+        let mut lies = lock(&self.0);
+        cx.set_header(badge::HEADER, &lies.badge().to_header()).expect("it is short");
+        lies
     }
 
     /// Runs `draw` on the locked generator and returns its result. The lock is released on return,
@@ -130,7 +151,8 @@ struct Lies {
     draw: Draw,
     wall: WallTime,
     epoch: u64,
-    honest: Vec<u64>,
+    storage: StorageId,
+    honest: Vec<Arc<Replica>>,
 }
 
 impl Lies {
@@ -182,6 +204,14 @@ impl Lies {
     fn turn(&mut self) -> ReadTurn {
         let epoch = if self.is() { self.epoch } else { self.number() };
         ReadTurn { epoch, count: self.number() }
+    }
+
+    /// Returns a badge with the roster and keepers of an honest replica, so that the liar's answers
+    /// count. Its phase is random.
+    fn badge(&mut self) -> Badge {
+        let phase = [Phase::Joining, Phase::Behind, Phase::Ready, Phase::Ready][self.index(4)];
+        let model = self.index(self.honest.len());
+        Badge { phase, storage: self.storage, ..self.honest[model].standing.badge() }
     }
 
     fn origin(&mut self) -> FreshnessClaim {
@@ -286,7 +316,7 @@ impl Lies {
     /// Returns a random `store` header, possibly truncated: a byte for the sender's phase, then the
     /// ids of replicas that have supposedly left.
     fn header(&mut self) -> Vec<u8> {
-        let mut header = vec![b"jfe111"[self.index(6)]];
+        let mut header = vec![b"j1"[self.index(2)]];
         header.extend(self.some(3, Self::node).into_iter().flat_map(u64::to_le_bytes));
         header.truncate(self.index(60));
         header
@@ -309,8 +339,8 @@ impl Service for Liar {
 }
 
 impl Handler<Replicate> for Liar {
-    async fn handle(&self, _: &Context, _: View<Replicate>) -> Result<ReplicateReply, Status> {
-        let mut lies = lock(&self.0);
+    async fn handle(&self, cx: &Context, _: View<Replicate>) -> Result<ReplicateReply, Status> {
+        let mut lies = self.answer(cx);
         let ticket = Ticket { epoch: lies.number(), purges: lies.number() };
         Ok(match lies.index(5) {
             0 => ReplicateReply::Stale { ticket },
@@ -322,8 +352,8 @@ impl Handler<Replicate> for Liar {
 }
 
 impl Handler<Read> for Liar {
-    async fn handle(&self, _: &Context, _: View<Read>) -> Result<ReadReply, Status> {
-        let mut lies = lock(&self.0);
+    async fn handle(&self, cx: &Context, _: View<Read>) -> Result<ReadReply, Status> {
+        let mut lies = self.answer(cx);
         let origin = lies.origin();
         let answered = lies.small();
         let newer = lies.some(3, Lies::doc);
@@ -333,7 +363,7 @@ impl Handler<Read> for Liar {
 
 impl Handler<Roots> for Liar {
     async fn handle(&self, cx: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
-        let mut lies = lock(&self.0);
+        let mut lies = self.answer(cx);
         cx.set_header(ledger::HEADER, &lies.header()).expect("it is short");
         let roster = lies.roster();
         Ok(RootsReply { roster, roots: lies.some(3, |lies| (lies.keyspace(), lies.number())) })
@@ -341,8 +371,8 @@ impl Handler<Roots> for Liar {
 }
 
 impl Handler<Compare> for Liar {
-    async fn handle(&self, _: &Context, asked: View<Compare>) -> Result<Vec<Compared>, Status> {
-        let mut lies = lock(&self.0);
+    async fn handle(&self, cx: &Context, asked: View<Compare>) -> Result<Vec<Compared>, Status> {
+        let mut lies = self.answer(cx);
         let mut one = |_| {
             if lies.is() {
                 let sums = if lies.is() { 16 } else { lies.index(20) };
@@ -355,8 +385,8 @@ impl Handler<Compare> for Liar {
 }
 
 impl Handler<Fetch> for Liar {
-    async fn handle(&self, _: &Context, _: View<Fetch>) -> Result<Fetched, Status> {
-        let mut lies = lock(&self.0);
+    async fn handle(&self, cx: &Context, _: View<Fetch>) -> Result<Fetched, Status> {
+        let mut lies = self.answer(cx);
         let at = lies.small();
         let more = lies.is().then(|| (at, lies.is().then(|| lies.key())));
         Ok(Fetched { origin: lies.origin(), documents: lies.some(4, Lies::doc), more })
@@ -364,8 +394,8 @@ impl Handler<Fetch> for Liar {
 }
 
 impl Handler<Scan> for Liar {
-    async fn handle(&self, _: &Context, _: View<Scan>) -> Result<Scanned, Status> {
-        let mut lies = lock(&self.0);
+    async fn handle(&self, cx: &Context, _: View<Scan>) -> Result<Scanned, Status> {
+        let mut lies = self.answer(cx);
         let last = lies.is().then(|| lies.key());
         let total = lies.number();
         Ok(Scanned { origin: lies.origin(), documents: lies.some(4, Lies::doc), last, total })
@@ -373,8 +403,12 @@ impl Handler<Scan> for Liar {
 }
 
 impl Handler<Confirm> for Liar {
-    async fn handle(&self, _: &Context, _: View<Confirm>) -> Result<Confirmed, Status> {
+    async fn handle(&self, cx: &Context, _: View<Confirm>) -> Result<Confirmed, Status> {
+        // A voter that confirms a purge could undo that delete (PROTOCOL.md §6.6.3).
         let mut lies = lock(&self.0);
+        let badge = Badge { phase: Phase::Joining, ..lies.badge() };
+        cx.set_header(badge::HEADER, &badge.to_header()).expect("it is short");
+
         let ticket = Ticket { epoch: lies.number(), purges: lies.number() };
         let stale = lies.is().then_some(ticket);
         Ok(Confirmed { is_held: lies.is(), stale, origin: lies.origin(), roster: lies.roster() })

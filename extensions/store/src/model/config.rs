@@ -11,8 +11,6 @@ pub(crate) struct Config {
     pub(crate) purge_interval: Duration,
     pub(crate) purge_after: Duration,
     pub(crate) forget_after: Duration,
-    /// The number of replicas, if the user has fixed it. Overrides `replicas_min`.
-    pub(crate) replicas: Option<usize>,
     /// The minimum number of replicas that `Quorum` and `All` assume, this one included, if the
     /// user has set it.
     pub(crate) replicas_min: Option<usize>,
@@ -24,12 +22,12 @@ impl Config {
     /// Returns the minimum number of replicas that a consistency level assumes, even if fewer are
     /// known.
     pub(crate) fn counted_min(&self) -> usize {
-        self.replicas.or(self.replicas_min).unwrap_or(1)
+        self.replicas_min.unwrap_or(1)
     }
 
     /// Returns whether the replica would found a store alone, without the user having asked for it.
     pub(crate) const fn founds_alone_by_default(&self) -> bool {
-        self.may_found && self.replicas.is_none() && self.replicas_min.is_none()
+        self.may_found && self.replicas_min.is_none()
     }
 }
 
@@ -41,7 +39,6 @@ impl Default for Config {
             purge_interval: Duration::from_secs(60),
             purge_after: Duration::from_secs(3_600),
             forget_after: Duration::from_secs(7 * 24 * 3_600),
-            replicas: None,
             replicas_min: None,
             may_found: true,
             read_cache_len: 32 << 20,

@@ -115,7 +115,3 @@ pub const CLOCK_LAST: WallTime = WallTime::from_nanos(4_102_444_800 * 1_000_000_
 /// generation that counts purges without an absent replica. At one purge a minute, a counter takes
 /// 8,000 years to reach it.
 pub const GENERATION_MAX: u64 = 1 << 32;
-
-/// How far a generation proposed by a purging replica of release 0.1.2 may exceed the generation
-/// that the receiver knows. It has no effect in this release.
-pub const GENERATION_STEP_MAX: u64 = 1 << 24;

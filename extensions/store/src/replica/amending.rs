@@ -109,7 +109,8 @@ impl Replica {
         let now = self.node()?.now();
         self.standing.note_clock(peer, now.mono, claim.wall.reading());
 
-        let statement = self.checked(claim.check(&Bounds::at(now.wall), headers.get(HEADER)))?;
+        let header = headers.get(HEADER).unwrap_or_default();
+        let statement = self.checked(claim.check(&Bounds::at(now.wall), header))?;
         let statement = Arc::new(statement);
         let badge = self.checked(Badge::of(headers))?;
         self.standing.drop_clocks_of_absent_peers();

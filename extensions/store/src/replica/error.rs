@@ -90,11 +90,6 @@ pub enum LimitError {
     /// The write needs a new keyspace, but there are already [`KEYSPACES_MAX`] keyspaces.
     #[error("there are {KEYSPACES_MAX} keyspaces")]
     Keyspaces,
-    /// Never returned: a full roster refuses no operation.
-    #[doc(hidden)]
-    #[deprecated(note = "never returned")]
-    #[error("the roster is full of live nodes")]
-    Roster,
 }
 
 /// Writes the error of a batch with `count` keys.

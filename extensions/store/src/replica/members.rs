@@ -1,7 +1,7 @@
 //! Finds the cluster members that are replicas, by their metadata (PROTOCOL.md §6.1.1).
 //!
-//! The value of the entry `store` says whether the replica is joining. Old replicas have other
-//! values. Every release writes one byte, so any other value is a label of the user's.
+//! The value of the entry `store` says whether the replica is joining. It has one byte, so a
+//! longer value is a label of the user's.
 //!
 //! The [glossary](crate::glossary) defines the terms.
 
@@ -16,19 +16,13 @@ use crate::roster::census::{Heard, Peer};
 /// The key of the metadata entry that says that a member is a replica.
 pub(crate) const KEY: &str = "store";
 
-/// The value of that entry on a voter whose storage has failed. Releases that do not know it read
-/// it as voting.
+/// The value of that entry on a voter whose storage has failed.
 pub(crate) const FAILED: &str = "x";
 
 /// Returns the value of that entry on any other replica. All values have one byte, so a change
-/// always fits. Old replicas write neither value, but read `e` as joining and `2` as voting.
+/// always fits.
 pub(crate) const fn value(is_joining: bool) -> &'static str {
     if is_joining { "e" } else { "2" }
-}
-
-/// Returns whether the value of that entry is one that only an old replica writes.
-fn is_old(value_of_entry: &str) -> bool {
-    matches!(value_of_entry, "1" | "j" | "f")
 }
 
 /// Returns the value of that entry, or `None` if `member` is not a replica.
@@ -43,8 +37,7 @@ pub(crate) fn peer<'a>(member: &'a Member, heard: &'a BTreeMap<NodeId, Heard>) -
     Some(Peer {
         id: member.id,
         data_center: member.data_center(),
-        is_old: is_old(entry),
-        says_joining: matches!(entry, "e" | "j" | "f"),
+        says_joining: entry == value(true),
         heard: heard.get(&member.id).filter(|heard| heard.epoch == member.epoch.get()),
     })
 }
@@ -89,11 +82,10 @@ pub(crate) fn failed(node: &Node) -> BTreeSet<NodeId> {
     failed.map(|member| member.id).collect()
 }
 
-/// Returns the members that have left and are still in the member table, each with whether it was
-/// an old replica.
-pub(crate) fn leavers(node: &Node) -> Vec<(NodeId, bool)> {
+/// Returns the members that have left and are still in the member table.
+pub(crate) fn leavers(node: &Node) -> Vec<NodeId> {
     let members = node.members();
     let gone = members.gone().iter().map(|gone| &gone.member);
     let left = gone.filter(|member| member.state == State::Left);
-    left.map(|member| (member.id, entry(member).is_some_and(is_old))).collect()
+    left.map(|member| member.id).collect()
 }

@@ -193,7 +193,7 @@ pub(crate) struct Confirm {
     pub(crate) origin: FreshnessClaim,
     pub(crate) keyspace: String,
     pub(crate) tombstones: Vec<Named>,
-    /// The absent replicas that the purge does not wait for. This release lists none.
+    /// Always empty. The field only keeps the layout of the message.
     pub(crate) without: Vec<(u64, AbsenceClaim)>,
 }
 

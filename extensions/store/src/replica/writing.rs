@@ -161,9 +161,9 @@ impl Replica {
     /// Saves the term of a sender whose documents arrive before its list of keepers. They could
     /// otherwise be deleted and purged without it (PROTOCOL.md §6.10.2).
     async fn save_term_of(&self, sender: &Sender) -> Result<(), Failure> {
-        if let Some((keeper, term)) = sender.badge.keeper(sender.id)
-            && term > self.standing.state().keepers().record(keeper).term
-        {
+        let keeper = sender.badge.keeper(sender.id);
+        let term = sender.badge.term;
+        if term > self.standing.state().keepers().record(keeper).term {
             let saved =
                 self.amend(|state| state.handle_keepers(vec![(keeper, Record::of_term(term))]));
             // The future is boxed, because it is rare and would enlarge that of every write.

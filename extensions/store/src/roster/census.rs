@@ -9,7 +9,7 @@ use std::sync::Arc;
 use chinwag::NodeId;
 use chinwag::protocol::time::WallTime;
 
-use super::badge::{Badge, Holder, Phase, Suffix};
+use super::badge::Badge;
 use super::keepers::KeeperId;
 use super::ledger::Statement;
 use super::state::State;
@@ -33,8 +33,6 @@ pub(crate) struct Census<'a> {
 pub(crate) struct Peer<'a> {
     pub(crate) id: NodeId,
     pub(crate) data_center: &'a str,
-    /// Whether the peer's metadata shows that it runs release 0.1.1 or 0.1.2.
-    pub(crate) is_old: bool,
     /// Whether the peer's gossiped metadata says that it is joining. This can lag behind `heard`.
     pub(crate) says_joining: bool,
     pub(crate) heard: Option<&'a Heard>,
@@ -87,19 +85,9 @@ impl Peer<'_> {
         Some(&self.heard?.badge)
     }
 
-    /// Returns the ids of the peer's storage and roster, if it has reported them.
-    pub(super) fn holder(&self) -> Option<Holder> {
-        self.badge()?.holder
-    }
-
     /// Returns the peer's node id and storage id, if it has reported the latter.
     pub(super) fn keeper_id(&self) -> Option<KeeperId> {
-        Some(KeeperId { id: self.id, storage: self.holder()?.storage })
-    }
-
-    /// Returns the part of the peer's badge that is about keepers, if it has reported one.
-    fn suffix(&self) -> Option<Suffix> {
-        self.badge()?.suffix
+        Some(self.badge()?.keeper(self.id))
     }
 
     /// Returns whether the peer is joining, by its badge, or else by its gossiped metadata.
@@ -112,20 +100,20 @@ impl Peer<'_> {
     }
 
     /// Returns whether the peer has reported that it belongs to an existing store: it has finished
-    /// joining, or has accepted writes alone under release 0.1.2.
+    /// joining.
     pub(super) fn has_store(&self) -> bool {
-        self.badge().is_some_and(|badge| badge.phase != Phase::Joining)
+        self.badge().is_some_and(|badge| !badge.is_joining())
     }
 
     /// Returns whether the peer's settings let it found a store. That is assumed until it denies
     /// it.
     pub(super) fn may_found(&self) -> bool {
-        self.suffix().is_none_or(|suffix| suffix.may_found)
+        self.badge().is_none_or(|badge| badge.may_found)
     }
 
     /// Builds the roster entry for this peer. The storage id is 0 if the peer has reported none.
     pub(super) fn voter(&self) -> Voter {
-        let storage = self.holder().map(|holder| holder.storage).unwrap_or_default();
+        let storage = self.badge().map(|badge| badge.storage).unwrap_or_default();
         Voter { storage, data_center: Some(self.data_center.into()) }
     }
 }
@@ -143,11 +131,6 @@ impl<'a> Census<'a> {
 
     pub(crate) fn is_live(&self, id: NodeId) -> bool {
         id == self.state.me || self.peer(id).is_some()
-    }
-
-    /// Returns whether an old replica is live.
-    pub(crate) fn has_old_peers(&self) -> bool {
-        self.peers.iter().any(|peer| peer.is_old)
     }
 
     /// Returns whether `peer` is in the roster and not joining, by its last reported status or else
@@ -196,12 +179,12 @@ impl<'a> Census<'a> {
             return !self.state.is_seated();
         }
         let Some(peer) = self.peer(id) else { return self.state.ledger.get(id).is_removed() };
-        let Some(holder) = peer.holder() else { return false };
+        let Some(badge) = peer.badge() else { return false };
 
         // If the rosters differ, the recorded storage may be outdated, so a mismatch proves
         // nothing.
         let roster = self.roster();
-        holder.roster == roster.id() && !roster.seats(id, holder.storage)
+        badge.holds(roster.id()) && !roster.seats(id, badge.storage)
     }
 
     /// Returns whether `id` has stopped on purpose, and has not come back.
@@ -209,14 +192,14 @@ impl<'a> Census<'a> {
         !self.is_live(id) && self.state.ledger.get(id).has_left
     }
 
-    /// Returns the voters that are not live. Without a roster, returns the absent replicas that an
-    /// old replica would count towards a quorum.
+    /// Returns the voters that are not live. Without a roster, returns the absent replicas that
+    /// count for the upgrade of an old store (PROTOCOL.md §6.9.2).
     pub(crate) fn missing(&self) -> Vec<NodeId> {
         if self.roster().exists() {
             return self.roster().ids().filter(|id| !self.is_live(*id)).collect();
         }
 
-        // An old replica does without one replica that has left, but not without more.
+        // An old store does without one replica that has left, but not without more.
         let mut absent = self.absent_members();
         if let Some(position) = absent.iter().position(|id| self.has_left(*id)) {
             absent.remove(position);
@@ -246,15 +229,15 @@ impl<'a> Census<'a> {
     }
 
     /// Returns whether this joining replica knows of a store with voters, even if their roster has
-    /// not arrived yet. Releases 0.1.1 and 0.1.2 have no voters. If it knows of none, its writes at
-    /// `None` to `Three` do not wait for a voter to hold its record (PROTOCOL.md §6.10.1).
+    /// not arrived yet. If it knows of none, its writes at `None` to `Three` do not wait for a
+    /// voter to hold its record (PROTOCOL.md §6.10.1).
     pub(crate) fn has_met_store(&self) -> bool {
         if self.roster().exists() {
             return true;
         }
 
         let sees_voter = self.peers.iter().any(|peer| !peer.is_joining());
-        !self.has_old_peers() && (sees_voter || !self.absent_members().is_empty())
+        sees_voter || !self.absent_members().is_empty()
     }
 
     /// Returns whether this replica has never voted, and knows of a store whose documents it must
@@ -341,7 +324,7 @@ impl<'a> Census<'a> {
             *generation = statement.cleansed.min(GENERATION_MAX / 2).max(*generation);
         }
 
-        if peer.suffix().is_some_and(|suffix| suffix.is_intact) {
+        if peer.badge().is_some_and(|badge| badge.is_intact) {
             // After a merge, replicas can return that have missed the purges of the peer's store.
             // The lists need not be equal, because a higher floor costs a keeper nothing.
             state.raise_floor(statement.floor);
@@ -354,7 +337,7 @@ impl<'a> Census<'a> {
     /// Copies into `state` the reports of `peer` about the replicas that are not live here.
     fn learn_of_absent_replicas(&self, state: &mut State, peer: &Peer<'_>, statement: &Statement) {
         // Only the ledgers tell which replicas an upgrading store has. Later the roster does.
-        let is_upgrading = !self.roster().exists() && (peer.is_old || peer.has_store());
+        let is_upgrading = !self.roster().exists() && peer.has_store();
         // A peer that does not vote may have been away, so its news of leaves may be outdated.
         let trusts_leaves = is_upgrading || self.votes(peer);
 
@@ -372,15 +355,15 @@ impl<'a> Census<'a> {
 
     /// Returns a copy of the state with up-to-date records of the live, absent and removed
     /// replicas. The local replica becomes joining if it has missed a purge. `leavers` are the
-    /// members that have left, each with whether it was an old replica.
-    pub(crate) fn reviewed(&self, wall: WallTime, leavers: &[(NodeId, bool)]) -> State {
+    /// members that have left.
+    pub(crate) fn reviewed(&self, wall: WallTime, leavers: &[NodeId]) -> State {
         let mut state = self.state.clone();
 
         for peer in self.peers.iter().filter(|peer| self.should_record(peer)) {
             state.ledger.note_running(peer.id);
             state.agreement.away.remove(&peer.id);
         }
-        for (id, _) in leavers {
+        for id in leavers {
             state.ledger.note_left(*id);
         }
 
@@ -393,12 +376,11 @@ impl<'a> Census<'a> {
         }
 
         for id in self.missing() {
-            let has_left_as_old = leavers.contains(&(id, true));
-            state.note_away(id, wall).is_old_leaver |= has_left_as_old;
+            state.note_away(id, wall);
         }
         self.review_keepers(&mut state, wall);
 
-        // Releases 0.1.1 and 0.1.2 count by the ledger, so it must follow the roster.
+        // The ledger follows the roster.
         for id in self.absent_members() {
             if !self.roster().lists(id) {
                 state.ledger.remove(id);
@@ -418,7 +400,7 @@ impl<'a> Census<'a> {
     /// other, so that neither waits for the other later.
     fn should_record(&self, peer: &Peer<'_>) -> bool {
         let has_store = self.roster().exists() || !self.state.join.is_joining;
-        peer.heard.is_some() && (has_store || peer.is_old || peer.has_store())
+        peer.heard.is_some() && (has_store || peer.has_store())
     }
 
     /// Returns the absent voter that was the last of the local data centre until this joining

@@ -40,7 +40,7 @@ impl Census<'_> {
         }
 
         // All voters that can ever answer may stand for a majority, if there is at least one. Gone
-        // voters cannot answer. One old leaver may be missing too, as its own release allows.
+        // voters cannot answer. One old leaver may be missing too, as it could in its old store.
         let old_leaver = roster.ids().find(|id| self.is_old_leaver(*id));
         let mut has_any = false;
         for id in roster.ids() {
@@ -53,34 +53,21 @@ impl Census<'_> {
         has_any
     }
 
-    /// Returns whether `id` has left as an old replica, and so could not remove itself.
+    /// Returns whether `id` has left a store that had no roster, and so could not remove itself.
     fn is_old_leaver(&self, id: NodeId) -> bool {
         self.has_left(id)
             && self.state.agreement.away.get(&id).is_some_and(|away| away.is_old_leaver)
     }
 
     /// Returns whether promises or acceptances from the voters `ids` are enough to win a Paxos
-    /// ballot. Live old voters cannot take part, and are excused.
+    /// ballot.
     pub(crate) fn can_decide(&self, ids: &BTreeSet<NodeId>) -> bool {
-        self.are_enough(ids, |id| self.is_live_old_voter(id))
-    }
-
-    /// Returns whether `id` runs 0.1.1 or 0.1.2, and is a live voter that has finished joining.
-    fn is_live_old_voter(&self, id: NodeId) -> bool {
-        self.peer(id).is_some_and(|peer| peer.is_old && self.votes(peer))
-    }
-
-    /// Returns the voters that take part in Paxos ballots: live, not joining, and not old. The
-    /// local replica is included if it votes.
-    pub(crate) fn acceptors(&self) -> BTreeSet<NodeId> {
-        let mut voting = self.voting();
-        voting.retain(|id| self.peer(*id).is_none_or(|peer| !peer.is_old));
-        voting
+        self.are_enough(ids, |_| false)
     }
 
     /// Returns whether enough voters are live to agree on a roster change.
     pub(crate) fn may_change(&self) -> bool {
-        self.can_decide(&self.acceptors())
+        self.can_decide(&self.voting())
     }
 
     /// Returns whether the local voter, having synchronized with the peers `compared`, has caught
@@ -142,11 +129,10 @@ impl Census<'_> {
         sources.map(|peer| peer.id)
     }
 
-    /// Returns whether a joining replica needs the live voters of all data centres. It does if an
-    /// old voter is live, because such a voter does not catch up when a replica is added. So does a
-    /// replica that brings the writes of another store.
+    /// Returns whether a joining replica needs the live voters of all data centres. It does if it
+    /// brings the writes of another store.
     fn needs_all(&self) -> bool {
-        self.voting_peers().any(|peer| peer.is_old) || self.merging().contains(&self.state.me)
+        self.merging().contains(&self.state.me)
     }
 
     /// Returns whether so many voters hold the local replica's record that it reaches every later
@@ -215,7 +201,7 @@ impl Census<'_> {
         let is_voting = self.state.is_voting();
         match intent {
             // Removals come first, because an addition beside an absent voter raises the quorum.
-            Intent::Stay if is_voting => self.due_removal(wall).or_else(|| self.due_addition()),
+            Intent::Stay if is_voting => self.due_removal(wall).or_else(|| self.due_move()),
             Intent::Stay if has_copied && !self.state.is_seated() => self.step_towards_seat(),
             // A retiring voter that cannot go yet may be held back by an absent one.
             Intent::Retire if is_voting => self.due_removal(wall),
@@ -228,13 +214,12 @@ impl Census<'_> {
         self.overdue(wall).map(Change::Remove)
     }
 
-    /// Returns the change that corrects the local replica's data centre, if needed. Otherwise
-    /// returns one that adds or corrects an old replica, which cannot propose changes itself.
-    fn due_addition(&self) -> Option<Change> {
+    /// Returns the change that corrects the local replica's data centre, if needed.
+    fn due_move(&self) -> Option<Change> {
         if self.has_moved(self.state.me, self.data_center) {
             return Some(Change::Add(self.state.me, self.own_voter()));
         }
-        self.old_peer_addition()
+        None
     }
 
     /// Returns the next roster change for a joining replica that has copied the data. First it
@@ -279,8 +264,8 @@ impl Census<'_> {
         let mut new_peers = Vec::new();
         for peer in &self.peers {
             if let Some(badge) = peer.badge()
-                && let Some((keeper, TERM_BEFORE)) = badge.keeper(peer.id)
-                && roster.seats(keeper.id, keeper.storage)
+                && badge.term == TERM_BEFORE
+                && roster.seats(peer.id, badge.storage)
             {
                 new_peers.push(peer.id);
             }
@@ -290,8 +275,8 @@ impl Census<'_> {
 
     /// Returns a new roster if the local replica should create one now without a ballot. That
     /// requires a report from every live replica, no existing voter that could still vote, and a
-    /// majority of the configured minimum. The origin is `drawn`. A store that old replicas have
-    /// created gets the result of `upgrade` instead.
+    /// majority of the configured minimum. The origin is `drawn`. An old store, which has no
+    /// roster, gets the result of `upgrade` instead.
     pub(crate) fn founding(&self, drawn: Origin) -> Option<Roster> {
         // A replica that has not reported yet may hold a newer roster.
         if !self.is_founder() || !self.have_all_reported() {
@@ -315,11 +300,10 @@ impl Census<'_> {
         Some(Roster::new(number, drawn, voters))
     }
 
-    /// Returns the voters of a new store: the live peers that are not old, and then the local
-    /// replica, as far as they fit into a roster.
+    /// Returns the voters of a new store: the live peers and then the local replica, as far as they
+    /// fit into a roster.
     fn founding_voters(&self) -> BTreeMap<NodeId, Voter> {
-        let peers = self.peers.iter().filter(|peer| !peer.is_old);
-        let others = peers.map(|peer| (peer.id, peer.voter()));
+        let others = self.peers.iter().map(|peer| (peer.id, peer.voter()));
         let own = (self.state.me, self.own_voter());
         others.chain([own]).take(ROSTER_MAX).collect()
     }
@@ -347,15 +331,13 @@ impl Census<'_> {
         }
 
         // Otherwise the lowest id founds, among the replicas that are able and allowed to. A store
-        // goes on if some voter still has its storage, or if it is one of old replicas, which has
-        // no roster yet.
+        // goes on if some voter still has its storage, or if it is an old one without a roster.
         let continues_store = if self.roster().exists() {
             gone.len() < self.roster().size()
         } else {
             self.knows_of_store()
         };
-        let mut lower_peers =
-            self.peers.iter().filter(|peer| !peer.is_old && peer.id < self.state.me);
+        let mut lower_peers = self.peers.iter().filter(|peer| peer.id < self.state.me);
         if continues_store {
             // `may_found` does not keep the holders of a store's documents from going on with it. A
             // lower peer needs no documents for that: it learns of the store from the reports of
@@ -367,8 +349,7 @@ impl Census<'_> {
     }
 
     /// Returns whether this replica, or any that it knows, already belongs to a store. Without a
-    /// roster, such a store is taken for one of old replicas, and is upgraded instead of founded
-    /// anew.
+    /// roster, such a store is taken for an old one, and is upgraded instead of founded anew.
     fn knows_of_store(&self) -> bool {
         !self.state.join.is_joining
             || self.peers.iter().any(Peer::has_store)

@@ -1,6 +1,6 @@
-//! The rules for storages and peers of releases up to 0.1.4 (PROTOCOL.md §6.9).
+//! The rules for storages of releases up to 0.1.4 (PROTOCOL.md §6.9).
 //!
-//! An old replica purges tombstones without absent replicas, and notes an absence for each. The
+//! An old store has purged tombstones without absent replicas, and noted an absence for each. The
 //! term [`TERM_BEFORE`] stands for a storage's whole time under releases that know no keepers.
 //!
 //! The [glossary](crate::glossary) defines the terms.
@@ -12,7 +12,7 @@ use super::keepers::{KeeperId, Record, TERM_BEFORE};
 use super::keeping::Keeping;
 use super::ledger::Absence;
 use super::state::State;
-use super::{Change, Origin, Roster, Voter};
+use super::{Origin, Roster, Voter};
 use crate::model::limits::ROSTER_MAX;
 
 impl State {
@@ -69,35 +69,7 @@ impl State {
     }
 }
 
-impl Peer<'_> {
-    /// Returns whether the peer is known to run 0.1.4 or earlier, whose badges have no suffix.
-    fn is_earlier(&self) -> bool {
-        self.badge().is_some_and(|badge| badge.suffix.is_none())
-    }
-}
-
 impl Census<'_> {
-    /// Returns whether all other live voters run 0.1.4 or earlier, by a roster that a majority
-    /// holds. No purge of theirs would wait for the local replica once it is removed.
-    pub(super) fn is_among_earlier_voters(&self) -> bool {
-        self.is_current() && self.has_only_earlier_voters()
-    }
-
-    /// Returns whether other voters are live, and all of them run 0.1.4 or earlier.
-    fn has_only_earlier_voters(&self) -> bool {
-        self.voting_peers().next().is_some() && self.voting_peers().all(Peer::is_earlier)
-    }
-
-    /// Returns whether the local joining replica drops none of its documents (PROTOCOL.md §6.10.4).
-    /// Voters of 0.1.4 alone hold back no purge for a keeper, so their rule applies then.
-    pub(crate) fn keeps_all(&self) -> bool {
-        if self.has_only_earlier_voters() {
-            // Their rule spares only a replica that comes from a store which has lost a merge.
-            return self.state.agreement.keeps_all;
-        }
-        self.state.is_intact()
-    }
-
     /// Returns the purges that the local replica has missed, as the median of the other live
     /// voters' reports (PROTOCOL.md §6.9.5).
     pub(crate) fn own_absence(&self) -> Absence {
@@ -119,16 +91,8 @@ impl Census<'_> {
         }
     }
 
-    /// Returns whether the old replica `peer` reports that it has finished joining and has cleaned
-    /// up after every purge that it missed.
-    fn is_cleansed(&self, peer: &Peer<'_>) -> bool {
-        let generation = self.state.ledger.get(peer.id).absence.generation;
-        let Some(statement) = peer.statement() else { return false };
-        !peer.is_joining() && statement.is_cleansed && statement.cleansed >= generation
-    }
-
-    /// Returns the first roster for a store that was created by old replicas, or `None` until they
-    /// would have a quorum (PROTOCOL.md §6.9.2).
+    /// Returns the first roster for an old store, or `None` until enough of its replicas are live
+    /// (PROTOCOL.md §6.9.2).
     pub(super) fn upgrade(&self) -> Option<Roster> {
         let peers = self.peers.iter().filter(|peer| peer.has_store());
         let mut voters: BTreeMap<_, _> = peers.map(|peer| (peer.id, peer.voter())).collect();
@@ -141,8 +105,8 @@ impl Census<'_> {
             return None;
         }
 
-        // The absent replicas vote too, with an unknown data centre. But an old replica stops
-        // counting a lost replica as soon as a majority is live.
+        // The absent replicas vote too, with an unknown data centre. A lost one stops counting as
+        // soon as a majority is live.
         for id in self.absent_members() {
             if !self.state.ledger.get(id).is_lost {
                 voters.insert(id, Voter::default());
@@ -156,32 +120,7 @@ impl Census<'_> {
         Some(Roster::new(number, Origin::UPGRADED, voters))
     }
 
-    /// Returns the change that adds or corrects a replica of 0.1.1 or 0.1.2 (PROTOCOL.md §6.9.3).
-    pub(super) fn old_peer_addition(&self) -> Option<Change> {
-        for peer in self.peers.iter().filter(|peer| peer.is_old) {
-            if let Some(voter) = self.due_entry_of(peer) {
-                return Some(Change::Add(peer.id, voter));
-            }
-        }
-        None
-    }
-
-    /// Returns the roster entry that the old replica `peer` should get now, if any. It cannot
-    /// propose one itself.
-    fn due_entry_of(&self, peer: &Peer<'_>) -> Option<Voter> {
-        let roster = self.roster();
-        match roster.voters().get(&peer.id) {
-            // Only the data centre is corrected. The peer does not report its storage.
-            Some(voter) if self.has_moved(peer.id, peer.data_center) => {
-                Some(Voter { storage: voter.storage, ..peer.voter() })
-            }
-            // The peer has caught up by its own rules.
-            None if roster.size() < ROSTER_MAX && self.is_cleansed(peer) => Some(peer.voter()),
-            _ => None,
-        }
-    }
-
-    /// Makes the local voter join again if 0.1.1 or 0.1.2 has purged without it.
+    /// Makes the local voter join again if an old store has purged without it.
     pub(super) fn review_own_absence(&self, state: &mut State) {
         // A replica without a seat is joining, and the voters clear its absence when they add it.
         if !state.is_seated() {
@@ -190,7 +129,7 @@ impl Census<'_> {
 
         state.ledger.own.merge(self.own_absence());
         if !state.ledger.is_cleansed() && state.is_voting() {
-            // An old replica has purged without this replica, so it is not intact.
+            // A purge has passed this replica by, so it is not intact.
             state.keeping.keepers.release(|keeper, _| keeper.id == self.state.me);
             state.start_joining();
         }

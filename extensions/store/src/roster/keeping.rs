@@ -165,9 +165,8 @@ impl State {
 
     /// Returns whether the sender `id` wrote `version` itself, and still has to hand it over.
     pub(crate) fn is_unsettled_at(&self, id: NodeId, badge: &Badge, version: Version) -> bool {
-        let Some((sender, _)) = badge.keeper(id) else { return false };
         // With different lists, the local one may lack a release of the sender.
-        self.shares_keepers(badge) && self.keepers().is_unsettled(sender, version)
+        self.shares_keepers(badge) && self.keepers().is_unsettled(badge.keeper(id), version)
     }
 
     /// Merges records from another replica.

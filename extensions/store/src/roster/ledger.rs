@@ -1,8 +1,7 @@
 //! [`Ledger`]: a replica's saved record of the other replicas, and of past purges (PROTOCOL.md
 //! §6.1.4).
 //!
-//! Releases 0.1.1 and 0.1.2 compute quorums from the ledger, so it keeps their layout and their
-//! records of missed purges (§6.9).
+//! The files of an old store have only this record of its replicas and their missed purges (§6.9).
 //!
 //! - The ledger has an absence for each node that it lists, one for all other nodes (`rest`), and
 //!   one for the local replica (`own`).
@@ -49,7 +48,7 @@ pub(crate) struct LedgerEntry {
 
 impl LedgerEntry {
     /// Returns whether the node was removed from the roster, or forgotten by an operator. This is
-    /// stored by setting both flags, which release 0.1.1 reads as a leave.
+    /// stored by setting both flags.
     pub(crate) const fn is_removed(&self) -> bool {
         self.has_left && self.is_lost
     }
@@ -177,13 +176,8 @@ impl Statement {
 }
 
 impl ArchivedLedgerClaim {
-    /// Validates a peer's ledger. `header` is the value of [`HEADER`] in the same message, if
-    /// present.
-    pub(crate) fn check(
-        &self,
-        bounds: &Bounds,
-        header: Option<&[u8]>,
-    ) -> Result<Statement, Invalid> {
+    /// Validates a peer's ledger. `header` is the value of [`HEADER`] in the same message.
+    pub(crate) fn check(&self, bounds: &Bounds, header: &[u8]) -> Result<Statement, Invalid> {
         if self.members.len().max(self.left.len()) > ROSTER_MAX {
             return Err(Invalid("the number of nodes in the roster"));
         }
@@ -198,15 +192,9 @@ impl ArchivedLedgerClaim {
             self.left.iter().map(|node| NodeId::new(node.to_native())).collect();
         left.retain(|node| members.contains_key(node));
 
-        let removed = match header {
-            Some(header) => removed_among(&left, header),
-            // Release 0.1.1 sends no header, and treats every node that has left as removed.
-            None => left.clone(),
-        };
-
         Ok(Statement {
             members,
-            removed,
+            removed: removed_among(&left, header),
             left,
             rest: self.rest.check(bounds, "the absence of all others")?,
             is_cleansed: self.is_cleansed,
@@ -332,8 +320,7 @@ impl Ledger {
         self.rest.merge(entry.absence);
     }
 
-    /// Raises the floor, and records a missed purge for each node that is not a voter. If release
-    /// 0.1.1 or 0.1.2 opens this storage later, it makes such a node drop its outdated documents
+    /// Raises the floor, and records a missed purge for each node that is not a voter
     /// (PROTOCOL.md §6.9.5). Does nothing if `floor` is not higher.
     pub(crate) fn raise_floor(&mut self, floor: Timestamp, is_voter: impl Fn(NodeId) -> bool) {
         if floor <= self.floor {

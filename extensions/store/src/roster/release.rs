@@ -1,8 +1,7 @@
 //! Decides when a keeper stops holding back purges, and what depends on it until then (PROTOCOL.md
 //! §6.10).
 //!
-//! - Releases up to 0.1.4 have no list of keepers, and pass for sharing the local one.
-//! - While a site is stranded, `EachQuorum` fails, rather than going on without that data centre.
+//! While a site is stranded, `EachQuorum` fails, rather than going on without that data centre.
 //!
 //! The [glossary](crate::glossary) defines the terms.
 
@@ -22,13 +21,7 @@ impl Census<'_> {
     pub(super) fn review_keepers(&self, state: &mut State, wall: WallTime) {
         // A storage is given up once its node id runs with another one.
         state.keeping.keepers.release(|keeper, _| self.is_emptied(keeper));
-
-        if self.is_among_earlier_voters() {
-            // They can remove this replica and purge without it, and no list would tell of that.
-            state.keeping.keepers.release(|keeper, _| keeper.id == self.state.me);
-        } else {
-            self.review_own_record(state, wall);
-        }
+        self.review_own_record(state, wall);
 
         // With an outdated roster, a voter could release a keeper that has been seated again.
         if self.is_current() && state.is_voting() {
@@ -81,7 +74,7 @@ impl Census<'_> {
     }
 
     /// Returns whether a majority of the voters holds the local roster and list of keepers.
-    pub(super) fn is_current(&self) -> bool {
+    fn is_current(&self) -> bool {
         let peers = self.voting_peers().filter(|peer| self.agrees(peer)).count();
         let own = usize::from(self.state.is_voting());
         is_majority(peers + own, self.roster().size())
@@ -103,8 +96,7 @@ impl Census<'_> {
         let Some(badge) = self.peer(keeper.id).and_then(Peer::badge) else { return false };
 
         // A badge with another list of keepers may be older than this keeper.
-        self.state.shares_keepers(badge)
-            && badge.holder.is_some_and(|holder| holder.storage != keeper.storage)
+        self.state.shares_keepers(badge) && badge.storage != keeper.storage
     }
 
     /// Returns whether a data centre without voters still counts for `EachQuorum`.
@@ -183,9 +175,9 @@ impl Census<'_> {
     /// Returns whether the live replicas may confirm a purge: all of them vote, and they are a
     /// majority (PROTOCOL.md §6.5.3).
     pub(crate) fn may_purge(&self) -> bool {
-        // A minority may hold an outdated roster. A joining or old replica cannot confirm.
+        // A minority may hold an outdated roster. A joining replica cannot confirm.
         is_majority(self.voting().len(), self.roster().size())
-            && self.peers.iter().all(|peer| self.votes(peer) && !peer.is_old)
+            && self.peers.iter().all(|peer| self.votes(peer))
     }
 
     /// Returns the replicas whose receipts a purge needs: the keepers outside the roster, and the

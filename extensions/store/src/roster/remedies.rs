@@ -18,10 +18,7 @@ impl Census<'_> {
             );
         }
         if !is_majority(self.peers.len() + 1, self.config.counted_min()) {
-            remedies.push(match self.config.replicas {
-                Some(_) => "too few replicas are live: start more, or lower `replicas`",
-                None => "too few replicas are live: start more, or lower `replicas_at_least`",
-            });
+            remedies.push("too few replicas are live: start more, or lower `replicas_at_least`");
         }
         remedies
     }

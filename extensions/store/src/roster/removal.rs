@@ -103,9 +103,9 @@ impl Census<'_> {
     }
 
     /// Returns whether the voters that have `promised`, and so have working disks, are a majority
-    /// once the local replica has departed. Live old voters cannot promise.
+    /// once the local replica has departed.
     pub(crate) fn can_do_without_me(&self, promised: &BTreeSet<NodeId>) -> bool {
-        let working = self.voting_peers().filter(|peer| peer.is_old || promised.contains(&peer.id));
+        let working = self.voting_peers().filter(|peer| promised.contains(&peer.id));
         self.is_majority_without_me(working.count())
     }
 
@@ -142,7 +142,6 @@ impl Census<'_> {
     /// still joining vote.
     pub(crate) fn may_change_soon(&self) -> bool {
         let mut acceptors = self.present_peers();
-        acceptors.retain(|id| self.peer(*id).is_some_and(|peer| !peer.is_old));
         if self.state.is_seated() {
             acceptors.insert(self.state.me);
         }

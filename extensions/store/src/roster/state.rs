@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp, View};
 
-use super::badge::{Badge, CatchUp, Holder, Phase, Suffix};
+use super::badge::{Badge, CatchUp, Phase};
 use super::join::JoinMark;
 use super::keeping::Keeping;
 use super::ledger::{Ledger, LedgerEntry};
@@ -38,8 +38,8 @@ pub(crate) struct State {
 pub(crate) struct Agreement {
     pub(crate) storage: StorageId,
     pub(crate) roster: Roster,
-    /// Whether the replica last joined from an unrelated chain of rosters (another origin). Under
-    /// releases up to 0.1.4, which know no keepers, it then drops none of its documents.
+    /// Whether the replica last joined from an unrelated chain of rosters (another origin). A file
+    /// without keepers has only this sign of a merge.
     pub(crate) keeps_all: bool,
     /// The greatest Paxos ballot that the replica has promised or accepted under `roster`.
     pub(crate) promised: u64,
@@ -52,8 +52,7 @@ pub(crate) struct Agreement {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Away {
     pub(crate) since: WallTime,
-    /// Whether the voter left while running release 0.1.1 or 0.1.2, which does not remove itself
-    /// from the roster.
+    /// Whether the voter left a store that had no roster, so that it could not remove itself.
     pub(crate) is_old_leaver: bool,
 }
 
@@ -78,7 +77,7 @@ impl State {
 
         state.ensure_own_record();
         if state.is_seated() {
-            // Releases up to 0.1.9 take a seat without this step.
+            // A file of a release up to 0.1.9 can have a seat without this step.
             state.release_unprotected_term();
         }
         state
@@ -106,32 +105,33 @@ impl State {
             CatchUp::Pending => Phase::Behind,
             CatchUp::Done => Phase::Ready,
         };
-        let holder = Holder { storage: self.agreement.storage, roster: self.roster().id() };
 
-        let keepers = self.keepers().digest();
-        let is_intact = self.is_intact();
-        let term = self.own_record().term;
-        let suffix = Suffix { keepers, term, is_intact, may_found: config.may_found };
-
-        Badge { phase, holder: Some(holder), suffix: Some(suffix) }
+        Badge {
+            phase,
+            storage: self.agreement.storage,
+            roster: self.roster().id(),
+            keepers: self.keepers().digest(),
+            term: self.own_record().term,
+            is_intact: self.is_intact(),
+            may_found: config.may_found,
+        }
     }
 
-    /// Returns whether the sender of `badge` holds the local roster and list of keepers, as far as
-    /// its version of the software has them.
+    /// Returns whether the sender of `badge` holds the local roster and list of keepers.
     pub(crate) fn agrees(&self, badge: &Badge) -> bool {
         badge.holds(self.roster().id()) && self.shares_keepers(badge)
     }
 
     /// Returns whether the sender of `badge` holds the local list of keepers, by the hash in the
-    /// badge. A sender of a release up to 0.1.4 has no such list, and so cannot differ.
+    /// badge.
     pub(crate) fn shares_keepers(&self, badge: &Badge) -> bool {
-        badge.suffix.is_none_or(|suffix| suffix.keepers == self.keepers().digest())
+        badge.keepers == self.keepers().digest()
     }
 
     /// Returns whether the sender of `badge` is a keeper that no purge has passed by. Its own word
     /// counts only if both hold the same list of keepers.
     pub(crate) fn is_intact_peer(&self, badge: &Badge) -> bool {
-        badge.suffix.is_some_and(|suffix| suffix.is_intact) && self.shares_keepers(badge)
+        badge.is_intact && self.shares_keepers(badge)
     }
 
     /// Returns the timestamp up to which documents from the sender `id` are refused because they
@@ -149,8 +149,7 @@ impl State {
             return Some(self.ledger.floor);
         }
 
-        // Only release 0.1.1 or 0.1.2 purges without waiting for a voter, and notes that as an
-        // absence.
+        // Only an old store has purged without waiting for a voter. It noted that as an absence.
         let absence = self.ledger.get(id).absence;
         (cleansed < absence.generation).then_some(absence.horizon)
     }
@@ -185,7 +184,7 @@ impl State {
     }
 
     /// Returns the origin of the store that the replica belongs to, if any. One that has finished
-    /// joining without a roster belongs to a store of release 0.1.1 or 0.1.2.
+    /// joining without a roster belongs to an old store.
     fn origin_of_store(&self) -> Option<Origin> {
         if self.roster().exists() {
             return Some(self.roster().id().origin);
@@ -281,11 +280,7 @@ impl State {
     /// stamps. Returns `false` and changes nothing unless the replica is a voter, and holds the
     /// roster and the keepers of the `janitor`, which has checked their receipts.
     pub(crate) fn handle_confirm(&mut self, janitor: &Badge, horizon: Timestamp) -> bool {
-        // A janitor of 0.1.4 or earlier knows no keepers, so it ignores those outside the roster.
-        let covers_all_keepers =
-            janitor.suffix.is_some() || self.unseated_keepers().next().is_none();
-
-        let is_confirmed = self.is_voting() && self.agrees(janitor) && covers_all_keepers;
+        let is_confirmed = self.is_voting() && self.agrees(janitor);
         if is_confirmed {
             self.raise_floor(horizon);
         }
@@ -316,7 +311,7 @@ struct Written {
     promised: u64,
     accepted: Option<(u64, RosterClaim)>,
     /// For each absent voter: its id, the wall time in nanoseconds since which it is absent, and
-    /// whether it left under release 0.1.1 or 0.1.2.
+    /// [`Away::is_old_leaver`].
     away: Vec<(u64, u64, bool)>,
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use chinwag::protocol::time::{WallTime, nanos};
 use chinwag::{Consistency, Timestamp, View};
 
-use super::badge::{Badge, CatchUp, Holder, Phase, Suffix};
+use super::badge::{Badge, CatchUp, Phase};
 use super::census::{Census, Heard, Peer};
 use super::changes::Intent;
 use super::join::JoinMark;
@@ -61,15 +61,15 @@ enum Other {
     Votes(u64),
     Joins(u64),
     Emptied(u64),
-    Old(u64),
     Left(u64),
+    /// It left a store that had no roster.
     LeftOld(u64),
     Forgotten(u64),
-    /// It was away for `forget_after` under an earlier release.
+    /// It was away for `forget_after` in an old store.
     Lost(u64),
 }
 
-use Other::{Emptied, Forgotten, Joins, Left, LeftOld, Lost, Old, Votes};
+use Other::{Emptied, Forgotten, Joins, Left, LeftOld, Lost, Votes};
 
 /// Calls `ask` with the census of `state`, whose peers are `others`. Absences begin at time 0.
 fn with<T>(state: &State, others: &[Other], least: usize, ask: impl FnOnce(&Census<'_>) -> T) -> T {
@@ -77,51 +77,48 @@ fn with<T>(state: &State, others: &[Other], least: usize, ask: impl FnOnce(&Cens
     let mut live = Vec::new();
     let mut leavers = Vec::new();
     for &other in others {
-        let roster = state.roster().id();
-        let holder = |number| Some(Holder { storage: voter(number).storage, roster });
-        let (number, phase, holder) = match other {
-            Votes(number) => (number, Phase::Ready, holder(number)),
-            Joins(number) => (number, Phase::Joining, holder(number)),
-            Emptied(number) => (number, Phase::Joining, holder(number + 50)),
-            Old(number) => (number, Phase::Ready, None),
-            Left(number) | LeftOld(number) => {
-                leavers.push((id(number), matches!(other, LeftOld(_))));
-                continue;
+        match other {
+            Votes(number) => live.push((number, Phase::Ready, voter(number).storage)),
+            Joins(number) => live.push((number, Phase::Joining, voter(number).storage)),
+            Emptied(number) => live.push((number, Phase::Joining, voter(number + 50).storage)),
+            Left(number) => leavers.push(id(number)),
+            LeftOld(number) => {
+                leavers.push(id(number));
+                state.note_away(id(number), WallTime::from_nanos(0)).is_old_leaver = true;
             }
-            Lost(number) => {
-                state.ledger.note_lost(id(number));
-                continue;
-            }
-            Forgotten(number) => {
-                state.ledger.remove(id(number));
-                continue;
-            }
-        };
-        let statement = Some(Statement { is_cleansed: true, ..Statement::default() }.into());
-        live.push((
-            number,
-            Heard {
-                epoch: 1,
-                badge: Badge { phase, holder, suffix: None },
-                statement,
-                was_joining: false,
-            },
-        ));
+            Lost(number) => state.ledger.note_lost(id(number)),
+            Forgotten(number) => state.ledger.remove(id(number)),
+        }
     }
+
     let config = Config { replicas_min: Some(least), ..Config::default() };
-    let peers = || {
-        let peers = live.iter().map(|(number, heard)| Peer {
-            id: id(*number),
-            data_center: site(*number),
-            is_old: heard.badge.holder.is_none(),
-            says_joining: heard.badge.is_joining(),
-            heard: Some(heard),
-        });
-        peers.collect()
-    };
-    let before = Census { state: &state, config: &config, data_center: site(1), peers: peers() };
-    let state = before.reviewed(WallTime::from_nanos(0), &leavers);
-    ask(&Census { state: &state, config: &config, data_center: site(1), peers: peers() })
+    let review = |census: &Census<'_>| census.reviewed(WallTime::from_nanos(0), &leavers);
+    let state = among(&state, &config, &live, review);
+    among(&state, &config, &live, ask)
+}
+
+/// Calls `ask` with the census of `state`. The peers `live` hold its roster and its keepers.
+fn among<T>(
+    state: &State,
+    config: &Config,
+    live: &[(u64, Phase, StorageId)],
+    ask: impl FnOnce(&Census<'_>) -> T,
+) -> T {
+    let own = state.badge(CatchUp::Done, config);
+    let heard = Vec::from_iter(live.iter().map(|&(_, phase, storage)| Heard {
+        epoch: 1,
+        badge: Badge { phase, storage, is_intact: false, ..own },
+        statement: Some(Statement { is_cleansed: true, ..Statement::default() }.into()),
+        was_joining: false,
+    }));
+
+    let peers = live.iter().zip(&heard).map(|(&(number, ..), heard)| Peer {
+        id: id(number),
+        data_center: site(number),
+        says_joining: heard.badge.is_joining(),
+        heard: Some(heard),
+    });
+    ask(&Census { state, config, data_center: site(1), peers: peers.collect() })
 }
 
 /// PROTOCOL.md §6.8.1.
@@ -176,7 +173,7 @@ fn levels_count_voters() {
         (&[1, 2, 3], &[Votes(2), Votes(3)], 1, Quorum, &[(1, 2)]),
         (&[1, 2, 3], &[Left(2), Left(3)], 1, Quorum, &[(1, 0)]),
         (&[1, 2, 3], &[Joins(2), Emptied(3), Joins(4)], 1, Quorum, &[(1, 0)]),
-        (&[1, 2, 3], &[Old(2), Old(4)], 1, Quorum, &[(1, 1)]),
+        (&[1, 2, 3], &[Votes(2), Votes(4)], 1, Quorum, &[(1, 1)]),
         (&[1, 2], &[Votes(2)], 5, Quorum, &[(2, 1)]),
         (&[2, 3, 4], &[Votes(2), Votes(3)], 1, Quorum, &[(2, 2)]),
         (&[1, 2, 3], &[Joins(4)], 1, One, &[(1, 1)]),
@@ -201,9 +198,8 @@ fn a_replica_proposes_one_change() {
     use Intent::{HandOver, Leave, Retire, Stay};
     let remove = |number| Some(Change::Remove(id(number)));
     let seat = |number, voter| Some(Change::Add(id(number), voter));
-    let old = Voter { storage: StorageId::UPGRADED, ..voter(4) };
     type Row<'a> = (&'a [u64], &'a [Other], Intent, u32, Option<Change>);
-    let rows: [Row<'_>; 43] = [
+    let rows: [Row<'_>; 41] = [
         (&[1, 2, 3], &[Votes(2)], Stay, 167, None),
         (&[1, 2, 3], &[Votes(2)], Stay, 168, remove(3)),
         (&[1, 2, 3], &[], Stay, 168, None),
@@ -241,8 +237,6 @@ fn a_replica_proposes_one_change() {
         (&[1, 2, 3], &[Forgotten(2), Emptied(3)], Stay, 0, remove(2)),
         (&[1, 2], &[Left(2)], Stay, 168, None),
         (&[1, 2], &[LeftOld(2)], Stay, 0, remove(2)),
-        (&[1, 2, 3], &[Old(2), Old(3), Old(4)], Stay, 0, seat(4, old)),
-        (&[1, 2, 3], &[Old(2), Old(4)], Stay, 0, None),
         (&[1, 2, 3], &[Votes(2), Votes(3)], Leave, 0, None),
         (&[1, 2, 3], &[Votes(2), Votes(3)], Retire, 0, remove(1)),
         (&[1, 2, 3], &[Votes(2)], Retire, 0, None),
@@ -303,12 +297,12 @@ fn a_store_is_founded_only_where_none_can_be() {
     assert_eq!(founded(&holding(&[2, 3]), &[Emptied(2), Forgotten(3)], 1), Some((9, DRAWN, 2)));
     assert_eq!(founded(&holding(&[2]), &[Joins(0), Forgotten(2)], 1), Some((9, DRAWN, 2)));
     assert_eq!(founded(&holding(&[2]), &[Joins(0), Emptied(2)], 1), None, "nobody forgot it");
-    assert_eq!(founded(&empty(), &[Old(2)], 1), Some((1, Origin::UPGRADED, 1)));
+    assert_eq!(founded(&empty(), &[Votes(2)], 1), Some((1, Origin::UPGRADED, 1)));
     let mut upgraded = State::open(id(1), Default::default(), None, StorageId(5));
     [2, 3].into_iter().for_each(|number| upgraded.ledger.note_running(id(number)));
     assert_eq!(founded(&upgraded, &[Joins(4)], 1), None);
-    assert_eq!(founded(&upgraded, &[Old(2)], 1), Some((3, Origin::UPGRADED, 3)));
-    assert_eq!(founded(&upgraded, &[Old(2), Lost(3)], 1), Some((2, Origin::UPGRADED, 2)));
+    assert_eq!(founded(&upgraded, &[Votes(2)], 1), Some((3, Origin::UPGRADED, 3)));
+    assert_eq!(founded(&upgraded, &[Votes(2), Lost(3)], 1), Some((2, Origin::UPGRADED, 2)));
     assert_eq!(founded(&upgraded, &[Lost(2), Lost(3)], 1), None, "it may be the minority");
 }
 
@@ -318,15 +312,15 @@ fn old_documents_are_taken_only_from_voters_of_the_same_roster() {
     let mut state = holding(&[1, 2]);
     let floor = Timestamp::from_raw(9);
     state.raise_floor(floor);
-    let holder = Holder { storage: voter(2).storage, roster: state.roster().id() };
-    let badge = |phase, holder| Badge { phase, holder: Some(holder), suffix: None };
+    let badge =
+        Badge { storage: voter(2).storage, ..state.badge(CatchUp::Done, &Config::default()) };
     for (sender, badge, refused) in [
-        (2, badge(Phase::Behind, holder), None),
-        (2, Badge { phase: Phase::Ready, holder: None, suffix: None }, None),
-        (3, Badge { phase: Phase::Ready, holder: None, suffix: None }, Some(floor)),
-        (2, badge(Phase::Joining, holder), Some(floor)),
-        (2, badge(Phase::Ready, Holder { storage: StorageId(1), ..holder }), Some(floor)),
-        (2, badge(Phase::Ready, Holder { roster: RosterId::default(), ..holder }), Some(floor)),
+        (2, badge, None),
+        (2, Badge { phase: Phase::Behind, ..badge }, None),
+        (3, badge, Some(floor)),
+        (2, Badge { phase: Phase::Joining, ..badge }, Some(floor)),
+        (2, Badge { storage: StorageId(1), ..badge }, Some(floor)),
+        (2, Badge { roster: RosterId::default(), ..badge }, Some(floor)),
     ] {
         assert_eq!(state.floor_for(id(sender), &badge, 0), refused, "{sender} {badge:?}");
     }
@@ -342,16 +336,19 @@ fn a_badge_has_fixed_bytes() {
     let roster = RosterId { number: 2, origin: Origin(3), digest: 4 };
     let badge = Badge {
         phase: Phase::Behind,
-        holder: Some(Holder { storage: StorageId(1), roster }),
-        suffix: None,
+        storage: StorageId(1),
+        roster,
+        keepers: 5,
+        term: 6,
+        is_intact: true,
+        may_found: false,
     };
     let bytes = b"b\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0";
-    let suffix = Some(Suffix { keepers: 5, term: 6, is_intact: true, may_found: false });
-    let header = Badge { suffix, ..badge }.to_header();
+    let header = badge.to_header();
     assert_eq!(header[..], [&bytes[..], b"\x01\x05\0\0\0\0\0\0\0\x06\0\0\0\0\0\0\0"].concat());
-    assert_eq!(Badge::parse(&header), Some(Badge { suffix, ..badge }));
-    assert_eq!(Badge::parse(&[&bytes[..], b"more"].concat()), Some(badge));
-    assert!((0..bytes.len()).all(|len| Badge::parse(&bytes[..len]).is_none()));
+    assert_eq!(Badge::parse(&header), Some(badge));
+    assert_eq!(Badge::parse(&[&header[..], b"more"].concat()), Some(badge));
+    assert!((0..header.len()).all(|len| Badge::parse(&header[..len]).is_none()));
 }
 
 #[test]

@@ -81,8 +81,8 @@ const READS_MAX: usize = 256;
 /// later. That includes the last commit, unless a crash came just after it and took the journal's
 /// note that it was synced.
 ///
-/// A new file has a journal of 8 MiB, with which a commit takes one sync. Releases before 0.1.7
-/// refuse such a file. A file that they have created keeps its format, and takes two syncs.
+/// A new file has a journal of 8 MiB, with which a commit takes one sync. A file of a release before
+/// 0.1.7 keeps its format, and takes two syncs.
 ///
 /// Dropping the storage blocks the thread until the running writes are done and the file is
 /// closed. It needs no runtime.
@@ -205,7 +205,7 @@ impl RedbStorage {
 
     fn start_on_file(path: &Path, cache_len: usize) -> Result<Self, RedbError> {
         let pacing = Pacing::by_real_time();
-        let medium = Medium::file(path)?;
+        let medium = Medium::file(path).map_err(RedbError::of_redb)?;
         let mut storage = Self::start(medium, cache_len, path.to_owned(), pacing)?;
         storage.listed = Some(OpenFile::list(path));
         Ok(storage)
@@ -282,7 +282,7 @@ impl RedbStorage {
 
     async fn read<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&Database) -> Result<T, RedbError> + Send + 'static,
+        read: impl FnOnce(&Database) -> Result<T, redb::Error> + Send + 'static,
     ) -> Result<T, RedbError> {
         let permit = self.reads.clone().acquire_owned().await;
         let lease = self.lease.clone().expect("taken by `drop` alone");
@@ -401,10 +401,11 @@ impl fmt::Debug for RedbStorage {
 
 /// Makes a store in an empty file, with a journal if there is a `head`.
 fn initialize(file: impl StorageBackend, head: Option<Head>) -> Result<(), RedbError> {
-    let database = chinwag_journal::create(file, head, CACHE_LEN_DEFAULT)?;
+    let database =
+        chinwag_journal::create(file, head, CACHE_LEN_DEFAULT).map_err(RedbError::of_redb)?;
     layout::prepare(&database)?;
     // Closing commits once more. A drop would hide a failed sync.
-    Ok(database.close().map_err(redb::Error::from)?)
+    database.close().map_err(RedbError::of_redb)
 }
 
 /// Creates an empty store under a temporary name and then moves it to `path`, so that a killed
@@ -421,7 +422,7 @@ fn create(path: &Path, head: Option<Head>) -> Result<(), RedbError> {
 
     // An earlier process with the same process id may have left a file of this name.
     ignore_missing(fs::remove_file(&new))?;
-    let file = FileBackend::new(fs::File::create_new(&new)?).map_err(redb::Error::from)?;
+    let file = FileBackend::new(fs::File::create_new(&new)?).map_err(RedbError::of_redb)?;
     // An incomplete file would keep the last free space of a full disk.
     initialize(file, head).inspect_err(|_| _ = fs::remove_file(&new))?;
 

@@ -58,9 +58,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         }
 
         for (source, result) in due.iter().zip(results) {
-            // Releases up to 0.1.5 give no receipts.
-            let has_failed = result.is_err_and(|status| status.code != Code::UnknownMethod);
-            let pause = if has_failed { UPKEEP_EVERY } else { period };
+            let pause = if result.is_err() { UPKEEP_EVERY } else { period };
             not_before.insert(*source, now + pause);
         }
 

@@ -22,9 +22,9 @@ pub(crate) struct Tick(u64);
 pub(crate) struct RequestId(pub(crate) u64);
 
 impl RequestId {
-    /// Reads the id from a message's headers. Releases up to 0.1.4 send none, and get the default.
+    /// Reads the id from a message's headers.
     pub(crate) fn of(headers: &Headers) -> Result<Self, Invalid> {
-        let Some(header) = headers.get(HEADER) else { return Ok(Self::default()) };
+        let header = headers.get(HEADER).unwrap_or_default();
         let bytes = header.first_chunk().ok_or(Invalid("the header `request`"))?;
         Ok(Self(u64::from_le_bytes(*bytes)))
     }

@@ -23,6 +23,7 @@ use crate::replica::{Failure, Replica};
 use crate::roster::badge::{Badge, Phase};
 use crate::roster::ledger::Statement;
 use crate::roster::state::State;
+use crate::roster::{RosterId, StorageId};
 use crate::sync::evidence::Tick;
 use crate::sync::peers;
 use crate::sync::service::StoreService;
@@ -60,8 +61,11 @@ pub(crate) struct Exchange<'a> {
 struct Terms {
     /// The peer's epoch, which changes when the peer restarts. `None` if the peer is not a member.
     epoch: Option<u64>,
-    /// The peer's phase, storage id and roster id at the start of the exchange.
-    badge: Badge,
+    /// The peer's phase, storage id and roster id at the start of the exchange. Its list of keepers
+    /// is left out: that changes whenever any replica starts, which voids no comparison.
+    phase: Phase,
+    storage: StorageId,
+    roster: RosterId,
     fetches: bool,
     surplus: Surplus,
 }
@@ -83,8 +87,7 @@ impl Surplus {
     /// that has this `badge` and `floor`.
     fn choose(purpose: Purpose, state: &State, badge: Badge, floor: Timestamp) -> Self {
         // An intact replica has missed no purge, so its documents cannot revive a deleted key.
-        // A peer without a suffix runs 0.1.4 or earlier, which knows no keepers.
-        if state.is_intact() && badge.suffix.is_some() {
+        if state.is_intact() {
             return Self::Sent(Timestamp::default());
         }
 
@@ -177,7 +180,8 @@ impl<'a> Exchange<'a> {
 
         let surplus = Surplus::choose(purpose, &state, badge, theirs.floor);
         let epoch = replica.node()?.members().get(peer).map(|member| member.epoch.get());
-        let terms = Terms { epoch, badge, fetches: !is_handing_over, surplus };
+        let Badge { phase, storage, roster, .. } = badge;
+        let terms = Terms { epoch, phase, storage, roster, fetches: !is_handing_over, surplus };
         let transfer = Transfer::new(replica, peer, badge)?;
         let mut exchange = Self { shared, replica, transfer, peer, terms, begun, lost: 0.into() };
 
@@ -206,7 +210,7 @@ impl<'a> Exchange<'a> {
     ) -> Result<(), Status> {
         let replica = self.replica;
 
-        // Under an earlier release, the peer may have missed the same purges as this replica. It
+        // In an old store, the peer may have missed the same purges as this replica. It
         // then reports fewer of them than most voters, so a later exchange must cleanse.
         let agreed = replica.standing.census(|census| census.own_absence())?;
         if theirs.absence(replica.me).generation < agreed.generation {
@@ -219,9 +223,7 @@ impl<'a> Exchange<'a> {
         }
 
         replica.raise_floor(theirs.floor).await?;
-        if theirs.floor > Timestamp::default()
-            && !replica.standing.census(|census| census.keeps_all())?
-        {
+        if theirs.floor > Timestamp::default() && !replica.standing.state().is_intact() {
             // This walk drops the surplus. The caller's walk then uses the original terms.
             let surplus = replace(&mut self.terms.surplus, Surplus::Dropped(theirs.floor));
             let walked = self.keyspaces(roots).await;
@@ -293,10 +295,7 @@ impl<'a> Exchange<'a> {
 
     /// Takes the interrupted walk with the peer if it has the same terms, or else begins a new one.
     fn resume_or_begin_walk(&self) -> Walk {
-        let mut terms = self.terms;
-        // The list of keepers changes whenever any replica starts, which voids no comparison.
-        terms.badge.suffix = None;
-
+        let terms = self.terms;
         let stopped = lock(&self.shared.walks).remove(&self.peer);
         match stopped {
             Some(walk) if walk.terms == terms => walk,
@@ -343,7 +342,7 @@ impl<'a> Exchange<'a> {
         // Do not copy from a joining peer: its own copy may have only the first keys so far.
         let may_copy = self.terms.fetches
             && self.replica.standing.is_joining()
-            && self.terms.badge.phase != Phase::Joining;
+            && self.terms.phase != Phase::Joining;
         let ours = self.replica.documents.index(name, |index| index.sum(Range::ALL).sum);
         may_copy && theirs != 0 && theirs != ours
     }
@@ -513,19 +512,15 @@ impl<'a> Exchange<'a> {
             self.transfer.fetch(name, ranges).await?;
         }
 
-        // The floor does not apply to own writes that were never handed over. Versions up to 0.1.4
-        // would refuse them.
+        // The floor does not apply to own writes that were never handed over.
         let state = self.replica.standing.state();
         let is_unsettled =
             |entry: &Entry| state.keepers().is_unsettled(state.own_id(), entry.version);
-        let is_upgraded = self.terms.badge.suffix.is_some();
 
         match self.terms.surplus {
             Surplus::Kept => {}
             Surplus::Sent(floor) => {
-                surplus.retain(|entry| {
-                    entry.version.stamp > floor || (is_upgraded && is_unsettled(entry))
-                });
+                surplus.retain(|entry| entry.version.stamp > floor || is_unsettled(entry));
                 for entries in surplus.chunks(BATCH_MAX) {
                     let keys = entries.iter().map(|entry| entry.key.clone()).collect();
                     self.transfer.push(name, keys).await?;

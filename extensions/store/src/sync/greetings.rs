@@ -67,9 +67,8 @@ impl Greetings {
     }
 }
 
-/// Returns the other live voters of the local data centre, except those of release 0.1.1 or 0.1.2.
+/// Returns the other live voters of the local data centre.
 fn local_voters(census: &Census<'_>) -> BTreeSet<NodeId> {
-    let current = census.voting_peers().filter(|peer| !peer.is_old);
-    let local = current.filter(|peer| peer.data_center == census.data_center);
+    let local = census.voting_peers().filter(|peer| peer.data_center == census.data_center);
     local.map(|peer| peer.id).collect()
 }

@@ -214,7 +214,7 @@ impl Janitor {
         }
 
         let badge = Badge::of(&reply.headers).ok()?;
-        let counts = badge.holder.is_some() && badge.votes_in(state.roster(), node);
+        let counts = badge.votes_in(state.roster(), node);
         if counts && reply.body.is_held { Some(reply.body.origin.turn.of_sender()) } else { None }
     }
 

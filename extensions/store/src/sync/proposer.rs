@@ -255,7 +255,7 @@ impl Proposer {
             vote.is_granted &= badge.votes_in(roster, id);
             Ok::<_, Status>((id, vote))
         };
-        let acceptors = replica.standing.census(|census| census.acceptors())?;
+        let acceptors = replica.standing.census(|census| census.voting())?;
         let mut asking: FuturesUnordered<_> = acceptors.into_iter().map(ask).collect();
 
         let mut granted = BTreeSet::new();

@@ -86,7 +86,6 @@ impl StoreService {
     fn admit_question(&self, cx: &Context) -> Result<Bounds, Status> {
         let bounds = self.admit(cx)?;
         if self.show_badge(cx)?.is_joining() {
-            // Release 0.1.2 reads only this header.
             cx.set_header(ledger::HEADER, b"j").map_err(unsent)?;
         }
         Ok(bounds)
@@ -318,15 +317,10 @@ impl Handler<Confirm> for StoreService {
 
 impl StoreService {
     /// Confirms a purge by raising the floor (the greatest purged timestamp) to `horizon`, and
-    /// returns whether it did. The sender `janitor` and this replica must vote in the same roster,
-    /// and no replica of an earlier release may be live (PROTOCOL.md §6.5.3).
+    /// returns whether it did. The sender `janitor` and this replica must vote in the same roster
+    /// (PROTOCOL.md §6.5.3).
     async fn confirm(&self, janitor: Sender, horizon: Timestamp) -> Result<bool, Failure> {
-        let may_ask = self.replica.standing.census(|census| {
-            janitor.badge.counts_in(census.roster(), janitor.id)
-                && janitor.badge.holder.is_some()
-                && !census.has_old_peers()
-        })?;
-        if !may_ask {
+        if !janitor.badge.counts_in(self.replica.standing.state().roster(), janitor.id) {
             return Ok(false);
         }
         self.replica.amend(|state| state.handle_confirm(&janitor.badge, horizon)).await

@@ -201,11 +201,9 @@ impl Shared {
     }
 
     /// Returns whether `level` depends on replicas that this one may not have discovered yet: for
-    /// `All`, without a roster, or while a replica of an earlier release is live.
+    /// `All`, or without a roster.
     fn is_unsure(&self, level: Consistency) -> bool {
-        let lacks_roster =
-            |census: &Census<'_>| !census.roster().exists() || census.has_old_peers();
-        level == Consistency::All || self.replica.standing.census(lacks_roster).unwrap_or(false)
+        level == Consistency::All || !self.replica.standing.state().roster().exists()
     }
 
     /// Returns whether the replica started less than one `timeout` ago. In that period, operations

@@ -111,9 +111,9 @@ async fn stay_in_touch(shared: &Shared, peer: NodeId) -> Result<(), Failure> {
     loop {
         let state = replica.standing.state();
         let until = replica.node()?.now().mono + shared.config.timeout;
-        let is_known = replica.standing.census(|census| {
-            census.peer(peer).is_some_and(|peer| !peer.is_old && peer.statement().is_some())
-        })?;
+        let is_known = replica
+            .standing
+            .census(|census| census.peer(peer).is_some_and(|peer| peer.statement().is_some()))?;
         let _failed = if is_known {
             peers::greet(replica, peer, until).await
         } else {

@@ -41,22 +41,28 @@ impl Honest {
         lying: usize,
         draw: impl FnMut(u64) -> u64 + Send + 'static,
     ) -> Self {
-        let lying = nodes.remove(lying);
         let mut stores = Vec::new();
         for node in &nodes {
             let extension = StoreExtension::new(MemoryStorage::new())
+                .replicas_at_least(nodes.len())
                 .timeout(SECOND)
                 .exchange_interval(SECOND)
                 .purge_interval(SECOND)
                 .purge_after(2 * SECOND);
             stores.push(node.add_extension(extension).await.expect("the node has no store"));
         }
-        // A store's only voter could erase it, so the honest replicas form the store before the
-        // liar joins.
         for store in &stores {
             store.ready().await.expect("the node runs");
         }
-        let liar = Liar::join(&lying, nodes.iter().map(Node::id), draw);
+
+        // The liar takes the seat of a real replica.
+        let replaced = stores.remove(lying);
+        let lying = nodes.remove(lying);
+        let storage = replaced.shared.replica.standing.badge().storage;
+        replaced.close().await;
+
+        let honest = stores.iter().map(|store| store.shared.replica.clone()).collect();
+        let liar = Liar::join(&lying, storage, honest, draw);
         let liar = liar.expect("the node has no store");
         let until = lying.now().mono + 30 * SECOND;
         while stores.iter().any(|store| store.replicas().len() != nodes.len()) {

@@ -71,7 +71,7 @@ fn repaired_replicas_take_writes() {
             let roster = Ledger { floor: Timestamp::MAX, ..Ledger::default() };
             storage.save_mark(ledger::MARK, roster.to_mark()).await.expect("it works");
             repair(&storage, node.now().wall).await?;
-            node.add_extension(crate::StoreExtension::new(storage).replicas(3)).await
+            node.add_extension(crate::StoreExtension::new(storage).replicas_at_least(3)).await
         };
         let (nodes, stores) = world.cluster_of(3, boot).await;
         let keyspace = stores.get(0).expect("it runs").keyspace("k").expect("a name");

@@ -40,8 +40,8 @@ fn voters_of_an_earlier_version_become_keepers() {
     );
     assert_eq!(
         with(&founder(), &[Votes(2)], 1, |census| open(census.state)),
-        [2, 3],
-        "none waits for it"
+        [1, 2, 3],
+        "a majority holds its roster"
     );
     let mut merged = founder();
     merged.handle_roster(&roster(9, DRAWN, &[4, 5]));
@@ -80,22 +80,16 @@ fn own_writes_are_unsettled_until_their_term_is_handed_over_or_released() {
 fn the_floor_refuses_no_document_of_an_intact_keeper() {
     let mut state = founder();
     let floor = Timestamp::from_raw(9);
-    let earlier =
-        |state: &State| Badge { suffix: None, ..state.badge(CatchUp::Done, &Config::default()) };
     state.handle_keepers(vec![record((3, 2, 1))]);
-    assert!(state.handle_confirm(&earlier(&state), floor));
     state.handle_roster(&roster(8, ORIGIN, &[1, 2]));
-    assert!(!state.handle_confirm(&earlier(&state), floor), "it has checked no receipt");
     let janitor = state.badge(CatchUp::Done, &Config::default());
     assert!(state.handle_confirm(&janitor, floor));
-    let keepers = state.keepers().digest();
-    let suffix = Suffix { keepers, term: 2, is_intact: true, may_found: true };
-    let badge = Badge { phase: Phase::Joining, holder: None, suffix: Some(suffix) };
+    let storage = voter(3).storage;
+    let badge = Badge { phase: Phase::Joining, storage, is_intact: true, ..janitor };
     assert_eq!(state.floor_for(id(3), &badge, 0), None);
     state.handle_keepers(vec![record((3, 2, 2))]);
     assert!(!state.handle_confirm(&janitor, floor), "its list is outdated");
     assert_eq!(state.floor_for(id(3), &badge, 0), Some(floor));
-    assert!(state.handle_confirm(&earlier(&state), floor));
 }
 
 #[test]

@@ -44,11 +44,10 @@ fn new_replica(number: u64, storage: StorageId) -> State {
 fn census<T>(state: &State, ask: impl FnOnce(&Census<'_>) -> T) -> T {
     let config = &Config::default();
     let data_center = site(3);
-    let holder = Some(Holder { storage: voter(3).storage, roster: state.roster().id() });
-    let badge = Badge { phase: Phase::Ready, holder, ..state.badge(CatchUp::Done, config) };
+    let storage = voter(3).storage;
+    let badge = Badge { phase: Phase::Ready, storage, ..state.badge(CatchUp::Done, config) };
     let heard = Heard { epoch: 1, badge, statement: None, was_joining: false };
-    let peer =
-        Peer { id: id(3), data_center, is_old: false, says_joining: false, heard: Some(&heard) };
+    let peer = Peer { id: id(3), data_center, says_joining: false, heard: Some(&heard) };
     ask(&Census { state, config, data_center, peers: vec![peer] })
 }
 

@@ -41,7 +41,7 @@ pub enum RedbError {
     /// The writer thread has ended, so the storage cannot write.
     Stopped,
     /// Any other error from redb.
-    Other(Arc<redb::Error>),
+    Other(Arc<dyn std::error::Error + Send + Sync>),
     /// The disk has filled, and the storage does not recover while this path does not lead to its
     /// file. The call had no effect.
     Gone(Arc<Path>),
@@ -70,14 +70,13 @@ impl RedbError {
             {
                 Self::NotAStore
             }
-            OpenError::Database(error) => error.into(),
+            OpenError::Database(error) => Self::of_redb(error),
         }
     }
-}
 
-impl From<redb::Error> for RedbError {
-    fn from(error: redb::Error) -> Self {
-        match error {
+    /// Converts an error of redb. An impl of `From` would make redb's version a part of the API.
+    pub(super) fn of_redb(error: impl Into<redb::Error>) -> Self {
+        match error.into() {
             redb::Error::DatabaseAlreadyOpen | redb::Error::LockProtocolMismatch => Self::InUse,
             redb::Error::UpgradeRequired(found) => Self::RedbFormat { found },
             // redb reports a newer format as corruption. Only the message tells the two apart.
@@ -109,19 +108,6 @@ impl From<io::Error> for RedbError {
         Self::Io(Arc::new(error))
     }
 }
-
-/// Implements `From` for each of redb's specific error types, by way of `redb::Error`.
-macro_rules! from_redb {
-    ($($error:ident)*) => {
-        $(impl From<redb::$error> for RedbError {
-            fn from(error: redb::$error) -> Self {
-                redb::Error::from(error).into()
-            }
-        })*
-    };
-}
-
-from_redb! { CommitError StorageError TableError TransactionError }
 
 impl fmt::Display for RedbError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

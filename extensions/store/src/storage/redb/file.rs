@@ -49,19 +49,19 @@ impl StoreFile {
     /// still serve reads from its cache, which may lack a commit that the disk has kept.
     pub(super) fn read<T>(
         &self,
-        read: impl FnOnce(&Database) -> Result<T, RedbError>,
+        read: impl FnOnce(&Database) -> Result<T, redb::Error>,
     ) -> Result<T, RedbError> {
         let State::Open(database) = &*self.state() else { return Err(RedbError::Failed) };
         if !database.is_merely_full() {
             self.check()?;
         }
-        read(database).inspect_err(|error| self.note(error))
+        read(database).map_err(RedbError::of_redb).inspect_err(|error| self.note(error))
     }
 
     /// Runs `write`, unless the disk has failed. `RedbError::Failed` means that it has not run.
     pub(super) fn write(
         &self,
-        write: impl FnOnce(&Database) -> Result<(), RedbError>,
+        write: impl FnOnce(&Database) -> Result<(), redb::Error>,
     ) -> Result<(), RedbError> {
         self.check()?;
 
@@ -74,7 +74,7 @@ impl StoreFile {
         }
 
         let State::Open(database) = &*self.state() else { return Err(RedbError::Failed) };
-        match write(database).inspect_err(|error| self.note(error)) {
+        match write(database).map_err(RedbError::of_redb).inspect_err(|error| self.note(error)) {
             // The write has run, so its error must not claim that it had no effect.
             Err(RedbError::Failed) => Err(io::Error::other(RedbError::Failed).into()),
             result => result,
@@ -119,7 +119,7 @@ impl StoreFile {
                 let space = database.check_space();
                 *state = State::Open(database);
                 // Writes stay refused while the disk is full, or they would use up the reserve.
-                space?;
+                space.map_err(RedbError::of_redb)?;
                 *lock(&self.refusal) = None;
                 Ok(())
             }
@@ -161,7 +161,7 @@ impl StoreFile {
 fn finish_opening(opened: Result<Database, OpenError<RedbError>>) -> Result<Database, RedbError> {
     let mut database = opened.map_err(RedbError::at_open)?;
     // A checkpoint does not record its progress, so writes would wait while it is repeated.
-    database.empty(Recent::removals_first)?;
-    database.compact_if(layout::is_nearly_empty)?;
+    database.empty(Recent::removals_first).map_err(RedbError::of_redb)?;
+    database.compact_if(layout::is_nearly_empty).map_err(RedbError::of_redb)?;
     Ok(database)
 }

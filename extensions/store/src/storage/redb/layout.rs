@@ -38,22 +38,40 @@ const COMPACTED_LEN_MIN: u64 = 2 << 20;
 /// Creates the store's tables in an empty database, or checks the format version of an existing
 /// one. Fails if the version differs or the tables belong to another program.
 pub(super) fn prepare(database: &Database) -> Result<(), RedbError> {
+    match contents(database).map_err(RedbError::of_redb)? {
+        Contents::Nothing => create_tables(database).map_err(RedbError::of_redb),
+        Contents::Store { format: FORMAT } => Ok(()),
+        Contents::Store { format } => Err(RedbError::Format { found: format, known: FORMAT }),
+        Contents::Foreign => Err(RedbError::NotAStore),
+    }
+}
+
+/// The kind of tables that a database has.
+enum Contents {
+    Nothing,
+    Store {
+        format: u64,
+    },
+    /// The tables belong to another program.
+    Foreign,
+}
+
+fn contents(database: &Database) -> Result<Contents, redb::Error> {
     let reads = database.begin_read()?;
     let mut tables = reads.list_tables()?;
     if tables.any(|table| table.name() == HEAD.name()) {
         let found = reads.open_table(HEAD)?.get(FORMAT_ENTRY)?.map(|found| found.value());
-        return match found {
-            Some(FORMAT) => Ok(()),
-            Some(found) => Err(RedbError::Format { found, known: FORMAT }),
-            None => Err(RedbError::NotAStore),
-        };
+        return Ok(found.map_or(Contents::Foreign, |format| Contents::Store { format }));
     }
 
     // Without the table `HEAD`, any other table belongs to another program.
     if reads.list_tables()?.next().is_some() || reads.list_multimap_tables()?.next().is_some() {
-        return Err(RedbError::NotAStore);
+        return Ok(Contents::Foreign);
     }
+    Ok(Contents::Nothing)
+}
 
+fn create_tables(database: &Database) -> Result<(), redb::Error> {
     let mut writes = database.begin_write()?;
     // After a commit with one phase, redb adopts any newer one that it can read. A failed sync may
     // have left that one only in the page cache, so a power cut would damage the file.
@@ -97,13 +115,13 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(reads: &ReadTransaction) -> Result<Self, RedbError> {
+    pub(super) fn new(reads: &ReadTransaction) -> Result<Self, redb::Error> {
         Ok(Self { versions: reads.open_table(VERSIONS)?, values: reads.open_table(VALUES)? })
     }
 
     /// Returns the sorted names of the keyspaces. It seeks past each keyspace, so it reads one row
     /// per name.
-    pub(super) fn keyspaces(&self) -> Result<Vec<String>, RedbError> {
+    pub(super) fn keyspaces(&self) -> Result<Vec<String>, redb::Error> {
         let mut names: Vec<String> = Vec::new();
         let mut from = String::new();
         while let Some(first) = self.versions.range((from.as_str(), &[][..])..)?.next() {
@@ -123,7 +141,7 @@ impl Reader {
         after: Option<&Key>,
         max: usize,
         is_wanted: impl Fn(&Key) -> bool,
-    ) -> Result<Vec<Entry>, RedbError> {
+    ) -> Result<Vec<Entry>, redb::Error> {
         let from = match after {
             Some(key) => Bound::Excluded((keyspace, key.as_bytes())),
             None => Bound::Included((keyspace, &[][..])),
@@ -138,7 +156,7 @@ impl Reader {
             }
 
             let key =
-                Key::try_from(key).map_err(|error| RedbError::Corrupt(error.to_string().into()))?;
+                Key::try_from(key).map_err(|error| redb::Error::Corrupted(error.to_string()))?;
             let (version, is_tombstone) = version(held.value());
             if is_wanted(&key) {
                 entries.push(Entry { key, version, is_tombstone });
@@ -147,7 +165,7 @@ impl Reader {
         Ok(entries)
     }
 
-    pub(super) fn get(&self, keyspace: &str, key: &Key) -> Result<Option<Document>, RedbError> {
+    pub(super) fn get(&self, keyspace: &str, key: &Key) -> Result<Option<Document>, redb::Error> {
         let place = (keyspace, key.as_bytes());
         let Some(held) = self.versions.get(place)? else { return Ok(None) };
         let (version, is_tombstone) = version(held.value());
@@ -157,17 +175,21 @@ impl Reader {
 
         let value = self.values.get(place)?;
         let value =
-            value.ok_or_else(|| RedbError::Corrupt("a version without its value".into()))?;
+            value.ok_or_else(|| redb::Error::Corrupted("a version without its value".into()))?;
         let bytes = Bytes::copy_from_slice(value.value());
         Ok(Some(Document { version, value: Some(bytes) }))
     }
 
-    pub(super) fn version(&self, keyspace: &str, key: &Key) -> Result<Option<Version>, RedbError> {
+    pub(super) fn version(
+        &self,
+        keyspace: &str,
+        key: &Key,
+    ) -> Result<Option<Version>, redb::Error> {
         Ok(self.versions.get((keyspace, key.as_bytes()))?.map(|held| version(held.value()).0))
     }
 }
 
-pub(super) fn mark(reads: &ReadTransaction, name: &str) -> Result<Option<Bytes>, RedbError> {
+pub(super) fn mark(reads: &ReadTransaction, name: &str) -> Result<Option<Bytes>, redb::Error> {
     Ok(reads.open_table(MARKS)?.get(name)?.map(|mark| Bytes::copy_from_slice(mark.value())))
 }
 

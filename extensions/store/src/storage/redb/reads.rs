@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
 use chinwag::Bytes;
+use redb::Error;
 
-use super::error::RedbError;
 use super::layout::{self, Reader};
 use super::recent::Database;
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
 
 /// Returns the sorted names of the keyspaces that have a key.
-pub(super) fn keyspaces(database: &Database) -> Result<Vec<String>, RedbError> {
+pub(super) fn keyspaces(database: &Database) -> Result<Vec<String>, Error> {
     let mut candidates = BTreeSet::new();
     let reads = database.read(|recent| candidates.extend(recent.keyspaces.keys().cloned()))?;
     candidates.extend(Reader::new(&reads)?.keyspaces()?);
@@ -33,7 +33,7 @@ pub(super) fn scan(
     keyspace: &str,
     after: Option<&Key>,
     max: usize,
-) -> Result<Vec<Entry>, RedbError> {
+) -> Result<Vec<Entry>, Error> {
     let mut changed = BTreeMap::new();
     let reads = database.read(|recent| {
         let Some(documents) = recent.keyspaces.get(keyspace) else { return };
@@ -75,7 +75,7 @@ pub(super) fn documents(
     database: &Database,
     keyspace: &str,
     keys: &[Key],
-) -> Result<Vec<Option<Document>>, RedbError> {
+) -> Result<Vec<Option<Document>>, Error> {
     let places = Vec::from_iter(keys.iter().map(|key| (keyspace, key)));
     // A value is copied, so that a caller who keeps it does not keep its whole record.
     let copy = |document: &Document| Document {
@@ -89,11 +89,11 @@ pub(super) fn documents(
 pub(super) fn versions(
     database: &Database,
     places: &[(&str, &Key)],
-) -> Result<Vec<Option<Version>>, RedbError> {
+) -> Result<Vec<Option<Version>>, Error> {
     look_up(database, places, |document| document.version, Reader::version)
 }
 
-pub(super) fn mark(database: &Database, name: &str) -> Result<Option<Bytes>, RedbError> {
+pub(super) fn mark(database: &Database, name: &str) -> Result<Option<Bytes>, Error> {
     let mut mark = None;
     let reads = database.read(|recent| {
         if mark.is_none() {
@@ -109,8 +109,8 @@ fn look_up<T>(
     database: &Database,
     places: &[(&str, &Key)],
     from_journal: impl Fn(&Document) -> T,
-    from_tables: impl Fn(&Reader, &str, &Key) -> Result<Option<T>, RedbError>,
-) -> Result<Vec<Option<T>>, RedbError> {
+    from_tables: impl Fn(&Reader, &str, &Key) -> Result<Option<T>, Error>,
+) -> Result<Vec<Option<T>>, Error> {
     let mut changes = vec![None; places.len()];
     let reads = database.read(|recent| {
         for (change, &(keyspace, key)) in changes.iter_mut().zip(places) {

@@ -46,7 +46,7 @@ impl Write {
     }
 
     /// Returns whether this write may use the journal's last room on a full disk.
-    fn is_urgent(&self, database: &Database) -> Result<bool, RedbError> {
+    fn is_urgent(&self, database: &Database) -> Result<bool, redb::Error> {
         Ok(match self {
             Self::Merge { documents, .. } => {
                 documents.iter().all(|(_, document)| document.is_tombstone())
@@ -76,7 +76,7 @@ impl Write {
         &'a self,
         versions: &mut BTreeMap<(&'a str, &'a Key), Option<Version>>,
         body: &mut Vec<u8>,
-    ) -> Result<(), RedbError> {
+    ) -> Result<(), redb::Error> {
         match self {
             Self::Merge { keyspace, documents } => {
                 for (key, document) in documents {
@@ -154,7 +154,7 @@ fn gather(first: Job, jobs: &Receiver<Job>) -> Vec<Job> {
 /// Commits all jobs of `group` in one transaction. If one job fails, none is committed: the cause
 /// is the disk, so the others would fail too. Only one call may run at a time, because it compares
 /// versions before it commits.
-fn commit(database: &Database, group: &[Job]) -> Result<(), RedbError> {
+fn commit(database: &Database, group: &[Job]) -> Result<(), redb::Error> {
     if group.is_empty() {
         return Ok(());
     }
@@ -163,7 +163,7 @@ fn commit(database: &Database, group: &[Job]) -> Result<(), RedbError> {
     if let Err(lack_of_space) = database.check_space() {
         for job in group {
             if !job.write.is_urgent(database)? {
-                return Err(lack_of_space.into());
+                return Err(lack_of_space);
             }
         }
     }
@@ -178,8 +178,8 @@ fn commit(database: &Database, group: &[Job]) -> Result<(), RedbError> {
 
     // A replica cannot start without saving a mark, so documents must leave room for that.
     if versions.is_empty() {
-        Ok(database.commit(body.into())?)
+        database.commit(body.into())
     } else {
-        Ok(database.commit_leaving_reserve(body.into())?)
+        database.commit_leaving_reserve(body.into())
     }
 }

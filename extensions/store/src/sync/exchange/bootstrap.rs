@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use chinwag::{Code, Status};
+use chinwag::Status;
 
 use super::Exchange;
 use super::transfer::not_allowed;
@@ -28,12 +28,7 @@ impl Exchange<'_> {
             let from = after.as_ref().map(|key| key.as_bytes().to_vec());
             let ticket = replica.documents.ticket()?;
             let scan = Scan { keyspace: name.to_owned(), after: from, held: held as u64 };
-            let reply = match self.transfer.ask(&scan).await {
-                // The peer runs an earlier release without `Scan`. The comparison fetches
-                // everything.
-                Err(status) if status.code == Code::UnknownMethod => return Ok(()),
-                reply => reply?,
-            };
+            let reply = self.transfer.ask(&scan).await?;
 
             let documents =
                 wire::documents_up_to(SCANNED_MAX, &reply.documents, &replica.bounds()?);

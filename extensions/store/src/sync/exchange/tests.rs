@@ -8,11 +8,30 @@ use super::transfer::TOO_LONG;
 use super::*;
 use crate::limits::EXCHANGE_TIMEOUTS_MAX;
 use crate::replica::wire::{
-    Compared, Doc, Fetch, Fetched, FreshnessClaim, ReadTurn, Replicate, Roots, RootsReply, Ticket,
+    Compared, Doc, Fetch, Fetched, FreshnessClaim, ReadTurn, Replicate, Roots, RootsReply, Scan,
+    Scanned, Ticket,
 };
+use crate::roster::badge;
 use crate::roster::claims::later;
 use crate::roster::ledger::{self, Ledger};
 use crate::{Consistency, Document, MemoryStorage, Storage, Store, StoreExtension};
+
+/// Returns the badge of a fake peer in `phase`, which has the roster and the keepers of `store`.
+fn badge_beside(store: &Store, phase: Phase) -> Badge {
+    Badge { phase, storage: StorageId(2), term: 0, ..store.shared.replica.standing.badge() }
+}
+
+/// Sets that badge on the reply to `cx`.
+fn show_badge(cx: &Context, store: &Store, phase: Phase) {
+    cx.set_header(badge::HEADER, &badge_beside(store, phase).to_header()).expect("it is short");
+}
+
+/// Returns the answer to `Scan` that leaves all documents to the comparison.
+fn nothing_scanned() -> Scanned {
+    let turn = ReadTurn { epoch: 1, count: 1 }.into();
+    let origin = FreshnessClaim { turn, cleansed: 0.into(), ticket: Ticket::default() };
+    Scanned { origin, documents: Vec::new(), last: None, total: 0 }
+}
 
 /// How a peer answers wrongly.
 #[derive(Clone, Copy, Debug)]
@@ -43,17 +62,18 @@ const LIES: [Lie; 10] = [
 ];
 
 /// A fake store service that gives invalid answers.
-struct Liar(Lie);
+struct Liar(Lie, Store);
 
 impl Service for Liar {
     const NAME: &'static str = StoreService::NAME;
     fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Roots>().add::<Compare>().add::<Fetch>();
+        methods.add::<Roots>().add::<Compare>().add::<Fetch>().add::<Scan>();
     }
 }
 
 impl Handler<Roots> for Liar {
-    async fn handle(&self, _: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
+    async fn handle(&self, cx: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
+        show_badge(cx, &self.1, Phase::Ready);
         let count = if matches!(self.0, Lie::Keyspaces) { 1_000 } else { 1 };
         let name = |at: usize| {
             if matches!(self.0, Lie::Name) { String::new() } else { "k".repeat(at + 1) }
@@ -66,7 +86,8 @@ impl Handler<Roots> for Liar {
 }
 
 impl Handler<Compare> for Liar {
-    async fn handle(&self, _: &Context, asked: View<Compare>) -> Result<Vec<Compared>, Status> {
+    async fn handle(&self, cx: &Context, asked: View<Compare>) -> Result<Vec<Compared>, Status> {
+        show_badge(cx, &self.1, Phase::Ready);
         Ok(match self.0 {
             Lie::Answers => Vec::new(),
             Lie::Sums => vec![Compared::Children(vec![1; 15]); asked.ranges.len()],
@@ -89,8 +110,16 @@ impl Handler<Compare> for Liar {
     }
 }
 
+impl Handler<Scan> for Liar {
+    async fn handle(&self, cx: &Context, _: View<Scan>) -> Result<Scanned, Status> {
+        show_badge(cx, &self.1, Phase::Ready);
+        Ok(nothing_scanned())
+    }
+}
+
 impl Handler<Fetch> for Liar {
-    async fn handle(&self, _: &Context, _: View<Fetch>) -> Result<Fetched, Status> {
+    async fn handle(&self, cx: &Context, _: View<Fetch>) -> Result<Fetched, Status> {
+        show_badge(cx, &self.1, Phase::Ready);
         let stamp = if matches!(self.0, Lie::Documents) { 0_u64 } else { 5 };
         let more = match self.0 {
             Lie::Beyond => Some((9, None)),
@@ -111,11 +140,11 @@ fn a_peer_that_answers_nonsense_is_given_up() {
     for lie in LIES {
         check(0..1, |world| async move {
             let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
-            nodes[1].add_service(Liar(lie)).expect("added");
             let store = nodes[0]
                 .add_extension(StoreExtension::new(MemoryStorage::new()))
                 .await
                 .expect("it starts");
+            nodes[1].add_service(Liar(lie, store.clone())).expect("added");
             let keyspace = store.keyspace("k").expect("a name");
             for key in 0..100_u64 {
                 keyspace.put(key, "to stay", Consistency::None).await.expect("local");
@@ -157,7 +186,7 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
     check(0..5, |world| async move {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), AddServiceError>(())).await;
         nodes[2].add_service(Refusing).expect("added");
-        nodes[2].set_metadata_entry(crate::replica::members::KEY, "1").expect("room");
+        nodes[2].set_metadata_entry(crate::replica::members::KEY, "2").expect("room");
         let open = async |node: &Node| {
             let extension = StoreExtension::new(MemoryStorage::new()).exchange_interval(secs(1));
             node.add_extension(extension).await.expect("it starts")
@@ -170,7 +199,8 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
             FreshnessClaim { turn: turn.into(), cleansed: 0.into(), ticket: Ticket::default() };
         let doc = Doc { key: vec![1], stamp: 7.into(), node: 3, value: Some(vec![7]) };
         let message = Replicate { origin, keyspace: "k".into(), documents: vec![doc] };
-        nodes[2].client::<StoreService>(1).call(&message).await.expect("taken");
+        let client = nodes[2].client::<StoreService>(1);
+        peers::send(&client, &message, badge_beside(&one, Phase::Ready)).await.expect("taken");
         assert_eq!(one.stats().documents, 1);
         world.run_for(secs(10)).await;
         assert_eq!(two.stats().documents, 1, "{:?}", two.stats());
@@ -184,7 +214,7 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
 fn a_document_of_tomorrow_waits_alone() {
     check(0..3, |world| async move {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), AddServiceError>(())).await;
-        nodes[2].set_metadata_entry(crate::replica::members::KEY, "1").expect("room");
+        nodes[2].set_metadata_entry(crate::replica::members::KEY, "2").expect("room");
         let open = async |node: &Node| {
             let extension = StoreExtension::new(MemoryStorage::new()).exchange_interval(secs(1));
             node.add_extension(extension).await.expect("it starts")
@@ -203,7 +233,8 @@ fn a_document_of_tomorrow_waits_alone() {
         };
         let documents = vec![doc(1, 7), doc(2, tomorrow.get()), doc(3, 7)];
         let message = Replicate { origin, keyspace: "k".into(), documents };
-        nodes[2].client::<StoreService>(1).call(&message).await.expect("taken");
+        let client = nodes[2].client::<StoreService>(1);
+        peers::send(&client, &message, badge_beside(&one, Phase::Ready)).await.expect("taken");
         assert_eq!(one.stats().documents, 3);
         // With its clock 30 s behind, host 1 sees document 2 as beyond `STAMP_AHEAD_MAX`.
         world.now_goes_wrong().lasting(secs(60)).clock(1, chinwag_sim::step_back(secs(30)));
@@ -216,24 +247,33 @@ fn a_document_of_tomorrow_waits_alone() {
 }
 
 /// A fake replica that answers each fetch slowly with one new document, and always claims more.
-struct Dripping(Node);
+struct Dripping(Node, Store);
 
 impl Service for Dripping {
     const NAME: &'static str = StoreService::NAME;
     fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Roots>().add::<Fetch>();
+        methods.add::<Roots>().add::<Fetch>().add::<Scan>();
     }
 }
 
 impl Handler<Roots> for Dripping {
-    async fn handle(&self, _: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
+    async fn handle(&self, cx: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
+        show_badge(cx, &self.1, Phase::Ready);
         let roster = Ledger::default().to_claim(self.0.now().wall);
         Ok(RootsReply { roster, roots: vec![("k".to_owned(), 7)] })
     }
 }
 
+impl Handler<Scan> for Dripping {
+    async fn handle(&self, cx: &Context, _: View<Scan>) -> Result<Scanned, Status> {
+        show_badge(cx, &self.1, Phase::Ready);
+        Ok(nothing_scanned())
+    }
+}
+
 impl Handler<Fetch> for Dripping {
-    async fn handle(&self, _: &Context, asked: View<Fetch>) -> Result<Fetched, Status> {
+    async fn handle(&self, cx: &Context, asked: View<Fetch>) -> Result<Fetched, Status> {
+        show_badge(cx, &self.1, Phase::Ready);
         let place = |key: Key| (hash_of(&key), key);
         let after = asked.after.as_ref().map(|key| place(wire::key(key).expect("it was a key")));
         let next =
@@ -253,9 +293,9 @@ impl Handler<Fetch> for Dripping {
 fn a_peer_that_always_has_more_holds_no_exchange_for_ever() {
     check(0..1, |world| async move {
         let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
-        nodes[1].add_service(Dripping(nodes[1].clone())).expect("added");
         let extension = StoreExtension::new(MemoryStorage::new()).timeout(secs(1));
         let store = nodes[0].add_extension(extension).await.expect("it starts");
+        nodes[1].add_service(Dripping(nodes[1].clone(), store.clone())).expect("added");
         let begun = world.now();
         let error = Exchange::run(&store.shared, nodes[1].id(), Purpose::Equalise).await;
         assert_eq!(error.expect_err("it does not end").message, TOO_LONG);
@@ -265,7 +305,7 @@ fn a_peer_that_always_has_more_holds_no_exchange_for_ever() {
     });
 }
 
-/// Returns a storage with a document for each key, and no saved join phase, as in early releases.
+/// Returns a storage with a document for each key, and no saved join phase, as in an old store.
 async fn filled(keys: impl Iterator<Item = u64>, stamp: u64) -> MemoryStorage {
     let version = Version { stamp: Timestamp::from_raw(stamp), node: 1.into() };
     let documents = keys.map(|key| (key.into(), Document { version, value: Some("x".into()) }));
@@ -274,7 +314,7 @@ async fn filled(keys: impl Iterator<Item = u64>, stamp: u64) -> MemoryStorage {
     storage
 }
 
-/// Opens a store on each of two nodes. Under an earlier release, the second has purged without the
+/// Opens a store on each of two nodes. In an old store, the second has purged without the
 /// first.
 async fn forgotten_and_other(world: &World, storages: [MemoryStorage; 2]) -> [Store; 2] {
     let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
@@ -333,9 +373,9 @@ fn an_exchange_goes_on_where_the_last_one_has_stopped() {
 fn a_peer_that_is_emptied_meanwhile_ends_the_exchange() {
     check(0..1, |world| async move {
         let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
-        nodes[1].add_service(Emptied).expect("added");
         let extension = StoreExtension::new(filled(0..10, 1).await);
         let store = nodes[0].add_extension(extension).await.expect("it starts");
+        nodes[1].add_service(Emptied(store.clone())).expect("added");
         let error = Exchange::run(&store.shared, nodes[1].id(), Purpose::Equalise)
             .await
             .expect_err("it is emptied");
@@ -343,7 +383,7 @@ fn a_peer_that_is_emptied_meanwhile_ends_the_exchange() {
     });
 }
 
-struct Emptied;
+struct Emptied(Store);
 
 impl Service for Emptied {
     const NAME: &'static str = StoreService::NAME;
@@ -353,7 +393,8 @@ impl Service for Emptied {
 }
 
 impl Handler<Roots> for Emptied {
-    async fn handle(&self, _: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
+    async fn handle(&self, cx: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
+        show_badge(cx, &self.0, Phase::Ready);
         let roster = Ledger::default().to_claim(WallTime::from_nanos(0));
         Ok(RootsReply { roster, roots: vec![("k".to_owned(), 7)] })
     }
@@ -361,7 +402,7 @@ impl Handler<Roots> for Emptied {
 
 impl Handler<Compare> for Emptied {
     async fn handle(&self, cx: &Context, _: View<Compare>) -> Result<Vec<Compared>, Status> {
-        cx.set_header(ledger::HEADER, b"j").expect("short");
+        show_badge(cx, &self.0, Phase::Joining);
         Ok(vec![Compared::Listed(Vec::new())])
     }
 }

@@ -185,9 +185,8 @@ impl<'a> Transfer<'a> {
     fn body_of<M: Message>(&self, reply: Reply<M>) -> Result<Received<M::Reply>, Status> {
         let then = self.badge;
         let now = self.replica.checked(Badge::of(&reply.headers))?;
-        let storage = |badge: Badge| badge.holder.map(|holder| holder.storage);
         let has_begun_joining = now.is_joining() && !then.is_joining();
-        if storage(now) != storage(then) || has_begun_joining {
+        if now.storage != then.storage || has_begun_joining {
             return Err(Status::new(Code::AppError, EMPTIED));
         }
         Ok(reply.body)

@@ -10,8 +10,10 @@ use crate::model::limits::{
 use crate::replica::wire::{
     ArchivedReplicateReply, Freshness, FreshnessClaim, MotionClaim, Named, ReadTurn, Ticket,
 };
-use crate::roster::RosterClaim;
+use crate::roster::badge::Phase;
 use crate::roster::ledger::{Absence, AbsenceClaim, Ledger};
+use crate::roster::{Origin, RosterClaim, RosterId, StorageId};
+use crate::sync::peers;
 use crate::{Consistency, Keyspace, MemoryStorage, Store, StoreExtension, Version, WriteError};
 use chinwag::protocol::time::WallTime;
 
@@ -21,6 +23,17 @@ struct Stranger {
     epoch: Epoch,
 }
 
+/// The badge of a ready replica that holds no roster.
+const STRANGER: Badge = Badge {
+    phase: Phase::Ready,
+    storage: StorageId(1),
+    roster: RosterId { number: 0, origin: Origin(0), digest: 0 },
+    keepers: 0,
+    term: 0,
+    is_intact: false,
+    may_found: false,
+};
+
 impl Stranger {
     async fn call<M: chinwag::messages::Message>(
         &self,
@@ -29,7 +42,7 @@ impl Stranger {
     where
         StoreService: Handler<M>,
     {
-        self.client.call(message).await
+        Ok(peers::send(&self.client, message, STRANGER).await?.body)
     }
 
     fn origin(&self, count: u64, ticket: Ticket) -> FreshnessClaim {
@@ -63,7 +76,9 @@ async fn stores_and_stranger(
     let keyspace = stores[0].keyspace("k").expect("a name");
     keyspace.delete_many([0_u64; 0], Consistency::All).await.expect("all are there");
     if is_replica {
-        nodes[count].set_metadata_entry(members::KEY, "1").expect("there is room");
+        nodes[count]
+            .set_metadata_entry(members::KEY, members::value(false))
+            .expect("there is room");
     }
     let seen = count - 1 + usize::from(is_replica);
     let until = world.now() + secs(30);
@@ -509,7 +524,7 @@ fn a_key_is_superseded_once() {
 
 /// PROTOCOL.md §6.5.3: a replica confirms a purge only for a voter with the same roster.
 #[test]
-fn a_replica_of_an_earlier_release_has_no_purge_confirmed() {
+fn a_replica_that_does_not_vote_has_no_purge_confirmed() {
     check(0..1, |world| async move {
         let (stores, stranger) = stores_and_stranger(&world, 3, true).await;
         let absence = Absence { generation: 1, horizon: Timestamp::from_raw(6) };
@@ -551,7 +566,11 @@ fn a_motion_beyond_the_limits_changes_nothing() {
         let request = stranger.client.request::<Agree>(&greeting).header(badge::HEADER, b"r1");
         let refused = request.expect("it is short").send().await.expect_err("it is cut short");
         assert!(refused.message.contains("the header `roster`"), "{refused}");
-        assert_eq!((store.stats().refused, store.shared.replica.standing.state()), (5, before));
+        let refused = stranger.client.call(&greeting).await.expect_err("it has no badge");
+        assert!(refused.message.contains("the header `roster`"), "{refused}");
+        let refused = stranger.call(&greeting).await.expect_err("it names no request");
+        assert!(refused.message.contains("the header `request`"), "{refused}");
+        assert_eq!((store.stats().refused, store.shared.replica.standing.state()), (7, before));
     });
 }
 
@@ -590,7 +609,7 @@ fn a_replica_has_a_floor_once_it_was_asked_for_receipts() {
         let wall = world.node(1).expect("it runs").now().wall;
         let roots = Roots { roster: ledger::Ledger::default().to_claim(wall) };
         let reply = stranger.call(&roots).await.expect("an answer");
-        let statement = reply.roster.check(&Bounds::at(wall), None).expect("it is valid");
+        let statement = reply.roster.check(&Bounds::at(wall), b"").expect("it is valid");
         assert_eq!(statement.floor, Timestamp::from_raw(1));
     });
 }
