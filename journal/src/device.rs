@@ -216,7 +216,7 @@ macro_rules! forward_locks {
 pub(crate) use forward_locks;
 
 /// redb's part of the file, from `start` on. Its locks are not shifted, so they cover the journal
-/// too, and exclude releases that know no journal.
+/// too.
 #[derive(Debug)]
 pub(crate) struct DatabasePart {
     pub(crate) device: Arc<Device>,

@@ -65,21 +65,14 @@ impl LogFault {
         match error {
             OpenError::Format(found) => Self::Format { found: found.into(), known: FORMAT.into() },
             OpenError::Refused(fault) => fault,
-            OpenError::Database(error) => error.into(),
+            OpenError::Database(error) => Self::of_redb(error),
         }
     }
-}
 
-impl From<io::Error> for LogFault {
-    fn from(error: io::Error) -> Self {
-        Self::Io(Arc::new(error))
-    }
-}
-
-impl From<redb::Error> for LogFault {
-    fn from(error: redb::Error) -> Self {
+    /// Converts an error of redb. An impl of `From` would make redb's version part of the API.
+    pub(super) fn of_redb(error: impl Into<redb::Error>) -> Self {
         use redb::Error::*;
-        match error {
+        match error.into() {
             DatabaseAlreadyOpen | LockProtocolMismatch => Self::InUse,
             // redb returns this error when the file lacks its magic number.
             Io(error) if error.kind() == io::ErrorKind::InvalidData => Self::NotALog,
@@ -94,14 +87,8 @@ impl From<redb::Error> for LogFault {
     }
 }
 
-macro_rules! from_redb {
-    ($($error:ident)*) => {$(
-        impl From<redb::$error> for LogFault {
-            fn from(error: redb::$error) -> Self {
-                redb::Error::from(error).into()
-            }
-        }
-    )*};
+impl From<io::Error> for LogFault {
+    fn from(error: io::Error) -> Self {
+        Self::Io(Arc::new(error))
+    }
 }
-
-from_redb! { CommitError DatabaseError StorageError TableError TransactionError }

@@ -40,7 +40,10 @@ pub(super) fn open(path: &Path, head: Option<Head>) -> Result<Database, LogFault
 
 /// Opens the existing log at `path`. Tries again for a while if the file is in use.
 fn open_when_unlocked(path: &Path) -> Result<Database, LogFault> {
-    let open_once = || tables::open(Medium::file(path)?, tables::CACHE_LEN);
+    let open_once = || {
+        let medium = Medium::file(path).map_err(LogFault::of_redb)?;
+        tables::open(medium, tables::CACHE_LEN)
+    };
 
     let mut database = open_once();
     for _ in 1..LOCK_ATTEMPTS {
@@ -98,7 +101,7 @@ fn temporary_name(path: &Path) -> PathBuf {
 
 /// Writes a log with `changes` into the empty `file`, and closes it.
 fn write_log(file: File, head: Option<Head>, changes: &[Change]) -> Result<(), LogFault> {
-    let backend = FileBackend::new(file)?;
+    let backend = FileBackend::new(file).map_err(LogFault::of_redb)?;
     tables::create_and_close(backend, head, changes)
 }
 
@@ -135,7 +138,7 @@ fn create_as_private_as(path: &Path, source: &Path) -> std::io::Result<File> {
 /// Returns the bytes of the log at `path`, unless a replica has it open. Blocks the calling thread.
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, LogFault> {
     // Take only the lock. A read-only database would parse pages that it has not checked.
-    let lock = FileBackend::new(File::open(path)?)?;
+    let lock = FileBackend::new(File::open(path)?).map_err(LogFault::of_redb)?;
     // An error means that the file system has no locks.
     if let Ok(false) = lock.try_lock_shared_range(Unbounded, Unbounded) {
         return Err(LogFault::InUse);

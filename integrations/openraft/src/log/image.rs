@@ -8,7 +8,7 @@ use redb::StorageBackend;
 
 use super::executor::Executor;
 use super::tables::{self, Change, Mark, StoredSnapshot};
-use super::{LogError, RedbLog};
+use super::{LogError, LogFault, RedbLog};
 use crate::lock;
 
 impl RedbLog {
@@ -23,7 +23,7 @@ impl RedbLog {
 
         let build = move || {
             let memory = Memory::default();
-            drop(tables::create(memory.clone(), None, &changes)?);
+            drop(tables::create(memory.clone(), None, &changes).map_err(LogFault::of_redb)?);
             let bytes = std::mem::take(&mut *lock(&memory.0));
             Ok(bytes.into())
         };

@@ -61,8 +61,8 @@ const HALF_LEN: u32 = 256 << 10;
 /// An entry is acknowledged when it is synced. Entries that arrive while the disk is busy share the
 /// next transaction. The commit index is saved with the next transaction too, and costs no sync.
 ///
-/// A new file has a journal, with which a transaction takes one sync. Releases before 0.1.7 refuse
-/// such a file. A file that they have created keeps its format, and takes two syncs.
+/// A new file has a journal, with which a transaction takes one sync. A file that a release before
+/// 0.1.7 has created keeps its format, and takes two syncs.
 ///
 /// Opening reads and checks the whole file. After an error of the disk every call fails, until the
 /// file is opened again.
@@ -108,7 +108,8 @@ impl RedbLog {
     /// Returns an empty log that is lost with its last clone. A group on such logs keeps its state
     /// only while a majority runs.
     pub fn in_memory() -> Self {
-        let database = tables::create(InMemoryBackend::new(), None, &[]).map(Database::plain);
+        let created = tables::create(InMemoryBackend::new(), None, &[]);
+        let database = created.map(Database::plain).map_err(LogFault::of_redb);
         Self::new(database, "memory".into(), Executor::InPlace).expect("memory has no faults")
     }
 
@@ -131,7 +132,9 @@ impl RedbLog {
         path: PathBuf,
         executor: Executor,
     ) -> Result<Self, LogError> {
-        let log = database.and_then(|database| OpenLog::new(database, path.clone(), executor));
+        let log = database.and_then(|database| {
+            OpenLog::new(database, path.clone(), executor).map_err(LogFault::of_redb)
+        });
         let log = log.map_err(|fault| LogError { path, fault })?;
         Ok(Self { inner: Arc::new(log) })
     }

@@ -32,7 +32,7 @@ impl Files {
     }
 
     /// Writes a log with these marks, this snapshot and no entries. The file appears only when it
-    /// is complete, and replaces no other. It has no journal, so earlier releases read it too.
+    /// is complete, and replaces no other. It has no journal.
     pub(crate) async fn create(
         &self,
         path: PathBuf,

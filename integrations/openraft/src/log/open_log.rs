@@ -87,7 +87,7 @@ impl OpenLog {
         database: Database,
         path: PathBuf,
         executor: Executor,
-    ) -> Result<Self, LogFault> {
+    ) -> Result<Self, redb::Error> {
         let reader = Reader::new(&database, 0..u64::MAX)?;
         let state = State {
             marks: reader.marks()?,
@@ -185,7 +185,7 @@ impl OpenLog {
     pub(super) async fn read<T: Send + 'static>(
         &self,
         indices: Range<u64>,
-        work: impl FnOnce(Reader) -> Result<T, LogFault> + Send + 'static,
+        work: impl FnOnce(Reader) -> Result<T, redb::Error> + Send + 'static,
     ) -> Result<T, LogError> {
         let borrowed = self.borrowers.clone().read_owned().await;
         let database = self.database()?;
@@ -197,7 +197,7 @@ impl OpenLog {
             drop(borrowed);
             work(reader)
         };
-        self.executor.run(read).await.map_err(|fault| self.error(fault))
+        self.executor.run(read).await.map_err(|error| self.error(LogFault::of_redb(error)))
     }
 
     /// Saves `snapshot` with one transaction for each of its parts, so that entries wait for at
@@ -265,7 +265,7 @@ impl OpenLog {
             let written = tables::commit_aside(&database, part);
             drop(database);
             drop(borrowed);
-            written.map(|()| saved_end)
+            written.map(|()| saved_end).map_err(LogFault::of_redb)
         };
 
         match self.executor.run(write).await {
@@ -509,7 +509,7 @@ impl Writer {
             if changes.is_empty() {
                 return Ok(());
             }
-            tables::commit(&database, &changes)
+            tables::commit(&database, &changes).map_err(LogFault::of_redb)
         };
         Some((group, commit))
     }

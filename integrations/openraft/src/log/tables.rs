@@ -144,7 +144,7 @@ pub(super) fn create(
     backend: impl StorageBackend,
     head: Option<Head>,
     changes: &[Change],
-) -> Result<redb::Database, LogFault> {
+) -> Result<redb::Database, redb::Error> {
     let database = chinwag_journal::create(backend, head, CACHE_LEN)?;
     let mut writes = database.begin_write()?;
     writes.set_two_phase_commit(true);
@@ -170,7 +170,8 @@ pub(super) fn create_and_close(
     head: Option<Head>,
     changes: &[Change],
 ) -> Result<(), LogFault> {
-    Ok(create(backend, head, changes)?.close()?)
+    let database = create(backend, head, changes).map_err(LogFault::of_redb)?;
+    database.close().map_err(LogFault::of_redb)
 }
 
 pub(super) fn open(medium: Medium, cache_len: usize) -> Result<Database, LogFault> {
@@ -178,17 +179,20 @@ pub(super) fn open(medium: Medium, cache_len: usize) -> Result<Database, LogFaul
 }
 
 fn check_format(database: &redb::Database) -> Result<(), LogFault> {
-    let format =
-        database.begin_read()?.open_table(HEAD)?.get(FORMAT_KEY)?.map(|format| format.value());
-    match format {
+    match read_format(database).map_err(LogFault::of_redb)? {
         Some(FORMAT) => Ok(()),
         Some(found) => Err(LogFault::Format { found, known: FORMAT }),
         None => Err(LogFault::NotALog),
     }
 }
 
+fn read_format(database: &redb::Database) -> Result<Option<u64>, redb::Error> {
+    let head = database.begin_read()?.open_table(HEAD)?;
+    Ok(head.get(FORMAT_KEY)?.map(|format| format.value()))
+}
+
 /// Makes all changes durable in one transaction.
-pub(super) fn commit(database: &Database, changes: &[Change]) -> Result<(), LogFault> {
+pub(super) fn commit(database: &Database, changes: &[Change]) -> Result<(), redb::Error> {
     if let Some(warning) = database.take_warning() {
         tracing::warn!(target: "chinwag::raft", "{warning}");
     }
@@ -199,15 +203,15 @@ pub(super) fn commit(database: &Database, changes: &[Change]) -> Result<(), LogF
     let body = recent::encode(changes)?;
     let has_snapshot = changes.iter().any(|change| matches!(change, Change::SnapshotPart(_)));
     if has_snapshot {
-        Ok(database.commit_with(body, |writes| write_parts(writes, changes))?)
+        database.commit_with(body, |writes| write_parts(writes, changes))
     } else {
-        Ok(database.commit(body)?)
+        database.commit(body)
     }
 }
 
 /// Saves a part of a snapshot, which must not be its last, while other commits go on.
-pub(super) fn commit_aside(database: &Database, part: Change) -> Result<(), LogFault> {
-    Ok(database.commit_aside(|writes| write_parts(writes, &[part]))?)
+pub(super) fn commit_aside(database: &Database, part: Change) -> Result<(), redb::Error> {
+    database.commit_aside(|writes| write_parts(writes, &[part]))
 }
 
 fn write_parts(writes: &WriteTransaction, changes: &[Change]) -> Result<(), redb::Error> {
@@ -246,13 +250,13 @@ pub(super) struct Reader {
 
 impl Reader {
     /// Returns a reader that sees the entries with these `indices`.
-    pub(super) fn new(database: &Database, indices: Range<u64>) -> Result<Self, LogFault> {
+    pub(super) fn new(database: &Database, indices: Range<u64>) -> Result<Self, redb::Error> {
         let mut recent = Recent::keeping(indices);
         let tables = database.read(|earlier| recent.add_earlier(earlier))?;
         Ok(Self { tables, recent })
     }
 
-    pub(super) fn marks(&self) -> Result<BTreeMap<Mark, Bytes>, LogFault> {
+    pub(super) fn marks(&self) -> Result<BTreeMap<Mark, Bytes>, redb::Error> {
         let table = self.tables.open_table(MARKS)?;
         let mut marks = BTreeMap::new();
         for mark in Mark::ALL {
@@ -266,7 +270,7 @@ impl Reader {
     }
 
     /// Returns the indices of the entries.
-    pub(super) fn indices(&self) -> Result<Range<u64>, LogFault> {
+    pub(super) fn indices(&self) -> Result<Range<u64>, redb::Error> {
         let mut indices = self.map_entries(|index, _| index)?;
         let Some(first) = indices.next().transpose()? else { return Ok(0..0) };
         let last = indices.next_back().transpose()?.unwrap_or(first);
@@ -274,7 +278,7 @@ impl Reader {
     }
 
     /// Returns the encoded entries. Stops after the entry with which they reach `len_max` bytes.
-    pub(super) fn entries(&self, len_max: usize) -> Result<Vec<Bytes>, LogFault> {
+    pub(super) fn entries(&self, len_max: usize) -> Result<Vec<Bytes>, redb::Error> {
         let mut entries = Vec::new();
         let mut len = 0;
         for entry in self.map_entries(|_, entry| Bytes::copy_from_slice(entry))? {
@@ -289,7 +293,7 @@ impl Reader {
     }
 
     /// See [`RedbLog::last_outweighing`](super::RedbLog::last_outweighing).
-    pub(super) fn last_outweighing(&self, len: usize) -> Result<Option<u64>, LogFault> {
+    pub(super) fn last_outweighing(&self, len: usize) -> Result<Option<u64>, redb::Error> {
         let mut total = 0;
         for found in self.map_entries(|index, entry| (index, entry.len()))?.rev() {
             let (index, entry_len) = found?;
@@ -305,7 +309,7 @@ impl Reader {
     fn map_entries<T>(
         &self,
         map: fn(u64, &[u8]) -> T,
-    ) -> Result<impl DoubleEndedIterator<Item = redb::Result<T>>, LogFault> {
+    ) -> Result<impl DoubleEndedIterator<Item = redb::Result<T>>, redb::Error> {
         let older = self.tables.open_table(ENTRIES)?.range(self.recent.kept.clone())?;
         let older =
             older.map(move |row| row.map(|(index, entry)| map(index.value(), entry.value())));
@@ -314,11 +318,11 @@ impl Reader {
         Ok(older.chain(newer))
     }
 
-    pub(super) fn snapshot_end(&self) -> Result<Option<u64>, LogFault> {
+    pub(super) fn snapshot_end(&self) -> Result<Option<u64>, redb::Error> {
         Ok(self.tables.open_table(HEAD)?.get(SNAPSHOT_END_KEY)?.map(|end| end.value()))
     }
 
-    pub(super) fn snapshot(&self) -> Result<Option<StoredSnapshot>, LogFault> {
+    pub(super) fn snapshot(&self) -> Result<Option<StoredSnapshot>, redb::Error> {
         let Some(end) = self.snapshot_end()? else { return Ok(None) };
         let table = self.tables.open_table(SNAPSHOT)?;
 
