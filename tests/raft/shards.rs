@@ -66,7 +66,7 @@ fn each_write_reaches_its_own_shard_or_none() {
         let stray = groups[1].timeout(millis(300)).write(put("a", "stray")).await;
         let stray = stray.expect_err("no replica");
         assert!(!stray.may_have_run() && stray.message.contains("map shard 0"), "{stray}");
-        // Writes to shards must use the service `map shards`, which release 0.1.5 does not have.
+        // Writes to shards must use the service `map shards`.
         let writes = |name| first.stats().method(Role::Inbound, name, "write").map(|it| it.calls);
         assert_eq!(["map", "map shards"].map(writes), [Some(1), Some(3)]);
     });

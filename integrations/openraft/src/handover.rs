@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use chinwag::Code;
 use chinwag::messages::Cbor;
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
@@ -143,9 +142,7 @@ pub(crate) async fn would_lead<C: RaftGroup, M: Machine<C>>(
     let Some(client) = member.client(id) else {
         return false;
     };
-    match client.urgent().timeout(ASK_TIMEOUT).call_method::<MayStand>(&Cbor::new(())).await {
-        Ok(may_stand) => *may_stand,
-        // A member of release 0.1.2 lacks this method, so assume that it would.
-        Err(status) => status.code == Code::UnknownMethod,
-    }
+    let client = client.urgent().timeout(ASK_TIMEOUT);
+    let answer = client.call_method::<MayStand>(&Cbor::new(())).await;
+    answer.is_ok_and(|may_stand| *may_stand)
 }

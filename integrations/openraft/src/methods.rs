@@ -68,7 +68,6 @@ impl Codec<Bytes> for PassThrough {
 }
 
 /// [`Append`] with the entries as the leader has saved them: see [`verbatim`](crate::verbatim).
-/// Release 0.1.3 lacks it.
 pub(crate) struct AppendVerbatim<C>(PhantomData<C>);
 
 impl<C: RaftGroup> Method for AppendVerbatim<C> {

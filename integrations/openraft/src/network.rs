@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::cluster::WeakNode;
-use chinwag::codec::{CborCodec, CodecError};
+use chinwag::codec::CborCodec;
 use chinwag::messages::{Cbor, Codec, Method, Streaming};
 use chinwag::{Bytes, Code, NodeRuntime, Raw, Status};
 use futures_lite::future::or;
@@ -58,7 +58,7 @@ const SHORT_LEN_MAX: usize = 64 << 10;
 const TIME_PER_BYTE: Duration = Duration::from_micros(100);
 
 /// The key of the empty header of a batch that may overtake an earlier one. The follower then waits
-/// for that one. Releases up to 0.1.9 ignore the header, and answer with a conflict.
+/// for that one.
 pub(crate) const FOLLOWS: &str = "raft follows";
 
 pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -100,9 +100,6 @@ pub(crate) trait Sender<C: RaftGroup>: Send + Sync {
 
     /// Returns the entries with these indices as the log has saved them, without those it lacks.
     fn saved_entries(&self, indices: Range<u64>) -> BoxFuture<'_, io::Result<Vec<Bytes>>>;
-
-    /// Encodes `request` with its entries.
-    fn encode_append(&self, request: AppendEntriesRequest<C>) -> Result<Vec<u8>, CodecError>;
 
     /// Waits until the log reaches the entry with this index.
     fn appended(&self, index: u64) -> BoxFuture<'_, ()>;
@@ -384,8 +381,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         Ok(saved)
     }
 
-    /// Sends one batch, whose entries have the bytes `encoded`. A replica sends these very bytes,
-    /// unless the peer is too old for that.
+    /// Sends one batch, whose entries have the bytes `encoded`. A replica sends these very bytes.
     async fn append(
         &self,
         batch: AppendEntriesRequest<C>,
@@ -400,19 +396,11 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         if self.sender.is_some() && !encoded.is_empty() {
             let body = verbatim::pack(&batch, encoded).map_err(unsent)?;
             let sent = self.send::<AppendVerbatim<C>, AppendVerbatimLarge<C>>(body, len, len_ahead);
-            match sent.await {
-                // An old peer gets each batch twice. The answer is not remembered, because the
-                // peer may be upgraded at any time.
-                Err(status) if status.code == Code::UnknownMethod => {}
-                reply => return reply,
-            }
+            return sent.await;
         }
 
-        let body = match &self.sender {
-            Some(sender) => sender.encode_append(batch),
-            None => CborCodec::encode(&batch),
-        };
-        self.send::<Append<C>, AppendLarge<C>>(body.map_err(unsent)?.into(), len, len_ahead).await
+        let body = CborCodec::encode(&batch).map_err(unsent)?;
+        self.send::<Append<C>, AppendLarge<C>>(body.into(), len, len_ahead).await
     }
 
     /// Sends the `body` of a batch whose entries have `len` bytes: as a message of the method `K`

@@ -1,8 +1,7 @@
 //! [`Callee`], which calls a member of a group with or without a number.
 //!
 //! A connection can name only about a thousand methods, so all numbered groups of a type share one
-//! service, and a header names the shard. That service has another name than the unnumbered
-//! group's, because release 0.1.5 would ignore the header.
+//! service, and a header names the shard. The unnumbered group has a service of its own.
 
 use std::marker::PhantomData;
 use std::time::Duration;

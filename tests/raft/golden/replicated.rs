@@ -7,27 +7,24 @@
 use std::path::{Path, PathBuf};
 
 use chinwag::Node;
-use chinwag::server::Role;
 use chinwag_openraft::{Once, RedbLog, Replicated, Settings};
 use chinwag_sim::disk::Disk;
 use chinwag_sim::{World, check, secs};
-use chinwag_tests::cases::{Case, case, check_cases};
 use chinwag_tests::reports::nothing;
 use redb::backends::InMemoryBackend;
 use redb::{Database, Key, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition};
 
 use super::relay::{Relay, Transcript, line};
 use super::shapes::{Kind, Shapes, shapes};
-use crate::rollout::WithoutVerbatim;
 
 #[test]
 fn a_group_keeps_its_bytes() {
-    check_cases(0..2, &new_voters(), add_a_voter_and_write::<Shapes>);
+    check(0..1, add_a_voter_and_write::<Shapes>);
 }
 
 #[test]
 fn a_group_in_once_keeps_its_bytes() {
-    check_cases(0..2, &new_voters(), add_a_voter_and_write::<Once<Shapes>>);
+    check(0..1, add_a_voter_and_write::<Once<Shapes>>);
 }
 
 #[test]
@@ -47,22 +44,11 @@ fn writes_of_the_release_are_repeated_with_their_saved_outputs() {
     });
 }
 
-/// Returns the cases of whether the new voter has the verbatim methods.
-fn new_voters() -> [Case<bool>; 2] {
-    [case("with the verbatim methods", [0], true), case("without the verbatim methods", [1], false)]
-}
-
-async fn add_a_voter_and_write<S: Kind>(world: World, has_verbatim: bool) {
+async fn add_a_voter_and_write<S: Kind>(world: World) {
     let nodes = hosts::<S>(&world, 2).await;
     let transcript = Transcript::default();
     nodes[0].add_service(Relay::<true, false>(transcript.clone())).expect("added");
     nodes[1].add_service(Relay::<false, true>(transcript.clone())).expect("added");
-    let append = if has_verbatim {
-        "append verbatim"
-    } else {
-        nodes[1].add_interceptor(Role::Inbound, WithoutVerbatim);
-        "append"
-    };
     let leader = start::<S>(&world, &nodes[0], "log.redb").await;
     assert_rounds(&leader, 2).await;
 
@@ -80,7 +66,7 @@ async fn add_a_voter_and_write<S: Kind>(world: World, has_verbatim: bool) {
         assert_eq!(follower.read_stale(shape).await.expect("read"), expected);
     }
 
-    for method in ["write", "read", "install snapshot", append] {
+    for method in ["write", "read", "install snapshot", "append verbatim"] {
         assert_golden::<S>(&method.replace(' ', "-"), &transcript.of(method));
     }
     follower.stop().await;

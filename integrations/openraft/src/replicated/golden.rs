@@ -14,7 +14,9 @@ use super::history::Claim;
 use super::replica::{Replica, Shards};
 use super::state::shell::services::Named;
 use super::state::{Snapshots, Summary};
-use super::wire::{Ballot, Ids, OVERLOADED, Outcome, Position, Probe, ProbeAnswer, Report};
+use super::wire::{
+    Ballot, Ids, LOADING, OVERLOADED, Outcome, Position, Probe, ProbeAnswer, Report,
+};
 use crate::log::{Mark, encode};
 use crate::{RedbLog, Replicated, Settings, StateMachine, verbatim};
 
@@ -81,45 +83,29 @@ fn the_methods_do_not_change() -> Result<(), chinwag::error::LayoutsError> {
 }
 
 #[test]
-fn the_answer_to_a_probe_is_read_whole() {
-    let answer: ProbeAnswer = decoded("b9e977b3", "standing.cbor");
-    assert_eq!((answer.run, &answer.founded_with[..]), (7, &[7, 8][..]));
-    assert!(answer.may_found && answer.leads);
-    assert_eq!(answer.voters, [Ids::from([1, 2]), Ids::from([2, 3])]);
-    assert_eq!(answer.waits_for, "its log to be read");
-    let progress = answer.progress.expect("admitted");
-    let leader = Ballot { term: 3, node: 1 };
-    let at = |index| Some(Position { leader, index });
-    assert_eq!((progress.vote, progress.last, progress.floor), (leader, at(9), at(5)));
+fn the_answer_to_a_probe_keeps_its_fields() {
+    let recorded = read("8102d770", "standing.cbor");
+    let answer: ProbeAnswer = decoded("8102d770", "standing.cbor");
+    assert_eq!(CborCodec::encode(&answer).expect("encoded"), recorded);
 }
 
 #[test]
 fn the_answers_of_a_leader_are_read_whole() {
-    let outcomes: [Outcome<Report>; 3] = decoded("b9e977b3", "outcomes.cbor");
+    let outcomes: [Outcome<Report>; 3] = decoded("c5a69bc1", "outcomes.cbor");
     let [Outcome::Done(report), Outcome::NotNow(later), Outcome::Refused(never)] = outcomes else {
         panic!("an outcome is read as another");
     };
-    assert_eq!((report.leader, report.term, &*later, &*never), (1, 3, "later", "never"));
+    assert_eq!((report.leader, report.term, &*later, &*never), (1, 1 << 40, "later", "never"));
     assert_eq!((report.voters, report.ready), ([1, 2, 3].into(), [1, 2].into()));
     assert_eq!(report.behind, [(1, 0), (2, 0), (3, 152)].into());
+    assert_eq!(report.differing, [2].into());
 }
 
-/// The handles of release 0.1.9 compare this text, and repeat a write after any other.
+/// Nodes of other releases compare these texts.
 #[test]
-fn an_overloaded_leader_answers_with_the_text_of_the_release() {
+fn the_reasons_that_peers_compare_do_not_change() {
     assert_eq!(OVERLOADED, "it gets more writes than it can finish in time");
-}
-
-#[test]
-fn group_ids_and_differing_replicas_are_read_from_answers() {
-    let answer: ProbeAnswer = decoded("c5a69bc1", "standing.cbor");
-    assert_eq!((answer.group(), answer.differs), (Some(1 << 39), true));
-    assert_eq!((answer.committed().map(|it| it.index), answer.is_catching_up), (Some(9), false));
-    let [Outcome::Done(report), ..]: [Outcome<Report>; 3] = decoded("c5a69bc1", "outcomes.cbor")
-    else {
-        panic!("an outcome is read as another");
-    };
-    assert_eq!((report.term, report.differing), (1 << 40, [2].into()));
+    assert_eq!(LOADING, "its log to be read");
 }
 
 #[test]

@@ -106,7 +106,7 @@ impl Settings {
     /// [`read_stale`](crate::Replicated::read_stale). Default `false`.
     ///
     /// A learner counts in no majority, so writes never wait for it. It asks the leader for the log
-    /// by itself, and is dropped when it stops or dies. The leader must run release 0.1.6 or later.
+    /// by itself, and is dropped when it stops or dies.
     #[must_use]
     pub fn learner(self, is_learner: bool) -> Self {
         Self { is_learner, ..self }

@@ -108,7 +108,6 @@ pub struct Report {
     /// The voters whose snapshot differed from the leader's at the last index at which both took
     /// one. The usual cause is an `apply` that is not deterministic, and the leader may be the one
     /// that is wrong. The order within maps and lists is not compared.
-    #[serde(default)]
     pub differing: BTreeSet<u64>,
     /// The replicas that copy the log without a vote: [learners](crate::Settings::learner), and new
     /// voters that are catching up.
@@ -117,7 +116,7 @@ pub struct Report {
 }
 
 /// The [`ProbeAnswer::waits_for`] of a replica that may have a history, but cannot report it yet.
-/// Release 0.1.3 sends the same text, so it must not change.
+/// Replicas compare the text, so it must not change.
 pub(crate) const LOADING: &str = "its log to be read";
 
 /// A replica's answer to a probe: its admission, its role and the progress of its log.
@@ -128,8 +127,7 @@ pub(crate) struct ProbeAnswer {
     pub(crate) run: u64,
     /// The runs that had an empty log when this run founded the group. Empty if it founded none.
     pub(crate) founded_with: Vec<u64>,
-    /// Whether the replica counts towards the majority that founds a new group. Release 0.1.3 sets
-    /// it also while it is [`LOADING`].
+    /// Whether the replica counts towards the majority that founds a new group.
     pub(crate) may_found: bool,
     /// Whether the replica is the leader and accepts writes.
     pub(crate) leads: bool,
@@ -140,20 +138,16 @@ pub(crate) struct ProbeAnswer {
     /// The reason why the replica is not admitted yet, as the end of "it waits for".
     pub(crate) waits_for: String,
     /// Whether the replica's snapshot differed from its leader's at the last comparison.
-    #[serde(default)]
     pub(crate) differs: bool,
-    /// Whether the replica has yet to apply entries that its leader committed a while ago. Release
-    /// 0.1.4 does not send it.
-    #[serde(default)]
+    /// Whether the replica has yet to apply entries that its leader committed a while ago.
     pub(crate) is_catching_up: bool,
     /// Whether the replica wants the log also while it does not vote.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_learner: bool,
-    /// The work of a running replica. Release 0.1.6 does not send it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The work of a running replica.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) activity: Option<Activity>,
-    /// The time that a leader's recent writes have taken from its log into its state. Release 0.1.7
-    /// does not send it.
+    /// The time that a leader's recent writes have taken from its log into its state.
     #[serde(default, skip_serializing_if = "Duration::is_zero")]
     pub(crate) lag: Duration,
 }
@@ -204,7 +198,7 @@ impl ProbeAnswer {
     }
 
     /// Returns an entry up to which a state must reach to hold all that the replica has applied. A
-    /// leader of release 0.1.4 tells only its last entry.
+    /// leader that has not learned of a commit yet gives its last entry.
     pub(crate) fn committed(&self) -> Option<Position> {
         let progress = self.progress?;
         if self.leads { progress.committed.or(progress.last) } else { progress.committed }
@@ -224,10 +218,8 @@ pub(crate) struct Progress {
     pub(crate) last: Option<Position>,
     pub(crate) floor: Option<Position>,
     /// The id of the replica's group, if it has saved one.
-    #[serde(default)]
     pub(crate) group: Option<u64>,
-    /// The last entry that the replica knows as committed. Release 0.1.4 does not send it.
-    #[serde(default)]
+    /// The last entry that the replica knows as committed.
     pub(crate) committed: Option<Position>,
 }
 

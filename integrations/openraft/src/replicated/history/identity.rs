@@ -56,7 +56,7 @@ pub(crate) enum Claim {
 }
 
 impl Claim {
-    /// Returns the claim of a call. Calls of release 0.1.3 and earlier have none.
+    /// Returns the claim of a call. Handles and members of [`start`](crate::start) make none.
     pub(crate) fn of(cx: &Context) -> Option<Self> {
         let (kind, rest) = cx.headers().get(HEADER)?.split_first()?;
         let id = u64::from_le_bytes(*rest.first_chunk()?);

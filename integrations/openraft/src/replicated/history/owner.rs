@@ -11,8 +11,8 @@ use crate::log::Mark;
 use crate::replicated::name::GroupName;
 use crate::replicated::state::{AnyTypes, Shell};
 
-/// The end of the saved name of a group that runs `Once`. Release 0.1.7 refuses a file of another
-/// name, but would ignore a further mark.
+/// The end of the saved name of a group that runs `Once`. It is part of the name, because
+/// release 0.1.7 would open a file with a further mark.
 const ONCE_SUFFIX: &str = " in Once (v1)";
 
 /// The value of [`Mark::Owner`]: the saved name of the group, and the id of the node.

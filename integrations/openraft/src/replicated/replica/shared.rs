@@ -6,10 +6,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use chinwag::codec::CodecError;
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, NodeRuntime};
-use openraft::raft::AppendEntriesRequest;
 use tokio::sync::Notify;
 
 use super::ignored_fields::IgnoredFields;
@@ -149,13 +147,6 @@ impl Sender<AnyTypes> for Shared {
 
     fn saved_entries(&self, indices: Range<u64>) -> BoxFuture<'_, io::Result<Vec<Bytes>>> {
         Box::pin(self.log.saved_entries(indices))
-    }
-
-    fn encode_append(
-        &self,
-        request: AppendEntriesRequest<AnyTypes>,
-    ) -> Result<Vec<u8>, CodecError> {
-        self.shell.encode_append(request)
     }
 
     fn appended(&self, index: u64) -> BoxFuture<'_, ()> {

@@ -6,7 +6,7 @@
 //! 5, 25, 125, 625, 1,250, 2,500, 5,000, 10,000, ... entries, each made of whole smaller blocks. A
 //! snapshot is due at the end of a block that has enough bytes.
 
-/// The interval of release 0.1.4, with which a mixed group shares indices. A small state keeps it.
+/// The interval of a small state. Replicas compare snapshots by index, so all must share it.
 const USUAL_INTERVAL: u64 = 5_000;
 /// The bytes that a shorter block must have, however small the state is.
 const SHORT_BLOCK_LEN_MIN: u64 = 4 << 20;

@@ -6,7 +6,7 @@
 //! types.
 //!
 //! The codec chooses the form of CBOR by a round trip of the typed value, and tags the value as a
-//! whole. So the shell encodes whole entries and requests, and never a command by itself.
+//! whole. So the shell encodes whole entries, and never a command by itself.
 
 pub(crate) mod services;
 
@@ -38,7 +38,8 @@ pub(crate) struct Shell {
     pub(crate) is_in_once: bool,
     pub(crate) entries: CodecFns<AnyEntry>,
     pub(crate) snapshots: CodecFns<AnyValue>,
-    appends: CodecFns<AnyAppend>,
+    /// See [`decode_commands`].
+    decode_commands: fn(Bytes) -> Result<AnyAppend, CodecError>,
     /// See [`receive_entry`].
     pub(crate) receive_entry: fn(&Bytes, &IgnoredFields) -> Result<AnyEntry, CodecError>,
     /// See [`check_command`].
@@ -66,10 +67,7 @@ impl Shell {
                             .map(|snapshot: S::Snapshot| AnyValue::new(snapshot))
                     },
                 },
-                appends: CodecFns {
-                    encode: |request| CborCodec::encode(&map_entries::<_, S>(request, typed::<S>)),
-                    decode: |bytes| Ok(map_entries::<S, _>(CborCodec::decode(bytes)?, erased::<S>)),
-                },
+                decode_commands: decode_commands::<S>,
                 receive_entry: receive_entry::<S>,
                 check_command: check_command::<S>,
                 add_service: services::add::<S>,
@@ -78,19 +76,19 @@ impl Shell {
         }
     }
 
-    /// Encodes `request`. Nearly all are heartbeats, which hold no command. So they need no code
-    /// from the user's crate, which may be unoptimised.
-    pub(crate) fn encode_append(&self, request: AnyAppend) -> Result<Vec<u8>, CodecError> {
-        if request.entries.is_empty() {
-            return CborCodec::encode(&request);
-        }
-        (self.appends.encode)(request)
-    }
-
-    /// Undoes [`Shell::encode_append`]. The first attempt fails if there is a command.
+    /// Decodes a request of `Append`. Nearly all are heartbeats, which hold no command. So they
+    /// need no code from the user's crate, which may be unoptimised.
     pub(crate) fn decode_append(&self, bytes: Bytes) -> Result<AnyAppend, CodecError> {
-        CborCodec::decode(bytes.clone()).or_else(|_| (self.appends.decode)(bytes))
+        CborCodec::decode(bytes.clone()).or_else(|_| (self.decode_commands)(bytes))
     }
+}
+
+/// Decodes a request of `Append` with commands, as a member of [`start`](crate::start) sends it.
+fn decode_commands<S: StateMachine>(bytes: Bytes) -> Result<AnyAppend, CodecError> {
+    let request: AppendEntriesRequest<Types<S>> = CborCodec::decode(bytes)?;
+    let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
+    let entries = entries.into_iter().map(erased::<S>).collect();
+    Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
 /// Decodes an entry that the leader has sent, and reports a field that this program ignores.
@@ -136,13 +134,4 @@ fn map_command<A: StateMachine, B: StateMachine>(
         EntryPayload::Blank => EntryPayload::Blank,
     };
     Entry { log_id: entry.log_id, payload }
-}
-
-fn map_entries<A: StateMachine, B: StateMachine>(
-    request: AppendEntriesRequest<Types<A>>,
-    map: fn(EntryOf<Types<A>>) -> EntryOf<Types<B>>,
-) -> AppendEntriesRequest<Types<B>> {
-    let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
-    let entries = entries.into_iter().map(map).collect();
-    AppendEntriesRequest { vote, prev_log_id, entries, leader_commit }
 }
