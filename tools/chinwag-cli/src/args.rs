@@ -176,7 +176,6 @@ pub(crate) struct Certificate {
     /// The trust domain: a certificate names spiffe://DOMAIN/CLUSTER/ID
     #[arg(
         long,
-        alias = "domain",
         global = true,
         value_name = "DOMAIN",
         env = "CHINWAG_TRUST_DOMAIN",

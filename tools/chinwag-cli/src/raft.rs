@@ -104,7 +104,7 @@ impl Group {
         }
         let unknown = session.names().list(&Vec::from_iter(survey.unknown()));
         if !unknown.is_empty() {
-            why += &format!("; these lack the extension `Admin` of 0.1.6 or later: {unknown}");
+            why += &format!("; these lack the extension `Admin`: {unknown}");
         }
         Err(Failure::Refused(why))
     }

@@ -95,8 +95,8 @@ struct Look {
     status: Screen,
     /// Each member's state in `chinwag status`.
     states: BTreeMap<u64, &'static str>,
-    /// The former members, or `None` if no member reported them.
-    gone: Option<Vec<GoneMember>>,
+    /// The former members.
+    gone: Vec<GoneMember>,
 }
 
 /// Publishes each change of the scene, until all receivers are dropped.
@@ -138,11 +138,8 @@ async fn look(session: Session, looks: mpsc::Sender<Look>) {
             answering.map(|answered| (answered.member.epoch, answered.member.id)).collect();
         oldest.sort_unstable();
         oldest.truncate(WITNESSES);
-        let (gone, asked) =
+        let (gone, _) =
             gone::ask(&session, |id| oldest.iter().any(|(_, member)| *member == id)).await;
-        // An empty list may mean unknown: older releases send guests no former members.
-        let is_known = !gone.is_empty() || asked.iter().any(|answered| answered.result.is_ok());
-        let gone = is_known.then_some(gone);
         let failed = answers.iter().filter_map(|answered| {
             Some((answered.member.id.get(), answered.result.as_ref().err()?.clone()))
         });
@@ -247,22 +244,20 @@ impl Observer {
             });
             self.loads.insert(member.id.get(), load);
         }
-        if let Some(gone) = gone {
-            let begun_ms = begun.wall.as_millis();
-            self.scene.gone.retain(|gone| gone.since_ms >= begun_ms);
-            for gone in gone.into_iter().take(GONE_MAX) {
-                if !self.scene.gone.iter().any(|known| known.id == gone.id) {
-                    self.scene.gone.push(SceneMember {
-                        death: death(&gone),
-                        id: gone.id,
-                        name: gone.name,
-                        state: gone.state,
-                        addr: gone.addr,
-                        data_center: gone.data_center,
-                        since_ms: begun_ms.saturating_sub(gone.ago_ms),
-                        ..SceneMember::default()
-                    });
-                }
+        let begun_ms = begun.wall.as_millis();
+        self.scene.gone.retain(|gone| gone.since_ms >= begun_ms);
+        for gone in gone.into_iter().take(GONE_MAX) {
+            if !self.scene.gone.iter().any(|known| known.id == gone.id) {
+                self.scene.gone.push(SceneMember {
+                    death: death(&gone),
+                    id: gone.id,
+                    name: gone.name,
+                    state: gone.state,
+                    addr: gone.addr,
+                    data_center: gone.data_center,
+                    since_ms: begun_ms.saturating_sub(gone.ago_ms),
+                    ..SceneMember::default()
+                });
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chinwag_admin::{GetStatus, NodeStatus};
-use chinwag_tokio::{Code, Status};
+use chinwag_tokio::Status;
 
 use super::cuts::Cuts;
 use super::part::{Evidence, Ids, Part};
@@ -140,9 +140,6 @@ impl MemberState {
     pub(super) fn of(answer: Result<NodeStatus, Status>) -> Self {
         match answer {
             Ok(status) => Self::Reported(status),
-            Err(status) if status.code == Code::UnknownMethod => {
-                Self::Unknown("it runs 0.1.5 or earlier, which reports no status".into())
-            }
             Err(status) if is_answer(&status) => Self::Unknown(reason(&status)),
             Err(status) => Self::Silent(reason(&status)),
         }

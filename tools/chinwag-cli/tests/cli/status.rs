@@ -32,11 +32,11 @@ async fn a_departure_that_costs_a_majority_can_be_foreseen_and_causes_a_warning(
     }
 }
 
-/// Stands in for the admin service of release 0.1.5, which has no method for the status.
-struct Released;
+/// An admin service of another version, which has no method for the status.
+struct OtherVersion;
 
 #[service(name = "chinwag.admin")]
-impl Released {
+impl OtherVersion {
     #[method(name = "other")]
     async fn other(&self) {}
 }
@@ -44,7 +44,7 @@ impl Released {
 #[tokio::test(flavor = "multi_thread")]
 async fn members_that_cannot_report_are_unknown() {
     let cluster = Cluster::start(true, None).await;
-    cluster.nodes[1].add_service(Released).expect("it is new");
+    cluster.nodes[1].add_service(OtherVersion).expect("it is new");
     assert_eq!(cluster.fails(&["status"]).await, (1, "no member is known to be healthy".into()));
     cluster.nodes[0].add_extension(Admin::ReadOnly).await.expect("it is new");
     let lines = cluster.json(&["status"]).await;
@@ -52,7 +52,7 @@ async fn members_that_cannot_report_are_unknown() {
         Vec::from_iter(lines.iter().map(|it| &it["state"])),
         ["ready", "unknown", "unknown"]
     );
-    assert!(lines[1]["reason"].to_string().contains("0.1.5"), "{lines:?}");
+    assert!(lines[1]["reason"].to_string().contains("another version"), "{lines:?}");
     let (code, why) = cluster.fails(&["status", "--without", "2"]).await;
     assert!(code == 1 && why.contains("the votes of db-2 are unknown"), "{why}");
 }
