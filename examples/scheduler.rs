@@ -53,7 +53,7 @@ pub(crate) async fn start(
     report: impl Fn(&str, u64) + Send + Sync + 'static,
 ) -> Result<(), Box<dyn Error>> {
     let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
-    let leader = leases.leader("scheduler")?;
+    let leader = leases.spread("scheduler", 1)?;
     let jobs = leases.spread("jobs", 16)?;
     let worker = Arc::new(Worker { slots: jobs.clone(), runs: Mutex::default() });
     node.add_service(worker.clone())?;

@@ -38,7 +38,7 @@ fn a_joiner_that_cannot_reach_the_holder_or_crashes_in_a_loop_takes_nothing() {
     let cases =
         [case("it cannot reach the holder", [0], true), case("it crashes in a loop", [1], false)];
     check_cases(0..2, &cases, |world, is_cut_off| async move {
-        let (all, leader, lease) = led(&world, |it| it.leader(NAME).expect("added")).await;
+        let (all, leader, lease) = led(&world, |it| it.spread(NAME, 1).expect("added")).await;
         if is_cut_off {
             world.now_goes_wrong().lasting(secs(20)).partition([JOINER], [leader]);
             world.start(JOINER).await;
@@ -106,7 +106,7 @@ fn another_node_leads_if_the_elected_one_takes_no_lease() {
 fn state_passes_through_a_node_that_never_takes_its_lease() {
     check(0..1, |world| async move {
         let (_, all) = cluster(&world, 3).await;
-        let open = |host: usize| all[host].leader(NAME).expect("added");
+        let open = |host: usize| all[host].spread(NAME, 1).expect("added");
         let first = open(0);
         let lease = first.next().await.expect("it competes");
         let (token, second) = (lease.token(), open(1));
@@ -145,9 +145,9 @@ fn the_only_node_of_an_election_keeps_state_that_it_takes_late() {
 fn the_last_node_gets_its_inherited_state_also_after_it_has_withdrawn() {
     check(0..1, |world| async move {
         let (_, all) = cluster(&world, 3).await;
-        let first = all[0].leader(NAME).expect("added");
+        let first = all[0].spread(NAME, 1).expect("added");
         let lease = first.next().await.expect("it competes");
-        let second = all[1].leader(NAME).expect("added");
+        let second = all[1].spread(NAME, 1).expect("added");
         world.run_for(secs(1)).await;
         first.withdraw();
         assert_eq!(lease.hand_over(&7_u64).await.map(host).ok(), Some(1));
@@ -214,7 +214,7 @@ fn a_large_state_moves_to_a_joiner_or_stays_with_its_holder() {
     ];
 
     check_cases(0..4, &cases, |world, Setup { len, bandwidth, moves, vacancy }| async move {
-        let (all, leader, mut lease) = led(&world, |it| it.leader(NAME).expect("added")).await;
+        let (all, leader, mut lease) = led(&world, |it| it.spread(NAME, 1).expect("added")).await;
         world.now_goes_wrong().links(Quality { bandwidth: Some(bandwidth), ..Quality::default() });
         world.start(JOINER).await;
         let slots = |host| all.get(host).expect("it runs");

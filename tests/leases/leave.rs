@@ -84,13 +84,13 @@ fn a_guarded_job_or_a_handler_keeps_its_lease_without_polling_its_end() {
 fn a_leaver_can_observe_but_not_compete() {
     check(0..1, |world| async move {
         let (nodes, all) = cluster(&world, 4).await;
-        let _held = all[0].leader("boss").expect("added");
+        let _held = all[0].spread("boss", 1).expect("added");
         let guard = nodes[3].work_guard("job").expect("in time");
         let job = async {
             for _ in 0..2 {
                 world.run_for(secs(3)).await; // before and after the announcement
                 assert_eq!(all[3].observe("boss", 1).expect("opened").holder(0).map(host), Some(0));
-                all[3].leader("boss").expect_err("it is too late");
+                all[3].spread("boss", 1).expect_err("it is too late");
             }
             drop(guard);
         };

@@ -31,16 +31,16 @@ fn values_beyond_the_limits_are_refused() {
         assert_fails(node.add_extension(Leases::voters([1, 2])).await, "has leases already");
         assert_fails(leases.spread("jobs", 0), "1 to 4096 slots, not 0");
         assert_fails(leases.spread("jobs", SLOTS_MAX + 1), "not 4097");
-        assert_fails(leases.leader(""), "1 to 128 bytes, not 0");
-        assert_fails(leases.leader(&"n".repeat(129)), "not 129");
+        assert_fails(leases.spread("", 1), "1 to 128 bytes, not 0");
+        assert_fails(leases.spread(&"n".repeat(129), 1), "not 129");
 
         node.set_metadata_entry("a", &"x".repeat(250)).expect("it fits");
         node.set_metadata_entry("b", &"x".repeat(245)).expect("it fits");
-        assert_fails(leases.leader("0"), "cannot be announced");
+        assert_fails(leases.spread("0", 1), "cannot be announced");
         node.set_metadata(chinwag::cluster::Metadata::new()).expect("it fits");
-        let names = (0..NAMES_MAX).map(|name| leases.leader(&name.to_string()).expect("added"));
+        let names = (0..NAMES_MAX).map(|name| leases.spread(&name.to_string(), 1).expect("added"));
         let _names: Vec<_> = names.collect();
-        assert_fails(leases.leader("more"), "use more slots");
+        assert_fails(leases.spread("more", 1), "use more slots");
         assert_fails(leases.observe("0", 2), "with 1 slots");
 
         assert_fails(leases.ready().await, "voter 2: ");

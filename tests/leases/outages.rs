@@ -138,7 +138,8 @@ fn five_hundred_megabytes_of_slots_survive_a_leave_at_100_megabits() {
 fn an_old_offer_does_not_undo_a_later_lease() {
     check(0..1, |world| async move {
         let (_, all) = cluster(&world, 6).await;
-        let slots: Vec<_> = all[3..].iter().map(|it| it.leader("boss").expect("added")).collect();
+        let slots: Vec<_> =
+            all[3..].iter().map(|it| it.spread("boss", 1).expect("added")).collect();
         world.run_for(secs(3)).await;
         let of = |host: u32| &slots[host as usize - 3];
         let a = host(slots[0].holder(0).expect("all compete"));

@@ -33,7 +33,7 @@ pub(crate) fn host(id: NodeId) -> u32 {
 
 /// Lets all nodes compete for one slot. Returns their handles, the leader's host and its lease.
 pub(crate) async fn elect(world: &World, all: &[Leases]) -> (Vec<Slots>, u32, Lease) {
-    let slots: Vec<_> = all.iter().map(|it| it.leader("leader").expect("added")).collect();
+    let slots: Vec<_> = all.iter().map(|it| it.spread("leader", 1).expect("added")).collect();
     world.run_for(secs(3)).await;
     let leader = host(slots[0].holder(0).expect("all compete"));
     let lease = slots[leader as usize].next().await.expect("it competes");
@@ -171,7 +171,7 @@ fn a_first_owner_that_is_too_far_from_the_voters_steps_back() {
         let (_, all) = cluster(&world, 5).await;
         let mut slots = Vec::new();
         for name in (0..40).map(|name| name.to_string()) {
-            slots = all.iter().map(|it| it.leader(&name).expect("added")).collect();
+            slots = all.iter().map(|it| it.spread(&name, 1).expect("added")).collect();
             world.run_for(secs(2)).await;
             if slots[4].check("").is_ok() {
                 break;
@@ -229,7 +229,7 @@ fn a_node_withdraws_and_returns_and_an_observer_only_routes() {
 
         // The name can be reopened with another slot count. Holding a lease keeps the node
         // competing.
-        let lease = all[0].leader("jobs").expect("added").next().await.expect("it competes");
+        let lease = all[0].spread("jobs", 1).expect("added").next().await.expect("it competes");
         assert_eq!(held().await, [1, 0, 0]);
         drop(nodes);
         world.shut_down(0).await;

@@ -159,7 +159,7 @@ fn a_lease_whose_user_ignores_its_end_holds_a_leave_for_five_seconds() {
     check(0..1, |world| async move {
         let boot = |node: Node| async move { node.add_extension(Leases::voters([1])).await };
         let (nodes, leases) = world.cluster_of(2, boot).await;
-        let slots = leases.get(1).expect("it runs").leader("boss").expect("a good name");
+        let slots = leases.get(1).expect("it runs").spread("boss", 1).expect("a good name");
         let _lease = slots.next().await.expect("it is won");
         assert_eq!(time_of_leave(&world, &nodes[1]).await.as_secs(), 5);
     });
@@ -185,7 +185,7 @@ fn renewals_pass_the_calls_that_wait_for_the_voter() {
             Ok::<_, Error>(node.add_extension(Leases::voters([1])).await?)
         };
         let (nodes, leases) = world.cluster_of_with(2, Config::lan(), configure, boot).await;
-        let slots = leases.get(1).expect("it runs").leader("boss").expect("a good name");
+        let slots = leases.get(1).expect("it runs").spread("boss", 1).expect("a good name");
         let lease = slots.next().await.expect("it is won");
         for _ in 0..100 {
             let sink = SinkClient(nodes[1].client(1).timeout(secs(9)));

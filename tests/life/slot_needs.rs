@@ -11,7 +11,7 @@ fn a_node_competes_while_its_condition_is_met_unless_it_has_withdrawn() {
         check(0..1, move |world| async move {
             let boot = move |node: Node| async move {
                 let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
-                let slots = if is_election { leases.elect("a") } else { leases.leader("a") }?;
+                let slots = if is_election { leases.elect("a") } else { leases.spread("a", 1) }?;
                 let early = slots.clone().needs(["disk"]);
                 assert!(matches!(early, Err(LeasesError::UnknownCondition { .. })));
                 let disk = node.condition("disk");

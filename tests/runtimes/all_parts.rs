@@ -96,7 +96,7 @@ impl Parts {
         let parts = Self {
             runs: Replicated::start(node, VOTERS, log, Runs::default()).await?,
             keys: store.keyspace("keys")?,
-            slots: leases.leader("leader")?.needs(["raft runs", "store"])?,
+            slots: leases.spread("leader", 1)?.needs(["raft runs", "store"])?,
             registry: node.add_extension(RegistryExtension::new()).await?,
             topics: node.add_extension(TopicsExtension::new()).await?,
         };

@@ -81,7 +81,7 @@ async fn boot(
     registry.set("state", "first")?;
     let topics = node.add_extension(TopicsExtension::new()).await?;
     let subscription = topics.subscribe::<u64>("news").await?;
-    let leader = node.add_extension(Leases::voters(VOTERS)).await?.leader("main")?;
+    let leader = node.add_extension(Leases::voters(VOTERS)).await?.spread("main", 1)?;
     let mut changes = registry.watch("");
     node.spawn(async move {
         let _subscription = subscription;

@@ -115,7 +115,8 @@ impl Leases {
 
     /// Starts competing for the `count` slots of `name`, and returns their handle. The slots are
     /// spread over all competing nodes. These nodes must agree on `count`: the voters refuse a
-    /// different count while any slot is held.
+    /// different count while any slot is held. Slots move when nodes join. For a leader that stays,
+    /// use [`Leases::elect`].
     ///
     /// A second call returns the same slots, and competes again after [`Slots::withdraw`]. To
     /// change the count, drop the slots and their leases on all nodes first.
@@ -124,15 +125,6 @@ impl Leases {
     /// See [`LeasesError`], and the [limits](crate::limits).
     pub fn spread(&self, name: &str, count: u32) -> Result<Slots, LeasesError> {
         self.open(name, count, Some(Placement::ByRank))
-    }
-
-    /// Competes for `name` with a single slot, whose holder is the leader. The leadership moves
-    /// when a node joins that ranks higher for the name. To avoid that, use [`Leases::elect`].
-    ///
-    /// # Errors
-    /// As [`Leases::spread`].
-    pub fn leader(&self, name: &str) -> Result<Slots, LeasesError> {
-        self.spread(name, 1)
     }
 
     /// Competes for `name` with a single slot, whose holder stays the leader for as long as its

@@ -15,10 +15,9 @@ use futures_lite::future::or;
 use tracing::{debug, warn};
 
 use crate::error::HandOverError;
-use crate::legacy::Offer;
 use crate::limits::OFFERS_LEN_MAX;
 use crate::machine::Ticket;
-use crate::peers::{self, Peer};
+use crate::peers;
 use crate::service::{Candidacy, Cargo, Inheritance, Outcome, Transfer, Voting};
 use crate::set::{Set, State};
 use crate::shared::LOG;
@@ -290,7 +289,7 @@ impl Passing {
     ) -> Result<Option<Outcome>, Status> {
         let set = self.set.clone();
         let shared = &set.shared;
-        let Peer { candidacy, is_legacy } = peers::ask(&set, heir).await?;
+        let candidacy = peers::ask(&set, heir).await?;
 
         // After announcing its leave, a voter answers only the nodes that it is calling.
         let brings_vote = shared.is_leaving() && shared.voters.0.contains(&shared.runtime.id());
@@ -302,16 +301,12 @@ impl Passing {
             Candidacy::CutOff | Candidacy::New | Candidacy::Stable => {}
         }
 
-        self.queue_and_send(heir, is_legacy).await
+        self.queue_and_send(heir).await
     }
 
     /// Waits until few enough bytes are on their way to `heir`, and sends the offer with a timeout
     /// that grows with those bytes. Returns `None` if `heir` has stopped competing meanwhile.
-    async fn queue_and_send(
-        &mut self,
-        heir: NodeId,
-        is_legacy: bool,
-    ) -> Result<Option<Outcome>, Status> {
+    async fn queue_and_send(&mut self, heir: NodeId) -> Result<Option<Outcome>, Status> {
         let set = self.set.clone();
         let shared = &set.shared;
 
@@ -341,7 +336,7 @@ impl Passing {
             Err(late().having_run())
         };
 
-        let outcome = or(self.send(heir, is_legacy), timeout).await;
+        let outcome = or(self.send(heir), timeout).await;
         if let Err(status) = &outcome
             && status.code != Code::AppError
             && status.may_have_run()
@@ -357,18 +352,9 @@ impl Passing {
         (self.set.shared.term.window() * 4).max(Duration::from_secs(2))
     }
 
-    async fn send(&self, heir: NodeId, is_legacy: bool) -> Result<Outcome, Status> {
+    async fn send(&self, heir: NodeId) -> Result<Outcome, Status> {
         let client = self.set.shared.client::<Voting>(heir)?.without_timeout();
-        if !is_legacy {
-            return Ok(client.call(&self.transfer).await?.into_owned()?);
-        }
-
-        let Transfer { name, ticket, inheritance, .. } = &self.transfer;
-        let mark = self.set.marks.competes.clone();
-        let cargo = inheritance.cargo.clone();
-        let is_taken =
-            client.call(&Offer { name: name.clone(), mark, ticket: *ticket, cargo }).await?;
-        Ok(if *is_taken { Outcome::Taken } else { Outcome::Declined })
+        Ok(client.call(&self.transfer).await?.into_owned()?)
     }
 
     /// Returns the size of the state in bytes, or `None` if the slot is passed on without state.

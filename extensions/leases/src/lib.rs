@@ -19,7 +19,6 @@ mod extension;
 mod hand_over;
 mod lease;
 mod leave;
-mod legacy;
 pub mod limits;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]

@@ -1,8 +1,8 @@
 //! The metadata entry by which nodes tell each other which lease names they compete for.
 //!
 //! The entry has one *mark* of eight characters per name, and a second one per election. A colon
-//! and the hash of the node's settings follow, unless the node runs release 0.1.3 or its metadata
-//! is full. Marks depend on that hash, so a reader needs it while the list of voters is changed.
+//! and the hash of the node's settings follow, unless its metadata is full. Marks depend on that
+//! hash, so a reader needs it while the list of voters is changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

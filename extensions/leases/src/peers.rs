@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use chinwag::protocol::time::Instant;
-use chinwag::{Code, NodeId, Status};
+use chinwag::{NodeId, Status};
 use futures_lite::future::or;
 use tokio::sync::Notify;
 
@@ -22,19 +22,11 @@ pub(crate) struct Peers {
 }
 
 /// A peer's answer and the time until which it is used, or `None` while the call is open.
-type Entry = Option<(Result<Peer, Status>, Instant)>;
-
-/// One competitor's answer.
-#[derive(Clone, Copy)]
-pub(crate) struct Peer {
-    pub(crate) candidacy: Candidacy,
-    /// Whether the peer knows only the messages of release 0.1.3. It then counts as stable.
-    pub(crate) is_legacy: bool,
-}
+type Entry = Option<(Result<Candidacy, Status>, Instant)>;
 
 /// Returns the answer of `peer`, if it is less than half a window old. Otherwise asks the peer, and
 /// wakes the background task of `set` when the call has ended.
-pub(crate) fn poll(set: &Arc<Set>, peer: NodeId) -> Option<Result<Peer, Status>> {
+pub(crate) fn poll(set: &Arc<Set>, peer: NodeId) -> Option<Result<Candidacy, Status>> {
     let runtime = &set.shared.runtime;
     if runtime.has_ended() {
         return Some(Err(ended()));
@@ -67,7 +59,7 @@ pub(crate) fn poll(set: &Arc<Set>, peer: NodeId) -> Option<Result<Peer, Status>>
 }
 
 /// Waits for a recent answer of `peer`.
-pub(crate) async fn ask(set: &Arc<Set>, peer: NodeId) -> Result<Peer, Status> {
+pub(crate) async fn ask(set: &Arc<Set>, peer: NodeId) -> Result<Candidacy, Status> {
     loop {
         let arrival = set.peers.arrivals.notified();
         if let Some(answer) = poll(set, peer) {
@@ -78,13 +70,8 @@ pub(crate) async fn ask(set: &Arc<Set>, peer: NodeId) -> Result<Peer, Status> {
     }
 }
 
-async fn call(set: &Set, peer: NodeId) -> Result<Peer, Status> {
+async fn call(set: &Set, peer: NodeId) -> Result<Candidacy, Status> {
     let client = set.shared.urgent(peer, 2)?;
-    match client.call(&AskCandidacy { name: set.name.clone(), count: set.count }).await {
-        Ok(candidacy) => Ok(Peer { candidacy: candidacy.into_owned()?, is_legacy: false }),
-        Err(status) if status.code == Code::UnknownMethod => {
-            Ok(Peer { candidacy: Candidacy::Stable, is_legacy: true })
-        }
-        Err(status) => Err(status),
-    }
+    let ask = AskCandidacy { name: set.name.clone(), count: set.count };
+    Ok(client.call(&ask).await?.into_owned()?)
 }

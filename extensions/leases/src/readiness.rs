@@ -150,11 +150,8 @@ async fn ask(
 
 /// Checks that the node `id` has leases. Starts this node's voter once a majority has (rule 13).
 async fn reach(shared: &Shared, id: NodeId) -> Result<(), Status> {
-    match shared.urgent(id, 2)?.call(&AskSettings).await {
-        Err(status) if status.code != Code::UnknownMethod => return Err(status),
-        // A node of release 0.1.3 has leases, but does not know this method.
-        _ => lock(&shared.reached).insert(id),
-    };
+    shared.urgent(id, 2)?.call(&AskSettings).await?;
+    lock(&shared.reached).insert(id);
 
     if shared.voters.agreed(&|id| lock(&shared.reached).contains(&id)) {
         let Shared { runtime, voter, term, .. } = shared;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use chinwag::protocol::time::nanos;
 use chinwag::{Bytes, Code, Context, NodeId, Status, View, message, service};
 
-use crate::legacy::{self, Offer, Vote};
-use crate::machine::{Answer, Request, Sender, Ticket, Voter, VoterList};
+use crate::machine::{Answer, Request, Ticket, VoterList};
 use crate::readiness::NO_MAJORITY;
 use crate::set::Set;
 use crate::shared::{Shared, lock};
@@ -111,12 +110,12 @@ pub(crate) struct Voting(pub(crate) Arc<Shared>);
 #[service(name = "chinwag.leases")]
 impl Voting {
     async fn ballot(&self, cx: &Context, ballot: View<Ballot>) -> Result<Answer, Status> {
-        let from = Sender { id: member(cx)?, is_legacy: false };
+        let from = member(cx)?;
         let Ballot { term_nanos, name, count, request } = ballot.into_owned()?;
         if term_nanos != nanos(self.0.term.0) {
             return Err(self.settings_differ());
         }
-        self.decide(from, (&name, count), |_| request)
+        self.decide(from, (&name, count), &request)
     }
 
     async fn transfer(&self, cx: &Context, transfer: View<Transfer>) -> Result<Outcome, Status> {
@@ -136,29 +135,6 @@ impl Voting {
     async fn settings(&self, _ask: View<AskSettings>) -> Settings {
         self.0.settings_in_force()
     }
-
-    async fn vote(&self, cx: &Context, vote: View<Vote>) -> Result<legacy::Answer, Status> {
-        let from = Sender { id: member(cx)?, is_legacy: true };
-        let vote = vote.into_owned()?;
-        if vote.settings != self.0.settings {
-            return Err(self.settings_differ());
-        }
-
-        let answer = self.decide(from, (&vote.name, vote.count), |voter| vote.to_request(voter))?;
-        Ok(answer.into())
-    }
-
-    async fn offer(&self, cx: &Context, offer: View<Offer>) -> Result<bool, Status> {
-        member(cx)?;
-        let Offer { name, mark, ticket, cargo } = offer.into_owned()?;
-        let Some(set) = self.set(&name).filter(|set| set.marks.competes == mark) else {
-            return Ok(false);
-        };
-
-        // Without cargo, the lease may be one that no program has used.
-        let predecessor = if matches!(cargo, Cargo::Nothing) { None } else { Some(ticket.token) };
-        Ok(set.inherit(ticket, Inheritance { predecessor, cargo }).await? == Outcome::Taken)
-    }
 }
 
 impl Voting {
@@ -168,9 +144,9 @@ impl Voting {
 
     fn decide(
         &self,
-        from: Sender,
+        from: NodeId,
         slots: (&str, u32),
-        request: impl FnOnce(&Voter) -> Request,
+        request: &Request,
     ) -> Result<Answer, Status> {
         let mut voter = lock(&self.0.voter);
         let Some(voter) = voter.as_mut() else {
@@ -180,7 +156,7 @@ impl Voting {
 
         let now = self.0.runtime.now();
         let quorum = lock(&self.0.quorum);
-        let answer = voter.handle_request(now, &quorum, from, slots, &request(voter));
+        let answer = voter.handle_request(now, &quorum, from, slots, request);
         answer.map_err(|error| Status::new(Code::AppError, error.to_string()))
     }
 
@@ -211,27 +187,7 @@ pub(crate) async fn vote(
 ) -> Result<Answer, Status> {
     let client = shared.urgent(voter, 3)?;
     let ballot = Ballot { term_nanos: nanos(shared.term.0), name: name.to_owned(), count, request };
-
-    // A voter that has restarted may run a later release, so only its present run counts.
-    let run = shared.member(voter).map(|member| member.epoch);
-    let is_legacy = run.is_some() && lock(&shared.legacy_voters).get(&voter) == run.as_ref();
-    if !is_legacy {
-        match client.call(&ballot).await {
-            Ok(answer) => return Ok(answer.into_owned()?),
-            Err(status) if status.code == Code::UnknownMethod => {
-                if let Some(run) = run {
-                    lock(&shared.legacy_voters).insert(voter, run);
-                }
-            }
-            Err(status) => return Err(status),
-        }
-    }
-
-    // The voter knows only the messages of release 0.1.3.
-    let asks = ballot.request.asks.iter().map(|&(ask, ticket)| (ask.into(), ticket)).collect();
-    let vote = Vote { settings: shared.settings, name: ballot.name, count, asks };
-    let answer = client.call(&vote).await?.into_owned()?;
-    Ok(answer.upgrade(shared.voters.clone()))
+    Ok(client.call(&ballot).await?.into_owned()?)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chinwag::client::CallOptions;
-use chinwag::cluster::{Epoch, WeakNode};
+use chinwag::cluster::WeakNode;
 use chinwag::error::MetricError;
 use chinwag::monitoring::{Counter, Gauge};
 use chinwag::protocol::id::{fnv1a, fnv1a_from};
@@ -45,8 +45,6 @@ pub(crate) struct Shared {
     pub(crate) quorum: Mutex<Quorum>,
     /// The voters that granted new leases when they were last asked.
     pub(crate) granting: Mutex<BTreeSet<NodeId>>,
-    /// The run of each voter that has turned out to know only the messages of release 0.1.3.
-    pub(crate) legacy_voters: Mutex<BTreeMap<NodeId, Epoch>>,
     lanes: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
     /// Makes the node's readiness be checked again, after a change in one of the sets.
     pub(crate) recheck: Notify,
@@ -77,7 +75,6 @@ impl Shared {
             runtime,
             voters,
             term,
-            legacy_voters: Mutex::default(),
             lanes: Mutex::default(),
             recheck: Notify::new(),
             is_drained: false.into(),

@@ -326,7 +326,7 @@ impl Task {
         for (slot, owner) in effects.misplaced {
             // The view alone moves no slot: the new owner may be unreachable, or may crash again.
             let answer = peers::poll(&self.set, owner).and_then(Result::ok);
-            if answer.is_some_and(|peer| peer.candidacy == Candidacy::Stable) {
+            if answer == Some(Candidacy::Stable) {
                 self.set.update(|state, now| state.holder.vacate(now.mono, slot));
             }
         }

@@ -4,7 +4,7 @@ use std::mem;
 use std::time::Duration;
 
 use chinwag_core::time::nanos;
-use chinwag_leases::machine::{Answer, Event, Request, Sender, Takeover, Ticket};
+use chinwag_leases::machine::{Answer, Event, Request, Takeover, Ticket};
 
 use super::node::{Clock, Node, id};
 use super::{NODES, SLOTS, T, TERM, W};
@@ -160,7 +160,7 @@ impl World {
 
     fn vote(&mut self, caller: usize, voter: usize, mut request: Request) -> Answer {
         request.is_stable |= self.claims_stability;
-        let (node, from) = (&mut self.nodes[voter], Sender { id: id(caller), is_legacy: false });
+        let (node, from) = (&mut self.nodes[voter], id(caller));
         let answer = node.voter.handle_request(
             node.clock.now,
             &node.quorum,

@@ -171,7 +171,7 @@ fn a_token_without_a_version_keeps_at_most_four_retransmissions() {
 fn a_lease_lasts_ten_minutes_at_two_percent_loss() {
     check(0..4, |world| async move {
         let boot = |node: Node| async move {
-            node.add_extension(Leases::voters([1, 2, 3])).await?.leader("leader")
+            node.add_extension(Leases::voters([1, 2, 3])).await?.spread("leader", 1)
         };
         let (nodes, _slots) = world.cluster_of(5, boot).await;
         world.run_for(secs(10)).await;

@@ -55,9 +55,9 @@ use chinwag::{NodeId, message};
 
 pub use self::holder::{Holder, Takeover};
 pub use self::quorum::{Quorum, VoterList};
+pub use self::voter::Voter;
 #[cfg(any(test, feature = "fuzzing"))]
 pub use self::voter::VoterError;
-pub use self::voter::{Sender, Voter};
 
 /// The time for which a lease lasts without a renewal (`T`). The other lease timeouts are derived
 /// from it.

@@ -1,8 +1,9 @@
 //! [`Record`]: what one voter remembers of one slot.
 
+use chinwag::NodeId;
 use chinwag::protocol::time::{Instant, Now};
 
-use super::{Sender, Ticket, Verdict};
+use super::{Ticket, Verdict};
 
 /// The most grants of one slot that a voter keeps. They pile up only if askers die one after the
 /// other, each between its attempt and its first renewal or its undo.
@@ -29,7 +30,7 @@ pub(super) struct Record {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Grant {
     pub(super) ticket: Ticket,
-    pub(super) to: Sender,
+    pub(super) to: NodeId,
     pub(super) until: Instant,
 }
 
@@ -64,11 +65,6 @@ impl Record {
         self.grants.last().filter(|grant| now < grant.until)
     }
 
-    /// Returns the token of the grant with the id `id`, if the voter has it.
-    pub(super) fn token_of(&self, id: u64) -> Option<u64> {
-        self.grants.iter().find(|grant| grant.ticket.id == id).map(|grant| grant.ticket.token)
-    }
-
     /// Returns the highest token of a lease, or of an attempt that may have become one.
     pub(super) fn highest(&self) -> u64 {
         let granted = self.grants.iter().map(|grant| grant.ticket.token);
@@ -78,7 +74,7 @@ impl Record {
     /// Decides a request for a new lease on a vacant slot.
     pub(super) fn attempt(&mut self, grant: Grant, given: Circumstances) -> Verdict {
         if let Some(holder) = self.holder(given.now.mono) {
-            return Verdict::HeldBy(holder.to.id); // rule 2
+            return Verdict::HeldBy(holder.to); // rule 2
         }
         if !given.is_stable && !self.grants.is_empty() {
             return Verdict::Refused; // rule 10
@@ -100,10 +96,7 @@ impl Record {
         if holder.is_some_and(|holder| holder.ticket != of) || self.highest() > of.token {
             return Verdict::Refused; // rules 2 and 8
         }
-
-        // A holder of release 0.1.3 cannot confirm its lease, so its unexpired grant has to do.
-        let is_legacy = holder.is_some_and(|holder| holder.to.is_legacy);
-        if of.token <= self.floor && !is_legacy {
+        if of.token <= self.floor {
             return Verdict::Refused; // rule 8
         }
         if !given.has_waited && !self.is_confirmed {

@@ -10,7 +10,7 @@ use crate::limits::{SLOTS_MAX, VOTER_NAMES_MAX};
 
 const TERM: Term = Term(Duration::from_secs(4));
 const RUN: u64 = 77;
-const ASKER: Sender = Sender { id: NodeId::new(9), is_legacy: false };
+const ASKER: NodeId = NodeId::new(9);
 
 fn at(millis: u64) -> Now {
     let nanos = millis * 1_000_000;
@@ -33,7 +33,6 @@ fn list(ids: &[u64]) -> VoterList {
 /// A voter, and the properties of the requests that it gets.
 struct Story {
     voter: Voter,
-    from: Sender,
     run: Option<u64>,
     is_stable: bool,
 }
@@ -41,12 +40,7 @@ struct Story {
 impl Story {
     /// Starts a voter at `millis`. Requests come from a stable node, and name the voter's run.
     fn from(millis: u64) -> Self {
-        Self {
-            voter: Voter::new(at(millis), TERM, RUN),
-            from: ASKER,
-            run: Some(RUN),
-            is_stable: true,
-        }
+        Self { voter: Voter::new(at(millis), TERM, RUN), run: Some(RUN), is_stable: true }
     }
 
     fn ask(
@@ -56,7 +50,7 @@ impl Story {
         ask: (Ask, Ticket),
     ) -> Result<Answer, VoterError> {
         let request = Request { run: self.run, is_stable: self.is_stable, asks: vec![ask] };
-        self.voter.handle_request(now, &Quorum::new(TERM, list(&[1])), self.from, slots, &request)
+        self.voter.handle_request(now, &Quorum::new(TERM, list(&[1])), ASKER, slots, &request)
     }
 
     /// Sends each step's request, and asserts the verdict. A step has a time in milliseconds, a
@@ -80,7 +74,7 @@ fn tell(steps: &[(u64, Ask, Ticket, Verdict)]) -> Story {
 fn a_new_voter_renews_after_a_stretched_window_and_grants_after_a_stretched_term() {
     let old = ticket(1, 1);
     let new = ticket(2, 4_900);
-    let refused = (5_399, Attempt, new, HeldBy(ASKER.id));
+    let refused = (5_399, Attempt, new, HeldBy(ASKER));
     tell(&[(599, Renew, old, Refused), (600, Renew, old, Granted), refused]);
     tell(&[(4_799, Attempt, new, Refused), (4_800, Attempt, new, Granted)]);
     let run = |millis| Story::from(0).ask(at(millis), ("jobs", 1), (Undo, old)).map(|it| it.run);
@@ -121,10 +115,10 @@ fn only_an_heir_takes_a_granted_slot_and_its_failure_changes_nothing() {
         (5_100, inherit(ticket(7, 5_000)), heir, Refused),
         (5_100, inherit(first), heir, Granted),
         (5_101, Undo, heir, Granted),
-        (5_200, Attempt, rival, HeldBy(ASKER.id)),
+        (5_200, Attempt, rival, HeldBy(ASKER)),
         (5_300, Renew, first, Granted),
         (5_400, Release, ticket(9, 4_900), Granted),
-        (5_400, Attempt, ticket(4, 5_400), HeldBy(ASKER.id)),
+        (5_400, Attempt, ticket(4, 5_400), HeldBy(ASKER)),
     ]);
 }
 
@@ -177,17 +171,6 @@ fn a_restarted_voter_lets_only_a_confirmed_lease_be_inherited() {
     // that the voter granted before its restart may not have expired.
     let fast = ticket(4, 14_100);
     Story::from(10_000).tell(&[(14_000, inherit(fast), ticket(5, 14_200), Refused)]);
-}
-
-#[test]
-fn the_lease_of_an_old_node_is_inherited_while_its_grant_lasts() {
-    let old = ticket(1, 5_000);
-    let heir = ticket(2, 16_000);
-    let from = Sender { is_legacy: true, ..ASKER };
-    let renewed =
-        || Story { from, run: None, ..Story::from(10_000) }.tell(&[(12_000, Renew, old, Granted)]);
-    renewed().tell(&[(14_000, inherit(old), heir, Refused), (16_000, inherit(old), heir, Granted)]);
-    renewed().tell(&[(16_800, inherit(old), heir, Refused)]);
 }
 
 #[test]

@@ -37,15 +37,6 @@ struct Records {
     slots: BTreeMap<u32, Record>,
 }
 
-/// The node that has sent a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sender {
-    /// The id of the node.
-    pub id: NodeId,
-    /// Whether the node has used the messages of release 0.1.3.
-    pub is_legacy: bool,
-}
-
 /// The reason why a voter refuses a whole message. It has granted nothing then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VoterError {
@@ -85,7 +76,7 @@ impl Voter {
         &mut self,
         now: Now,
         quorum: &Quorum,
-        from: Sender,
+        from: NodeId,
         (name, count): (&str, u32),
         request: &Request,
     ) -> Result<Answer, VoterError> {
@@ -104,7 +95,7 @@ impl Voter {
     fn decide(
         &mut self,
         now: Now,
-        from: Sender,
+        from: NodeId,
         (name, count): (&str, u32),
         request: &Request,
     ) -> Vec<Verdict> {
@@ -215,11 +206,6 @@ impl Voter {
         }
     }
 
-    /// Returns the token of the attempt or lease `id` on a slot of `name`, if the voter has it.
-    pub fn token_of(&self, name: &str, slot: u32, id: u64) -> Option<u64> {
-        self.names.get(name)?.slots.get(&slot)?.token_of(id)
-    }
-
     /// Returns each name that the voter has a record of, with its number of slots.
     pub fn names(&self) -> impl Iterator<Item = (&str, u32)> {
         self.names.iter().map(|(name, records)| (name.as_str(), records.count))
@@ -229,6 +215,6 @@ impl Voter {
     pub fn grants(&self, now: Instant, name: &str) -> Vec<(Ticket, NodeId)> {
         let Some(records) = self.names.get(name) else { return Vec::new() };
         let grants = records.slots.values().filter_map(|record| record.holder(now));
-        grants.map(|grant| (grant.ticket, grant.to.id)).collect()
+        grants.map(|grant| (grant.ticket, grant.to)).collect()
     }
 }

@@ -20,7 +20,7 @@ async fn the_voters_and_the_holders_are_listed() {
     assert!(code == 1 && error.contains("no majority of the voters db-1"), "{error}");
 
     let (_second, _third) = (add(1).await, add(2).await);
-    let (leader, jobs) = (leases.leader("boss").expect("added"), leases.spread("jobs", 2));
+    let (leader, jobs) = (leases.spread("boss", 1).expect("added"), leases.spread("jobs", 2));
     let lease = timeout(GENEROUS, leader.next()).await.expect("in time").expect("it competes");
     let lines = cluster.json(&["leases", "boss"]).await;
     let table = cluster.prints(&["leases"]).await;
@@ -53,7 +53,7 @@ async fn a_voter_that_lists_strangers_is_named_and_hides_no_slot() {
         cluster.nodes[at].add_extension(Leases::voters(voters)).await.expect("added")
     };
     let all = [add(0, [1, 2, 3]).await, add(1, [1, 2, 3]).await, add(2, [3, 8, 9]).await];
-    let leader = all[0].leader("boss").expect("added");
+    let leader = all[0].spread("boss", 1).expect("added");
     let _lease = timeout(GENEROUS, leader.next()).await.expect("in time");
     let table = cluster.prints(&["leases"]).await;
     assert!(table.contains("its own list of voters") && table.contains("boss"), "{table}");
