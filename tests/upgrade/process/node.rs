@@ -23,9 +23,12 @@ use std::time::{Duration, Instant};
 
 use chinwag_admin::Admin;
 use chinwag_store::{Keyspace, RedbStorage, Storage, Store, StoreExtension};
+use chinwag_tokio::cluster::Cause;
+use chinwag_tokio::messages::{Message, Streaming};
+use chinwag_tokio::server::{Handler, Methods, StreamHandler};
 use chinwag_tokio::{
-    Bytes, Cause, Client, Config, Consistency, Context, Event, Handler, Incoming, Message, Methods,
-    Node, NodeId, Outgoing, Secret, Service, Status, StreamHandler, Streaming, View, Watch,
+    Bytes, Client, Config, Consistency, Context, Event, Incoming, Node, NodeId, Outgoing, Secret,
+    Service, Status, View, Watch,
 };
 use tokio::task::JoinSet;
 use tokio::time::sleep;

@@ -7,9 +7,9 @@
 
 use std::time::Duration;
 
-use chinwag_tokio::{
-    Context, Event, Handler, Message, Methods, Node, Secret, Service, Status, View,
-};
+use chinwag_tokio::messages::Message;
+use chinwag_tokio::server::{Handler, Methods};
+use chinwag_tokio::{Context, Event, Node, Secret, Service, Status, View};
 use tokio::time::{sleep, timeout};
 
 use crate::Outcome;

@@ -6,8 +6,9 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use chinwag_tokio::ByView;
-use chinwag_tokio::{Incoming, Node, NodeId, Outgoing, Secret, Status, View, message, service};
+use chinwag_tokio::{
+    ByView, Incoming, Node, NodeId, Outgoing, Secret, Status, View, message, service,
+};
 
 use crate::Outcome;
 
