@@ -85,16 +85,13 @@ impl StoreService {
     /// roster id) on the reply before any data is read (PROTOCOL.md §6.8.2).
     fn admit_question(&self, cx: &Context) -> Result<Bounds, Status> {
         let bounds = self.admit(cx)?;
-        if self.show_badge(cx)?.is_joining() {
-            cx.set_header(ledger::HEADER, b"j").map_err(unsent)?;
-        }
+        self.show_badge(cx)?;
         Ok(bounds)
     }
 
-    fn show_badge(&self, cx: &Context) -> Result<Badge, Status> {
+    fn show_badge(&self, cx: &Context) -> Result<(), Status> {
         let badge = self.replica.standing.badge();
-        cx.set_header(badge::HEADER, &badge.to_header()).map_err(unsent)?;
-        Ok(badge)
+        cx.set_header(badge::HEADER, &badge.to_header()).map_err(unsent)
     }
 
     /// Returns the local ledger in wire form for a reply, and sets the reply's headers `roster` and
