@@ -1,11 +1,12 @@
-//! The services of the extensions keep every message of the releases (`tests/golden/README.md`).
+//! The services of the extensions keep the messages of the last release
+//! (`tests/golden/README.md`).
 //!
 //! Each crate checks its service against a layouts file, which a developer can write anew. That
 //! file may gain methods, but must keep all lines of the release's copy.
 
-use crate::{assert_none, read, root, walk};
+use crate::{assert_none, read, root};
 
-/// The name of each copy in a release's folder `layouts`, and the crate's present file.
+/// The name of each copy in the release's folder `layouts`, and the crate's present file.
 const FILES: [(&str, &str); 8] = [
     ("admin", "extensions/admin/src/service.layouts"),
     ("leases", "extensions/leases/src/service.layouts"),
@@ -17,19 +18,25 @@ const FILES: [(&str, &str); 8] = [
     ("topics", "extensions/share/src/topics/service.layouts"),
 ];
 
+/// Methods that the release serves, but calls only on members that are now refused as too old.
+const UNCALLED: [&str; 2] = ["chinwag.leases.offer", "chinwag.leases.vote"];
+
+fn is_uncalled(line: &str) -> bool {
+    let (method, _) = line.split_once(':').unwrap_or_default();
+    let (name, _) = method.split_once(" re").unwrap_or((method, ""));
+    UNCALLED.contains(&name)
+}
+
 #[test]
 fn services_keep_the_layouts_of_the_release() {
-    let (mut copies, mut complaints) = (Vec::new(), Vec::new());
-    for release in ["b9e977b3", "c5a69bc1", "bfe90230", "cf7fada8", "8102d770"] {
-        walk(&root().join(format!("tests/golden/{release}/layouts")), &mut copies, &[".layouts"]);
-    }
-    for copy in copies {
-        let is_named = |(name, _): &(&str, &str)| copy.ends_with(format!("{name}.layouts"));
-        let (name, file) = FILES.into_iter().find(is_named).expect("each copy has an original");
-        let released = read(&copy);
+    let mut complaints = Vec::new();
+    for (name, file) in FILES {
+        let released = read(&root().join(format!("tests/golden/75c9c8e8/layouts/{name}.layouts")));
         assert!(released.contains(": fingerprint "), "the copy of {name} lists no method");
+
         let present = read(&root().join(file));
-        let lost = released.lines().filter(|line| !present.lines().any(|it| it == *line));
+        let needed = released.lines().filter(|line| !is_uncalled(line));
+        let lost = needed.filter(|line| !present.lines().any(|it| it == *line));
         complaints.extend(lost.map(|line| format!("{file} has lost `{line}`")));
     }
     assert_none(&complaints);
