@@ -57,10 +57,10 @@ fn connections(harness: &mut Harness) -> Table {
     );
     for size in [32, 1_024] {
         let body = body(size);
-        let mut sending = Pair::open();
+        let mut sending = Pair::with_channels();
         let out = Entrant::new(Role::Chinwag, "frame out", || {
             sending.out.clear();
-            sending.dialer.one_way(NOW, request(&body)).expect("the queue is empty");
+            sending.dialer.try_one_way(NOW, request(&body)).expect("the queue is empty");
             black_box(sending.dialer.poll_transmit(NOW, &mut sending.out));
         });
         let mut pair = Pair::open();

@@ -20,10 +20,10 @@
 //! # let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));
 //! # let machine = Membership::new(Config::lan(), local, clock, 1, now).unwrap();
 //! let mut view = View::new(member(99));
-//! for chunk in whole(&machine.snapshot()) {
-//!     view.handle_chunk(&chunk).unwrap();
+//! for chunk in whole(&machine.snapshot(), now) {
+//!     view.handle_chunk(now, &chunk).unwrap();
 //! }
-//! view.handle_chunk(&changes(&[member(2)])).unwrap();
+//! view.handle_chunk(now, &changes(&[member(2)])).unwrap();
 //! assert_eq!(view.snapshot().members().len(), 2);
 //! ```
 
@@ -63,15 +63,9 @@ const ISOLATED: u8 = 4;
 /// A member, and optionally the number of seconds since it died or left.
 type Record<M> = (M, Option<u32>);
 
-/// Encodes a whole view as chunks for a guest: the local member first, then the other live members
-/// (§5.15.3).
-pub fn whole(view: &Snapshot) -> impl Iterator<Item = Vec<u8>> {
-    chunks(view, core::iter::empty())
-}
-
-/// Encodes a view as [`whole`] does, and appends the members that most recently died or left, with
-/// their ages at `now`.
-pub fn whole_at(view: &Snapshot, now: Now) -> impl Iterator<Item = Vec<u8>> {
+/// Encodes a whole view as chunks for a guest: the local member, the other live members, and then
+/// those that most recently died or left, with their ages at `now` (§5.15.3).
+pub fn whole(view: &Snapshot, now: Now) -> impl Iterator<Item = Vec<u8>> {
     // A guest refuses a view of more than `MEMBERS_MAX` records.
     let live_count = 1 + view.members().len();
     let gone_max = GONE_MAX.min(MEMBERS_MAX.saturating_sub(live_count));
@@ -221,26 +215,15 @@ impl View {
     }
 
     /// Applies a chunk from the source, or from the member that is becoming the source. Returns the
-    /// resulting changes as membership events.
+    /// resulting changes as membership events. The chunks of a complete member list take effect
+    /// with the last one (§5.15.5).
+    ///
+    /// The latest [`GONE_MAX`] dead or left members are kept for [`Snapshot::gone`]. No event is
+    /// emitted when one of them is forgotten.
     ///
     /// # Errors
     /// [`Malformed`]: ask another member.
-    pub fn handle_chunk(&mut self, chunk: &[u8]) -> Result<Vec<Event>, Malformed> {
-        self.read(None, chunk)
-    }
-
-    /// Applies a chunk as [`View::handle_chunk`] does, and also keeps the latest [`GONE_MAX`] dead
-    /// or left members for [`Snapshot::gone`]. No event is emitted when one of them is forgotten.
-    ///
-    /// # Errors
-    /// [`Malformed`]: ask another member.
-    pub fn handle_chunk_at(&mut self, now: Now, chunk: &[u8]) -> Result<Vec<Event>, Malformed> {
-        self.read(Some(now), chunk)
-    }
-
-    /// Applies a chunk of changes at once. Collects the chunks of a complete member list, and
-    /// applies them with the last one (§5.15.5).
-    fn read(&mut self, now: Option<Now>, chunk: &[u8]) -> Result<Vec<Event>, Malformed> {
+    pub fn handle_chunk(&mut self, now: Now, chunk: &[u8]) -> Result<Vec<Event>, Malformed> {
         let (flags, mut received) = decode_chunk(chunk)?;
 
         if flags & BEGINS != 0 {
@@ -262,7 +245,7 @@ impl View {
 
     /// Replaces the member list with the one just received in full, and returns the resulting
     /// events. Members missing from the new list count as dead (§5.15.5).
-    fn replace(&mut self, now: Option<Now>) -> Vec<Event> {
+    fn replace(&mut self, now: Now) -> Vec<Event> {
         let received = take(&mut self.coming);
         self.source = received.first().map(|(source, _)| source.id);
         let ids: BTreeSet<NodeId> = received.iter().map(|(member, _)| member.id).collect();
@@ -274,16 +257,12 @@ impl View {
     }
 
     /// Applies the `changed` records to the member list, and returns the resulting events. A
-    /// record's `age` is the seconds since its member died or left. Such members are remembered
-    /// only if the current time `now` is given, which `handle_chunk_at` does and `handle_chunk`
-    /// does not.
-    fn fold(&mut self, now: Option<Now>, changed: Vec<Record<Member>>) -> Vec<Event> {
+    /// record's `age` is the seconds since its member died or left.
+    fn fold(&mut self, now: Now, changed: Vec<Record<Member>>) -> Vec<Event> {
         let mut events = Vec::new();
         for (member, age) in changed {
             self.gone.retain(|gone| gone.member.id != member.id);
-            if let Some(now) = now
-                && !member.state.is_live()
-            {
+            if !member.state.is_live() {
                 let age = Duration::from_secs(age.unwrap_or(0).into());
                 self.remember(GoneMember::new(member.clone(), now, age));
             }

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
 
-use serde::de::{Deserializer, Error, Visitor};
+use serde::de::{Deserializer, Error, IgnoredAny, Visitor};
 use serde::ser::{SerializeStruct, Serializer};
 use serde::{Deserialize, Serialize};
 
@@ -134,18 +134,25 @@ fn one_of<'de, D: Deserializer<'de>, T: Copy>(
 
 /// Implements `Serialize` and `Deserialize` for a configuration. Each field is converted through
 /// the type listed beside it.
+///
+/// A field marked `unless default` is not written at its default, so that the file follows a later
+/// change of that default. The `gone` keys stand in stored files, but have no field. They are read
+/// at any value, and ignored.
 macro_rules! fields {
     (
-        $config:ty, (deprecated: $($old:ident),*), $([preset: $preset:ty],)?
-        $($field:ident: $kind:ty,)*
+        $config:ty, $([preset: $preset:ty],)? $((gone: $($gone:ident),*),)?
+        { $($field:ident: $kind:ty $([unless $default:ident])?,)* }
     ) => {
-        #[expect(deprecated, reason = "a file holds their successors")]
         const _: () = {
             #[derive(Deserialize)]
             #[serde(deny_unknown_fields)]
             struct Given {
                 $(preset: Option<$preset>,)?
                 $($field: Option<$kind>,)*
+                $($(
+                    #[expect(dead_code, reason = "only the key matters")]
+                    $gone: Option<IgnoredAny>,
+                )*)?
             }
 
             impl<'de> Deserialize<'de> for $config {
@@ -153,19 +160,26 @@ macro_rules! fields {
                     let given = Given::deserialize(from)?;
                     let base = Self::default();
                     $(let base = <$preset>::or(given.preset, base);)?
-                    Ok(Self { $($field: given.$field.map_or(base.$field, Into::into),)* ..base })
+                    Ok(Self { $($field: given.$field.map_or(base.$field, Into::into),)* })
                 }
             }
 
             impl Serialize for $config {
                 fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-                    let Self { $($field,)* $($old: _,)* } = &self.clone().modernized();
-                    let count = [$(stringify!($field)),*].len();
+                    let skipped: &[Option<&str>] = &[$($(
+                        (self.$field == Self::$default().$field).then_some(stringify!($field)),
+                    )?)*];
+                    let count = [$(stringify!($field)),*].len() - skipped.iter().flatten().count();
+
                     let mut fields = to.serialize_struct("Config", count)?;
-                    $(fields.serialize_field(
-                        stringify!($field),
-                        &<$kind>::from($field.clone()),
-                    )?;)*
+                    $(
+                        let key = stringify!($field);
+                        if skipped.contains(&Some(key)) {
+                            fields.skip_field(key)?;
+                        } else {
+                            fields.serialize_field(key, &<$kind>::from(self.$field.clone()))?;
+                        }
+                    )*
                     fields.end()
                 }
             }
@@ -175,77 +189,78 @@ macro_rules! fields {
 
 fields! {
     membership::Config,
-    (deprecated: suspicion_mult, told_deaths_doubted),
     [preset: Preset],
-    cluster: String,
-    planes: NamedPlanes,
-    datagram_len_max: usize,
-    probe_interval: Human,
-    probe_timeout_max: Human,
-    probe_timeout_min: Human,
-    indirect_probes: usize,
-    stream_pings: bool,
-    nacks: bool,
-    awareness_max: u8,
-    pause_forgiven: Human,
-    suspicion_max_mult: u32,
-    confirmations: usize,
-    buddy: bool,
-    second_hand_deaths_doubted: bool,
-    probes_as_published: bool,
-    refusals: bool,
-    quarantine: bool,
-    pause_guard: bool,
-    gossip_interval: Human,
-    gossip_fanout: usize,
-    retransmit_mult: u32,
-    sync_interval: Human,
-    sync_interval_min: Human,
-    sync_timeout: Human,
-    sync_rate_max: u32,
-    join_retry_min: Human,
-    join_retry_max: Human,
-    join_fanout: usize,
-    reconnect_interval: Human,
-    seed_interval: Human,
-    tombstone_lifetime: Human,
-    tombstones_max: usize,
-    leave_acks: usize,
-    leave_timeout: Human,
+    {
+        cluster: String,
+        planes: NamedPlanes,
+        datagram_len_max: usize,
+        probe_interval: Human,
+        probe_timeout_max: Human,
+        probe_timeout_min: Human,
+        indirect_probes: usize,
+        stream_pings: bool,
+        nacks: bool,
+        awareness_max: u8,
+        pause_forgiven: Human,
+        suspicion_max_mult: u32,
+        confirmations: usize,
+        buddy: bool,
+        second_hand_deaths_doubted: bool,
+        probes_as_published: bool,
+        refusals: bool,
+        quarantine: bool,
+        pause_guard: bool,
+        gossip_interval: Human,
+        gossip_fanout: usize,
+        retransmit_mult: u32,
+        sync_interval: Human,
+        sync_interval_min: Human,
+        sync_timeout: Human,
+        sync_rate_max: u32,
+        join_retry_min: Human,
+        join_retry_max: Human,
+        join_fanout: usize,
+        reconnect_interval: Human,
+        seed_interval: Human,
+        tombstone_lifetime: Human,
+        tombstones_max: usize,
+        leave_acks: usize,
+        leave_timeout: Human,
+    }
 }
 
 fields! {
     rpc::Config,
-    (deprecated: data_window, data_window_max, request_window, request_window_max),
-    in_flight_max: u32,
-    message_len_max: u32,
-    headers_len_max: u32,
-    request_budget: u32,
-    stream_reserve_max: u32,
-    stream_pool_max: u32,
-    stream_window: u32,
-    stream_window_max: u32,
-    response_window: u32,
-    response_window_max: u32,
-    answer_wait_max: Human,
-    waiting_calls_max: usize,
-    waiting_len_max: usize,
-    room_wait_max: Human,
-    methods_max: u16,
-    outbound_len_max: usize,
-    answers_out_max: usize,
-    events_max: usize,
-    recv_len: usize,
-    transmit_len_max: usize,
-    fragment_len: usize,
-    interleaved_max: u8,
-    hello_timeout: Human,
-    keepalive_calls: Human,
-    keepalive_idle: Human,
-    keepalive_timeout: Human,
-    drain_timeout: Human,
-    version_min: u8,
-    version_max: u8,
+    (gone: response_window_max, answer_wait_max),
+    {
+        in_flight_max: u32,
+        message_len_max: u32,
+        headers_len_max: u32,
+        request_budget: u32,
+        stream_reserve_max: u32,
+        stream_pool_max: u32,
+        stream_window: u32,
+        stream_window_max: u32,
+        response_window: u32,
+        waiting_calls_max: usize,
+        waiting_len_max: usize,
+        room_wait_max: Human,
+        methods_max: u16,
+        outbound_len_max: usize,
+        answers_out_max: usize,
+        events_max: usize,
+        recv_len: usize,
+        transmit_len_max: usize,
+        fragment_len: usize,
+        interleaved_max: u8,
+        hello_timeout: Human,
+        keepalive_calls: Human,
+        keepalive_idle: Human,
+        keepalive_timeout: Human,
+        drain_timeout: Human,
+        version_min: u8,
+        version_max: u8 [unless default],
+    }
 }
 
 #[cfg(test)]

@@ -172,8 +172,10 @@ tests:
       - { series: 'chinwag_leases_voters_margin{job="all left", instance="a"}', values: '0x70' }
       - { series: 'chinwag_leases_voters{job="one left", instance="a"}', values: '3x70' }
       - { series: 'chinwag_leases_voters_ready{job="one left", instance="a"}', values: '3x70' }
+      - { series: 'chinwag_leases_voters_margin{job="one left", instance="a"}', values: '2x70' }
       - { series: 'chinwag_leases_voters{job="one left", instance="b"}', values: '3x70' }
       - { series: 'chinwag_leases_voters_ready{job="one left", instance="b"}', values: '1x70' }
+      - { series: 'chinwag_leases_voters_margin{job="one left", instance="b"}', values: '0x70' }
       - { series: 'chinwag_ready{job="one left", instance="b"}', values: '1x70' }
       - { series: 'chinwag_store_voters{job="half", instance="a"}', values: '4x70' }
       - { series: 'chinwag_store_voters_missing{job="half", instance="a"}', values: '0x30 2x40' }

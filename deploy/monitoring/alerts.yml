@@ -151,11 +151,8 @@ groups:
   - name: chinwag parts
     rules:
       # The voters that may still be lost, as each node sees it. Below 0 there is no majority.
-      # Release 0.1.5 exports no margin, and counts all lists of voters as one.
       - record: instance_part:chinwag:spare_voters
-        expr: >-
-          (chinwag_leases_voters_margin - 1 and chinwag_leases_voters > 0)
-          or chinwag_leases_voters_ready - floor((chinwag_leases_voters > 0) / 2) - 1
+        expr: chinwag_leases_voters_margin - 1 and chinwag_leases_voters > 0
         labels: { part: leases }
       - record: instance_part:chinwag:spare_voters
         expr: ceil((chinwag_store_voters > 0) / 2) - chinwag_store_voters_missing - 1

@@ -7,13 +7,3 @@
 mod program;
 
 pub use program::*;
-
-/// Hands out tickets until `stop` completes, or the disk fails.
-#[deprecated(note = "use `set_up` within `Node::run`")]
-pub async fn serve(
-    node: chinwag_tokio::Node,
-    log: chinwag_openraft::RedbLog,
-    stop: impl Future,
-) -> Result<(), Error> {
-    Ok(node.run(set_up(&node, log), stop).await?)
-}

@@ -263,9 +263,8 @@ impl World {
         let mut sender = End::new(self.now, &self.config, 1, Side::Dialer);
         let mut receiver = End::new(self.now, &self.config, 2, Side::Acceptor);
         sender.machine.offer_channels(1);
-        match self.has_channels {
-            true => receiver.machine.offer_channels(2),
-            false => receiver.machine.report_room(),
+        if self.has_channels {
+            receiver.machine.offer_channels(2);
         }
         self.wires.push(Wire { sender, receiver, mailboxes: BTreeSet::new() });
     }

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chinwag_core::rpc::{
-    CallId, Code, Config, Event, Fingerprint, Headers, Held, InboundId, Request, Shape, Status,
-    StreamRef,
+    CallId, Code, Config, Event, Fingerprint, Headers, Held, InboundId, Request, Shape, Sharing,
+    Status, StreamRef,
 };
 use chinwag_core::time::Now;
 
@@ -240,6 +240,7 @@ impl Story {
             chunk_len_max: 0,
             depth: 0,
             caller: 0,
+            sharing: Sharing::default(),
         };
         match (what, stream) {
             (0 | 1, _) => {
@@ -248,7 +249,7 @@ impl Story {
                     self.begun += 1;
                 }
             }
-            (2, _) => drop(machine.one_way(now, request)),
+            (2, _) => drop(machine.try_one_way(now, request)),
             (3, _) => drop(machine.gossip(now, &body)),
             (4, _) => {
                 let call = self.open.iter().next().copied();

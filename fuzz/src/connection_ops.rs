@@ -8,6 +8,7 @@
 
 mod ending;
 mod ledger;
+mod mail;
 #[cfg(test)]
 mod tests;
 
@@ -15,15 +16,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chinwag_core::rng::Rng;
+use chinwag_core::rpc::channel::Message;
 use chinwag_core::rpc::{
-    Budget, Code, Config, Connection, Fingerprint, Headers, Priority, Request, Shape, Sharing,
-    Status,
+    Budget, Code, Config, Connection, Fingerprint, Headers, MethodName, Priority, Request, Shape,
+    Sharing, Status,
 };
 use chinwag_core::time::Now;
 
 use crate::input::Input;
 use crate::stream::{End, later, owned, start};
 use ledger::Ledger;
+use mail::Mail;
 
 /// The most steps that one input runs.
 const STEPS_MAX: usize = 200;
@@ -93,6 +96,7 @@ fn drains_earlier(later: &Ledger, earlier: &Ledger, at: usize) -> bool {
 
 struct Side {
     end: End,
+    mail: Mail,
     ledger: Ledger,
     /// Bytes on their way to the other side.
     pipe: Vec<u8>,
@@ -126,15 +130,12 @@ impl Story {
             has_small_budget || configs.iter().any(|it| it.stream_reserve_max < 1 << 20);
         let sides = [1, 2].map(|id| {
             let mut end = End::new(id, configs[usize::from(id == 2)].clone());
-            // Most inputs let both sides report their capacity. Some give the nodes a small memory
-            // budget.
-            if u64::from(seed % 8) != id && seed % 8 != 3 {
-                end.machine.report_room();
-            }
+            // Some inputs give the nodes a small memory budget.
             if has_small_budget {
                 end.machine.draw_on(&Budget::new(200 << 10));
             }
-            Side { end, ledger: Ledger::default(), pipe: Vec::new() }
+            let mail = Mail::new(&configs[usize::from(id == 2)]);
+            Side { end, mail, ledger: Ledger::default(), pipe: Vec::new() }
         });
         let splits = is_split.then_some(splits);
         let mut story = Self {
@@ -249,13 +250,8 @@ impl Story {
 
         let priority = if choice % 5 >= 3 { Priority::Background } else { Priority::Normal };
         let is_isolated = number.is_multiple_of(3);
-        let result = side.end.act(|machine| match (priority, is_isolated) {
-            (Priority::Normal, false) => machine.request(now, request),
-            (Priority::Normal, true) => machine.request_isolated(now, request),
-            (Priority::Background, _) => {
-                machine.request_as(now, request, Sharing { priority, is_isolated })
-            }
-        });
+        let request = Request { sharing: Sharing { priority, is_isolated }, ..request };
+        let result = side.end.act(|machine| machine.request(now, request));
         side.ledger.requested(number, shape, result);
     }
 
@@ -266,30 +262,19 @@ impl Story {
         let side = &mut self.sides[at];
         let said = input.u8();
         let deadline = (said % 16 == 15).then(|| Duration::from_millis(u64::from(said)));
-        let request = request("tell", &body, &attachments, Shape::UNARY, deadline, said);
-        let earlier = side.end.machine.mailbox().accepted.saturating_sub(u64::from(said % 4));
         let call = side.ledger.pick_call(said);
-        let (result, withdrawn) = side.end.act(|machine| {
-            let mut withdrawn = None;
-            match (said / 4, call) {
-                (50 | 51, _) => {
-                    withdrawn = machine.withdraw_one_way(now, earlier).then_some(earlier);
-                }
-                (52, _) => _ = machine.detach_one_way(earlier),
-                (53, _) => machine.pause_one_ways(),
-                (54 | 55, _) => machine.resume_one_ways(now),
-                (56, Some(call)) => machine.detach(now, call),
-                (57, Some(call)) => _ = machine.withdraw(now, call),
-                _ => {}
-            }
-            let place = machine.mailbox().accepted;
-            let result = match said % 8 == 5 {
-                true => machine.await_one_way(now, request).map(|place| (place, true)),
-                false => machine.one_way(now, request).map(|()| (place, false)),
-            };
-            (result, withdrawn)
+        side.end.act(|machine| match (said / 4, call) {
+            (56, Some(call)) => machine.detach(now, call),
+            (57, Some(call)) => _ = machine.withdraw(now, call),
+            _ => {}
         });
-        side.ledger.told(number, result, withdrawn);
+
+        let name = MethodName { service: "echo", method: "tell", fingerprint: Fingerprint::new(9) };
+        let deadline = deadline.map(|timeout| now.mono + timeout);
+        let message = Message { name, headers: headers(said), body, attachments, deadline };
+        side.mail.queue(now, message);
+        side.mail.pump(now, &mut side.end);
+        side.ledger.told(number);
     }
 
     fn send(&mut self, at: usize, input: &mut Input<'_>) {
@@ -361,6 +346,7 @@ impl Story {
             side.ledger.hear(event);
         }
         side.ledger.forget_ended_streams();
+        side.mail.pump(self.now, &mut side.end);
     }
 }
 
@@ -397,16 +383,11 @@ fn request<'a>(
     // `said` chooses the depth of the call, and its largest chunk: the default, small, or too
     // large.
     let (depth, chunk_len_max) = (said % 4, [0, 20_000, 300_000][usize::from(said / 4 % 3)]);
-    let headers = match said {
-        byte @ ..16 => Headers::new().with("key", &[byte; 20]).expect("short"),
-        byte @ ..18 => Headers::new().with("key", &vec![byte; 600]).expect("short"),
-        _ => Headers::new(),
-    };
     Request {
         service: "echo",
         method,
         fingerprint: Fingerprint::new(9),
-        headers,
+        headers: headers(said),
         deadline,
         body: body.clone().into(),
         attachments,
@@ -414,6 +395,15 @@ fn request<'a>(
         chunk_len_max,
         depth,
         caller: u64::from(said % 3),
+        sharing: Sharing::default(),
+    }
+}
+
+fn headers(said: u8) -> Headers {
+    match said {
+        byte @ ..16 => Headers::new().with("key", &[byte; 20]).expect("short"),
+        byte @ ..18 => Headers::new().with("key", &vec![byte; 600]).expect("short"),
+        _ => Headers::new(),
     }
 }
 

@@ -15,7 +15,8 @@ use chinwag_core::id::{Epoch, Fence, NodeId};
 use chinwag_core::membership::{
     ADDRESSES_ASKED_MAX, BROADCASTS_MAX, CHECKS_MAX, Config, Dialed, EVENTS_MAX, EXCHANGES_MAX,
     Event, FOREIGN_MAX, Local, MEMBERS_MAX, Member, Membership, Metadata, OUTBOX_MAX, Plane,
-    RELAYED_BROADCASTS_MAX, RELAYS_MAX, STREAM_LEN_MAX, Sizes, StreamPeer, TRANSFERS_MAX, Transmit,
+    RELAYED_BROADCASTS_MAX, RELAYS_MAX, STREAM_LEN_MAX, Sizes, StreamEnd, StreamPeer,
+    TRANSFERS_MAX, Transmit,
 };
 use chinwag_core::time::{Instant, Now};
 
@@ -258,10 +259,8 @@ impl Story {
                 let peer = forge::stream_peer(input, &head);
                 // No further input is read, so that saved inputs keep their meaning.
                 let is_orderly = peer.id.get().is_multiple_of(2);
-                self.both(|machine, now| match is_orderly {
-                    true => machine.handle_closed(now, peer),
-                    false => machine.handle_lost(now, peer),
-                });
+                let end = if is_orderly { StreamEnd::Orderly } else { StreamEnd::Broken };
+                self.both(|machine, now| machine.handle_closed(now, peer, end));
             }
             9 => {
                 let addr = forge::addr(input);
@@ -385,9 +384,8 @@ impl Story {
     /// events.
     fn check_events(&mut self) {
         let (own, others) = (events(&mut self.node), events(&mut self.twin));
-        let is_common = |event: &&Event| {
-            !matches!(event, Event::ForeignCluster { .. } | Event::TooOld { .. } | Event::Lost(_))
-        };
+        let is_common =
+            |event: &&Event| !matches!(event, Event::ForeignCluster { .. } | Event::Lost(_));
         let has_lost = own.iter().chain(&others).any(|event| matches!(event, Event::Lost(_)));
         if has_lost {
             self.folded = self

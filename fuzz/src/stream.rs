@@ -8,7 +8,8 @@ use bytes::Bytes;
 use chinwag_core::clock::SharedHlc;
 use chinwag_core::id::{Epoch, Fence, NodeId};
 use chinwag_core::rpc::{
-    Config, Connection, Event, Hello, Receiver, SLICES_MAX, Side, Transmit, archive_format,
+    Config, Connection, Event, Hello, PeerHello, Receiver, SLICES_MAX, Side, Transmit,
+    archive_format,
 };
 use chinwag_core::time::{Instant, Now};
 
@@ -165,6 +166,9 @@ pub fn later(now: Now, by: Duration) -> Now {
     Now { mono: now.mono + by, wall: now.wall + by }
 }
 
+/// The flags without which a hello is refused (§5.1.4).
+const REQUIRED_FLAGS: u32 = 2 | 8;
+
 /// The fields of a hello that an input can vary (§5.1.2).
 #[derive(Clone, Copy, Debug)]
 pub struct Greeting {
@@ -172,21 +176,22 @@ pub struct Greeting {
     pub versions: [u8; 2],
     /// The archive format.
     pub format: u8,
-    /// The sender's limits: methods, calls, message length and headers length, and then the four
-    /// words at bytes 60 to 75 of the hello.
+    /// The sender's limits: methods, calls, message length and headers length, the window of
+    /// responses and the budget of requests. Then come its flags, and its reserve for streams.
     pub limits: [u32; 8],
 }
 
 impl Default for Greeting {
     fn default() -> Self {
-        let limits = [100, 64, 1 << 20, 8_192, 1 << 18, 1 << 20, 1 << 20, 1 << 20];
+        let limits = [100, 64, 1 << 20, 8_192, 1 << 18, 1 << 20, REQUIRED_FLAGS, 1 << 20];
         Self { versions: [1, 1], format: archive_format(), limits }
     }
 }
 
 /// Encodes a hello of node 2.
 pub fn hello(greeting: &Greeting) -> Vec<u8> {
-    let [methods, calls, message_len, headers_len, windows @ ..] = greeting.limits;
+    let [methods, calls, message_len, headers_len, window, budget, flags, reserve] =
+        greeting.limits;
     let mut payload = vec![greeting.versions[0], greeting.versions[1], greeting.format];
     payload.push(u8::try_from(CLUSTER.len()).expect("a short name"));
     payload.extend_from_slice(&methods.to_le_bytes()[..2]);
@@ -195,7 +200,7 @@ pub fn hello(greeting: &Greeting) -> Vec<u8> {
         payload.extend_from_slice(&id.to_le_bytes());
     }
     payload.extend_from_slice(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 255, 255, 10, 0, 0, 2]);
-    for limit in [calls, message_len, headers_len].into_iter().chain(windows).chain([0]) {
+    for limit in [calls, message_len, headers_len, window, budget, flags, 0, reserve] {
         payload.extend_from_slice(&limit.to_le_bytes());
     }
     payload.extend_from_slice(CLUSTER.as_bytes());
@@ -205,6 +210,13 @@ pub fn hello(greeting: &Greeting) -> Vec<u8> {
     out.extend_from_slice(&payload);
     pad(&mut out);
     out
+}
+
+/// Returns the hello of some peer, as a connection has accepted it.
+pub fn any_peer_hello() -> PeerHello {
+    let [mut one, mut other] = [1, 2].map(|id| End::new(id, Config::default()));
+    one.receive(start(), &other.drain(start()), usize::MAX);
+    one.machine.peer().expect("the hello is accepted").clone()
 }
 
 /// A frame's header (§5.2.1), without the lengths.

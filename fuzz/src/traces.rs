@@ -9,7 +9,7 @@ use std::time::Duration;
 use chinwag_core::clock::SharedHlc;
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::membership::{Config, Local, Membership, Metadata, Plane, StreamPeer, Transmit};
-use chinwag_core::rpc::{self, Event, Fingerprint, Headers, Request, Shape, StreamRef};
+use chinwag_core::rpc::{self, Event, Fingerprint, Headers, Request, Shape, Sharing, StreamRef};
 use chinwag_core::time::{Instant, Now, WallTime};
 
 use crate::forge::{CLUSTER, WALL_START, home};
@@ -68,7 +68,7 @@ pub fn membership() -> Vec<Carried> {
                 node.handle_seeds(now, &[home(1), home(2)]);
             }
             let mut buf = Vec::new();
-            while let Some(Transmit { to, plane }) = node.poll_transmit(now, &mut buf) {
+            while let Some(Transmit { to, plane, .. }) = node.poll_transmit(now, &mut buf) {
                 under_way.push_back(Carried {
                     at,
                     from: id,
@@ -144,10 +144,11 @@ pub fn connection() -> [Vec<u8>; 2] {
                 chunk_len_max: 0,
                 depth: 0,
                 caller: 0,
+                sharing: Sharing::default(),
             };
             let end = &mut ends[at % 2].machine;
             let call = end.request(start(), request.clone()).expect("few calls");
-            end.one_way(start(), request).expect("few messages");
+            end.try_one_way(start(), request).expect("few messages");
             if shape.streams_in {
                 end.send(start(), StreamRef::Call(call), (&body[..]).into(), &[]).ok();
                 end.finish(start(), StreamRef::Call(call)).ok();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use chinwag::protocol::clock::SharedHlc;
 use chinwag::protocol::id::{Epoch, NodeId};
 use chinwag::protocol::membership::{
-    Config, Dialed, Event, Local, Membership, Metadata, Plane, StreamPeer,
+    Config, Dialed, Event, Local, Membership, Metadata, Plane, StreamEnd, StreamPeer,
 };
 use chinwag::protocol::time::{Instant, Now, WallTime};
 
@@ -151,7 +151,9 @@ impl SharedCpu {
                         Plane::Stream => machine.handle_stream(now, peer(from), &bytes),
                     }
                 }
-                Input::ConnectionLost(from) => machine.handle_lost(now, peer(from)),
+                Input::ConnectionLost(from) => {
+                    machine.handle_closed(now, peer(from), StreamEnd::Broken);
+                }
                 Input::Dialed(addr, dialed) => machine.handle_dialed(now, addr, dialed),
             }
         }

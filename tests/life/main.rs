@@ -21,6 +21,7 @@ mod set_up_needs;
 mod slot_needs;
 mod starting_needs;
 mod tasks;
+mod too_old;
 mod workers;
 mod wrong_clock;
 

@@ -146,7 +146,7 @@ fn a_node_ends_with_its_runtime() {
     OnCompio::new(None).executor.block_on(async {
         assert_eq!(node.watch().next().await, None);
         assert_eq!(node.wait_for(|_| false, PATIENCE).await.err(), Some(WaitError::Closed));
-        assert_eq!(node.leave().await, Err(LeaveError));
+        assert_eq!(node.leave().await, Err(LeaveError::RuntimeEnded));
         let status = echo(&node, 2).await.expect_err("it has ended");
         assert!(status.to_string().contains("its runtime has ended"), "{status}");
         node.sleep(100 * PATIENCE).await;

@@ -394,8 +394,3 @@ pub async fn nested_calls_inherit_trace_and_deadline(host: &dyn Host) {
     let untraced = client.call(&Relay { to: 3 }).await.expect("answered");
     assert_eq!(untraced.0, "", "nobody wants spans, so nothing is sent");
 }
-
-#[doc(hidden)]
-pub use crate::calls::{
-    a_slot_that_is_used_again_keeps_calls_apart, calls_wait_for_room_until_their_deadlines,
-};

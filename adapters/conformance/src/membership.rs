@@ -279,7 +279,7 @@ pub async fn after_its_end_a_node_says_so_to_every_verb(host: &dyn Host) {
     assert_eq!(node.send(2, b"one"), Err(SendError::HasLeft));
     assert_eq!(node.set_metadata_entry("key", "value"), Err(MetadataError::HasLeft));
     assert_eq!(node.remove_metadata_entry("key"), Err(MetadataError::HasLeft));
-    assert_eq!(node.leave().await, Err(LeaveError));
+    assert_eq!(node.leave().await, Err(LeaveError::ShutDown));
     let waited = node.wait_for(|view| view.live() == 9, PATIENCE).await;
     assert_eq!(waited.expect_err("no view comes"), WaitError::Closed);
 }

@@ -109,6 +109,3 @@ pub async fn a_request_that_was_released_leaves_its_room_to_others(host: &dyn Ho
         );
     }
 }
-
-#[doc(hidden)]
-pub use a_request_that_was_released_leaves_its_room_to_others as a_request_that_was_let_go_leaves_its_room_to_others;

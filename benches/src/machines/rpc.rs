@@ -5,9 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 use chinwag_core::id::{Epoch, NodeId};
+use chinwag_core::rpc::channel::Records;
 use chinwag_core::rpc::{
-    Config, Connection, Event, Fingerprint, Headers, Hello, Receiver, Request, Shape, Side,
-    StreamRef, Transmit,
+    Config, Connection, Event, Fingerprint, Headers, Hello, Receiver, Request, Shape, Sharing,
+    Side, StreamRef, Transmit,
 };
 use chinwag_core::time::{Instant, Now, WallTime};
 
@@ -34,6 +35,7 @@ pub fn request(body: &Bytes) -> Request<'_> {
         chunk_len_max: 0,
         depth: 0,
         caller: 0,
+        sharing: Sharing::default(),
     }
 }
 
@@ -53,6 +55,19 @@ pub struct Pair {
 impl Pair {
     /// Opens both sides of a connection.
     pub fn open() -> Self {
+        Self::greet(|_| {})
+    }
+
+    /// Opens a connection with channels, whose dialler needs no receipts to go on sending.
+    pub fn with_channels() -> Self {
+        let mut pair = Self::greet(|connection| connection.offer_channels(1));
+        let origin = pair.acceptor.origin().expect("the hello is accepted");
+        pair.acceptor.name_record(Records::<()>::new(&Config::default(), 0).connect(origin));
+        pair.carry_back();
+        pair
+    }
+
+    fn greet(prepare: fn(&mut Connection)) -> Self {
         let connection = |side, id| {
             let addr = "127.0.0.1:7000".parse().expect("an address");
             let hello = Hello {
@@ -69,6 +84,8 @@ impl Pair {
         let (acceptor, acceptor_reads) = connection(Side::Acceptor, 2);
         let mut pair =
             Self { dialer, dialer_reads, acceptor, acceptor_reads, out: Transmit::new() };
+        prepare(&mut pair.dialer);
+        prepare(&mut pair.acceptor);
         pair.carry_out();
         pair.carry_back();
         assert!(
@@ -81,7 +98,7 @@ impl Pair {
 
     /// Delivers a one-way message to the acceptor, and returns its encoded bytes.
     pub fn one_way(&mut self, body: &Bytes) -> Vec<u8> {
-        self.dialer.one_way(NOW, request(body)).expect("there is room");
+        self.dialer.try_one_way(NOW, request(body)).expect("there is room");
         self.dialer.poll_transmit(NOW, &mut self.out);
         let frame = self.out.slices().flatten().copied().collect::<Vec<u8>>();
         self.out.clear();

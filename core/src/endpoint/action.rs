@@ -52,7 +52,7 @@ impl Close {
     /// Closes `connection` as this reason requires, for a driver without idle timers of its own.
     pub fn apply(self, now: Now, connection: &mut Connection) {
         let is_greeted = connection.peer().is_some();
-        let has_calls = connection.calls_open() > 0 || connection.mailbox().accepted > 0;
+        let has_calls = connection.calls_open() > 0;
         match self {
             // A go-away before the hello would drop the queued calls. The table repeats the action
             // once the hello has arrived.

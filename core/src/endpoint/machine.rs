@@ -15,7 +15,8 @@ use super::parts::{Access, NoCipher};
 use super::table::Table;
 use crate::clock::SharedHlc;
 use crate::membership::{
-    Config, ConfigError, Destination, Dialed, Event, Local, Member, Membership, Plane, StreamPeer,
+    Config, ConfigError, Destination, Dialed, Event, Local, Member, Membership, Plane, StreamEnd,
+    StreamPeer,
 };
 use crate::rng::mix;
 use crate::rpc::{self, CloseReason, Hello, PeerHello};
@@ -303,11 +304,11 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
             Report::Gossip(peer, frame) => membership.handle_stream(now, peer, &frame),
             // The connection may have been a lifeline, so check those again soon.
             Report::Lost(peer) => {
-                membership.handle_lost(now, peer);
+                membership.handle_closed(now, peer, StreamEnd::Broken);
                 self.lifelines_at = Some(now.mono + LIFELINE_AGAIN);
             }
             Report::Closed(peer) => {
-                membership.handle_closed(now, peer);
+                membership.handle_closed(now, peer, StreamEnd::Orderly);
                 self.lifelines_at = Some(now.mono + LIFELINE_AGAIN);
             }
             Report::Foreign(from, name) => membership.handle_foreign_hello(now, from, &name),
@@ -381,7 +382,7 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
                 });
             }
 
-            let (transmit, redials) = self.membership.poll_routed(now, buf)?;
+            let transmit = self.membership.poll_transmit(now, buf)?;
             let to = transmit.to;
             if transmit.plane == Plane::Datagram {
                 if let Some(output) = self.seal(now, to, buf) {
@@ -393,7 +394,7 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
 
             // The payload goes over a stream. Hold it back for one more pass of the loop, so that
             // the `Action::Dial` of a new connection is returned first.
-            let connect = if redials { Table::redial } else { Table::connect };
+            let connect = if transmit.redials { Table::redial } else { Table::connect };
             match self.table(|table| connect(table, now.mono, to)) {
                 Ok(id) => self.waiting = Some((Waiting::Dial(id, to), take(buf))),
                 Err(_) => self.membership.handle_stream_failed(now, to),

@@ -4,7 +4,6 @@ use alloc::format;
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::iter::from_fn;
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -12,7 +11,7 @@ use super::{CLUSTER, Golden, START};
 use crate::clock::{SharedHlc, Timestamp};
 use crate::guest;
 use crate::id::{Epoch, Fence, Incarnation, NodeId, fnv1a};
-use crate::membership::{Cause, Config, Event, Local, Membership, Metadata, State, StreamPeer};
+use crate::membership::{Cause, Config, Local, Membership, Metadata, State, StreamPeer};
 use crate::seal::Seal;
 use crate::seal::tests::RustCrypto;
 use crate::wire::Reader;
@@ -225,7 +224,7 @@ fn a_joiner_of_the_release_is_let_in_and_has_the_same_digest() {
 #[test]
 fn a_guest_reads_the_view_of_the_release() {
     let mut view = guest::View::new(node(9).local());
-    view.handle_chunk(&Golden::open(FILE).bytes("view for a guest")).expect("readable");
+    view.handle_chunk(START, &Golden::open(FILE).bytes("view for a guest")).expect("readable");
     let snapshot = view.snapshot();
     let members = snapshot.members().iter();
     let read: Vec<_> = members.map(|it| (it.id, it.addr, it.metadata.get("role"))).collect();
@@ -250,14 +249,9 @@ fn a_sealed_datagram() {
 }
 
 #[test]
-fn a_node_of_f4f2c7d_is_reported_once_as_too_old() {
+fn a_payload_of_f4f2c7d_makes_no_member() {
     let mut node = node(1);
-    let from = peer(2).addr;
-    let payload = Golden::open("f4f2c7d/wire.txt").bytes("payload");
-    for _ in 0..3 {
-        node.handle_datagram(START, from, &payload);
-    }
-    assert_eq!(from_fn(|| node.poll_event()).collect::<Vec<_>>(), [Event::TooOld { from }]);
-    assert_eq!((node.stats().foreign_version, node.stats().foreign_cluster), (3, 0));
+    node.handle_datagram(START, peer(2).addr, &Golden::open("f4f2c7d/wire.txt").bytes("payload"));
+    assert_eq!(node.stats().malformed, 1);
     assert!(node.snapshot().members().is_empty());
 }

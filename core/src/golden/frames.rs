@@ -1,5 +1,8 @@
 //! Replays a recorded conversation that contains each kind of frame. Each end runs this build's
 //! code, and reads the bytes that the other end wrote in the recorded release.
+//!
+//! A recorded hello may lack a flag that a peer now needs. It is tested as refused, and gets that
+//! flag for the replay, in which the bytes that depend on the flag are not compared.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
@@ -28,11 +31,23 @@ const CREDIT: u8 = 18;
 const ROOM: u8 = 19;
 /// The flag of a message whose body follows in further frames.
 const IN_FRAGMENTS: u8 = 0x10;
+/// The kinds of frame that carry a stamp only for a peer with [`READS_STREAM_STAMPS`].
+const STREAM_KINDS: [u8; 2] = [4, 16];
+/// The kinds of frame whose extension begins with a stamp.
+const STAMPED_KINDS: [u8; 3] = [1, 3, 2];
+
+/// The positions of the flags and of `stream_reserve_max` in a hello.
+const FLAGS_AT: usize = 16 + 68;
+const RESERVE_AT: usize = 16 + 76;
+/// The flag of a hello whose sender reports its room.
+const REPORTS_ROOM: u8 = 2;
 /// The flag of a hello that offers channels, and has a nonce after the name.
 const HAS_CHANNELS: u8 = 4;
-/// The hello flags that released versions know: the sender is a guest (1), supports capacity
-/// reports (2), or offers channels. Other flags are masked out before the comparison.
-const HELLO_FLAGS: u8 = 1 | 2 | HAS_CHANNELS;
+/// The flag of a hello whose sender reads the stamps of chunks and cancels.
+const READS_STREAM_STAMPS: u8 = 8;
+/// The hello flags that released versions know. Others are masked out before the comparison.
+const HELLO_FLAGS: u8 = 1 | REPORTS_ROOM | HAS_CHANNELS | READS_STREAM_STAMPS;
+const STREAM_RESERVE_MAX: u32 = 4 << 20;
 
 const PARTS: [CallPart; 5] =
     [CallPart::Request, CallPart::Reply, CallPart::In, CallPart::Out, CallPart::Error];
@@ -54,7 +69,7 @@ impl End {
             headers_len_max: 4_096,
             methods_max: 100,
             request_budget: 8 << 20,
-            stream_reserve_max: 4 << 20,
+            stream_reserve_max: STREAM_RESERVE_MAX,
             response_window: 1 << 20,
             fragment_len: 16 * 1024,
             keepalive_idle: Duration::from_secs(30),
@@ -159,8 +174,7 @@ impl End {
             Event::Finished(_) => "finished".into(),
             Event::GoAway => "go-away".into(),
             Event::Closed(reason) => format!("closed: {reason:?}"),
-            #[expect(deprecated, reason = "it is never emitted")]
-            Event::Sendable(_) | Event::AnswerDropped(_) => return None,
+            Event::Sendable(_) => return None,
         })
     }
 }
@@ -195,12 +209,35 @@ fn fixed_parts(mut bytes: &[u8]) -> Vec<Vec<u8>> {
     parts
 }
 
+/// Removes from `parts` what would differ from a recording whose hellos have only these `flags`.
+fn without_newer(mut parts: Vec<Vec<u8>>, flags: u8) -> Vec<Vec<u8>> {
+    if flags & REPORTS_ROOM == 0 {
+        parts.retain(|frame| frame[8] != ROOM);
+    }
+    if flags & READS_STREAM_STAMPS == 0 {
+        parts.retain(|frame| !STREAM_KINDS.contains(&frame[8]));
+        // Those frames now tick the clock, which changes the later stamps.
+        for frame in parts.iter_mut().filter(|frame| STAMPED_KINDS.contains(&frame[8])) {
+            frame[16..24].fill(0);
+        }
+    }
+    parts
+}
+
+/// Gives a recorded `hello` the flags that a peer needs.
+fn add_required_flags(hello: &mut [u8]) {
+    hello[FLAGS_AT] |= REPORTS_ROOM | READS_STREAM_STAMPS;
+    hello[RESERVE_AT..][..4].copy_from_slice(&STREAM_RESERVE_MAX.to_le_bytes());
+}
+
 struct Conversation {
     golden: Golden,
+    /// The flags of the last recorded hello.
+    flags: u8,
     caller: End,
     callee: End,
     now: Now,
-    /// The kinds of the frames that were compared.
+    /// The kinds of the recorded frames.
     kinds: BTreeSet<u8>,
 }
 
@@ -208,6 +245,7 @@ impl Conversation {
     fn new(file: &'static str) -> Self {
         Self {
             golden: Golden::open(file),
+            flags: 0,
             caller: End::new(Side::Dialer, 1),
             callee: End::new(Side::Acceptor, 2),
             now: START,
@@ -219,16 +257,23 @@ impl Conversation {
     /// and checks that side's events. Runs two rounds, to cover frames that are answered
     /// automatically.
     fn step(&mut self, name: &str) {
-        let Self { golden, caller, callee, now, kinds } = self;
+        let Self { golden, flags, caller, callee, now, kinds } = self;
         let mut from = caller;
         let mut to = callee;
         for (turn, writer) in [(1, "caller"), (1, "callee"), (2, "caller"), (2, "callee")] {
             let name = format!("{name} {turn}, {writer}");
             let written = from.write(*now);
-            let recorded = golden.bytes(&format!("{name} wrote"));
-            let parts = fixed_parts(&recorded);
-            assert_eq!(fixed_parts(&written), parts, "what the {name} wrote");
-            kinds.extend(parts.iter().skip(recorded.starts_with(&MAGIC).into()).map(|it| it[8]));
+            let mut recorded = golden.bytes(&format!("{name} wrote"));
+            if recorded.starts_with(&MAGIC) {
+                *flags = recorded[FLAGS_AT];
+                add_required_flags(&mut recorded);
+                assert_eq!(fixed_parts(&written), fixed_parts(&recorded), "the {name}");
+            } else {
+                let parts = fixed_parts(&recorded);
+                kinds.extend(parts.iter().map(|frame| frame[8]));
+                let written = without_newer(fixed_parts(&written), *flags);
+                assert_eq!(written, without_newer(parts, *flags), "what the {name} wrote");
+            }
             to.read(*now, &recorded);
             golden.assert(&format!("{name} caused"), to.events(*now));
             (from, to) = (to, from);
@@ -261,6 +306,7 @@ fn request(body: &[u8]) -> Request<'_> {
         chunk_len_max: 0,
         depth: 0,
         caller: 0,
+        sharing: Sharing::default(),
     }
 }
 
@@ -312,9 +358,13 @@ fn each_kind_of_frame() {
     talk.step("hello");
     unary_calls(&mut talk);
     a_stream(&mut talk);
-    talk.caller.machine.one_way(START, request(b"thanks")).expect("taken");
+    talk.caller.machine.try_one_way(START, request(b"thanks")).expect("taken");
     talk.callee.machine.gossip(START, b"news").expect("taken");
     talk.step("one-way and gossip");
+    // The recording has no report, so the one that settles the message passes directly.
+    talk.callee.machine.settle_one_ways(START, 1, 0);
+    let report = talk.callee.write(START);
+    talk.caller.read(START, &report);
     talk.now = after(31);
     talk.caller.machine.handle_timeout(talk.now);
     talk.step("ping");
@@ -326,10 +376,7 @@ fn each_kind_of_frame() {
 #[test]
 fn layout_hashes_and_reports_of_room() {
     let mut talk = Conversation::new("344bef83/frames.txt");
-    talk.caller.machine.report_room();
-    talk.callee.machine.report_room();
     talk.step("hello");
-    assert!(talk.caller.machine.has_reports() && talk.callee.machine.has_reports());
 
     let layouts = PARTS.into_iter().fold(LayoutHashes::NONE, |layouts, part| {
         layouts.with(part, LayoutHash::from_bytes(&[part as u8, 2, 3, 4]).expect("not zero"))
@@ -342,13 +389,13 @@ fn layout_hashes_and_reports_of_room() {
     talk.step("answer");
 
     for _ in 0..3 {
-        talk.caller.machine.one_way(START, request(b"thanks")).expect("taken");
+        talk.caller.machine.try_one_way(START, request(b"thanks")).expect("taken");
     }
     talk.step("one-way");
     talk.callee.machine.settle_one_ways(START, 2, 1);
     talk.step("two begun, one dropped");
-    let mailbox = talk.caller.machine.mailbox();
-    assert_eq!((mailbox.settled, mailbox.lost), (3, 1));
+    let receipt = talk.caller.machine.channels.take_receipt(MailboxId::SHARED);
+    assert_eq!((receipt.settled, receipt.refused_count), (3, 1));
     assert!(talk.kinds.contains(&ROOM));
 }
 
@@ -392,22 +439,15 @@ fn numbered_messages_and_their_receipts() {
     assert!(talk.kinds.contains(&ROOM));
 }
 
-/// Each end stamps its chunks only if the other's recorded hello has flag 8.
 #[test]
 fn stamps_of_streams_and_background_calls() {
-    const READS_STREAM_STAMPS: u8 = 8;
-    const FLAGS_AT: usize = 16 + 68;
-
-    let hello = End::new(Side::Dialer, 1).write(START);
-    assert_ne!(hello[FLAGS_AT] & READS_STREAM_STAMPS, 0);
-
     let mut talk = Conversation::new("89a30c8b/frames.txt");
     talk.step("hello");
     a_stream(&mut talk);
 
     let background = Sharing { priority: Priority::Background, is_isolated: false };
     let large = request(&[b'a'; 40_000]);
-    talk.caller.machine.request_as(START, large, background).expect("taken");
+    talk.caller.machine.request(START, Request { sharing: background, ..large }).expect("taken");
     talk.step("background call");
     assert_eq!(talk.callee.inbound.map(InboundId::priority), Some(Priority::Background));
     talk.answer(Ok(Body::Borrowed(&[b'b'; 40_000])));
@@ -420,8 +460,21 @@ fn stamps_of_streams_and_background_calls() {
 }
 
 #[test]
-fn the_hello_of_f4f2c7d_is_refused_as_too_old() {
-    let mut end = End::new(Side::Dialer, 1);
-    end.read(START, &Golden::open("f4f2c7d/wire.txt").bytes("hello"));
-    assert!(matches!(end.machine.poll_event(), Some(Event::Closed(CloseReason::TooOld))));
+fn a_hello_without_the_required_flags_is_refused_as_too_old() {
+    let mut hellos = Vec::from([Golden::open("f4f2c7d/wire.txt").bytes("hello")]);
+    for file in
+        ["f48584e1/frames.txt", "344bef83/frames.txt", "b9e977b3/frames.txt", "89a30c8b/frames.txt"]
+    {
+        let golden = Golden::open(file);
+        hellos.push(golden.bytes("hello 1, caller wrote"));
+        hellos.push(golden.bytes("hello 1, callee wrote"));
+    }
+
+    for hello in hellos {
+        for side in [Side::Dialer, Side::Acceptor] {
+            let mut end = End::new(side, 3);
+            end.read(START, &hello);
+            assert!(matches!(end.machine.poll_event(), Some(Event::Closed(CloseReason::TooOld))));
+        }
+    }
 }

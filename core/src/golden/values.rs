@@ -69,6 +69,9 @@ fn numbers_of_status_codes() {
     }
 }
 
+/// The keys of stored settings whose fields are gone, or are not written at their default.
+const UNWRITTEN_KEYS: [&str; 3] = ["response_window_max", "answer_wait_max", "version_max"];
+
 /// Parses the recorded settings `name` and returns them. Asserts that serialising them again keeps
 /// every recorded key and value.
 fn assert_settings<C: Serialize + DeserializeOwned>(golden: &Golden, name: &str) -> C {
@@ -76,17 +79,24 @@ fn assert_settings<C: Serialize + DeserializeOwned>(golden: &Golden, name: &str)
     let config: C = serde_json::from_value(recorded.clone()).expect("read");
     let written = serde_json::to_value(&config).expect("written");
     for (key, value) in recorded.as_object().expect("an object") {
-        assert_eq!(&written[key], value, "`{key}` of the {name}");
+        if !UNWRITTEN_KEYS.contains(&key.as_str()) {
+            assert_eq!(&written[key], value, "`{key}` of the {name}");
+        }
     }
+
+    let as_toml = toml::to_string(&recorded).expect("the same file as TOML");
+    let from_toml: C = toml::from_str(&as_toml).expect("read as TOML");
+    assert_eq!(serde_json::to_value(&from_toml).expect("written"), written);
     config
 }
 
 #[test]
 fn settings() {
-    for golden in [FILE, "344bef83/settings.txt"].map(Golden::open) {
+    for golden in [FILE, "344bef83/settings.txt", "75c9c8e8/settings.txt"].map(Golden::open) {
         let config: membership::Config = assert_settings(&golden, "settings of membership");
         assert_eq!((config.validate(), config.probe_interval), (Ok(()), Duration::from_secs(5)));
         let config: rpc::Config = assert_settings(&golden, "settings of rpc");
         assert_eq!((config.validate(), config.in_flight_max), (Ok(()), 77));
+        assert_eq!(config.version_max, 1);
     }
 }

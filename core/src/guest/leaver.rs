@@ -44,7 +44,7 @@ impl LeaverView {
             let known = self.0.members.get(&member.id).filter(|known| known.epoch != member.epoch);
             let superseded = known.map(|known| (dead(known, Cause::Superseded), None));
             let changed = superseded.into_iter().chain([(member, age)]).collect();
-            events.extend(self.0.fold(Some(now), changed));
+            events.extend(self.0.fold(now, changed));
         }
         Ok(events)
     }

@@ -14,7 +14,8 @@ fn view_of(source: Member, members: Vec<Member>) -> Snapshot {
 }
 
 fn hear(view: &mut View, received: &Snapshot) -> Vec<Event> {
-    let chunks = whole(received).flat_map(|chunk| view.handle_chunk(&chunk).expect("well formed"));
+    let chunks = whole(received, Now::default())
+        .flat_map(|chunk| view.handle_chunk(Now::default(), &chunk).expect("well formed"));
     chunks.collect()
 }
 
@@ -36,13 +37,13 @@ fn s5_15_3_a_view_is_sent_in_chunks_and_is_there_when_the_last_has_come() {
     for count in [0, 1, 62, 63, 64, 200] {
         let received = view_of(member(1), (2..2 + count).map(|id| member(id % 200 + 2)).collect());
         let mut view = View::new(member(0));
-        let chunks: Vec<_> = whole(&received).collect();
+        let chunks: Vec<_> = whole(&received, Now::default()).collect();
         let (last, first) = chunks.split_last().expect("there is one at least");
         for chunk in first {
-            assert!(view.handle_chunk(chunk).expect("well formed").is_empty());
+            assert!(view.handle_chunk(Now::default(), chunk).expect("well formed").is_empty());
             assert_eq!((view.source(), view.snapshot().live()), (None, 0), "{count}");
         }
-        let events = view.handle_chunk(last).expect("well formed");
+        let events = view.handle_chunk(Now::default(), last).expect("well formed");
         assert!(events.iter().all(|event| matches!(event, Event::Joined(_))));
         assert_eq!(view.source(), Some(NodeId::new(1)));
         let snapshot = view.snapshot();
@@ -76,7 +77,7 @@ fn s5_15_4_changes_are_emitted_as_a_member_would_hear_them() {
         let before = view.snapshot();
         let is_live = member.state.is_live();
         let death = member.death.clone();
-        let events = view.handle_chunk(&changes(&[member])).expect("well formed");
+        let events = view.handle_chunk(Now::default(), &changes(&[member])).expect("well formed");
         let received = events.last().and_then(Event::member).filter(|_| !is_live);
         assert!(received.is_none_or(|received| received.death == death), "{received:?}");
         assert_eq!(events.first().map(Event::name), name);
@@ -92,7 +93,11 @@ fn s5_15_5_the_view_of_the_next_source_replaces_that_of_the_one_before() {
     hear(&mut view, &view_of(member(1), vec![member(2), member(3)]));
     view.lose_source();
     assert_eq!(view.snapshot().live(), 3, "what is known stays");
-    assert_eq!(view.handle_chunk(&changes(&[member(4)])), Err(Malformed), "nobody's change");
+    assert_eq!(
+        view.handle_chunk(Now::default(), &changes(&[member(4)])),
+        Err(Malformed),
+        "nobody's change"
+    );
     let before = view.snapshot();
     let events = hear(&mut view, &view_of(member(2), vec![member(3), member(4)]));
     assert_eq!(events.iter().map(Event::name).collect::<Vec<_>>(), ["died", "joined"]);
@@ -103,15 +108,15 @@ fn s5_15_5_the_view_of_the_next_source_replaces_that_of_the_one_before() {
 #[test]
 fn whatever_comes_the_view_stays_whole() {
     let received = view_of(member(1), vec![member(2), member(3)]);
-    let chunk = whole(&received).next().expect("one");
+    let chunk = whole(&received, Now::default()).next().expect("one");
     for len in 0..chunk.len() {
         let mut view = View::new(member(0));
-        let _ = view.handle_chunk(&chunk[..len]);
+        let _ = view.handle_chunk(Now::default(), &chunk[..len]);
         assert!(view.snapshot().live() <= 3);
         for flipped in 0..=u8::MAX {
             let mut chunk = chunk.clone();
             chunk[len] = flipped;
-            let _ = view.handle_chunk(&chunk);
+            let _ = view.handle_chunk(Now::default(), &chunk);
             assert!(view.snapshot().members().is_sorted_by_key(|member| member.id));
         }
     }
@@ -122,7 +127,7 @@ fn whatever_comes_the_view_stays_whole() {
         put::slice(&mut later, &[record, b"more"].concat());
     }
     let mut view = View::new(member(0));
-    assert_eq!(view.handle_chunk(&later).expect("it is skipped").len(), 3);
+    assert_eq!(view.handle_chunk(Now::default(), &later).expect("it is skipped").len(), 3);
 }
 
 #[test]
@@ -137,17 +142,15 @@ fn s5_15_3_the_latest_deaths_are_sent_with_their_causes_and_ages() {
         GoneMember::new(dead, now, Duration::from_secs(300 - at))
     }));
     let mut view = View::new(member(0));
-    let mut without = View::new(member(0));
-    for chunk in whole_at(&source, now) {
-        let events = view.handle_chunk_at(now, &chunk).expect("well formed");
+    for chunk in whole(&source, now) {
+        let events = view.handle_chunk(now, &chunk).expect("well formed");
         assert!(events.iter().all(|event| matches!(event, Event::Joined(_))));
-        assert_eq!(without.handle_chunk(&chunk), Ok(events));
     }
     assert_eq!(view.snapshot().gone(), &source.gone[300 - GONE_MAX..]);
-    assert_eq!(view.snapshot().members(), without.snapshot().members());
+    assert_eq!(view.snapshot().members(), [member(1), member(2)]);
     let back = Member { id: NodeId::new(1_299), ..member(3) };
     let left = Member { state: State::Left, ..member(2) };
-    view.handle_chunk_at(now, &changes(&[back, left.clone()])).expect("well formed");
+    view.handle_chunk(now, &changes(&[back, left.clone()])).expect("well formed");
     let latest = [source.gone[298].clone(), GoneMember::new(left, now, Duration::ZERO)];
     assert_eq!(view.snapshot().gone()[GONE_MAX - 2..], latest);
 }

@@ -43,8 +43,7 @@
 //!     Gossip(StreamPeer, Vec<u8>),
 //!     GossipFailed(Destination),
 //!     ConnectionRefused(SocketAddr),
-//!     ConnectionBroke(StreamPeer),
-//!     EndOfStream(StreamPeer),
+//!     ConnectionEnded(StreamPeer, StreamEnd),
 //!     ForeignHello(SocketAddr, String),
 //!     Dialed(SocketAddr, Dialed),
 //!     Seeds(Vec<SocketAddr>),
@@ -69,8 +68,7 @@
 //!             Input::Gossip(peer, bytes) => machine.handle_stream(now, peer, &bytes),
 //!             Input::GossipFailed(to) => machine.handle_stream_failed(now, to),
 //!             Input::ConnectionRefused(addr) => machine.handle_refused(now, addr),
-//!             Input::ConnectionBroke(peer) => machine.handle_lost(now, peer),
-//!             Input::EndOfStream(peer) => machine.handle_closed(now, peer),
+//!             Input::ConnectionEnded(peer, end) => machine.handle_closed(now, peer, end),
 //!             Input::ForeignHello(from, name) => machine.handle_foreign_hello(now, from, &name),
 //!             Input::Dialed(addr, outcome) => machine.handle_dialed(now, addr, outcome),
 //!             Input::Seeds(addrs) => machine.handle_seeds(now, &addrs),
@@ -190,7 +188,7 @@ pub use types::config::*;
 pub use types::death::{Cause, Death};
 pub use types::due::TimeoutReason;
 pub use types::event::{Event, GoneMember, Snapshot};
-pub use types::local::{AdvertiseError, Local, StreamPeer};
+pub use types::local::{AdvertiseError, Local, StreamEnd, StreamPeer};
 pub use types::member::Member;
 pub use types::metadata::{DATA_CENTER_KEY, Metadata, MetadataError, NAME_KEY};
 pub use types::stats::{Sizes, Stats};

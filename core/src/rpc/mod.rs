@@ -41,7 +41,6 @@ pub use flow::budget::Budget;
 pub use flow::receive_budgets::RequestCharge;
 pub use recv::handler_queue::{Admission, HandlerQueue};
 pub use recv::receive::Receiver;
-pub use send::unnumbered::MailboxProgress;
 pub use stream::Held;
 pub use stream::event::{Event, Flush};
 pub use types::body::Body;

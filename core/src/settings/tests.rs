@@ -47,6 +47,29 @@ fn what_is_written_is_read_again_and_durations_are_text() {
 }
 
 #[test]
+fn a_key_whose_field_is_gone_is_read_at_any_value() {
+    let expected = rpc::Config { in_flight_max: 7, ..rpc::Config::default() };
+    for key in ["response_window_max", "answer_wait_max"] {
+        for value in ["0", "-1", "99999999999", "1.5", "\"10s\"", "\"\"", "true", "[1]", "{}"] {
+            let toml = format!("{key} = {value}\nin_flight_max = 7");
+            assert_eq!(toml::from_str(&toml), Ok(expected.clone()), "{toml}");
+
+            let json = format!(r#"{{"{key}": {value}, "in_flight_max": 7}}"#);
+            assert_eq!(serde_json::from_str::<rpc::Config>(&json).unwrap(), expected, "{json}");
+        }
+        assert!(!toml::to_string(&expected).unwrap().contains(key));
+    }
+}
+
+#[test]
+fn version_max_is_written_only_if_it_was_changed() {
+    assert!(!toml::to_string(&rpc::Config::default()).unwrap().contains("version_max"));
+
+    let pinned = rpc::Config { version_max: 9, ..rpc::Config::default() };
+    assert_eq!(toml::from_str(&toml::to_string(&pinned).unwrap()), Ok(pinned));
+}
+
+#[test]
 fn what_is_wrong_in_a_file_is_named() {
     let why = |text| toml::from_str::<membership::Config>(text).unwrap_err().to_string();
     for (text, parts) in [

@@ -73,9 +73,7 @@ impl<C: Cryptography> Router<C> {
         let (mut connection, receiver) =
             self.endpoint.membership().connection(side, self.config.clone(), now);
 
-        // With reports, the peer holds back the requests and messages that would be dropped here.
         connection.draw_on(&self.budget);
-        connection.report_room();
         connection.keep_unsent();
         self.links.insert(id, Link::new(now, (connection, receiver), socket, target));
     }

@@ -77,13 +77,6 @@ impl Header {
     }
 }
 
-/// Returns whether `payload` has the incompatible format of release f4f2c7d, for the cluster of
-/// `fence`. That release also calls its format version 1, but has a zero byte before the fence.
-pub(crate) fn is_too_old(payload: &[u8], fence: Fence) -> bool {
-    let mut reader = Reader::new(payload);
-    reader.array() == Some([1, 0]) && reader.u64() == Some(fence.get())
-}
-
 /// The encoded length of a [`Run`], in bytes.
 pub(crate) const RUN_LEN: usize = 14;
 

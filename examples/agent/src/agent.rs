@@ -41,7 +41,6 @@
 //! | `quarantined` | `cause`: this node has taken itself out, because its link is bad |
 //! | `readmitted` | |
 //! | `foreign` | `addr`, `cluster`: a node of another cluster talks to this one, or was talked to; the name is null if it is not known |
-//! | `too_old` | `addr`: a node there runs a release that cannot form a cluster with this one |
 //! | `lost` | `count`: events shed because nobody read stdout |
 //! | `broadcast`, `message` | `from`, `text` |
 //!

@@ -3,7 +3,6 @@
 #![forbid(unsafe_code)]
 
 mod cache;
-mod deprecated;
 mod jobs;
 mod start;
 
@@ -18,8 +17,6 @@ use chinwag_store::{Keyspace, Storage, Store, StoreExtension};
 use futures_lite::future::{Boxed, or};
 
 use crate::cache::LimitCache;
-#[expect(deprecated, reason = "programs name them here")]
-pub use crate::deprecated::{Reopening, serve, start, start_with};
 use crate::jobs::{Command, Jobs};
 pub use crate::start::{Mode, NodeSettings, recover, start_node};
 

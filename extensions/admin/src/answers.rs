@@ -11,9 +11,10 @@ use chinwag::server::Role;
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// The version and the wall-clock time of a running node.
-#[derive(Archive, Deserialize, Serialize, Clone, Debug)]
+#[derive(Archive, Deserialize, Serialize, Clone, Debug, Default)]
 #[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
 pub struct Description {
     /// The version of chinwag that the node is built with.
     pub version: String,
@@ -22,9 +23,10 @@ pub struct Description {
 }
 
 /// A membership event from a node's history.
-#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
+#[derive(Archive, Deserialize, Serialize, Clone, Debug, Default, PartialEq, Eq)]
 #[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
 pub struct SeenEvent {
     /// The node's wall-clock time when it recorded the event, in nanoseconds since 1970.
     pub at_nanos: u64,
@@ -37,9 +39,10 @@ pub struct SeenEvent {
 }
 
 /// A member that died or left.
-#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
+#[derive(Archive, Deserialize, Serialize, Clone, Debug, Default, PartialEq, Eq)]
 #[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
 pub struct GoneMember {
     /// The id of the member.
     pub id: u64,
@@ -79,9 +82,10 @@ impl GoneMember {
 }
 
 /// The ids of a node's encryption keys, as [`KeyId::get`](chinwag::security::KeyId::get) returns them.
-#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
+#[derive(Archive, Deserialize, Serialize, Clone, Debug, Default, PartialEq, Eq)]
 #[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
 pub struct Keys {
     /// The id of the key that the node encrypts with.
     pub in_use: u32,
@@ -90,9 +94,10 @@ pub struct Keys {
 }
 
 /// A node's statistics since it started: in total, per method and per connection.
-#[derive(Archive, Deserialize, Serialize, Clone, Debug)]
+#[derive(Archive, Deserialize, Serialize, Clone, Debug, Default)]
 #[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
 pub struct Counts {
     /// The name and value of each node-wide [metric](Metric), including those of extensions.
     pub totals: Vec<(String, u64)>,
@@ -104,9 +109,10 @@ pub struct Counts {
 }
 
 /// A node's counters for one method, either as its caller or as its handler.
-#[derive(Archive, Deserialize, Serialize, Clone, Debug)]
+#[derive(Archive, Deserialize, Serialize, Clone, Debug, Default)]
 #[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
 pub struct MethodCounts {
     /// Whether the counters cover calls that the node handles, rather than calls that it makes.
     pub is_inbound: bool,
@@ -128,9 +134,10 @@ pub struct MethodCounts {
 }
 
 /// The traffic counters of one open connection.
-#[derive(Archive, Deserialize, Serialize, Clone, Debug)]
+#[derive(Archive, Deserialize, Serialize, Clone, Debug, Default)]
 #[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
 pub struct ConnectionCounts {
     /// The id of the peer at the other end.
     pub peer: u64,

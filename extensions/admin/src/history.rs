@@ -41,7 +41,6 @@ impl History {
                     None => format!("a node at {from}"),
                 },
             ),
-            Event::TooOld { from } => (None, format!("a node of an older release at {from}")),
             Event::Lost(count) => (None, format!("{count} events")),
             event => match event.member() {
                 Some(member) => (

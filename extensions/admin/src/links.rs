@@ -10,8 +10,7 @@ use rkyv::{Archive, Serialize};
 use crate::{Administration, Describe};
 
 /// A request that a node call some members. The reply lists those that have not answered. Gossip
-/// goes around a cut link, so the view does not show one. Releases up to 0.1.6 answer with
-/// [`UnknownMethod`](chinwag::Code::UnknownMethod).
+/// goes around a cut link, so the view does not show one.
 #[derive(Archive, Serialize, Clone, Debug)]
 #[rkyv(derive(Layout))]
 pub struct CheckLinks {

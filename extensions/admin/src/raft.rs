@@ -58,6 +58,7 @@ impl Streaming for TakeBackup {
 /// The reply to [`TakeBackup`].
 #[derive(Archive, Deserialize, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
+#[non_exhaustive]
 pub struct BackupTaken {
     /// The index of the last entry in the backup.
     pub index: u64,

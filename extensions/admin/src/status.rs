@@ -6,8 +6,7 @@ use chinwag::part::PartStatus;
 use chinwag::{Layout, Node};
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// A request for a node's [`NodeStatus`]. The node asks no other, so it needs no majority. Releases
-/// up to 0.1.5 answer with [`UnknownMethod`](chinwag::Code::UnknownMethod).
+/// A request for a node's [`NodeStatus`]. The node asks no other, so it needs no majority.
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
 pub struct GetStatus;
@@ -22,6 +21,7 @@ impl Message for GetStatus {
 /// The reply to [`GetStatus`].
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, Default)]
 #[rkyv(derive(Layout))]
+#[non_exhaustive]
 pub struct NodeStatus {
     /// The node's [health](Node::health) as text, unless it is ready.
     pub problem: Option<String>,
@@ -32,8 +32,9 @@ pub struct NodeStatus {
 }
 
 /// One [condition](Node::condition) of a node.
-#[derive(Archive, Deserialize, Serialize, Clone, Debug)]
+#[derive(Archive, Deserialize, Serialize, Clone, Debug, Default)]
 #[rkyv(derive(Layout))]
+#[non_exhaustive]
 pub struct ConditionReport {
     /// The name of the condition.
     pub name: String,
@@ -47,6 +48,7 @@ pub struct ConditionReport {
 /// A Raft group, the store or the leases, as one node sees them. Nodes are given by their ids.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, Default)]
 #[rkyv(derive(Layout))]
+#[non_exhaustive]
 pub struct PartReport {
     /// The name of the part, which is also that of its condition.
     pub name: String,

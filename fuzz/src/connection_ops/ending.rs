@@ -36,18 +36,19 @@ impl Story {
             self.hear(at);
             self.sides[at].ledger.end(&self.sides[at].end.machine);
         }
-        let [one, other] = &self.sides;
-        for (Side { end, ledger, .. }, peer) in [(one, other), (other, one)] {
-            ledger.agrees(&peer.ledger);
-            ledger.mail_agrees(&peer.ledger, end.machine.mailbox().lost, end.machine.has_reports());
+        let lost = self.sides.each_mut().map(|side| side.mail.end());
+        for at in [0, 1] {
+            let ledger = &self.sides[at].ledger;
+            let peer = &self.sides[1 - at].ledger;
+            ledger.agrees(peer);
+            ledger.mail_agrees(peer, lost[at]);
         }
     }
 
-    /// Timers ask for a report of capacity (§5.12.11), end a call for which there will never be
-    /// memory (§5.12.2), and queue a call again that seemed too late after cancels (§5.12.12).
-    /// All other calls must end without a timer.
+    /// Timers end a call for which there will never be memory (§5.12.2), and queue a call again
+    /// that seemed too late after cancels (§5.12.12). All other calls must end without a timer.
     fn may_need_timers(&self) -> bool {
-        self.sides[0].end.machine.has_reports() || self.lacks_memory || self.has_cancelled
+        self.lacks_memory || self.has_cancelled
     }
 
     /// Answers calls until none has ended for longer than a stall may last. A queue can stall again
@@ -68,9 +69,6 @@ impl Story {
 
     /// Exchanges bytes and releases all messages until both sides are idle. No time passes.
     fn run_until_idle(&mut self, answers: bool) {
-        for side in &mut self.sides {
-            side.end.act(|machine| machine.resume_one_ways(self.now));
-        }
         let mut was_still = false;
         for _ in 0..ROUNDS_MAX {
             let mut moved = 0;

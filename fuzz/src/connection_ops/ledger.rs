@@ -1,6 +1,6 @@
 //! [`Ledger`]: a log of one side's actions and events, which checks each against the protocol.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use bytes::Bytes;
@@ -72,13 +72,8 @@ pub(super) struct Ledger {
     sent: BTreeMap<u32, Half>,
     heard: BTreeMap<u32, Half>,
     held: Vec<Held>,
-    /// The numbers of the one-way messages for which no sender waits, by position in the send
-    /// queue.
-    told: BTreeMap<u64, u32>,
-    /// The numbers of the one-way messages that were withdrawn.
-    withdrawn: BTreeSet<u32>,
-    /// The numbers of all accepted one-way messages, by position in the send queue.
-    places: BTreeMap<u64, u32>,
+    /// The numbers of the one-way messages that this side has queued.
+    told: Vec<u32>,
     /// The numbers of the peer's one-way messages, and how many of them are not settled.
     one_ways_received: Vec<u32>,
     unsettled: u64,
@@ -137,24 +132,10 @@ impl Ledger {
         self.heard.get_mut(&number).expect("§5.11: the call's shape lets the peer send")
     }
 
-    /// Records an attempt to send one-way message `number`. `result` has its queue position and
-    /// whether its sender waits. `withdrawn` is the position of a message that was withdrawn before
-    /// it.
-    pub(super) fn told(
-        &mut self,
-        number: u32,
-        result: Result<(u64, bool), RequestError>,
-        withdrawn: Option<u64>,
-    ) {
-        self.note(format!("one-way {number} {result:?} {withdrawn:?}"));
-        if let Some(place) = withdrawn {
-            self.told.remove(&place);
-            self.withdrawn.insert(self.places[&place]);
-        }
-        if let Ok((place, is_awaited)) = result {
-            self.places.insert(place, number);
-            self.told.extend((!is_awaited).then_some((place, number)));
-        }
+    /// Records that the one-way message `number` was queued.
+    pub(super) fn told(&mut self, number: u32) {
+        self.note(format!("one-way {number}"));
+        self.told.push(number);
     }
 
     /// Marks at most `count` received one-way messages as settled, and returns how many.
@@ -312,13 +293,12 @@ impl Ledger {
                 self.inbound.clear();
                 assert!(self.open.is_empty(), "§5.9.4: every call ends with the connection");
             }
-            #[expect(deprecated, reason = "it is never emitted")]
-            Event::AnswerDropped(_) => panic!("§5.12.7: an answer is kept until it is taken"),
             Event::Sendable(stream) => {
                 self.note(format!("heard sendable {}", self.call_number(stream)));
             }
             Event::Connected(peer) => self.note(format!("heard hello {peer:?}")),
             Event::GoAway => self.note("heard go-away".into()),
+            other => panic!("the ledger knows every event, but not {other:?}"),
         }
     }
 
@@ -360,14 +340,13 @@ impl Ledger {
         assert_eq!(self.begun as usize, self.ended.len(), "§5.4.2: every call has ended once");
     }
 
-    /// Checks that at most `lost` of this side's one-way messages are missing at `receiver`, that
-    /// no withdrawn one arrived, and that no call overran a reported budget.
-    pub(super) fn mail_agrees(&self, receiver: &Self, lost: u64, has_reports: bool) {
+    /// Checks that at most `lost` of this side's one-way messages are missing at `receiver`, and
+    /// that no call overran a reported budget.
+    pub(super) fn mail_agrees(&self, receiver: &Self, lost: u64) {
         let is_heard = |number: &u32| receiver.one_ways_received.binary_search(number).is_ok();
-        let missing = self.told.values().filter(|number| !is_heard(number)).count() as u64;
+        let missing = self.told.iter().filter(|number| !is_heard(number)).count() as u64;
         assert!(missing <= lost, "§5.6.6: {missing} one-way messages are missing, {lost} are lost");
-        assert!(!self.withdrawn.iter().any(is_heard), "§5.6.2: what is taken back does not arrive");
-        assert!(!(has_reports && self.was_over_budget), "§5.12.11: a sender waits for room");
+        assert!(!self.was_over_budget, "§5.12.11: a sender waits for room");
     }
 
     /// Checks that the calls and chunks that this side has received match the log of `peer`.

@@ -27,7 +27,7 @@ fn s5_12_10_random_calls_end_once_and_their_chunks_arrive_in_order() {
         };
         let mut input: Vec<u8> =
             (0..INPUT_LEN).map(|_| step(rng.next_u64().to_le_bytes()[0])).collect();
-        // Odd seeds also get ample memory and no capacity reports, so no timer may end a wait.
+        // Odd seeds also get ample memory, so no timer may end a wait.
         if seed % 2 == 1 {
             (input[0], input[2], input[3]) = (3, input[2] & !LIMITS, input[3] & !LIMITS);
         }

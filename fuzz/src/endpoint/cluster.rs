@@ -16,7 +16,7 @@ use chinwag_core::endpoint::{Action, Close, ConnectionId, Endpoint, Output, Repo
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::membership::{Config, Destination, Dialed, Local, Metadata};
 use chinwag_core::rpc::{
-    self, Body, Connection, Fingerprint, Headers, Receiver, Request, Shape, Side, Transmit,
+    self, Body, Connection, Fingerprint, Headers, Receiver, Request, Shape, Sharing, Side, Transmit,
 };
 use chinwag_core::seal::Seal;
 use chinwag_core::time::{Instant, Now, WallTime};
@@ -167,6 +167,7 @@ impl Cluster {
             chunk_len_max: 0,
             depth: 0,
             caller: 0,
+            sharing: Sharing::default(),
         };
         let stream = self.streams.get_mut(&(host, connection.expect("there is room")));
         // The request may fail, because the connection may have closed meanwhile.

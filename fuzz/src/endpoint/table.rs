@@ -20,6 +20,7 @@ use chinwag_core::time::Instant;
 use super::{Reached, addr};
 use crate::input::Input;
 use crate::log;
+use crate::stream::any_peer_hello;
 
 const LOCAL: NodeId = NodeId::new(1);
 const IDS: [NodeId; 3] = [NodeId::new(0), LOCAL, NodeId::new(2)];
@@ -91,7 +92,9 @@ impl Story {
             (0, _) => self.now = self.now + Duration::from_millis(input.one_of(&[10, 400, 3_000])),
             (1, _) => {
                 let (id, epoch) = (input.bit().then_some(id), input.bit().then_some(epoch));
-                self.connect(Destination { addr: at, id, epoch });
+                let mut to = Destination::new(at, id);
+                to.epoch = epoch;
+                self.connect(to);
             }
             (2, _) => _ = self.table.keep(self.now, &[Destination::new(at, Some(id))]),
             (3 | 4, _) => self.accept(at, input.bit()),
@@ -193,19 +196,11 @@ impl Story {
         }
         let (cluster, epoch) = (String::new(), Epoch::new(1));
         let local = Hello { cluster, id: LOCAL, epoch, addr: addr(1), is_guest: false };
-        let hello = PeerHello {
-            id: peer.id,
-            epoch: peer.epoch,
-            addr: peer.addr,
-            is_guest,
-            version: 1,
-            in_flight_max: 1,
-            message_len_max: 1,
-            headers_len_max: 1,
-            methods_max: 1,
-            response_window: 1,
-            request_budget: 1,
-        };
+        let mut hello = any_peer_hello();
+        hello.id = peer.id;
+        hello.epoch = peer.epoch;
+        hello.addr = peer.addr;
+        hello.is_guest = is_guest;
         let wrong = self.table.handle_hello(self.now, id, &local, &hello).err();
         self.known(id).peer = Some(hello);
         self.known(id).is_retired |= wrong.is_some_and(|wrong| !wrong.may_gossip);

@@ -50,7 +50,7 @@ impl Spares {
                 from: 0,
                 generation: 0,
                 peer: StreamPeer { id: NodeId::new(0), epoch: Epoch::default(), addr },
-                transmit: Transmit { to: Destination::new(addr, None), plane: Plane::Datagram },
+                transmit: Transmit::new(Destination::new(addr, None), Plane::Datagram),
                 sent_at: 0,
                 number: 0,
                 bytes: Vec::new(),

@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use chinwag_core::membership::{Dialed, Membership, StreamPeer};
+use chinwag_core::membership::{Dialed, Membership, StreamEnd, StreamPeer};
 use chinwag_core::time::Now;
 
 use super::{World, WorldEvent};
@@ -33,8 +33,8 @@ pub(crate) enum Notice {
 impl Notice {
     pub(crate) fn deliver(self, machine: &mut Membership, now: Now) {
         match self {
-            Self::Lost(peer) => machine.handle_lost(now, peer),
-            Self::Closed(peer) => machine.handle_closed(now, peer),
+            Self::Lost(peer) => machine.handle_closed(now, peer, StreamEnd::Broken),
+            Self::Closed(peer) => machine.handle_closed(now, peer, StreamEnd::Orderly),
             Self::Dialed(addr, dialed) => machine.handle_dialed(now, addr, dialed),
         }
     }

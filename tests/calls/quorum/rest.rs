@@ -60,21 +60,3 @@ fn the_other_calls_finish_or_are_cancelled_as_the_name_says() {
     ];
     assert_eq!(cancelled, [[20, 20, 0]; 4]);
 }
-
-#[test]
-#[expect(deprecated, reason = "older programs must keep their behaviour")]
-fn first_cancels_the_other_calls_unless_keep_rest_is_set() {
-    let cancelled = writes_per_replica(async |all, put| all.first(2, &put).await.is_ok());
-    assert_eq!(cancelled, [20, 20, 0]);
-
-    let kept = [
-        writes_per_replica(async |all, put| all.keep_rest().first(2, &put).await.is_ok()),
-        writes_per_replica(async |all, put| {
-            all.keep_rest().first_method::<Put>(2, &put).await.is_ok()
-        }),
-        writes_per_replica(async |all, put| {
-            all.keep_rest().by_view().first(2, &view(&put)).await.is_ok()
-        }),
-    ];
-    assert_eq!(kept, [[20, 20, 20]; 3]);
-}

@@ -127,7 +127,8 @@ fn exhausted_descriptors_kill_nobody() {
             .links(Quality { reset: 500_000, ..Quality::default() });
         world.run_for(minute).await;
         let stats = world.node(4).expect("it runs").stats();
-        let tries_max = minute.as_millis() / chinwag::limits::ACCEPT_PAUSE.as_millis();
+        // A node pauses for 100 ms after a failed accept.
+        let tries_max = minute.as_millis() / 100;
         assert!((1..=tries_max).contains(&stats.accepts_failed.into()), "{stats:?}");
         assert!(stats.dials_failed > 0);
         world.calm().converges_within(minute).await;

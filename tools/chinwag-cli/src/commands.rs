@@ -74,10 +74,12 @@ pub(crate) fn history(
         seen.extend(view.gone().iter().find(|gone| gone.member.id == id).map(|gone| {
             let gone = GoneMember::new(gone, now);
             let ago_nanos = gone.ago_ms.saturating_mul(1_000_000);
-            let at_nanos = now.wall.as_nanos().saturating_sub(ago_nanos);
-            let event = if gone.cause.is_some() { "died" } else { "left" }.into();
-            let by = gone.observers.first().copied().map(NodeId::new);
-            (by, SeenEvent { at_nanos, event, about: Some(gone.id), detail: death(&gone) })
+            let mut seen = SeenEvent::default();
+            seen.at_nanos = now.wall.as_nanos().saturating_sub(ago_nanos);
+            seen.event = if gone.cause.is_some() { "died" } else { "left" }.into();
+            seen.about = Some(gone.id);
+            seen.detail = death(&gone);
+            (gone.observers.first().copied().map(NodeId::new), seen)
         }));
     }
     seen

@@ -158,27 +158,31 @@ mod tests {
     /// Returns the counters of a member that handled `calls` calls, of which `slow` took 9 ms, and
     /// made `to_two` calls to node 2.
     fn counts(calls: u64, failed: u64, slow: u64, to_two: u64) -> Counts {
-        let method = |is_inbound, service: &str, calls| MethodCounts {
-            is_inbound,
-            service: service.into(),
-            method: "get".into(),
-            calls,
-            in_flight: 1,
-            one_ways: 0,
-            errors: vec![("AppError".into(), failed)],
-            latency: vec![(1_000, calls - slow), (9_000_000, slow)],
+        let method = |is_inbound, service: &str, calls| {
+            let mut method = MethodCounts::default();
+            method.is_inbound = is_inbound;
+            method.service = service.into();
+            method.method = "get".into();
+            method.calls = calls;
+            method.in_flight = 1;
+            method.errors = vec![("AppError".into(), failed)];
+            method.latency = vec![(1_000, calls - slow), (9_000_000, slow)];
+            method
         };
-        let connection = |peer, is_guest, calls| ConnectionCounts {
-            peer,
-            is_guest,
-            calls_out: calls,
-            calls_in: calls / 2,
-            bytes_out: 0,
-            bytes_in: 0,
+        let connection = |peer, is_guest, calls| {
+            let mut connection = ConnectionCounts::default();
+            connection.peer = peer;
+            connection.is_guest = is_guest;
+            connection.calls_out = calls;
+            connection.calls_in = calls / 2;
+            connection
         };
         let methods = [method(true, "kv", calls), method(true, QUIET[0], calls * 9)];
         let connections = [connection(2, false, to_two), connection(99, true, 2 * to_two)];
-        Counts { totals: Vec::new(), methods: methods.into(), connections: connections.into() }
+        let mut counts = Counts::default();
+        counts.methods = methods.into();
+        counts.connections = connections.into();
+        counts
     }
 
     fn at(seconds: u64) -> Instant {

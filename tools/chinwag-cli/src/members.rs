@@ -175,7 +175,7 @@ fn member_json(answered: &Answered<Details>) -> Value {
 }
 
 fn gone_json(gone: &GoneMember) -> Value {
-    let GoneMember { id, name, addr, data_center, state, ago_ms, cause, observers } = gone;
+    let GoneMember { id, name, addr, data_center, state, ago_ms, cause, observers, .. } = gone;
     json!({
         "id": id, "name": name, "state": state, "addr": addr, "data_center": data_center,
         "ago_ms": ago_ms, "cause": cause, "observers": observers,

@@ -183,7 +183,7 @@ async fn backup(session: &Session, group: &Group, path: &Path) -> Result<(), Fai
     let names = session.names();
     let mut refusals = Vec::new();
     for id in recipients(&part) {
-        let BackupTaken { index, is_confirmed } =
+        let BackupTaken { index, is_confirmed, .. } =
             match download(session, id, &part, group.wait, path).await {
                 Ok(taken) => taken,
                 Err(Failure::Refused(why)) => {

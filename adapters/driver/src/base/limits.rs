@@ -12,24 +12,17 @@ use chinwag_core::{drain, endpoint};
 /// stack and abort the process. Cap'n Proto also uses 64.
 pub const DEPTH_MAX: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
 
-/// The upper limit for the number of calls that may wait for capacity on one connection.
-#[doc(hidden)]
-#[deprecated(note = "see `rpc::Config::waiting_calls_max`")]
-pub const CALLS_WAITING_MAX: usize = 1 << 20;
-
 /// The maximum number of events that a [`Watch`](crate::Watch) buffers for a slow reader. Further
 /// events are counted and reported as `Lost`. It fits a thousand joins in under 200 KiB.
 pub const WATCH_EVENTS_MAX: usize = 1_024;
 
 /// The maximum number of received gossip frames queued for the node task. Membership's frames have
 /// at most 32 KiB. The next anti-entropy exchange makes up for dropped frames.
-#[doc(hidden)]
-pub const INBOX_FRAMES_MAX: usize = 256;
+pub(crate) const INBOX_FRAMES_MAX: usize = 256;
 
 /// The maximum number of failure reports of each kind queued for the node task. Membership's own
 /// timers make up for dropped reports.
-#[doc(hidden)]
-pub const INBOX_FAILURES_MAX: usize = 1_024;
+pub(crate) const INBOX_FAILURES_MAX: usize = 1_024;
 
 /// The maximum number of a node's connections, dialled and accepted, including those of
 /// non-members: [`endpoint::CONNECTIONS_MAX`]. It is far above what one node uses at once, and
@@ -40,23 +33,16 @@ pub const CONNECTIONS_MAX: usize = endpoint::CONNECTIONS_MAX;
 /// concurrently. Further messages wait.
 pub const ONE_WAYS_MAX: usize = 1_024;
 
-/// Has no effect.
-#[doc(hidden)]
-#[deprecated(note = "see `LETTER_HELD`")]
-pub const LOCAL_ONE_WAY_HELD: usize = 1_024;
-
 /// The overhead in bytes charged to a mailbox for each queued one-way message: about the size of
 /// its queue entry.
-#[doc(hidden)]
-pub const LETTER_HELD: usize = 256;
+pub(crate) const LETTER_HELD: usize = 256;
 
 /// The overhead in bytes charged to a mailbox for each connection from which it has messages: about
 /// the size of its task, and of what remains of a closed connection.
-#[doc(hidden)]
-pub const MAILBOX_HELD: usize = 8 * 1024;
+pub(crate) const MAILBOX_HELD: usize = 8 * 1024;
 
 /// The maximum bytes of small one-way messages from one peer queued in one mailbox. Further
-/// messages are dropped. The limit is for peers without a send window; others stay far below it.
+/// messages are dropped. A peer that keeps to its send window stays far below the limit.
 pub const MAILBOX_LEN_MAX: usize = 16 * 1024 * 1024;
 
 /// The time without progress in a mailbox after which the log warns, and after which a handler that
@@ -76,35 +62,21 @@ pub const LEAVE_GUARD_WAIT_MAX: Duration = drain::GUARD_WAIT_MAX;
 /// The maximum number of mailboxes for which a node remembers that it lost one-way messages.
 pub const LOSSES_MAX: usize = 8_192;
 
-/// Has no effect.
-#[doc(hidden)]
-#[deprecated(note = "a connection is given each answer as soon as it is made")]
-pub const BATCH_ANSWERS_LEN_MAX: usize = 1024 * 1024;
-
-/// Has no effect.
-#[doc(hidden)]
-#[deprecated(note = "cancelled handlers count among those of the node: see `HANDLER_HELD`")]
-pub const CANCELLED_MAX: usize = 1_024;
-
 /// The duration from which a handler's first poll counts as too long to run in its connection's
 /// task. It is about the cost of a dozen calls, so other calls are not delayed much.
-#[doc(hidden)]
-pub const LONG_POLL: Duration = Duration::from_micros(100);
+pub(crate) const LONG_POLL: Duration = Duration::from_micros(100);
 
 /// The number of consecutive short first polls after which a method's handlers run in the
 /// connection's task. Until then, each starts in a separate task, which costs a few microseconds.
-#[doc(hidden)]
-pub const SHORT_POLLS: u32 = 8;
+pub(crate) const SHORT_POLLS: u32 = 8;
 
 /// The maximum time that one batch of handlers may take in the connection's task. After a longer
 /// batch, all its methods run in separate tasks again.
-#[doc(hidden)]
-pub const LONG_BATCH: Duration = Duration::from_millis(1);
+pub(crate) const LONG_BATCH: Duration = Duration::from_millis(1);
 
 /// The maximum number of handlers that run in the connection's task between two clock readings. The
 /// first handler of a batch is timed alone. A reading costs a thirtieth of a small call.
-#[doc(hidden)]
-pub const UNTIMED_MAX: u32 = 8;
+pub(crate) const UNTIMED_MAX: u32 = 8;
 
 /// The maximum number of idle tasks that one connection keeps for reuse by later handlers. The
 /// connection may hold the same number again in `Tasks::spares`. Each task holds under a kilobyte.
@@ -116,8 +88,7 @@ pub(crate) const IDLE_TASKS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum size in bytes of a typed request that is validated in its connection's task. Short
 /// strings are the slowest to validate, at about 2 ns per byte: 65 µs at this size.
-#[doc(hidden)]
-pub const VALIDATED_IN_PLACE_MAX: usize = 32 * 1024;
+pub(crate) const VALIDATED_IN_PLACE_MAX: usize = 32 * 1024;
 
 /// The default limit on the bytes that all peers together can make a node hold: 1 GiB. It is
 /// sixteen times the limit of one peer, and small for a host that serves more peers.
@@ -133,33 +104,13 @@ pub const HANDLERS_MIN: usize = 1_024;
 
 /// The maximum nesting of handlers that start on the caller's stack when a node calls itself. A
 /// deeper handler starts as a task, because each level takes some kilobytes of stack.
-#[doc(hidden)]
-pub const NESTED_IN_PLACE_MAX: u8 = 8;
-
-/// The maximum number of destinations whose failed dials are remembered:
-/// [`endpoint::BACKOFFS_MAX`].
-#[doc(hidden)]
-pub const BACKOFFS_MAX: usize = endpoint::BACKOFFS_MAX;
+pub(crate) const NESTED_IN_PLACE_MAX: u8 = 8;
 
 /// The wait after the first failure to connect: [`endpoint::BACKOFF_MIN`].
 pub const BACKOFF_MIN: Duration = endpoint::BACKOFF_MIN;
 
 /// The longest wait before another attempt to connect: [`endpoint::BACKOFF_MAX`].
 pub const BACKOFF_MAX: Duration = endpoint::BACKOFF_MAX;
-
-/// The time that a connection must last to count as working: [`endpoint::WORKED_AFTER`].
-#[doc(hidden)]
-pub const WORKED_AFTER: Duration = endpoint::WORKED_AFTER;
-
-/// The number of consecutive short-lived connections that cause no dial backoff:
-/// [`endpoint::EARLY_ENDS_FREE`].
-#[doc(hidden)]
-pub const EARLY_ENDS_FREE: u32 = endpoint::EARLY_ENDS_FREE;
-
-/// The idle time after which a non-member's connection may be evicted:
-/// [`endpoint::STRANGER_IDLE_MIN`].
-#[doc(hidden)]
-pub const STRANGER_IDLE_MIN: Duration = endpoint::STRANGER_IDLE_MIN;
 
 /// The time that a load-balanced call waits for a new connection before it prefers a connected
 /// member. It is enough for TCP, TLS and the hello between continents. A call waits at most half of
@@ -170,22 +121,8 @@ pub const BALANCED_DIAL_WAIT: Duration = Duration::from_secs(1);
 /// one lost first packet, which is resent after a second.
 pub const DIAL_TIMEOUT: Duration = endpoint::PROBE_TIMEOUT;
 
-/// The delay before redialling a broken lifeline (an idle connection that detects a member's
-/// crash): [`endpoint::LIFELINE_AGAIN`].
-#[doc(hidden)]
-pub const LIFELINE_AGAIN: Duration = endpoint::LIFELINE_AGAIN;
-
-/// The interval at which lifelines (idle connections that detect a member's crash) are checked:
-/// [`endpoint::LIFELINE_INTERVAL`].
-#[doc(hidden)]
-pub const LIFELINE_INTERVAL: Duration = endpoint::LIFELINE_INTERVAL;
-
 /// The time without calls or gossip after which the dialler closes a connection: 60 s.
 pub const IDLE_MAX: Duration = Connection::IDLE_MAX;
-
-/// The same for a connection that takes no new calls, such as one that another has replaced: 1 s.
-#[doc(hidden)]
-pub const IDLE_RETIRED_MAX: Duration = Connection::IDLE_RETIRED_MAX;
 
 /// The maximum number of times that a call looks for another connection, or is resent, because its
 /// connection is closing. Resending is safe, because no handler has seen the call.
@@ -216,18 +153,15 @@ pub const CALL_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
 /// The maximum number of datagrams that the node task reads, or sends, per iteration of its loop
 /// before it turns to other work.
-#[doc(hidden)]
-pub const DATAGRAMS_PER_TURN_MAX: usize = 64;
+pub(crate) const DATAGRAMS_PER_TURN_MAX: usize = 64;
 
 /// The maximum number of connections that the node task accepts per iteration of its loop.
-#[doc(hidden)]
-pub const ACCEPTS_PER_TURN_MAX: usize = 16;
+pub(crate) const ACCEPTS_PER_TURN_MAX: usize = 16;
 
 /// The maximum bytes of idle encoding buffers that the process keeps for large typed messages,
 /// unless more bytes are being sent: then it keeps that many. The limit fits eight buffers of a
 /// megabyte, as many as are in flight when connections keep up.
-#[doc(hidden)]
-pub const ARCHIVES_LEN_MAX: usize = 8 * 1024 * 1024;
+pub(crate) const ARCHIVES_LEN_MAX: usize = 8 * 1024 * 1024;
 
 /// The timeout of a seed lookup. It allows for a resolver that tries a second server after 5 s, as
 /// most do.
@@ -243,21 +177,17 @@ pub const LOOKUPS_MAX: usize = 32;
 
 /// The interval between the first two warnings that no seed has answered. Each further interval
 /// doubles. It is long enough for the other nodes of a new cluster to start.
-#[doc(hidden)]
-pub const SEED_WARNING_MIN: Duration = Duration::from_secs(10);
+pub(crate) const SEED_WARNING_MIN: Duration = Duration::from_secs(10);
 
 /// The maximum interval between two warnings that no seed has answered.
-#[doc(hidden)]
-pub const SEED_WARNING_MAX: Duration = Duration::from_secs(3_600);
+pub(crate) const SEED_WARNING_MAX: Duration = Duration::from_secs(3_600);
 
 /// The maximum number of seeds listed in a warning that no seed has answered. The others are only
 /// counted, so that the line stays readable.
-#[doc(hidden)]
-pub const SEEDS_NAMED_MAX: usize = 8;
+pub(crate) const SEEDS_NAMED_MAX: usize = 8;
 
 /// The maximum number of loop iterations in one poll of a driver task before it yields.
-#[doc(hidden)]
-pub const TURNS_MAX: usize = 16;
+pub(crate) const TURNS_MAX: usize = 16;
 
 /// The number of consecutive chunks or calls that may complete without waiting before their task
 /// yields. Otherwise a handler that never waits could not be dropped at its deadline. tokio's own
@@ -267,23 +197,18 @@ pub const STREAK_MAX: u32 = 64;
 /// The number of groups in which callers are woken when their responses arrive together, so that
 /// their next requests go out in several writes. With 64 calls in flight on two cores, that gives
 /// 1.8 times the throughput of a single write.
-#[doc(hidden)]
-pub const WAKE_GROUPS: usize = 3;
+pub(crate) const WAKE_GROUPS: usize = 3;
 /// The minimum number of callers in one of the [`WAKE_GROUPS`]. Fewer calls are not worth a write
 /// of their own.
-#[doc(hidden)]
-pub const WAKE_GROUP_MIN: usize = 16;
+pub(crate) const WAKE_GROUP_MIN: usize = 16;
 
 /// The pause after a failed accept. When the process is out of file descriptors, every accept fails
 /// at once, so retrying without a pause would spin.
-#[doc(hidden)]
-pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The maximum number of attempts to find a port that is free for both TCP and UDP, when the
 /// operating system chooses the port.
-#[doc(hidden)]
-pub const BIND_ATTEMPTS_MAX: usize = 16;
+pub(crate) const BIND_ATTEMPTS_MAX: usize = 16;
 
 /// The largest UDP payload over IPv4, in bytes. A longer datagram cannot arrive.
-#[doc(hidden)]
-pub const DATAGRAM_LEN_MAX: usize = 65_507;
+pub(crate) const DATAGRAM_LEN_MAX: usize = 65_507;

@@ -310,32 +310,6 @@ impl<S: Service> ViewSender<&FanOut<S>> {
         self.0.first_body(needed, RequestBody::of_view(request), Rest::Cancel).await
     }
 
-    /// Calls every member like [`FanOut::first`].
-    #[deprecated(note = "use `first_and_finish_rest` to write, or `first_and_cancel_rest` to read")]
-    pub async fn first<M: Message>(
-        self,
-        needed: usize,
-        message: &View<M>,
-    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
-    where
-        S: Handler<M>,
-    {
-        self.0.first_body::<M>(needed, RequestBody::of_view(message), self.0.rest).await
-    }
-
-    /// Calls every member like [`FanOut::first_method`].
-    #[deprecated(note = "use `first_and_finish_rest_method` or `first_and_cancel_rest_method`")]
-    pub async fn first_method<M: Method<Request: Payload>>(
-        self,
-        needed: usize,
-        request: &View<M::Request>,
-    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
-    where
-        S: Handler<M>,
-    {
-        self.0.first_body(needed, RequestBody::of_view(request), self.0.rest).await
-    }
-
     /// Creates a call to every member like [`FanOut::begin`].
     pub fn begin<M: Message>(self, message: &View<M>) -> Result<Calls<M>, Status>
     where

@@ -200,8 +200,6 @@ impl<S: Service> Client<S> {
     /// without waiting, until that message has started its handler, and for at least
     /// `room_wait_max`.
     ///
-    /// If the member runs an older release without mailboxes, the message is sent as a call.
-    ///
     /// # Errors
     /// A [`Status`] that says why the message was not accepted: `DeadlineExceeded` if the receiver
     /// had no capacity in time.
@@ -252,8 +250,7 @@ impl<S: Service> Client<S> {
     /// `DeadlineExceeded` if messages are still waiting; they stay queued. Any other status says
     /// how many messages may be lost, and why. A loss is reported once to each client that was
     /// created or cloned before the loss. A loss that no client has seen yet is also reported to a
-    /// newer client. A member that runs an older release without mailboxes confirms nothing that
-    /// [`Client::one_way`] sent.
+    /// newer client.
     pub async fn flush(&self) -> Result<(), Status> {
         self.target.flush(Self::MAILBOX).await
     }

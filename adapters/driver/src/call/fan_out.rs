@@ -121,8 +121,6 @@ use crate::serve::service::{Handler, Service};
 pub struct FanOut<S> {
     target: Target,
     members: Vec<NodeId>,
-    /// The choice of the deprecated `keep_rest`, for the deprecated `first`.
-    pub(super) rest: Rest,
     service: PhantomData<fn() -> S>,
 }
 
@@ -147,7 +145,6 @@ impl<S: Service> FanOut<S> {
         Self {
             target,
             members: members.into_iter().map(Into::into).filter(|id| named.insert(*id)).collect(),
-            rest: Rest::Cancel,
             service: PhantomData,
         }
     }
@@ -215,46 +212,6 @@ impl<S: Service> FanOut<S> {
         S: Handler<M>,
     {
         self.first_body(needed, RequestBody::Value(request), Rest::Cancel).await
-    }
-
-    /// Makes [`FanOut::first`] call like [`FanOut::first_and_finish_rest`].
-    #[deprecated(note = "use `first_and_finish_rest`")]
-    #[must_use]
-    pub fn keep_rest(mut self) -> Self {
-        self.rest = Rest::Finish;
-        self
-    }
-
-    /// Calls like [`FanOut::first_and_cancel_rest`], unless [`FanOut::keep_rest`] is set.
-    ///
-    /// # Errors
-    /// As [`FanOut::first_and_finish_rest`].
-    #[deprecated(note = "use `first_and_finish_rest` to write, or `first_and_cancel_rest` to read")]
-    pub async fn first<M: Message>(
-        &self,
-        needed: usize,
-        message: &M,
-    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
-    where
-        S: Handler<M>,
-    {
-        self.first_body::<M>(needed, RequestBody::Value(message), self.rest).await
-    }
-
-    /// Calls like [`FanOut::first`], but accepts any [`Method`].
-    ///
-    /// # Errors
-    /// As [`FanOut::first_and_finish_rest`].
-    #[deprecated(note = "use `first_and_finish_rest_method` or `first_and_cancel_rest_method`")]
-    pub async fn first_method<M: Method>(
-        &self,
-        needed: usize,
-        request: &M::Request,
-    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
-    where
-        S: Handler<M>,
-    {
-        self.first_body(needed, RequestBody::Value(request), self.rest).await
     }
 
     pub(super) async fn first_body<M: Method>(

@@ -137,7 +137,6 @@ impl CallOptions {
     /// - It extends neither a deadline nor a leave. Choose a [`timeout`](Self::timeout) that allows
     ///   for an eighth of the link.
     /// - The calls of the handler do not inherit it, and one-way messages ignore it.
-    /// - A peer before 0.1.11 ignores it, so its answers and chunks do not yield.
     ///
     /// It replaces [`urgent`](Self::urgent).
     #[must_use]

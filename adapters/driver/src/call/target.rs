@@ -348,21 +348,7 @@ impl Target {
             let begun = link.begin(
                 now,
                 #[inline(always)]
-                |machine| {
-                    let sharing = Sharing {
-                        priority: self.options.class.priority(),
-                        is_isolated: request.is_isolated,
-                    };
-                    if sharing == Sharing::default() {
-                        machine.request(now, self.wire_request(now, request, deadline, streams))
-                    } else {
-                        machine.request_as(
-                            now,
-                            self.wire_request(now, request, deadline, streams),
-                            sharing,
-                        )
-                    }
-                },
+                |machine| machine.request(now, self.wire_request(now, request, deadline, streams)),
                 streams.port,
                 waker,
             );
@@ -406,6 +392,10 @@ impl Target {
             chunk_len_max,
             depth: self.declared_depth(),
             caller: self.caller,
+            sharing: Sharing {
+                priority: self.options.class.priority(),
+                is_isolated: request.is_isolated,
+            },
         }
     }
 

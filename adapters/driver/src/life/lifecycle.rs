@@ -93,6 +93,11 @@ impl Life {
         self.ending.get().is_some()
     }
 
+    /// Returns why the node has ended abruptly, if it has.
+    pub(crate) fn ending(&self) -> Option<Ending> {
+        self.ending.get().copied()
+    }
+
     /// Returns the error message for an operation that fails because the node has ended.
     pub(crate) fn why_closed(&self) -> &'static str {
         match self.ending.get() {

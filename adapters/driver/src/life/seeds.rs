@@ -45,6 +45,7 @@ where
 /// The error for a seed that is not `host:port`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the seed {seed:?} is not `host:port`: {fault}")]
+#[non_exhaustive]
 pub struct SeedError {
     /// The seed as it was given.
     pub seed: String,

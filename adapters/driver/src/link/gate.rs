@@ -71,7 +71,7 @@ impl Gates {
     /// under the link's lock.
     #[inline]
     pub(super) fn update(&self, priority: Priority, machine: &Connection) {
-        self.of(priority).set(machine.are_answers_behind_for(priority));
+        self.of(priority).set(machine.are_answers_behind(priority));
     }
 
     #[inline]

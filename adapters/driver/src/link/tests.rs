@@ -16,8 +16,8 @@ use chinwag_core::drain::Connections;
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::membership::{self, Destination, Member};
 use chinwag_core::rpc::{
-    self, Body, Code, Event, Fingerprint, Headers, InboundId, Request, RequestError, Shape, Status,
-    StreamRef,
+    self, Body, Code, Event, Fingerprint, Headers, InboundId, Request, RequestError, Shape,
+    Sharing, Status, StreamRef,
 };
 use chinwag_core::time::Now;
 
@@ -224,6 +224,7 @@ pub(crate) fn request(body: &'static [u8], shape: Shape) -> Request<'static> {
         chunk_len_max: 0,
         depth: 0,
         caller: 0,
+        sharing: Sharing::default(),
     }
 }
 
@@ -409,10 +410,16 @@ fn a_leave_waits_for_a_message_that_arrives_together_with_the_go_away() {
     let pair = Pair::default();
     let link = pair.connect();
     let leaver = &pair.sides[1];
+    let accepted = leaver.links.find(NodeId::new(1)).expect("it is connected");
+    let mut records = chinwag_core::rpc::channel::Records::<()>::new(&leaver.links.node.rpc, 0);
+    accepted.name_record(|origin| records.connect(origin));
+    accepted.task_waker.wake();
+    pair.runtime.run();
+
     let now = pair.runtime.now();
     leaver.links.node.life.leave.skip_to_announcement();
     leaver.links.drain(now);
-    one_way(&link, now);
+    one_way(&link, now).expect("there is room");
     link.drain(now);
     pair.runtime.run();
     assert_eq!(*lock(&leaver.answerer.were_awaited), [true]);
@@ -652,7 +659,8 @@ fn the_clock_is_read_again_after_handlers_have_run() {
 
 /// Gives `link` a one-way message that belongs to no channel, and so goes over no other link.
 #[cfg(feature = "secure")]
-pub(crate) fn one_way(link: &Link, now: Now) {
-    link.state.lock().machine.one_way(now, request(b"", Shape::UNARY)).expect("queued");
+pub(crate) fn one_way(link: &Link, now: Now) -> Result<(), RequestError> {
+    link.state.lock().machine.try_one_way(now, request(b"", Shape::UNARY))?;
     link.task_waker.wake();
+    Ok(())
 }

@@ -221,7 +221,7 @@ impl Follower {
     fn apply(&mut self, chunk: &[u8]) -> Result<(), SourceError> {
         self.is_source_isolated = is_isolated(chunk);
         let now = self.shared.node.runtime.now();
-        let events = self.view.handle_chunk_at(now, chunk)?;
+        let events = self.view.handle_chunk(now, chunk)?;
         if !events.is_empty() {
             self.shared.publish_followed(self.view.snapshot(), &events);
         }

@@ -7,6 +7,7 @@ use chinwag_core::drain::{Drain, Phase};
 use crate::base::debug_as_display;
 use crate::life::guards::{LeaveGuard, LeaveGuardError, Leaving, WorkGuard};
 use crate::life::leave::{GuardKind, LeaveReport};
+use crate::life::lifecycle::Ending;
 use crate::message::answer::depth_here;
 use crate::node::drain;
 use crate::node::handle::Node;
@@ -150,7 +151,7 @@ impl Node {
         // Both waits also end with the node, and the leave is then incomplete.
         match life.leave.report() {
             Some(report) if life.leave.has_reached(Phase::Left) => Ok(report),
-            _ => Err(LeaveError),
+            _ => Err(LeaveError::of(life.ending())),
         }
     }
 }
@@ -164,9 +165,29 @@ impl Context {
     }
 }
 
-/// The node ended before its leave was complete.
+/// The reason why the node ended before its leave was complete.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the node ended before its leave was complete: it was shut down, or its runtime has ended")]
-pub struct LeaveError;
+#[non_exhaustive]
+pub enum LeaveError {
+    /// [`Node::shutdown`] was called.
+    #[error("the node ended before its leave was complete: it was shut down")]
+    ShutDown,
+    /// [`Node::abort`] was called.
+    #[error("the node ended before its leave was complete: it was aborted")]
+    Aborted,
+    /// The runtime has dropped the node's tasks.
+    #[error("the node ended before its leave was complete: its runtime has ended")]
+    RuntimeEnded,
+}
+
+impl LeaveError {
+    const fn of(ending: Option<Ending>) -> Self {
+        match ending {
+            None => Self::ShutDown,
+            Some(Ending::Aborted) => Self::Aborted,
+            Some(Ending::RuntimeEnded) => Self::RuntimeEnded,
+        }
+    }
+}
 
 debug_as_display!(LeaveError);

@@ -83,12 +83,6 @@ pub(super) fn report(local: NodeId, cluster: &str, event: &Event) {
         Event::ForeignCluster { from, cluster: theirs } => {
             report_foreigner(local, cluster, &from.to_string(), theirs.as_deref());
         }
-        Event::TooOld { from } => tracing::warn!(
-            target: "chinwag::node",
-            %local,
-            "the node at {from} runs a release that is too old to form a cluster with this one: \
-             stop all nodes of that release, and upgrade them"
-        ),
         Event::Lost(count) => tracing::warn!(
             target: "chinwag::node",
             %local,

@@ -54,6 +54,7 @@ pub enum RemoveKeyError {
 /// that this node has.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} live members do not encrypt yet:{}", .0.len(), some_of(.0))]
+#[non_exhaustive]
 pub struct RequireError(pub Vec<NodeId>);
 
 /// The reason why a node cannot require certificates yet.

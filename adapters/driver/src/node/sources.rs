@@ -81,7 +81,7 @@ impl Offer {
                 return Err(SourceError::EndlessView);
             }
             let chunk = next_chunk(&mut stream).await?;
-            view.handle_chunk(&chunk)?;
+            view.handle_chunk(shared.node.runtime.now(), &chunk)?;
             chunks.push(chunk);
         }
         let is_isolated = chunks.iter().any(|chunk| is_isolated(chunk));

@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use bytes::Bytes;
-use chinwag_core::guest::{CHUNK_MEMBERS_MAX, changes, mark_isolated, whole_at};
+use chinwag_core::guest::{CHUNK_MEMBERS_MAX, changes, mark_isolated, whole};
 use chinwag_core::membership::{Event, Member, State};
 use chinwag_core::rpc::Status;
 
@@ -55,7 +55,7 @@ impl StreamHandler<Follow> for Guests {
     ) -> Result<Raw, Status> {
         loop {
             let mut feed = GuestFeed::new(cx.shared());
-            for chunk in whole_at(feed.watch.members(), cx.shared().node.runtime.now()) {
+            for chunk in whole(feed.watch.members(), cx.shared().node.runtime.now()) {
                 outgoing.send(&feed.marked(chunk)).await?;
             }
             if feed.local.state == State::Left {

@@ -84,7 +84,7 @@ impl HandlerLimit {
         let rtt = shared.view.members().get(peer).and_then(|member| member.rtt).unwrap_or_default();
         let call = self.change(&**runtime, |queue, now| {
             let timeout = deadline.map(|at| at.since(now));
-            queue.join_as(now, peer, method, timeout, rtt, priority)
+            queue.join(now, peer, method, timeout, rtt, priority)
         });
         Place { limit: self.clone(), runtime: runtime.clone(), call, is_finished: false }
     }

@@ -116,15 +116,6 @@ pub enum Role {
     Inbound,
 }
 
-#[doc(hidden)]
-#[expect(non_upper_case_globals, reason = "they stand for variants")]
-impl Role {
-    #[deprecated(note = "use `Role::Outbound`")]
-    pub const Caller: Self = Self::Outbound;
-    #[deprecated(note = "use `Role::Inbound`")]
-    pub const Callee: Self = Self::Inbound;
-}
-
 /// The statistics of one method's outbound calls, or of its inbound calls. A node's call to itself
 /// counts on both sides.
 #[derive(Clone, Debug)]

@@ -8,8 +8,8 @@ use chinwag_tokio::Runtime;
 use chinwag_tokio::protocol::clock::SharedHlc;
 use chinwag_tokio::protocol::id::{Epoch, NodeId};
 use chinwag_tokio::protocol::rpc::{
-    CallId, Config, Connection, Event, Fingerprint, Headers, Hello, Receiver, Request, Shape, Side,
-    Transmit,
+    CallId, Config, Connection, Event, Fingerprint, Headers, Hello, Receiver, Request, Shape,
+    Sharing, Side, Transmit,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -48,13 +48,14 @@ impl Dialer {
             addr,
             is_guest: false,
         };
-        let (machine, receiver) = Connection::new(
+        let (mut machine, receiver) = Connection::new(
             Side::Dialer,
             dialing.config.clone(),
             hello,
             dialing.clock.clone(),
             now,
         );
+        machine.offer_channels(id);
         let mut dialer = Self { stream, machine, receiver };
         assert!(matches!(dialer.next(dialing).await, Event::Connected(_)));
         dialer
@@ -80,6 +81,7 @@ impl Dialer {
             chunk_len_max: 0,
             depth: 0,
             caller: 0,
+            sharing: Sharing::default(),
         };
         self.machine.request(dialing.runtime.now(), request).expect("room")
     }

@@ -9,7 +9,8 @@ use chinwag_tokio::client::Headers;
 use chinwag_tokio::cluster::Epoch;
 use chinwag_tokio::protocol::clock::SharedHlc;
 use chinwag_tokio::protocol::rpc::{
-    Body, Config, Connection, Event, Fingerprint, Hello, Receiver, Request, Shape, Side, Transmit,
+    Body, Config, Connection, Event, Fingerprint, Hello, Receiver, Request, Shape, Sharing, Side,
+    Transmit,
 };
 use chinwag_tokio::protocol::time::{Instant, Now, WallTime};
 use chinwag_tokio::{Node, NodeId};
@@ -91,6 +92,7 @@ impl Peer {
             chunk_len_max: 0,
             depth: 0,
             caller: 0,
+            sharing: Sharing::default(),
         };
         self.machine.request(now(), request).expect("taken");
         self.run(|event| matches!(event, Event::Response { .. }));

@@ -7,7 +7,9 @@ use chinwag_conformance::probe::PATIENCE;
 use chinwag_tokio::Bytes;
 use chinwag_tokio::chinwag::Node;
 use chinwag_tokio::messages::{Method, Streaming};
-use chinwag_tokio::protocol::rpc::{Body, Config, Fingerprint, Headers, Request, Shape, StreamRef};
+use chinwag_tokio::protocol::rpc::{
+    Body, Config, Fingerprint, Headers, Request, Shape, Sharing, StreamRef,
+};
 
 use crate::common::{ALLOCATED, CHUNK_LEN, Flow, Hold, KIB, MIB, Stall, alone, runtime};
 use crate::dialer::{Dialer, Dialing};
@@ -61,6 +63,7 @@ fn deep(method: &'static str, fingerprint: Fingerprint, body: Bytes) -> Request<
         chunk_len_max: 0,
         depth: 2,
         caller: 0,
+        sharing: Sharing::default(),
     }
 }
 
@@ -120,9 +123,9 @@ fn s5_7_7_what_a_node_holds_for_the_worst_peer_is_bounded() {
             .map(|_| deep(Stall::NAME, Stall::STREAM_FINGERPRINT, Bytes::from_static(b"x")))
             .map(|request| StreamRef::Call(ask(Request { shape, ..request })))
             .collect();
-        // The caller sends only six large requests of one depth, plus the first of each other depth
-        // that fits. They are made while slots are free, or the deeper ones would overtake the six.
-        for depth in [2; 6].into_iter().chain(3..=7) {
+        // Nine large requests of one depth fit into the budget, and the first of each deeper one
+        // may exceed it. They are made while slots are free, or the deeper ones would go first.
+        for depth in [2; 9].into_iter().chain(3..=7) {
             ask(Request { depth, ..hold(LARGE_LEN) });
         }
         let headers = || Headers::new().with("k", &[1; 8_000]).expect("they fit");
@@ -134,10 +137,14 @@ fn s5_7_7_what_a_node_holds_for_the_worst_peer_is_bounded() {
                 ask(Request { method: "nothing", ..hold(8_000) });
             }
         }
+        while !peers[0].machine.takes_channels() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+            peers[0].turn(&dialing).await;
+        }
         peers[0].turn(&dialing).await;
         for _ in 0..ONE_WAYS + 100 {
             let message = Request { headers: headers(), ..hold(8_000) };
-            peers[0].machine.one_way(now, message).expect("it is written at once");
+            peers[0].machine.try_one_way(now, message).expect("it is written at once");
             peers[0].write(&dialing).await;
         }
         let chunk = Bytes::from(vec![1; CHUNK_LEN - 16]);
@@ -147,15 +154,14 @@ fn s5_7_7_what_a_node_holds_for_the_worst_peer_is_bounded() {
                 while peer.machine.send(dialing.runtime.now(), stream, chunk(), &[]).is_ok() {}
             }
         };
-        // Nine of the large requests fit into the request budget.
-        let held = STREAMS + SMALL + 9 + ONE_WAYS;
+        let held = STREAMS + SMALL + 14 + ONE_WAYS;
         let filled = settle(&mut peers, &dialing, &flow, held, fill);
         tokio::time::timeout(4 * PATIENCE, filled).await.expect("the peer fills what it can");
 
         let holds = ALLOCATED.current_usage().saturating_sub(before);
         let bound = config().held_max() + 2 * ONE_WAYS * SMALL_HELD;
         assert_within(holds, bound);
-        let least = 9 * LARGE_LEN + STREAMS * CHUNK_LEN + 2 * MIB + ONE_WAYS * 16_000;
+        let least = 14 * LARGE_LEN + STREAMS * CHUNK_LEN + 2 * MIB + ONE_WAYS * 16_000;
         assert!(holds >= least, "{} KiB, and it should be {} or more", holds / KIB, least / KIB);
     });
 }

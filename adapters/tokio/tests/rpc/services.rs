@@ -180,7 +180,7 @@ mod endings {
                 assert_eq!(one.wait_for(|_| false, PATIENCE).await.err(), Some(WaitError::Closed));
                 let waited = guest.wait_for(|_| false, PATIENCE).await;
                 assert_eq!(waited.err(), Some(WaitError::Closed));
-                assert_eq!(one.leave().await, Err(LeaveError));
+                assert_eq!(one.leave().await, Err(LeaveError::RuntimeEnded));
                 assert_eq!(one.add_service(Probe::default()), Err(AddServiceError::Closed));
                 let echo = Echo { text: "anybody?".into() };
                 for peer in [1, 2] {

@@ -1,4 +1,4 @@
-//! [`Foreigners`] reports, once each, the nodes of other clusters and of releases that are too old.
+//! [`Foreigners`] reports, once each, the nodes of other clusters.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -21,13 +21,6 @@ impl Foreigners {
         cx.out.stats.foreign_cluster += 1;
         if self.is_new(cx.now, from, cluster) {
             cx.out.emit(Event::ForeignCluster { from, cluster: cluster.map(Arc::from) });
-        }
-    }
-
-    pub(crate) fn hear_too_old(&mut self, cx: &mut Context<'_>, from: SocketAddr) {
-        cx.out.stats.foreign_version += 1;
-        if self.is_new(cx.now, from, None) {
-            cx.out.emit(Event::TooOld { from });
         }
     }
 

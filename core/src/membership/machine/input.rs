@@ -11,7 +11,7 @@ use crate::membership::shared::context::context;
 use crate::membership::shared::outbox::{Body, Destination, Intent, Plane};
 use crate::membership::shared::pings::Purpose;
 use crate::membership::table::LOCAL;
-use crate::membership::{Dialed, Membership, StreamPeer, TimeoutReason};
+use crate::membership::{Dialed, Membership, StreamEnd, StreamPeer, TimeoutReason};
 use crate::time::Now;
 use crate::wire::Reader;
 use crate::wire::datagram::{self, HEADER_LEN, Header, Message, Next, Run};
@@ -105,30 +105,21 @@ impl Membership {
         self.leave.refused(&mut context!(self, now), addr);
     }
 
-    /// Handles a connection to `peer` that was closed or reset unexpectedly, which may mean a
-    /// crash. Do not call it if either side sent a go-away, or if this side gave up on the
-    /// connection.
-    pub fn handle_lost(&mut self, now: Now, peer: StreamPeer) {
+    /// Handles a connection to `peer` that has ended unexpectedly, which may mean a crash. Do not
+    /// call it if either side sent a go-away, or if this side gave up on the connection.
+    pub fn handle_closed(&mut self, now: Now, peer: StreamPeer, end: StreamEnd) {
         self.notice_pause(now);
         let run = Run { id: peer.id, epoch: peer.epoch };
         let ping_wait = self.prober.round_trip.refusal_wait(&self.config);
         let cx = context!(self, now);
-        self.crashes.lost(&cx, ping_wait, run);
-        self.carry_out_refusals(now);
-    }
 
-    /// Does the same as [`handle_lost`](Self::handle_lost), for a connection whose stream has ended
-    /// in an orderly way: a read returned no bytes, and no error.
-    ///
-    /// A firewall cannot cause such an end. Without this report, a node whose peers are all killed
-    /// at once needs as long as for their silence (`docs/protocol.md` §4.15.10).
-    pub fn handle_closed(&mut self, now: Now, peer: StreamPeer) {
-        self.notice_pause(now);
-        let cx = context!(self, now);
-        if let Some(slot) = cx.table.find_live(Run { id: peer.id, epoch: peer.epoch }) {
+        if end == StreamEnd::Orderly
+            && let Some(slot) = cx.table.find_live(run)
+        {
             self.crashes.outage.handle_closed(&cx, cx.table.addr(slot).ip());
         }
-        self.handle_lost(now, peer);
+        self.crashes.lost(&cx, ping_wait, run);
+        self.carry_out_refusals(now);
     }
 
     /// Handles the outcome of a dial that [`poll_dial`](Self::poll_dial) requested.

@@ -40,9 +40,6 @@ impl Membership {
     pub(super) fn receive(&mut self, now: Now, reply: Destination, plane: Plane, bytes: &[u8]) {
         let mut reader = Reader::new(bytes);
         let header = match Header::decode(&mut reader) {
-            _ if datagram::is_too_old(bytes, self.fence) => {
-                return self.foreign.hear_too_old(&mut context!(self, now), reply.addr);
-            }
             Ok(header) => header,
             Err(HeaderError::Malformed) => {
                 self.out.stats.malformed += 1;

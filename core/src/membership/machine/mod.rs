@@ -102,7 +102,6 @@ impl Membership {
         now: Now,
     ) -> Result<Self, ConfigError> {
         config.validate()?;
-        let config = config.modernized();
         let addr = Address::from(local.addr).into();
         if !is_reachable(addr) {
             return Err(ConfigError {

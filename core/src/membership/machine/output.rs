@@ -104,13 +104,6 @@ impl Membership {
     /// [`STREAM_LEN_MAX`].
     #[inline]
     pub fn poll_transmit(&mut self, now: Now, buf: &mut Vec<u8>) -> Option<Transmit> {
-        self.poll_routed(now, buf).map(|(transmit, _)| transmit)
-    }
-
-    /// Does the same as [`poll_transmit`](Self::poll_transmit), and also returns whether the
-    /// payload must go over a new connection (§4.3.7).
-    #[inline]
-    pub(crate) fn poll_routed(&mut self, now: Now, buf: &mut Vec<u8>) -> Option<(Transmit, bool)> {
         // Most calls find nothing, and need no encoder.
         if self.out.lens().0 == 0 && self.sync.transfers_len() == 0 {
             buf.clear();
@@ -119,7 +112,7 @@ impl Membership {
         self.write_next(now, buf)
     }
 
-    fn write_next(&mut self, now: Now, buf: &mut Vec<u8>) -> Option<(Transmit, bool)> {
+    fn write_next(&mut self, now: Now, buf: &mut Vec<u8>) -> Option<Transmit> {
         let Self { config, fence, clock, rng, claims, sync, .. } = self;
         let mut encoder = Encoder { now, config, fence: *fence, clock, rng, claims, sync };
         while let Some(intent) = self.out.next() {
@@ -127,7 +120,7 @@ impl Membership {
             if encoder.write(&intent, buf) {
                 self.out.stats.count_out(intent.plane, buf.len());
                 let redials = matches!(intent.body, Body::Redial { .. });
-                return Some((Transmit { to: intent.to, plane: intent.plane }, redials));
+                return Some(Transmit { to: intent.to, plane: intent.plane, redials });
             }
         }
         buf.clear();
@@ -136,7 +129,7 @@ impl Membership {
         let cx = context!(self, now);
         self.sync.write_chunk(&cx, buf);
         self.out.stats.count_out(Plane::Stream, buf.len());
-        Some((Transmit { to, plane: Plane::Stream }, false))
+        Some(Transmit::new(to, Plane::Stream))
     }
 
     /// Returns the next address to dial as a test for a crash. Dial it, drop any resulting

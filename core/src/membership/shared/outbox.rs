@@ -27,6 +27,7 @@ pub enum Plane {
 
 /// The recipient of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub struct Destination {
     /// The address of the recipient's datagram socket and listener.
     pub addr: SocketAddr,
@@ -53,11 +54,22 @@ impl Destination {
 /// The recipient and transport of a payload that `poll_transmit` has written into the caller's
 /// buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Transmit {
     /// The recipient of the payload.
     pub to: Destination,
     /// The transport that carries the payload.
     pub plane: Plane,
+    /// Whether the payload must go over a new connection, because the open one may be broken
+    /// (`docs/protocol.md` §4.3.7).
+    pub redials: bool,
+}
+
+impl Transmit {
+    /// Creates a transmit that may use an open connection.
+    pub const fn new(to: Destination, plane: Plane) -> Self {
+        Self { to, plane, redials: false }
+    }
 }
 
 /// A queued outgoing message. It is encoded only when polled, so that it carries the latest claims.

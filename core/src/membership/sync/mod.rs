@@ -157,7 +157,7 @@ impl AntiEntropy {
         let now = cx.now;
         let table = cx.table;
 
-        // Older releases ignore a short request, so repeat it in full before counting a failure.
+        // A short request may have been lost, so repeat it in full before counting a failure.
         for exchange in &mut self.exchanges {
             if exchange.is_short && exchange.ends <= now {
                 exchange.is_short = false;

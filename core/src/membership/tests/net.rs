@@ -13,7 +13,7 @@ use crate::clock::SharedHlc;
 use crate::id::{Epoch, NodeId};
 use crate::membership::{
     Cause, Certified, Config, Destination, Dialed, Event, Local, Member, Membership, Metadata,
-    Plane, StreamPeer,
+    Plane, StreamEnd, StreamPeer,
 };
 use crate::rng::Rng;
 use crate::time::{Instant, Now, WallTime};
@@ -93,7 +93,7 @@ pub(crate) struct Net {
     pub(crate) centers: BTreeMap<usize, &'static str>,
     /// Addresses to which a dial never completes.
     pub(crate) swallowed: BTreeSet<SocketAddr>,
-    /// Hosts that do not know the short request of §4.7.3, as older releases.
+    /// Hosts that ignore the short request of §4.7.3.
     pub(crate) old: BTreeSet<usize>,
     /// Hosts that send their datagrams from another address than they listen at, and are reached at
     /// both.
@@ -338,8 +338,8 @@ impl Net {
             return;
         }
         self.with(host, |machine, now| match notice {
-            Notice::Lost(peer) => machine.handle_lost(now, peer),
-            Notice::Closed(peer) => machine.handle_closed(now, peer),
+            Notice::Lost(peer) => machine.handle_closed(now, peer, StreamEnd::Broken),
+            Notice::Closed(peer) => machine.handle_closed(now, peer, StreamEnd::Orderly),
             Notice::Dialed(addr, dialed) => machine.handle_dialed(now, addr, dialed),
         });
     }

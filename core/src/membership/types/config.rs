@@ -239,21 +239,7 @@ pub struct Config {
     pub leave_acks: usize,
     /// The time after which a leave completes, even without enough acks. Default 5 s.
     pub leave_timeout: Duration,
-
-    /// A deprecated way to set `pause_forgiven`: with any value but 4, a suspicion lasts at least
-    /// this many probe intervals.
-    #[doc(hidden)]
-    #[deprecated(note = "set `pause_forgiven`")]
-    pub suspicion_mult: u32,
-    /// A deprecated switch: `false` turns `second_hand_deaths_doubted` off.
-    #[doc(hidden)]
-    #[deprecated(note = "set `second_hand_deaths_doubted`")]
-    pub told_deaths_doubted: bool,
 }
-
-/// The default of the deprecated `Config::suspicion_mult`. Any other value overrides
-/// `pause_forgiven`.
-const SUSPICION_MULT_DEFAULT: u32 = 4;
 
 /// The cluster name in the presets: a placeholder for nodes on loopback. A cluster that other hosts
 /// can reach should choose its own name.
@@ -267,7 +253,6 @@ impl Default for Config {
 
 impl Config {
     /// Returns the preset for nodes on one local network, or in one data centre.
-    #[expect(deprecated, reason = "every field needs a value")]
     pub fn lan() -> Self {
         Self {
             cluster: CLUSTER_DEFAULT.into(),
@@ -304,10 +289,7 @@ impl Config {
             tombstone_lifetime: Duration::from_secs(24 * 3600),
             tombstones_max: 4_096,
             leave_acks: 3,
-            // The last two fields are deprecated. These values leave their replacements in effect.
             leave_timeout: Duration::from_secs(5),
-            suspicion_mult: SUSPICION_MULT_DEFAULT,
-            told_deaths_doubted: true,
         }
     }
 
@@ -409,30 +391,7 @@ impl Config {
     /// answer.
     pub fn suspicion_min(&self) -> Duration {
         let answers_within = self.probe_timeout_max / 2;
-        self.pause().saturating_add(answers_within).saturating_sub(self.verdict_after())
-    }
-
-    /// Returns the effective `pause_forgiven`, which is derived from the deprecated
-    /// `suspicion_mult` if that was changed.
-    #[expect(deprecated, reason = "this gives the field its effect")]
-    fn pause(&self) -> Duration {
-        if self.suspicion_mult == SUSPICION_MULT_DEFAULT {
-            return self.pause_forgiven;
-        }
-        let suspicion = self.probe_interval.saturating_mul(self.suspicion_mult);
-        suspicion.saturating_add(self.verdict_after()).saturating_sub(self.probe_timeout_max / 2)
-    }
-
-    /// Returns the same configuration, with the deprecated fields moved into their successors.
-    #[expect(deprecated, reason = "this gives the fields their effect")]
-    pub(crate) fn modernized(self) -> Self {
-        Self {
-            pause_forgiven: self.pause(),
-            second_hand_deaths_doubted: self.second_hand_deaths_doubted && self.told_deaths_doubted,
-            suspicion_mult: SUSPICION_MULT_DEFAULT,
-            told_deaths_doubted: true,
-            ..self
-        }
+        self.pause_forgiven.saturating_add(answers_within).saturating_sub(self.verdict_after())
     }
 
     /// Checks that all fields are within their ranges and consistent with each other.
@@ -476,7 +435,6 @@ impl Config {
     }
 
     /// Checks the rules about time.
-    #[expect(deprecated, reason = "`suspicion_mult` has a range")]
     fn validate_timing(&self) -> Result<(), ConfigError> {
         let rule = "must not be over probe_timeout_max";
         check(self.probe_timeout_min <= self.probe_timeout_max, "probe_timeout_min", rule)?;
@@ -489,10 +447,8 @@ impl Config {
         check(self.probe_interval <= hour, "probe_interval", "must be at most an hour")?;
         check(self.awareness_max <= 64, "awareness_max", "must be at most 64")?;
 
-        let rule = "must be 1 to 1,000";
-        check((1..=1_000).contains(&self.suspicion_mult), "suspicion_mult", rule)?;
         let rule = "must be at least as long as a probe: twice probe_timeout_max";
-        check(self.pause() >= self.verdict_after(), "pause_forgiven", rule)?;
+        check(self.pause_forgiven >= self.verdict_after(), "pause_forgiven", rule)?;
         let rule = "must be 1 to 1,000";
         check((1..=1_000).contains(&self.suspicion_max_mult), "suspicion_max_mult", rule)?;
 
@@ -516,6 +472,7 @@ const _: () = assert!(
 /// The error for an invalid configuration: the field, and the rule that it breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field} {rule}")]
+#[non_exhaustive]
 pub struct ConfigError {
     /// The field of [`Config`] that is wrong.
     pub field: &'static str,

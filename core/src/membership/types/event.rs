@@ -122,12 +122,6 @@ pub enum Event {
         /// The number of acknowledgements that the leave needed.
         needed: u32,
     },
-    /// A node of this cluster is ignored, because later releases no longer support its wire format
-    /// (`docs/upgrading.md`). Emitted once per address, for a bounded number of them.
-    TooOld {
-        /// The address of that node.
-        from: SocketAddr,
-    },
     /// No member has answered this node for so long that the others have probably declared it dead
     /// (`docs/protocol.md` §4.17). The event comes within twice
     /// [`pause_forgiven`](crate::membership::Config::pause_forgiven) at any cluster size. The view
@@ -170,7 +164,6 @@ impl Event {
             Self::Broadcast { .. } => "broadcast",
             Self::Message { .. } => "message",
             Self::LeaveCompleted { .. } => "leave_completed",
-            Self::TooOld { .. } => "too_old",
             Self::CutOff => "cut_off",
             Self::Reconnected => "reconnected",
             Self::DatagramsBlocked => "datagrams_blocked",

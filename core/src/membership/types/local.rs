@@ -56,3 +56,13 @@ pub(crate) fn is_reachable(addr: SocketAddr) -> bool {
     let is_broadcast = matches!(addr.ip(), IpAddr::V4(ip) if ip.is_broadcast());
     !(addr.port() == 0 || addr.ip().is_unspecified() || addr.ip().is_multicast() || is_broadcast)
 }
+
+/// The way in which the byte stream of a connection has ended unexpectedly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamEnd {
+    /// A read returned no bytes, and no error. A firewall cannot cause such an end, so a node whose
+    /// peers are all killed at once need not wait for their silence (`docs/protocol.md` §4.15.10).
+    Orderly,
+    /// The stream was reset, or has failed in another way.
+    Broken,
+}

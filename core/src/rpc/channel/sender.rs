@@ -257,8 +257,7 @@ impl Channel {
     /// also works after the connection has ended.
     pub fn hear(&mut self, now: Instant, connection: &mut Connection) {
         let receipt = connection.channels.take_receipt(self.mailbox);
-        let is_confirmed = connection.has_reports();
-        self.settle(now, receipt, if is_confirmed { Loss::Dropped } else { Loss::Unconfirmed });
+        self.settle(now, receipt);
     }
 
     /// Takes the next message and its number, for a receiver on this node. Returns `None` if there
@@ -272,19 +271,20 @@ impl Channel {
 
     /// Applies a receipt from a receiver on this node.
     pub fn handle_receipt(&mut self, now: Instant, receipt: Receipt) {
-        self.settle(now, receipt, Loss::Dropped);
+        self.settle(now, receipt);
     }
 
     /// Removes the messages that `receipt` settles, and schedules a resend if the receiver has
-    /// dropped one (§5.6.2). Refused messages are reported as lost for the reason `why`.
-    fn settle(&mut self, now: Instant, receipt: Receipt, why: Loss) {
+    /// dropped one (§5.6.2). Refused messages are reported as lost.
+    fn settle(&mut self, now: Instant, receipt: Receipt) {
         // A receipt cannot settle more messages than were sent, whatever the peer claims.
         let newly_settled =
             receipt.settled.saturating_sub(self.kept.first()).min(self.kept.sent() as u64);
         if newly_settled > 0 && receipt.refused_end > self.kept.first() {
             // The receiver counts all refusals of the channel, so subtract those already heard.
             let count = receipt.refused_count.saturating_sub(self.heard.refused_count);
-            self.report(Lost { count: count.clamp(1, newly_settled), why, code: receipt.code });
+            let count = count.clamp(1, newly_settled);
+            self.report(Lost { count, why: Loss::Dropped, code: receipt.code });
         }
 
         let before = self.kept.in_flight();

@@ -37,12 +37,6 @@ impl Ticket {
     pub const fn number(self) -> u64 {
         self.0 + 1
     }
-
-    /// Returns [`Ticket::number`], which is no time.
-    #[deprecated(note = "use `number`")]
-    pub const fn due_at(self) -> u64 {
-        self.number()
-    }
 }
 
 /// The state of a [`Ticket`].

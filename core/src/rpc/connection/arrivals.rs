@@ -395,15 +395,6 @@ impl Connection {
             return Ok(());
         };
 
-        // Without capacity reports, a request counts against the peer's budget until its handler's
-        // first chunk (§5.12.3). Waiting calls may fit now.
-        if let StreamRef::Call(call) = stream
-            && !self.has_reports()
-            && self.calls.uncharge(call)
-        {
-            self.begin_waiting(now);
-        }
-
         // A call cannot be retried once a chunk has passed (§5.9.8).
         self.streams.discard_repeat(stream, &mut self.frame_buffer.trash);
         self.stats.chunks_in += 1;

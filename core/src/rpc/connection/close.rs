@@ -75,10 +75,8 @@ impl Connection {
 
     /// Starts a graceful close, and at once refuses all further calls, one-way messages and gossip
     /// from the peer (§5.9.6). Use it for a peer whose key or certificate is no longer accepted.
-    /// One-way messages still queued for the peer are lost.
     pub fn shut_out(&mut self, now: Now) {
         self.away.is_shut_out = true;
-        self.unnumbered.end_waiting(&mut self.frame_buffer.trash);
         self.go_away(now);
         self.send_owed_go_away();
     }
@@ -126,10 +124,7 @@ impl Connection {
     /// Returns whether any accepted request or one-way message still has to precede the `GoAway`.
     #[inline]
     fn must_delay_go_away(&self) -> bool {
-        if self.unnumbered.has_waiting()
-            || self.pending.has_calls()
-            || self.scheduler.has_new_calls()
-        {
+        if self.pending.has_calls() || self.scheduler.has_new_calls() {
             return true;
         }
 
@@ -329,7 +324,6 @@ impl Connection {
         self.end_open_calls(&reason);
 
         // Free everything that was queued for the peer, or reserved for its messages.
-        self.unnumbered.close(&mut self.frame_buffer.trash);
         self.pending = PendingCalls::new(&self.config, None);
         self.deadlines.clear();
         self.inbound.clear();

@@ -2,8 +2,8 @@
 //! (`docs/protocol.md` §5.2.2 to §5.7, §5.10, §5.11).
 //!
 //! A *stamp* is a timestamp of the sender's hybrid logical clock. A *report* is a `Room` frame,
-//! which says how much request budget its sender has released, and confirms one-way messages.
-//! Reports are used only if both hellos offer them (§5.12.11).
+//! which says how much request budget its sender has released, and confirms one-way messages
+//! (§5.12.11).
 
 use super::{Connection, Phase};
 use crate::clock::Timestamp;
@@ -41,14 +41,13 @@ impl Connection {
     pub(crate) fn read(&mut self, now: Now, receiver: &mut Receiver) -> Result<(), CloseReason> {
         if let Phase::Greeting { hello, .. } = &self.phase {
             let accepted = hello.accept(&self.config, receiver.waiting())?;
-            let Some(Accepted { peer, offer, reads_stream_stamps, len }) = accepted else {
+            let Some(Accepted { peer, offer, len }) = accepted else {
                 return Ok(());
             };
 
             receiver.skip(len);
             // The read buffer may grow now that the peer is accepted.
             receiver.open();
-            self.stamps.are_on_streams = reads_stream_stamps;
             self.connected(now, peer, offer);
         }
 
@@ -113,8 +112,8 @@ impl Connection {
     }
 
     /// Opens the connection after the peer's hello is accepted. Emits `Connected`, and sends the
-    /// calls, messages and gossip that waited for the hello (§5.1.1).
-    fn connected(&mut self, now: Now, peer: PeerHello, offer: Option<Offer>) {
+    /// calls and gossip that waited for the hello (§5.1.1).
+    fn connected(&mut self, now: Now, peer: PeerHello, offer: Offer) {
         self.events.push_back(Event::Connected(peer.clone()));
         // Only large responses need credit from this window (§5.12.7).
         self.scheduler.open_answers(peer.response_window);
@@ -125,22 +124,11 @@ impl Connection {
         self.phase = Phase::Open(peer);
         self.unsent.was_established = true;
 
-        if self.has_reports() {
-            // A peer that gets reports enforces the quota of each nesting depth itself. Its
-            // requests overtake each other, so this side checks only their total (§5.12.3).
-            self.budgets.trust_quotas(&self.config);
-        } else {
-            // Without reports, no one-way message is confirmed. Withdraw those whose senders wait
-            // for a confirmation. Each such sender makes a call instead (§5.6.8).
-            self.unnumbered.withdraw_awaited(&mut self.frame_buffer.trash);
-        }
-
         // Send everything that waited for the hello. `GoAway` is last, because no request or
         // one-way message may follow it (§5.9.1).
         for payload in &self.pending.take_gossip() {
             self.frame_buffer.gossip(payload);
         }
-        self.send_queued_one_ways(now);
         self.begin_waiting(now);
         self.streams.notify_all(&self.scheduler, &self.frame_buffer, &mut self.events);
         self.send_owed_go_away();
@@ -176,9 +164,7 @@ impl Connection {
             }
             Kind::Gossip => return Ok(Verdict::Take),
 
-            // `Room` is a capacity report. It counts as unknown unless both hellos have offered
-            // reports (§5.12.11).
-            Kind::Room if self.has_reports() => {
+            Kind::Room => {
                 let is_fitting = receiver.is_extension_fitting(header);
                 if !is_fitting || !(Report::LEN..=COPY_LEN_MAX).contains(&body_len) {
                     return Err(CloseReason::Protocol("a report of room has three numbers"));
@@ -186,12 +172,12 @@ impl Connection {
                 return Ok(Verdict::Take);
             }
             // A later version may add kinds. It marks those that must not be skipped (§5.2.3).
-            Kind::Unknown(_) | Kind::Room if header.flags & FLAG_ESSENTIAL != 0 => {
+            Kind::Unknown(_) if header.flags & FLAG_ESSENTIAL != 0 => {
                 return Err(CloseReason::Protocol(
                     "an essential frame is of a kind this version has not",
                 ));
             }
-            Kind::Unknown(_) | Kind::Room => {
+            Kind::Unknown(_) => {
                 self.stats.unknown_frames += 1;
                 return Ok(Verdict::Skip);
             }
@@ -420,13 +406,8 @@ impl Connection {
     fn on_report(&mut self, now: Now, body: &[u8]) -> Result<(), &'static str> {
         // Each settled one-way message restarts the time limit of a drain (§5.9.2).
         let increase = self.reports.hear(body)?;
-        if increase.settled > 0 {
-            self.unnumbered.settle(now.mono, increase)?;
-            self.away.prolong(now.mono);
-        }
-
         let receipts = &body[Report::LEN..];
-        let has_progress = self.channels.handle_report(increase, receipts, &self.unnumbered)?;
+        let has_progress = self.channels.handle_report(increase, receipts)?;
         if has_progress {
             self.away.prolong(now.mono);
         }

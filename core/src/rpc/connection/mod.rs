@@ -10,7 +10,6 @@ macro_rules! capacity {
             reports: &$connection.reports,
             scheduler: &$connection.scheduler,
             frame_buffer: &$connection.frame_buffer,
-            unnumbered: &$connection.unnumbered,
         }
     };
 }
@@ -31,7 +30,6 @@ mod pings;
 #[cfg(feature = "fuzzing")]
 mod search;
 mod stamps;
-mod unnumbered;
 mod verbs;
 
 use alloc::collections::VecDeque;
@@ -49,7 +47,6 @@ use crate::rpc::recv::receive::Receiver;
 use crate::rpc::send::calls::Calls;
 use crate::rpc::send::channels::OutboundChannels;
 use crate::rpc::send::scheduler::SendScheduler;
-use crate::rpc::send::unnumbered::UnnumberedQueue;
 use crate::rpc::send::unsent::Unsent;
 use crate::rpc::send::write_size::WriteSize;
 use crate::rpc::stream::Streams;
@@ -102,8 +99,8 @@ pub enum Side {
 ///   [`handle_closed`](Self::handle_closed) before [`handle_timeout`](Self::handle_timeout). Wake
 ///   at [`poll_timeout`](Self::poll_timeout).
 /// - **Output.** Take [`poll_event`](Self::poll_event) after each read, verb and transmit, up to
-///   `Closed`. Write every byte of [`poll_transmit`](Self::poll_transmit), and answer every
-///   request.
+///   `Closed`. Write every byte of [`poll_transmit`](Self::poll_transmit), answer every request,
+///   and [settle](Self::settle_one_ways) every one-way message.
 /// - **Memory.** [`release`](Self::release) each response and chunk, and drop
 ///   [`take_trash`](Self::take_trash). [`draw_on`](Self::draw_on) limits all connections together.
 /// - **Idleness.** [`give_way`](Self::give_way) at [`idle_at`](Self::idle_at). Otherwise a node
@@ -111,9 +108,8 @@ pub enum Side {
 /// - **The leave.** [`go_away`](Self::go_away), and drive the connection until it has closed.
 /// - **The close.** Keep the socket for as long as [`poll_closing`](Self::poll_closing) says.
 ///   Otherwise a reset can destroy the last answers.
-/// - **Options.** [`keep_unsent`](Self::keep_unsent), [`report_room`](Self::report_room),
-///   [`offer_channels`](Self::offer_channels) and [`hand_over_charges`](Self::hand_over_charges)
-///   each add a duty, which they describe.
+/// - **Options.** [`keep_unsent`](Self::keep_unsent), [`offer_channels`](Self::offer_channels) and
+///   [`hand_over_charges`](Self::hand_over_charges) each add a duty, which they describe.
 ///
 /// # The loop
 ///
@@ -158,6 +154,8 @@ pub enum Side {
 ///                 Event::Finished(StreamRef::Inbound(id)) => {
 ///                     _ = connection.respond(now, id, Ok(Body::EMPTY));
 ///                 }
+///                 // Without this, the peer stops sending one-way messages.
+///                 Event::OneWay { .. } => connection.settle_one_ways(now, 0, 1),
 ///                 // Without `release`, the peer runs out of credit and stops sending.
 ///                 Event::Response { result, held, .. } => {
 ///                     delivered.extend(result);
@@ -253,9 +251,6 @@ pub struct Connection {
     pub(crate) calls: Calls,
     pub(crate) pending: PendingCalls,
     unsent: Unsent,
-    /// This side's one-way messages that carry no sequence number on the wire, until the peer
-    /// acknowledges them or they are lost.
-    pub(crate) unnumbered: UnnumberedQueue,
     /// The receipts and the blocked sends of the channels that use this connection.
     pub(crate) channels: OutboundChannels,
     pub(crate) reports: Reports,
@@ -308,12 +303,12 @@ impl Connection {
         now: Now,
     ) -> (Self, Receiver) {
         // Connections share the caller's configuration, unless a value had to be adjusted.
-        let effective = config.modernized().clamped();
+        let effective = config.clamped();
         let config = if effective == *config { config } else { Arc::new(effective) };
 
         // Each side sends its hello at once, without waiting for the peer's (§5.1.1).
         let mut frame_buffer = FrameBuffer::default();
-        frame_buffer.raw(&hello.encode(&config));
+        frame_buffer.raw(&hello.encode(&config, None));
 
         let receiver = Receiver::new(&config);
         let connection = Self {
@@ -327,7 +322,6 @@ impl Connection {
             calls: Calls::default(),
             pending: PendingCalls::new(&config, None),
             unsent: Unsent::default(),
-            unnumbered: UnnumberedQueue::default(),
             channels: OutboundChannels::default(),
             reports: Reports::default(),
             inbound: Inbound::new(config.in_flight_max),
@@ -379,8 +373,8 @@ impl Connection {
     #[inline]
     fn owes_heartbeat(&self, now: Now) -> bool {
         let is_due = self.heartbeat.is_due(now.mono, self.stats.bytes_in, &self.config);
-        // Send no heartbeat to a peer of an older release, which has no channels. It may have
-        // closed its socket already, and any byte would then reset the connection.
+        // Send no heartbeat to a peer without channels. It may have closed its socket already, and
+        // any byte would then reset the connection.
         is_due && self.frame_buffer.len() == 0 && self.has_channels()
     }
 
@@ -580,7 +574,6 @@ impl Connection {
             bytes_out: self.frame_buffer.bytes_left(),
             frames_out: self.frame_buffer.frames(),
             stamps_refused: self.stamps.refused,
-            one_way_dropped: self.stats.one_way_dropped + self.unnumbered.never_sent,
             ..self.stats
         }
     }
@@ -627,36 +620,24 @@ impl Connection {
         self.inbound.open_count()
     }
 
-    /// Returns the bytes queued for sending, including calls and messages that wait for capacity.
+    /// Returns the bytes queued for sending, including calls that wait for capacity.
     pub fn queued_len(&self) -> usize {
-        self.frame_buffer.len() + self.scheduler.len() + self.pending.len() + self.unnumbered.len()
+        self.frame_buffer.len() + self.scheduler.len() + self.pending.len()
     }
 
     /// Returns the number of open calls in both directions, plus one if any one-way message is
-    /// queued or unacknowledged.
+    /// unacknowledged.
     pub(crate) fn open(&self) -> u32 {
         self.calls_open() + self.inbound_open() + u32::from(self.has_one_ways())
     }
 
-    /// Returns whether more than [`Config::answers_out_max`] bytes of responses are queued. A
-    /// driver then delays the handlers of methods with large responses, so that they do not use up
-    /// the node's overflow budget (`docs/protocol.md` §5.12.7).
-    pub fn are_answers_behind(&self) -> bool {
-        self.scheduler.answers_len() > self.config.answers_out_max
-    }
-
-    /// Returns the same as [`Connection::are_answers_behind`], but counts only the responses of
-    /// this `priority`. A driver that asks it for each call's
-    /// [priority](crate::rpc::InboundId::priority) lets no handler wait for the other class.
+    /// Returns whether more than [`Config::answers_out_max`] bytes of responses with this
+    /// `priority` are queued. A driver then delays the handlers of that
+    /// [priority](crate::rpc::InboundId::priority) whose methods have large responses, so that they
+    /// do not use up the node's overflow budget (`docs/protocol.md` §5.12.7).
     #[inline]
-    pub fn are_answers_behind_for(&self, priority: Priority) -> bool {
+    pub fn are_answers_behind(&self, priority: Priority) -> bool {
         self.scheduler.answers_len_of(priority) > self.config.answers_out_max
-    }
-
-    /// Returns whether both sides send [capacity reports](Self::report_room). `false` before the
-    /// peer's hello.
-    pub fn has_reports(&self) -> bool {
-        self.reports.agreed.is_some()
     }
 
     /// Returns whether any outbound call waits for capacity, or for the peer's hello.

@@ -19,6 +19,7 @@ use crate::rpc::types::priority::Priority;
 use crate::rpc::types::request::Request;
 use crate::rpc::wire::content::{Content, content_len};
 use crate::rpc::wire::frame::{FrameHeader, Kind, NO_TIMEOUT, micros};
+use crate::rpc::wire::frame_buffer::FrameBuffer;
 use crate::rpc::wire::limits::Limits;
 use crate::rpc::wire::message::Message;
 use crate::rpc::wire::numbered::{
@@ -27,14 +28,23 @@ use crate::rpc::wire::numbered::{
 use crate::time::Now;
 
 impl Connection {
-    /// Offers the peer [channels](crate::rpc::channel), and [reports](Self::report_room). `nonce`
-    /// is a random number that all connections of this node share.
+    /// Offers the peer [channels](crate::rpc::channel). `nonce` is a random number that all
+    /// connections of this node share.
     ///
     /// After [`Event::Connected`](crate::rpc::Event::Connected) the driver must
     /// [name the record](Self::name_record) of the peer. This has no effect once a byte has been
     /// transmitted or received.
     pub fn offer_channels(&mut self, nonce: u64) {
-        self.offer(Some(nonce));
+        if let Phase::Greeting { hello, .. } = &self.phase
+            && self.frame_buffer.bytes_left() == 0
+        {
+            // Replace the queued hello.
+            let trash = core::mem::take(&mut self.frame_buffer.trash);
+            self.frame_buffer = FrameBuffer::default();
+            self.frame_buffer.trash = trash;
+            self.frame_buffer.raw(&hello.encode(&self.config, Some(nonce)));
+            self.reports.nonce = Some(nonce);
+        }
     }
 
     /// Returns whether both sides have offered channels. `false` before the peer's hello.
@@ -42,11 +52,11 @@ impl Connection {
         self.reports.has_channels()
     }
 
-    /// Returns whether any one-way message in either direction is still queued or unacknowledged.
+    /// Returns whether any one-way message in either direction is unacknowledged.
     pub fn has_one_ways(&self) -> bool {
         let is_unconfirmed =
             self.reports.owes() || self.reports.owed.is_busy() || self.channels.is_busy();
-        !self.unnumbered.is_settled() || (is_unconfirmed && !self.is_closed())
+        is_unconfirmed && !self.is_closed()
     }
 
     // ---- as the receiver ----
@@ -84,6 +94,14 @@ impl Connection {
         if is_wanted && owed.add(mailbox, receipt, self.config.methods_max) {
             self.away.prolong(now.mono);
         }
+    }
+
+    /// Acknowledges one-way messages without a label: `begun` whose handlers have started, and
+    /// `dropped` that will never run. A driver must settle each such
+    /// [`Event::OneWay`](crate::rpc::Event::OneWay) once, or the peer stops sending.
+    pub fn settle_one_ways(&mut self, now: Now, begun: u64, dropped: u64) {
+        self.reports.settle(begun, dropped);
+        self.away.prolong(now.mono);
     }
 
     // ---- as the sender ----
@@ -171,13 +189,28 @@ impl Connection {
         self.channels.sent(label);
         if self.channels.record() == Some(Record::Absent) {
             // The peer keeps no record of numbers, and acknowledges only by count (§5.6.8).
-            self.send_counted(now, label, method, request, need.window);
+            self.channels.count(label, need.window);
+            self.send_request(now, None, Priority::Normal, method, request);
         } else {
             // The charge is 0 for a small message.
             self.reports.sent += u64::from(charge_of_request(len));
             self.encode_numbered(now, label, method, request, len);
         }
         Ok(())
+    }
+
+    /// Sends a one-way message as the channel of the shared mailbox would, but keeps no copy of it.
+    /// It is only for tests, fuzz targets and benches.
+    ///
+    /// # Errors
+    /// `Full` if there is no capacity now, and `GoingAway` unless the connection
+    /// [takes channels](Self::takes_channels).
+    #[cfg(any(test, feature = "fuzzing"))]
+    #[doc(hidden)]
+    pub fn try_one_way(&mut self, now: Now, request: Request<'_>) -> Result<(), RequestError> {
+        let mailbox = MailboxId::SHARED;
+        let number = self.channels.end_of(mailbox);
+        self.send_numbered(now, Label { mailbox, number, is_oldest: number == 0 }, request, false)
     }
 
     /// Checks that a numbered one-way message may be sent now: the connection takes messages, and

@@ -27,20 +27,16 @@ use crate::time::Now;
 impl Connection {
     // ---- capacity ----
 
-    /// Sends the waiting calls that have capacity now, those nested in the most handlers first, and
-    /// then the waiting one-way messages.
+    /// Sends the waiting calls that have capacity now.
     #[inline(always)]
     pub(crate) fn begin_waiting(&mut self, now: Now) {
-        if self.has_waiting() {
+        if self.pending.has_calls() {
             self.begin_by_level(now);
-            self.send_queued_one_ways(now);
+            // A pending `GoAway` may have waited for these calls (§5.9.1).
+            self.send_owed_go_away();
+            // A call that waits for the peer's request budget asks for a report (§5.12.11).
+            self.reports.want(now.mono, self.pending.lacks_budget());
         }
-    }
-
-    /// Returns whether any call or one-way message waits for capacity.
-    #[inline(always)]
-    pub(crate) fn has_waiting(&self) -> bool {
-        self.pending.has_calls() || self.unnumbered.has_waiting()
     }
 
     /// Sends the waiting calls that have capacity. Deeper calls go first, because the handlers of
@@ -78,7 +74,7 @@ impl Connection {
             self.keep_repeat(call, &waited);
         }
 
-        match self.send_waiting(now, Some((call, number)), *waited) {
+        match self.send_waiting(now, call, number, *waited) {
             Ok(()) if is_streaming => {
                 // The peer's chunks may arrive from now on. Ours may be sent once the request has
                 // reached the frame buffer.
@@ -92,7 +88,7 @@ impl Connection {
 
     // ---- sending ----
 
-    /// Checks that a request or one-way message may be sent, now or later (§5.7.1, §5.7.4). Returns
+    /// Checks that a request may be sent, now or later (§5.7.1, §5.7.4). Returns
     /// the id of its method, and defines a new method to the peer (§5.2.5). The id is `None` before
     /// the peer's hello, and if the deadline has passed.
     #[inline]
@@ -158,22 +154,20 @@ impl Connection {
         }
     }
 
-    /// Sends a request (or a one-way message, if `call` is `None`) that waited for the peer's hello
-    /// or for capacity. Returns a code and a text if it has expired or exceeds the peer's limits.
-    pub(crate) fn send_waiting(
+    /// Sends a request that waited for the peer's hello or for capacity. Returns a code and a text
+    /// if it has expired or exceeds the peer's limits.
+    fn send_waiting(
         &mut self,
         now: Now,
-        call: Option<(CallId, u32)>,
+        call: CallId,
+        number: u32,
         mut waited: WaitingCall,
     ) -> Result<(), (Code, String)> {
         let request = waited.take_request(now.mono);
         let sent = match self.admit_waiting(&request) {
             Ok(method) => {
-                let priority = match call {
-                    Some((call, _)) => self.priority_of(StreamRef::Call(call)),
-                    None => Priority::Normal,
-                };
-                self.send_request(now, call, priority, method, request);
+                let priority = self.priority_of(StreamRef::Call(call));
+                self.send_request(now, Some((call, number)), priority, method, request);
                 Ok(())
             }
             Err(unsent) => {
@@ -285,7 +279,7 @@ impl Connection {
             owner,
             priority,
             header,
-            stamp: self.stamps.next_of_stream(now.wall),
+            stamp: self.stamps.next(now),
             timeout: None,
             headers: &Headers::new(),
             body,

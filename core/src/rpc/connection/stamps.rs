@@ -4,7 +4,6 @@
 use alloc::sync::Arc;
 
 use crate::clock::{SharedHlc, Timestamp};
-use crate::rpc::wire::frame::NO_STAMP;
 use crate::time::{Now, WallTime};
 
 /// A handle to the node's clock. It timestamps outgoing messages, and advances the clock past the
@@ -13,8 +12,6 @@ pub(crate) struct Stamps {
     clock: Arc<SharedHlc>,
     /// The number of received timestamps that the clock refused as too far ahead.
     pub(crate) refused: u64,
-    /// Whether the peer's hello has asked for stamps on `Data` and `Cancel` frames (§5.3.6).
-    pub(crate) are_on_streams: bool,
     /// Whether all outgoing timestamps are 0, so that a state-space search sees equal states after
     /// different orders of sending.
     #[cfg(feature = "fuzzing")]
@@ -26,30 +23,23 @@ impl Stamps {
         Self {
             clock,
             refused: 0,
-            are_on_streams: false,
             #[cfg(feature = "fuzzing")]
             are_zero: false,
         }
     }
 
-    /// Ticks the clock, and returns the timestamp for an outgoing message.
+    /// Ticks the clock, and returns the timestamp for a message, a chunk or the end of a stream.
+    ///
+    /// Each frame has its own, because frames of different streams overtake each other, and a
+    /// receiver skips the chunks of a call that has ended.
     pub(crate) fn next(&self, now: Now) -> Timestamp {
         self.tick(now.wall)
     }
 
-    /// Returns the timestamp for a chunk or the end of a stream, or [`NO_STAMP`] if the peer would
-    /// not read it.
-    ///
-    /// Each frame has its own, because frames of different streams overtake each other, and a
-    /// receiver skips the chunks of a call that has ended.
-    pub(crate) fn next_of_stream(&self, wall: WallTime) -> Timestamp {
-        if self.are_on_streams { self.tick(wall) } else { NO_STAMP }
-    }
-
-    /// Returns the timestamp for a `Cancel`, like [`Stamps::next_of_stream`]. It needs no wall
-    /// time to be later than every timestamp that this node has seen.
+    /// Returns the timestamp for a `Cancel`. It needs no wall time to be later than every timestamp
+    /// that this node has seen.
     pub(crate) fn next_of_cancel(&self) -> Timestamp {
-        self.next_of_stream(WallTime::from_nanos(0))
+        self.tick(WallTime::from_nanos(0))
     }
 
     fn tick(&self, wall: WallTime) -> Timestamp {

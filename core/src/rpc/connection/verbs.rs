@@ -29,8 +29,6 @@ use crate::rpc::types::sizes::chunk_len_max;
 use crate::rpc::types::status::{Code, Status};
 use crate::rpc::types::trash::Trash;
 use crate::rpc::wire::content::content_len;
-use crate::rpc::wire::frame_buffer::FrameBuffer;
-use crate::rpc::wire::hello::Offer;
 use crate::rpc::wire::limits::Limits;
 use crate::rpc::wire::methods::MethodName;
 use crate::time::Now;
@@ -49,12 +47,13 @@ impl Connection {
         #[rustfmt::skip]
         let Request {
             service, method, fingerprint, headers, deadline, body, attachments, shape,
-            chunk_len_max, depth, caller,
+            chunk_len_max, depth, caller, sharing,
         } = request;
 
         let name = MethodName { service, method, fingerprint };
         if let Some(body) = body.plain(&headers, attachments)
             && !shape.is_streaming()
+            && sharing == Sharing::default()
             && let Some(call) = self.request_plain(now, &name, body, deadline, depth)
         {
             return Ok(call);
@@ -63,36 +62,16 @@ impl Connection {
         #[rustfmt::skip]
         let request = Request {
             service, method, fingerprint, headers, deadline, body, attachments, shape,
-            chunk_len_max, depth, caller,
+            chunk_len_max, depth, caller, sharing,
         };
-        self.request_as(now, request, Sharing::default())
+        self.request_general(now, request)
     }
 
-    /// Starts a call like [`Connection::request`], to a service whose calls may queue at the peer.
-    /// They leave as much of the peer's capacity free as they use, and no call to another service
-    /// waits behind them (`docs/protocol.md` §5.12.13).
-    ///
-    /// # Errors
-    /// See [`RequestError`]; nothing changed.
-    pub fn request_isolated(
+    /// Starts any call, without trying the fast path.
+    pub(crate) fn request_general(
         &mut self,
         now: Now,
         request: Request<'_>,
-    ) -> Result<CallId, RequestError> {
-        self.request_as(now, request, Sharing { is_isolated: true, ..Sharing::default() })
-    }
-
-    /// Starts a call like [`Connection::request`], which shares the connection as `sharing` says.
-    /// A [background](crate::rpc::Priority::Background) call yields to others in both directions
-    /// (`docs/protocol.md` §5.16).
-    ///
-    /// # Errors
-    /// See [`RequestError`]; nothing changed.
-    pub fn request_as(
-        &mut self,
-        now: Now,
-        request: Request<'_>,
-        sharing: Sharing,
     ) -> Result<CallId, RequestError> {
         let is_expired = is_expired(&request);
         let method = match self.admit(&request) {
@@ -108,6 +87,7 @@ impl Connection {
         let deadline = request.deadline;
         let shape = request.shape;
         let declared = request.chunk_len_max;
+        let sharing = request.sharing;
         let class = Class {
             is_streaming: shape.is_streaming(),
             is_endless: shape.is_streaming() && deadline.is_none(),
@@ -318,7 +298,7 @@ impl Connection {
             return true;
         };
         self.give_up_call(call, open);
-        self.pending.is_freed = self.has_waiting();
+        self.pending.is_freed = self.pending.has_calls();
         self.close_if_drained();
         true
     }
@@ -398,7 +378,7 @@ impl Connection {
                 // Releasing the last chunk of an ended stream frees its window's memory, which a
                 // waiting call may need (§5.12.5).
                 drop(held);
-                self.pending.is_freed = self.has_waiting();
+                self.pending.is_freed = self.pending.has_calls();
             }
         }
     }
@@ -470,32 +450,6 @@ impl Connection {
             return None;
         }
         self.budgets.handed_over.as_mut()?.pop_front()
-    }
-
-    /// Offers the peer reports of this side's free capacity (`docs/protocol.md` §5.12.11). If the
-    /// peer offers them too, each side holds back its large requests and one-way messages until the
-    /// other has capacity. The driver must then [settle](Self::settle_one_ways) every one-way
-    /// message that it gets.
-    ///
-    /// It has no effect once a byte has been transmitted or received.
-    pub fn report_room(&mut self) {
-        self.offer(self.reports.offered.and_then(|offer| offer.nonce));
-    }
-
-    /// Replaces the queued hello with one that offers capacity reports, and also numbered one-way
-    /// messages if `nonce` is given. Does nothing once any byte was transmitted, or the peer's
-    /// hello was accepted.
-    pub(super) fn offer(&mut self, nonce: Option<u64>) {
-        if let Phase::Greeting { hello, .. } = &self.phase
-            && self.frame_buffer.bytes_left() == 0
-        {
-            let offer = Offer { reserve_max: self.config.stream_reserve_max, nonce };
-            let trash = core::mem::take(&mut self.frame_buffer.trash);
-            self.frame_buffer = FrameBuffer::default();
-            self.frame_buffer.trash = trash;
-            self.frame_buffer.raw(&hello.encode_with(&self.config, Some(offer)));
-            self.reports.offered = Some(offer);
-        }
     }
 
     /// Takes the user buffers that the connection no longer needs. Drop them where no lock is held:

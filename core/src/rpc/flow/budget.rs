@@ -79,10 +79,10 @@ impl Budget {
         Arc::new(Self::bare(max, parent))
     }
 
-    /// Returns a new budget of `max` bytes with the same parent. Every reservation may use all of
-    /// it, even one that is otherwise limited to a fraction (`quarters`).
-    pub(crate) fn undivided(&self, max: usize) -> Arc<Self> {
-        Arc::new(Self { is_undivided: true, ..Self::bare(max, self.parent.clone()) })
+    /// Returns a budget of `max` bytes within `parent`. Every reservation may use all of it, even
+    /// one that is limited to a fraction (`quarters`) of the parent.
+    pub(crate) fn undivided(max: usize, parent: Option<Arc<Self>>) -> Arc<Self> {
+        Arc::new(Self { is_undivided: true, ..Self::bare(max, parent) })
     }
 
     fn bare(max: usize, parent: Option<Arc<Self>>) -> Self {

@@ -65,17 +65,6 @@ impl ServiceHash {
 pub(crate) struct CallLimits {
     pub(crate) in_flight_max: u32,
     pub(crate) request_budget: u32,
-    /// The peer's memory use and limits. `None` if the peer sends no capacity reports.
-    pub(crate) reported: Option<Reported>,
-    /// Whether the send backlog is so long that new small requests must wait. `holds_large` is the
-    /// same for the large requests of each priority.
-    pub(crate) holds_small: bool,
-    pub(crate) holds_large: ByPriority<bool>,
-}
-
-/// The memory use and limits of a peer that sends capacity reports.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Reported {
     /// An upper bound on the bytes in use in the peer's request budget.
     pub(crate) held: u64,
     /// Bytes of request budget that the largest message accepted by the peer would use.
@@ -83,6 +72,10 @@ pub(crate) struct Reported {
     /// The peer's `stream_reserve_max`: the bytes that it reserves for incoming chunks of all
     /// streams.
     pub(crate) reserve_max: u32,
+    /// Whether the send backlog is so long that new small requests must wait. `holds_large` is the
+    /// same for the large requests of each priority.
+    pub(crate) holds_small: bool,
+    pub(crate) holds_large: ByPriority<bool>,
 }
 
 /// The resource that a waiting call is blocked on.
@@ -271,12 +264,9 @@ impl DepthQuotas {
         // Check the call again as if those calls had ended. The peer would then hold less of its
         // request budget, but still the requests of the remaining calls.
         let remaining = self.all.minus(ending);
-        let reported = limits.reported.map(|reported| {
-            let held_afterwards = reported.held.saturating_sub(ending.charged);
-            let held_min = reported.held.min(remaining.charged);
-            Reported { held: held_afterwards.max(held_min), ..reported }
-        });
-        let limits = CallLimits { reported, ..limits };
+        let held_afterwards = limits.held.saturating_sub(ending.charged);
+        let held_min = limits.held.min(remaining.charged);
+        let limits = CallLimits { held: held_afterwards.max(held_min), ..limits };
 
         // For the share of background calls, those that remain count twice.
         let doubled = match blocked_by {
@@ -370,7 +360,7 @@ impl Tally {
             Some(BlockedBy::StreamSlot)
         } else if limit.saturating_sub(calls) <= kept_free {
             Some(BlockedBy::Slot)
-        } else if class.is_charged() && !self.fits_budget(own.charged == 0, limits, class) {
+        } else if class.is_charged() && !limits.fits_budget(class, own.charged == 0) {
             Some(BlockedBy::Budget)
         } else if class.reserve > 0 && !self.fits_reserves(is_first, limits, class) {
             Some(BlockedBy::PeerReserve)
@@ -379,34 +369,12 @@ impl Tally {
         }
     }
 
-    /// Returns whether a large request fits the peer's request budget (§5.12.3). `is_first` says
-    /// that no other large request of its depth and priority is open.
-    fn fits_budget(self, is_first: bool, limits: CallLimits, class: Class) -> bool {
-        let budget = limits.request_budget;
-        let charge = u64::from(class.charge);
-        let share = share_of_budget(budget as usize, class.depth) as u64;
-        match limits.reported {
-            // The first request may exceed the budget by one largest message for each shallower
-            // level, so that it fits beside the requests of those levels.
-            Some(Reported { held, charge_max, .. }) if is_first => {
-                held + charge <= u64::from(budget) + class.level() as u64 * u64::from(charge_max)
-            }
-            Some(Reported { held, .. }) => held + charge <= share,
-            // Without reports the peer's usage is an estimate. A quarter of the share is left for
-            // requests that the peer has answered but not dropped yet.
-            None => {
-                let most = if is_first { share } else { share / 4 * 3 };
-                self.charged == 0 || self.charged + charge <= most
-            }
-        }
-    }
-
     /// Returns whether the peer can reserve memory for this stream's chunks.
     ///
     /// Unless the stream is the first at its depth (the number of handlers that it is nested in),
     /// an eighth of the limit is left for ended streams whose chunks the peer still holds.
     fn fits_reserves(self, is_first: bool, limits: CallLimits, class: Class) -> bool {
-        let Some(Reported { reserve_max, .. }) = limits.reported else { return true };
+        let reserve_max = limits.reserve_max;
         let most = if is_first { reserve_max } else { reserve_max - reserve_max / 8 };
         self.reserved == 0 || self.reserved + u64::from(class.reserve) <= u64::from(most)
     }
@@ -415,8 +383,7 @@ impl Tally {
 impl CallLimits {
     /// Returns the limits as if the peer held `charged` more bytes of requests.
     fn with_more_held(self, charged: u64) -> Self {
-        let add = |reported: Reported| Reported { held: reported.held + charged, ..reported };
-        Self { reported: self.reported.map(add), ..self }
+        Self { held: self.held + charged, ..self }
     }
 
     /// Returns whether the slots form two pools: one for calls with a short timeout, and one for
@@ -437,15 +404,26 @@ impl CallLimits {
         }
     }
 
-    /// Returns whether a one-way message of `charge` bytes fits the peer's request budget. Always
-    /// `true` if the peer does not report its memory use.
+    /// Returns whether a large request fits the peer's request budget (§5.12.3). `is_first` says
+    /// that no other large request of its depth and priority is open.
+    fn fits_budget(self, class: Class, is_first: bool) -> bool {
+        let most = if is_first {
+            // The first request may exceed the budget by one largest message for each shallower
+            // level, so that it fits beside the requests of those levels.
+            u64::from(self.request_budget) + class.level() as u64 * u64::from(self.charge_max)
+        } else {
+            share_of_budget(self.request_budget as usize, class.depth) as u64
+        };
+        self.held + u64::from(class.charge) <= most
+    }
+
+    /// Returns whether a one-way message of `charge` bytes fits the peer's request budget.
     ///
     /// One-way messages may fill half of the budget, like calls made outside any handler. With
     /// `is_first` (no earlier message to its mailbox is unacknowledged), the message may also use
     /// the rest, except the space for one largest call.
     pub(crate) fn fits_one_way(self, charge: u32, is_first: bool) -> bool {
-        let Some(Reported { held, charge_max, .. }) = self.reported else { return true };
-        let budget = self.request_budget;
+        let Self { held, charge_max, request_budget: budget, .. } = self;
         let share = share_of_budget(budget as usize, 0) as u64;
         let most = if is_first { budget.saturating_sub(charge_max) } else { 0 };
         charge == 0 || held + u64::from(charge) <= share.max(most.into())

@@ -38,18 +38,11 @@ pub struct RequestCharge {
 
 impl ReceiveBudgets {
     pub(crate) fn new(config: &Config, node: Option<&Arc<Budget>>) -> Self {
-        let requests = Budget::within(config.request_budget as usize, node.cloned());
+        // The peer enforces the quota of each nesting depth itself. Its requests overtake each
+        // other, so this side can check only their total (§5.12.3).
+        let requests = Budget::undivided(config.requests_held_max(), node.cloned());
         let untaken = Allowance::new(config.untaken_max(), node);
         Self { requests, untaken, whole: None, lanes: Default::default(), handed_over: None }
-    }
-
-    /// Replaces the limits on requests per depth (the number of handlers that a call is nested in)
-    /// with one limit on their total.
-    ///
-    /// Used if the peer enforces the per-depth limits itself. They cannot be checked here, because
-    /// its requests overtake each other.
-    pub(crate) fn trust_quotas(&mut self, config: &Config) {
-        self.requests = self.requests.undivided(config.requests_held_max());
     }
 
     /// Returns the error text for a request that `try_reserve` refused. It names the budget that is

@@ -34,11 +34,12 @@ pub(crate) struct Report {
 /// The state of the capacity reports (`Room` frames) that this side sends and receives.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
-    /// The offer to exchange capacity reports that this side's hello made, if any.
-    pub(crate) offered: Option<Offer>,
-    /// The peer's offer, if both hellos offered capacity reports. While it is `None`, none are
-    /// sent.
-    pub(crate) agreed: Option<Offer>,
+    /// The nonce with which this side's hello offers channels, if it does.
+    pub(crate) nonce: Option<u64>,
+    /// Whether both hellos offer channels.
+    has_channels: bool,
+    /// The `stream_reserve_max` in the peer's hello.
+    pub(crate) peer_reserve_max: u32,
     /// The cumulative bytes of large requests and one-way messages received from the peer, as the
     /// request budget counts them. It includes refused ones.
     pub(crate) arrived: u64,
@@ -82,13 +83,12 @@ impl Report {
 }
 
 impl Reports {
-    /// Records the features that both hellos offer (capacity reports, numbered one-way messages),
-    /// and the peer's identity as a sender of one-way messages. `epoch` is this side's, and
-    /// `theirs` is the peer's offer.
-    pub(crate) fn agree(&mut self, epoch: Epoch, peer: &PeerHello, theirs: Option<Offer>) {
-        let both = self.offered.zip(theirs);
-        let nonce = both.and_then(|(ours, theirs)| ours.nonce.and(theirs.nonce));
-        self.agreed = both.map(|(_, theirs)| Offer { nonce, ..theirs });
+    /// Records whether both hellos offer channels, and the peer's identity as a sender of one-way
+    /// messages. `epoch` is this side's, and `theirs` is the peer's offer.
+    pub(crate) fn agree(&mut self, epoch: Epoch, peer: &PeerHello, theirs: Offer) {
+        let nonce = self.nonce.and(theirs.nonce);
+        self.has_channels = nonce.is_some();
+        self.peer_reserve_max = theirs.reserve_max;
         let nonce = nonce.unwrap_or(peer.epoch.get());
         self.owed.origin = Some(Origin { id: peer.id, nonce, to: epoch });
     }
@@ -96,7 +96,7 @@ impl Reports {
     /// Returns whether both hellos have offered numbered one-way messages.
     #[inline]
     pub(crate) fn has_channels(&self) -> bool {
-        self.agreed.is_some_and(|offer| offer.nonce.is_some())
+        self.has_channels
     }
 
     // ---- as the receiver ----
@@ -118,15 +118,11 @@ impl Reports {
     #[inline]
     pub(crate) fn deliver(&mut self, label: Option<Label>) {
         if label.is_none() {
-            self.count_unnumbered();
+            self.unsettled += 1;
         }
         if self.has_channels() {
             self.owed.labels.push_back(label);
         }
-    }
-
-    fn count_unnumbered(&mut self) {
-        self.unsettled += u64::from(self.agreed.is_some());
     }
 
     /// Counts a one-way message that is dropped before the driver sees it, for `stats` and for the
@@ -137,7 +133,7 @@ impl Reports {
             let dropped = Receipt::default().dropped();
             self.owed.add(MailboxId(header.call), dropped, config.methods_max);
         } else {
-            self.count_unnumbered();
+            self.unsettled += 1;
             self.settle(0, 1);
         }
     }
@@ -171,7 +167,6 @@ impl Reports {
     fn has_released_more(&self, requests: &Budget) -> bool {
         // Once all bytes that have arrived are reported, the budget's atomic counter is not read.
         self.arrived != self.told.released
-            && self.agreed.is_some()
             && !self.has_peer_gone
             && self.released(requests) != self.told.released
     }
@@ -219,8 +214,7 @@ impl Reports {
     /// Starts the timer that pings the peer for a report of freed request memory if `is_wanted`,
     /// and stops it otherwise. A running timer is not restarted.
     pub(crate) fn want(&mut self, now: Instant, is_wanted: bool) {
-        let is_asked = is_wanted && self.agreed.is_some();
-        self.ask_at = is_asked.then(|| self.ask_at.unwrap_or(now + ASK_INTERVAL));
+        self.ask_at = is_wanted.then(|| self.ask_at.unwrap_or(now + ASK_INTERVAL));
     }
 }
 

@@ -69,20 +69,10 @@ impl HandlerQueue {
 
     /// Adds a call of `peer` to `method`, which has `timeout` left. `round_trip` is zero if it is
     /// unknown. Returns its id, which is valid only in this queue.
+    ///
+    /// The background calls of a peer take turns apart from its others, so those do not wait behind
+    /// them.
     pub fn join(
-        &mut self,
-        now: Instant,
-        peer: NodeId,
-        method: &str,
-        timeout: Option<Duration>,
-        round_trip: Duration,
-    ) -> CallId {
-        self.join_as(now, peer, method, timeout, round_trip, Priority::Normal)
-    }
-
-    /// Adds a call like [`HandlerQueue::join`], with this `priority`. The background calls of a
-    /// peer take turns apart from its others, so those do not wait behind them.
-    pub fn join_as(
         &mut self,
         now: Instant,
         peer: NodeId,
@@ -243,8 +233,16 @@ mod tests {
         ] {
             let mut queue = HandlerQueue::new(NonZeroUsize::MIN);
             let timeout = timeout.map(Duration::from_secs);
-            let calls = [(); 2]
-                .map(|()| queue.join(at(0), NodeId::new(1), "method", timeout, Duration::ZERO));
+            let calls = [(); 2].map(|()| {
+                queue.join(
+                    at(0),
+                    NodeId::new(1),
+                    "method",
+                    timeout,
+                    Duration::ZERO,
+                    Priority::Normal,
+                )
+            });
             assert_eq!(queue.poll_decided(at(0)), Some(calls[0]));
             drain_end.into_iter().for_each(|end| queue.shorten(at(2), calls[1], at(end)));
             assert_eq!(calls.map(|call| queue.poll_timeout(call)), [None, Some(at(refused_at))]);
@@ -275,7 +273,7 @@ mod tests {
                 let peer = NodeId::new(rng.below_u64(4));
                 let timeout = (seed % 2 == 0).then_some(patience);
                 calls.push((
-                    queue.join(now, peer, "method", timeout, Duration::ZERO),
+                    queue.join(now, peer, "method", timeout, Duration::ZERO, Priority::Normal),
                     now + patience,
                 ));
                 calls.retain(|&(call, cancel_at)| {

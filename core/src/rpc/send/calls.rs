@@ -171,21 +171,6 @@ impl Calls {
         Some((call, self.get(call)?.class.is_streaming))
     }
 
-    /// Stops counting the call's request against the peer's request budget. Returns whether it was
-    /// counted.
-    ///
-    /// Used when the handler's first chunk arrives from a peer that sends no capacity reports
-    /// (§5.12.3).
-    pub(crate) fn uncharge(&mut self, call: CallId) -> bool {
-        let is_charged = |open: &&mut Open| open.number().is_some() && open.class.is_charged();
-        let Some(open) = self.get_mut(call).filter(is_charged) else { return false };
-        let before = open.class;
-        open.class.charge = 0;
-        self.quotas.remove(before);
-        self.quotas.add(Class { charge: 0, ..before });
-        true
-    }
-
     /// Returns the stored request of a call that still waits for capacity.
     pub(crate) fn waiting_mut(&mut self, call: CallId) -> Option<&mut WaitingCall> {
         if let Progress::Waiting(waiting) = &mut self.get_mut(call)?.progress {

@@ -2,9 +2,7 @@
 //! (`docs/protocol.md` §5.6.1, §5.12.2).
 
 use super::scheduler::{Owner, SendScheduler};
-use super::unnumbered::UnnumberedQueue;
-use crate::rpc::flow::depth_quotas::{CallLimits, Reported};
-use crate::rpc::flow::receipts::Need;
+use crate::rpc::flow::depth_quotas::CallLimits;
 use crate::rpc::flow::receive_budgets::charge_of_request;
 use crate::rpc::flow::reports::Reports;
 use crate::rpc::types::config::Config;
@@ -23,7 +21,6 @@ pub(crate) struct Capacity<'a> {
     pub(crate) reports: &'a Reports,
     pub(crate) scheduler: &'a SendScheduler,
     pub(crate) frame_buffer: &'a FrameBuffer,
-    pub(crate) unnumbered: &'a UnnumberedQueue,
 }
 
 impl Capacity<'_> {
@@ -38,11 +35,9 @@ impl Capacity<'_> {
         Some(CallLimits {
             in_flight_max: self.config.in_flight_max.min(peer.in_flight_max),
             request_budget: peer.request_budget,
-            reported: self.reports.agreed.map(|offer| Reported {
-                held: self.reports.held(),
-                charge_max: charge_of(peer.message_len_max as usize),
-                reserve_max: offer.reserve_max,
-            }),
+            held: self.reports.held(),
+            charge_max: charge_of(peer.message_len_max as usize),
+            reserve_max: self.reports.peer_reserve_max,
             holds_small: self.frame_buffer.len() >= self.config.outbound_len_max,
             holds_large: ByPriority::from_fn(|priority| self.holds_large(priority)),
         })
@@ -54,24 +49,18 @@ impl Capacity<'_> {
             && self.scheduler.is_socket_behind(priority, self.frame_buffer)
     }
 
-    /// Returns whether both the socket and [the peer](Self::fits_peer) have the capacity `need` for
-    /// messages to `mailbox`.
+    /// Returns whether the socket takes another message to `mailbox`.
     #[inline]
-    pub(super) fn fits(self, mailbox: MailboxId, need: Need, is_first: bool) -> bool {
+    pub(super) fn fits_socket(self, mailbox: MailboxId) -> bool {
         self.scheduler.takes_one_way(self.owner_of(mailbox), self.frame_buffer)
-            && self.fits_peer(need, is_first)
     }
 
-    /// Returns whether the peer's window and request budget have the capacity `need`. `is_first`
-    /// says that the channel has no unacknowledged message on this connection.
+    /// Returns whether the peer's request budget has capacity for `large` bytes of large one-way
+    /// messages. `is_first` says that their channel has none unacknowledged on this connection.
     #[inline]
-    pub(super) fn fits_peer(self, need: Need, is_first: bool) -> bool {
-        let has_window = self.reports.has_channels() || self.unnumbered.has_window(need.window);
-        let has_budget = || {
-            let charge = charge_of_request(need.large);
-            self.call_limits().is_some_and(|limits| limits.fits_one_way(charge, is_first))
-        };
-        has_window && (need.large == 0 || has_budget())
+    pub(super) fn fits_budget(self, large: usize, is_first: bool) -> bool {
+        let fits = |limits: CallLimits| limits.fits_one_way(charge_of_request(large), is_first);
+        large == 0 || self.call_limits().is_some_and(fits)
     }
 
     /// Returns the key of the send queue for messages to `mailbox`. If the peer does not support

@@ -1,12 +1,12 @@
 //! [`OutboundChannels`]: one connection's state for the channels that send over it
 //! (`docs/protocol.md` §5.6).
 
-mod unnumbered;
+mod counted;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::BTreeMap;
 
+use self::counted::Counted;
 use super::capacity::Capacity;
-use super::unnumbered::UnnumberedQueue;
 use crate::rpc::flow::receipts::{Carried, Need};
 use crate::rpc::flow::reports::Report;
 use crate::rpc::wire::numbered::{Label, MailboxId, Receipt, Record, Token};
@@ -24,9 +24,8 @@ pub(crate) struct OutboundChannels {
     /// The capacity that each blocked channel waits for.
     needs: BTreeMap<MailboxId, Need>,
     channels: BTreeMap<MailboxId, Carried>,
-    /// Unacknowledged messages to an older peer, which acknowledges only by count. Each has its
-    /// sequence number on this connection.
-    counted: VecDeque<(u64, Label)>,
+    /// The unacknowledged messages to a peer without channels. It is empty for any other peer.
+    counted: Counted,
 }
 
 impl OutboundChannels {
@@ -56,7 +55,7 @@ impl OutboundChannels {
         mailbox: MailboxId,
         need: Need,
     ) -> bool {
-        let has_room = capacity.fits(mailbox, need, !self.is_unsettled(mailbox));
+        let has_room = self.fits(capacity, mailbox, need);
         if !has_room {
             self.needs.insert(mailbox, need);
         }
@@ -73,10 +72,24 @@ impl OutboundChannels {
         need: Need,
         is_promised: bool,
     ) -> bool {
-        if is_promised && capacity.fits_peer(need, !self.is_unsettled(mailbox)) {
+        if is_promised && self.fits_peer(capacity, mailbox, need) {
             return true;
         }
         self.ask_room(capacity, mailbox, need)
+    }
+
+    /// Returns whether both the socket and the peer have the capacity `need` for messages to
+    /// `mailbox`.
+    #[inline]
+    fn fits(&self, capacity: Capacity<'_>, mailbox: MailboxId, need: Need) -> bool {
+        capacity.fits_socket(mailbox) && self.fits_peer(capacity, mailbox, need)
+    }
+
+    /// Returns whether the peer's window and request budget have the capacity `need`.
+    #[inline]
+    fn fits_peer(&self, capacity: Capacity<'_>, mailbox: MailboxId, need: Need) -> bool {
+        let has_window = capacity.reports.has_channels() || self.counted.has_window(need.window);
+        has_window && capacity.fits_budget(need.large, !self.is_unsettled(mailbox))
     }
 
     /// Unblocks the channels that have capacity now. Unblocks all unless `is_sending`, so that they
@@ -84,9 +97,7 @@ impl OutboundChannels {
     pub(crate) fn unblock(&mut self, capacity: Capacity<'_>, is_sending: bool) {
         let mut needs = core::mem::take(&mut self.needs);
         let count = needs.len();
-        needs.retain(|&mailbox, &mut need| {
-            is_sending && !capacity.fits(mailbox, need, !self.is_unsettled(mailbox))
-        });
+        needs.retain(|&mailbox, &mut need| is_sending && !self.fits(capacity, mailbox, need));
         self.has_news |= needs.len() < count;
         self.needs = needs;
     }
@@ -112,6 +123,18 @@ impl OutboundChannels {
         self.channels.entry(label.mailbox).or_default().end = label.number + 1;
     }
 
+    /// Records that the message `label` was sent without its number, and uses `part` bytes of the
+    /// connection's window (§5.6.8).
+    pub(crate) fn count(&mut self, label: Label, part: usize) {
+        self.counted.push(label, part);
+    }
+
+    /// Returns the number after that of the last message sent to `mailbox`.
+    #[cfg(any(test, feature = "fuzzing"))]
+    pub(crate) fn end_of(&self, mailbox: MailboxId) -> u64 {
+        self.channels.get(&mailbox).map_or(0, |carried| carried.end)
+    }
+
     pub(crate) fn set_backlog(&mut self, mailbox: MailboxId, has_backlog: bool) {
         if let Some(carried) = self.channels.get_mut(&mailbox) {
             carried.has_backlog = has_backlog;
@@ -130,7 +153,8 @@ impl OutboundChannels {
 
     #[inline]
     pub(crate) fn is_busy(&self) -> bool {
-        !self.channels.is_empty() && self.channels.values().any(Carried::is_unsettled)
+        !self.channels.is_empty()
+            && (!self.counted.is_empty() || self.channels.values().any(Carried::is_unsettled))
     }
 
     pub(crate) fn take_receipt(&mut self, mailbox: MailboxId) -> Receipt {
@@ -141,20 +165,22 @@ impl OutboundChannels {
 
     /// Applies the acknowledgements in a capacity report (`Room` frame). `more` counts the
     /// unnumbered messages that it newly acknowledges, and `receipts` is the rest of its body.
-    /// Returns whether it acknowledges another numbered message.
+    /// Returns whether it acknowledges another message.
     pub(crate) fn handle_report(
         &mut self,
         more: Report,
         receipts: &[u8],
-        unnumbered: &UnnumberedQueue,
     ) -> Result<bool, &'static str> {
-        if self.record != Some(Record::Absent) {
-            return self.hear(receipts);
+        let has_counted = more.settled > 0;
+        if has_counted {
+            self.counted.settle(more, &mut self.channels)?;
+            self.has_news = true;
         }
-        if more.settled > 0 {
-            self.settle_counted(unnumbered.progress().settled, more.dropped);
+
+        match self.record {
+            Some(Record::Absent) => Ok(has_counted),
+            _ => self.hear(receipts),
         }
-        Ok(false)
     }
 
     /// Applies the end of a capacity report (`Room` frame): the id of the peer's record of this

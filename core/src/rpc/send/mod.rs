@@ -5,7 +5,6 @@ pub(super) mod capacity;
 pub(super) mod channels;
 pub(super) mod overload;
 pub(super) mod scheduler;
-pub(super) mod unnumbered;
 pub(super) mod unsent;
 pub(super) mod wait_queue;
 pub(super) mod waiting_call;

@@ -15,6 +15,7 @@ use crate::rpc::flow::budget::Charge;
 use crate::rpc::types::body::Body;
 use crate::rpc::types::fingerprint::Fingerprint;
 use crate::rpc::types::headers::Headers;
+use crate::rpc::types::priority::Sharing;
 use crate::rpc::types::request::{Request, Shape};
 use crate::rpc::types::trash::Trash;
 use crate::rpc::wire::content::content_len;
@@ -99,6 +100,8 @@ impl WaitingCall {
             chunk_len_max: self.chunk_len_max,
             depth: self.depth,
             caller: self.caller,
+            // The open call has its priority and its group already.
+            sharing: Sharing::default(),
         }
     }
 

@@ -17,6 +17,7 @@ use crate::time::Instant;
 /// An event that a connection reports to its driver. Bodies and attachments begin at 16-byte
 /// aligned addresses.
 #[derive(Debug)]
+#[non_exhaustive]
 pub enum Event {
     /// The peer's hello has been accepted. This is the first event, unless the handshake fails.
     Connected(PeerHello),
@@ -78,10 +79,6 @@ pub enum Event {
         /// The response's memory reservation. Release it when the caller has taken the response.
         held: Held,
     },
-    /// Never emitted.
-    #[doc(hidden)]
-    #[deprecated(note = "an answer is kept until it is taken")]
-    AnswerDropped(CallId),
     /// A chunk of a stream has arrived. Chunks come in order and once each, after the `Request` and
     /// before the `Response` or `Cancelled` of their call.
     Chunk {

@@ -23,7 +23,7 @@ fn count(priorities: &[Priority], wanted: Priority) -> usize {
 fn s5_16_1_the_priority_is_a_flag_of_the_request() {
     let mut pair = Pair::connected();
     pair.call(b"defines the method");
-    pair.a.request_as(pair.now, request(b"repair"), BACKGROUND).expect("taken");
+    pair.a.request(pair.now, Request { sharing: BACKGROUND, ..request(b"repair") }).expect("taken");
     pair.a.request(pair.now, request(b"user")).expect("taken");
 
     let bytes = drain(&mut pair.a, pair.now);
@@ -42,7 +42,10 @@ fn background_share(normal_len: usize, background_len: usize) -> f64 {
     {
         for _ in 0..3 {
             let upload = Request { shape: Shape::CLIENT_STREAMING, ..request(b"") };
-            let call = pair.a.request_as(pair.now, upload, sharing(priority)).expect("taken");
+            let call = pair
+                .a
+                .request(pair.now, Request { sharing: sharing(priority), ..upload })
+                .expect("taken");
             uploads.push((StreamRef::Call(call), Bytes::from(vec![0; len])));
         }
     }
@@ -92,7 +95,9 @@ fn s5_16_3_background_messages_take_one_lane_and_leave_the_others() {
     let body = vec![0; 1 << 20];
     for priority in [Priority::Background, Priority::Normal] {
         for _ in 0..3 {
-            pair.a.request_as(pair.now, request(&body), sharing(priority)).expect("taken");
+            pair.a
+                .request(pair.now, Request { sharing: sharing(priority), ..request(&body) })
+                .expect("taken");
         }
     }
 
@@ -130,15 +135,15 @@ fn s5_16_4_background_calls_leave_slots_and_budget_free() {
 
     for Case { name, config, len, normal_count } in cases {
         let mut pair = Pair::with(Config::default(), config);
-        pair.a.report_room();
-        pair.b.report_room();
         pair.b.hand_over_charges();
         pair.pump();
 
         let body = vec![0; len];
         for priority in [Priority::Background, Priority::Normal] {
             for _ in 0..100 {
-                pair.a.request_as(pair.now, request(&body), sharing(priority)).expect("taken");
+                pair.a
+                    .request(pair.now, Request { sharing: sharing(priority), ..request(&body) })
+                    .expect("taken");
             }
         }
 
@@ -157,7 +162,7 @@ fn s5_16_4_a_stream_that_waits_only_for_endless_background_streams_is_refused() 
         let mut pair = Pair::connected_with(Config::default(), few_slots.clone());
         for _ in 0..8 {
             let upload = Request { shape: Shape::CLIENT_STREAMING, deadline, ..request(b"") };
-            pair.a.request_as(pair.now, upload, BACKGROUND).expect("taken");
+            pair.a.request(pair.now, Request { sharing: BACKGROUND, ..upload }).expect("taken");
         }
         assert_eq!(arrived(&mut pair).len(), 6, "half of the slots for streams");
 
@@ -176,14 +181,14 @@ fn s5_16_4_answers_are_behind_for_each_priority_alone() {
     let config = Config { answers_out_max: 100_000, ..Config::default() };
     let mut pair = Pair::with(Config::default(), config);
     pair.b.draw_on(&Budget::new(1 << 20));
-    pair.a.request_as(pair.now, request(b"repair"), BACKGROUND).expect("taken");
+    pair.a.request(pair.now, Request { sharing: BACKGROUND, ..request(b"repair") }).expect("taken");
     pair.pump();
 
     let id = inbound_ids(&events(&mut pair.b))[0];
     pair.b.respond(pair.now, id, Ok(vec![0; 200_000][..].into())).expect("open");
 
-    assert!(pair.b.are_answers_behind_for(Priority::Background));
-    assert!(!pair.b.are_answers_behind_for(Priority::Normal));
+    assert!(pair.b.are_answers_behind(Priority::Background));
+    assert!(!pair.b.are_answers_behind(Priority::Normal));
 }
 
 /// Background calls take 900 ms. A normal call with 500 ms left begins all the same.
@@ -199,7 +204,9 @@ fn s5_16_5_slow_background_calls_refuse_no_other_call() {
         id.priority()
     };
     for _ in 0..8 {
-        pair.a.request_as(pair.now, request(b"repair"), BACKGROUND).expect("taken");
+        pair.a
+            .request(pair.now, Request { sharing: BACKGROUND, ..request(b"repair") })
+            .expect("taken");
     }
     for _ in 0..3 {
         answer_after(&mut pair, 900 * MS);

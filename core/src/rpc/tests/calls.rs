@@ -118,7 +118,7 @@ fn s5_4_5_a_taken_or_forbidden_slot_is_answered_overloaded() {
         }
     }
     assert_eq!(inbound_ids(&events(&mut connection)).len(), 1);
-    let answers = parse(&drain(&mut connection, start()));
+    let answers = written_without_reports(&mut connection);
     assert_eq!(answers.len(), 7);
     for (header, ..) in answers {
         assert_eq!((header.code, header.flags), (Code::Overloaded.get(), 1));
@@ -135,7 +135,7 @@ fn s5_4_6_no_time_left_means_no_event() {
     let one_way = frame(FrameHeader::new(Kind::OneWay, 0), &extension(0, 0), b"x");
     deliver(&mut connection, start(), &one_way, usize::MAX);
     assert!(events(&mut connection).is_empty());
-    for (header, ..) in parse(&drain(&mut connection, start())) {
+    for (header, ..) in written_without_reports(&mut connection) {
         assert_eq!((header.code, header.flags), (Code::DeadlineExceeded.get(), 1));
     }
     assert_eq!((connection.stats().refused, connection.stats().one_way_dropped), (2, 1));
@@ -144,7 +144,6 @@ fn s5_4_6_no_time_left_means_no_event() {
     let (ended, result) = response(&mut connection);
     let status = result.expect_err("expired");
     assert!(ended == call && status.code == Code::DeadlineExceeded && status.never_sent());
-    assert!(connection.one_way(start(), within(Duration::ZERO, b"x")).is_ok());
     assert!(drain(&mut connection, start()).is_empty());
 }
 
@@ -288,9 +287,9 @@ fn s5_5_2_messages_are_cut_and_repaired() {
 #[test]
 fn s5_6_one_way_and_gossip_arrive_small_before_large_and_want_nothing_back() {
     let mut pair = Pair::connected();
-    pair.a.one_way(pair.now, within(5 * MS, b"first")).expect("taken");
+    pair.a.try_one_way(pair.now, within(5 * MS, b"first")).expect("taken");
     pair.a.gossip(pair.now, &[7; 100_000]).expect("taken");
-    pair.a.one_way(pair.now, request(&[8; 20_000])).expect("taken");
+    pair.a.try_one_way(pair.now, request(&[8; 20_000])).expect("taken");
     pair.a.gossip(pair.now, b"").expect("taken");
     pair.a_to_b();
     let at_b = events(&mut pair.b);

@@ -118,9 +118,9 @@ fn s5_9_6_a_peer_that_is_shut_out_finishes_its_open_calls_and_begins_nothing() {
     let (call, inbound) = pair.call(b"open");
     // A sends these before it receives the go-away.
     let crossing = pair.a.request(pair.now, request(b"crossing")).expect("taken");
-    pair.a.one_way(pair.now, request(b"crossing")).expect("taken");
+    pair.a.try_one_way(pair.now, request(b"crossing")).expect("taken");
     pair.a.request(pair.now, request(&[1; 20_000])).expect("taken");
-    pair.a.one_way(pair.now, request(&[1; 20_000])).expect("taken");
+    pair.a.try_one_way(pair.now, request(&[1; 20_000])).expect("taken");
     pair.b.go_away(pair.now);
     pair.b.shut_out(pair.now);
     assert_eq!(pair.b.request(pair.now, request(b"")), Err(RequestError::GoingAway));
@@ -153,7 +153,7 @@ fn s5_9_1_what_crosses_a_go_away_is_handled() {
     let mut pair = Pair::connected();
     for body in [&[1; 10][..], &[1; 20_000]] {
         pair.a.request(pair.now, request(body)).expect("taken");
-        pair.a.one_way(pair.now, request(body)).expect("taken");
+        pair.a.try_one_way(pair.now, request(body)).expect("taken");
     }
     pair.b.go_away(pair.now);
     pair.pump();
@@ -167,7 +167,7 @@ fn s5_9_1_what_follows_the_go_away_of_its_sender_is_refused() {
     pair.call(b"keeps the connection open");
     pair.a.frame_buffer.plain(FrameHeader::new(Kind::GoAway, 0), &[]);
     pair.a.request(pair.now, request(b"late")).expect("taken");
-    pair.a.one_way(pair.now, request(b"late")).expect("taken");
+    pair.a.try_one_way(pair.now, request(b"late")).expect("taken");
     pair.pump();
     assert_eq!((pair.b.stats().refused, pair.b.stats().one_way_dropped), (1, 1));
 }
@@ -181,7 +181,7 @@ fn s5_9_1_no_request_comes_after_a_go_away() {
         let mut pair = Pair::connected_with(slow, Config::default());
         let calls =
             [0; 3].map(|_: u8| pair.a.request(pair.now, request(&[7; 20_000])).expect("taken"));
-        pair.a.one_way(pair.now, request(&[7; 20_000])).expect("taken");
+        pair.a.try_one_way(pair.now, request(&[7; 20_000])).expect("taken");
         if peer_begins {
             pair.b.go_away(pair.now);
             pair.b_to_a();
@@ -194,6 +194,8 @@ fn s5_9_1_no_request_comes_after_a_go_away() {
             for event in events(&mut pair.b) {
                 if let Event::Request { id, .. } = event {
                     pair.b.respond(pair.now, id, Ok(b"done".into())).expect("open");
+                } else if let Event::OneWay { .. } = event {
+                    pair.b.settle_one_ways(pair.now, 1, 0);
                 }
             }
             answers.extend(responses(events(&mut pair.a)));
@@ -201,10 +203,11 @@ fn s5_9_1_no_request_comes_after_a_go_away() {
         answers.extend(responses(events(&mut pair.a)));
         assert_eq!(answers.len(), calls.len(), "{answers:?}");
         assert!(answers.iter().all(|(_, result)| *result == Ok("done".into())), "{answers:?}");
-        let kinds: Vec<Kind> = parse(&pair.sent_by_a[hello(1).encode(&Config::default()).len()..])
-            .iter()
-            .map(|(header, ..)| header.kind)
-            .collect();
+        let kinds: Vec<Kind> =
+            parse(&pair.sent_by_a[hello(1).encode(&Config::default(), None).len()..])
+                .iter()
+                .map(|(header, ..)| header.kind)
+                .collect();
         let away = kinds.iter().position(|&kind| kind == Kind::GoAway).expect("it goes away");
         assert!(
             kinds[away..].iter().all(|kind| !matches!(kind, Kind::Request | Kind::OneWay)),

@@ -117,13 +117,13 @@ fn send_whatever_the_budget(end: &mut Connection) {
 
 #[test]
 fn s5_12_3_a_burst_of_large_requests_waits_at_the_caller_and_small_ones_pass_it() {
-    // The caller uses three quarters of depth 0's half of the budget. Six of these bodies fit.
+    // The caller uses depth 0's half of the budget. Eight of these bodies fit.
     let mut pair = Pair::connected_with(tight(), Config { request_budget: 2 << 20, ..tight() });
     let body = vec![1; 120_000];
     for _ in 0..20 {
         pair.a.request(pair.now, request(&body)).expect("taken");
     }
-    assert_eq!((pair.a.calls_open(), pair.a.calls.begun_count()), (20, 6));
+    assert_eq!((pair.a.calls_open(), pair.a.calls.begun_count()), (20, 8));
     let deeper = pair.a.request(pair.now, deep(1, &body)).expect("taken");
     assert!(pair.a.number_of(deeper).is_some(), "it may use more");
     let small = pair.a.request(pair.now, request(b"small")).expect("taken");
@@ -145,7 +145,7 @@ fn s5_12_3_a_burst_of_large_requests_waits_at_the_caller_and_small_ones_pass_it(
     // A request that exceeds the caller's share of the budget is sent alone.
     let mut pair = Pair::connected_with(tight(), tight());
     let Phase::Open(peer) = &mut pair.a.phase else { panic!("connected") };
-    peer.request_budget = 0;
+    peer.request_budget = 200_000;
     for expected in [true, false] {
         let call = pair.a.request(pair.now, request(&body)).expect("taken");
         assert_eq!(pair.a.number_of(call).is_some(), expected);
@@ -159,34 +159,15 @@ fn s5_12_3_a_burst_of_large_requests_waits_at_the_caller_and_small_ones_pass_it(
     assert_eq!(inbound_ids(&events(&mut pair.b)).len(), 1);
 }
 
-/// The first chunk shows that the handler has its request, so the caller frees that request's
-/// budget.
-#[test]
-fn s5_12_3_a_call_counts_no_longer_once_its_handler_has_sent_a_chunk() {
-    let mut pair = Pair::connected_with(tight(), tight());
-    let body = vec![1; 120_000];
-    let shape = Shape::SERVER_STREAMING;
-    let stream = Request { shape, chunk_len_max: 0, ..request(&body) };
-    pair.a.request(pair.now, stream).expect("taken");
-    pair.pump();
-    let id = inbound_ids(&events(&mut pair.b))[0];
-    let other = pair.a.request(pair.now, request(&body)).expect("taken");
-    assert!(pair.a.number_of(other).is_none(), "three quarters of half of it hold one");
-    pair.b.send(pair.now, StreamRef::Inbound(id), (&[1; 10]).into(), &[]).expect("room");
-    pair.pump();
-    assert!(pair.a.number_of(other).is_some());
-}
-
 /// Handlers may keep their requests for ever, so the receiver refuses a request that does not fit.
 #[test]
-fn s5_12_3_a_request_beyond_the_budget_is_refused_and_deeper_ones_may_use_more() {
+fn s5_12_3_a_request_beyond_the_sum_of_all_depths_is_refused() {
     let mut pair = Pair::connected_with(tight(), tight());
     send_whatever_the_budget(&mut pair.a);
     let body = vec![1; 120_000];
     let mut kept = Vec::new();
-    // Depth 0 may use half of the 512 KiB (two requests), depth 1 three quarters, and deeper calls
-    // all.
-    for (depth, fits) in [(0, 2), (1, 1), (2, 1), (9, 0)] {
+    // The 512 KiB and seven largest messages hold 16 of these bodies, whatever their depths.
+    for (depth, fits) in [(0, 16), (1, 0), (9, 0)] {
         for _ in 0..fits {
             pair.a.request(pair.now, deep(depth, &body)).expect("taken");
         }
@@ -204,7 +185,7 @@ fn s5_12_3_a_request_beyond_the_budget_is_refused_and_deeper_ones_may_use_more()
     }
     // A small call still passes. A large one-way message is dropped.
     pair.call(b"small");
-    pair.a.one_way(pair.now, request(&body)).expect("taken");
+    pair.a.try_one_way(pair.now, request(&body)).expect("taken");
     pair.pump();
     assert!(events(&mut pair.b).is_empty());
     assert_eq!(pair.b.stats().one_way_dropped, 1);
@@ -213,7 +194,7 @@ fn s5_12_3_a_request_beyond_the_budget_is_refused_and_deeper_ones_may_use_more()
     for id in ids {
         pair.b.respond(pair.now, id, Ok(Body::EMPTY)).expect("open");
     }
-    assert_eq!(pair.b.requests_held(), 4 * charge_of(120_000) as usize, "whoever holds them");
+    assert_eq!(pair.b.requests_held(), 16 * charge_of(120_000) as usize, "whoever holds them");
     kept.clear();
     assert_eq!(pair.b.requests_held(), 0);
     pair.pump();
@@ -250,7 +231,7 @@ fn s5_12_4_a_driver_that_takes_the_charges_decides_when_they_end() {
     pair.pump();
     pair.a.request(pair.now, request(b"small")).expect("taken");
     pair.pump();
-    pair.a.one_way(pair.now, request(&[1; 30_000])).expect("taken");
+    pair.a.try_one_way(pair.now, request(&[1; 30_000])).expect("taken");
     pair.pump();
 
     let at_b = events(&mut pair.b);
@@ -280,14 +261,14 @@ fn s5_12_3_a_refusal_aborts_the_fragments_that_are_left() {
     send_whatever_the_budget(&mut pair.a);
     let kept = {
         let mut kept = Vec::new();
-        for _ in 0..5 {
+        for _ in 0..18 {
             pair.a.request(pair.now, request(&[1; 190_000])).expect("taken");
             pair.pump();
             kept.extend(events(&mut pair.b));
         }
         kept
     };
-    assert_eq!(kept.len(), 5);
+    assert_eq!(kept.len(), 18);
     let before = pair.sent_by_a.len();
     pair.a.request(pair.now, request(&[1; 190_000])).expect("taken");
     let mut out = Transmit::new();
@@ -408,6 +389,8 @@ fn s5_12_2_what_waits_for_room_is_bounded_and_given_up_at_once() {
 fn s5_12_5_a_stream_is_promised_its_reserve_or_refused() {
     // Each stream reserves a little over 64 KiB, so three fit into 256 KiB.
     let mut pair = Pair::connected_with(Config::default(), tight());
+    // The caller ignores the limit in the hello.
+    pair.a.reports.peer_reserve_max = u32::MAX;
     let open = |pair: &mut Pair| {
         let shape = Shape::CLIENT_STREAMING;
         let request = Request { shape, chunk_len_max: 0, ..request(b"x") };
@@ -517,14 +500,14 @@ fn s5_12_7_answers_that_wait_draw_on_the_overflow_until_they_leave() {
     let calls = [(); 6].map(|()| pair.call(b"x"));
     let answered = calls.map(|(_, id)| {
         let answered = pair.b.respond(pair.now, id, Ok(vec![1; 100_000].into()));
-        (answered.is_ok(), pair.b.are_answers_behind())
+        (answered.is_ok(), pair.b.are_answers_behind(Priority::Normal))
     });
     let kept = (true, false);
     let behind = (true, true);
     assert_eq!(answered, [kept, kept, behind, behind, behind, (false, true)]);
     assert!(overflow.held() > 200_000);
     pair.pump();
-    assert_eq!((overflow.held(), pair.b.are_answers_behind()), (0, false));
+    assert_eq!((overflow.held(), pair.b.are_answers_behind(Priority::Normal)), (0, false));
 }
 
 #[test]
@@ -569,7 +552,7 @@ fn s5_7_4_what_waits_for_room_does_not_count_against_what_waits_for_the_socket()
     for (side, of) in [(&mut pair.a, ours), (&mut pair.b, theirs)] {
         assert_eq!(side.send(pair.now, of, b"x".into(), &[]), Ok(()));
         assert_eq!(side.gossip(pair.now, b"g"), Ok(()));
-        assert_eq!(side.one_way(pair.now, request(b"o")), Ok(()));
+        assert_eq!(side.try_one_way(pair.now, request(b"o")), Ok(()));
     }
     drop(kept);
 }
@@ -593,7 +576,7 @@ fn s5_7_4_a_stream_may_always_have_one_chunk_waiting() {
     assert_eq!(pair.a.number_of(waits), None, "large calls wait until less waits for the socket");
     let small = pair.a.request(pair.now, request(b"x")).expect("taken");
     assert!(pair.a.number_of(small).is_some(), "small ones do not");
-    assert_eq!(pair.a.one_way(pair.now, request(b"x")), Ok(()));
+    assert_eq!(pair.a.try_one_way(pair.now, request(b"x")), Ok(()));
     pair.pump();
     assert!(pair.a.number_of(waits).is_some());
     let emitted = events(&mut pair.a);
@@ -732,7 +715,7 @@ fn s5_12_9_connections_of_one_node_share_its_budget() {
     let mut peers = [(); 2].map(|()| {
         let mut end = connection(1, Config::default());
         end.draw_on(&node);
-        let greeting = hello(2).encode(&Config::default());
+        let greeting = hello(2).encode(&Config::default(), None);
         deliver(&mut end, start(), &greeting, usize::MAX);
         deliver(&mut end, start(), &intern(0, "echo", "say"), usize::MAX);
         events(&mut end);
@@ -848,13 +831,13 @@ fn s5_7_7_the_worst_peer_fills_what_it_can_and_no_more() {
     }
     for call in 3..16 {
         let header = FrameHeader { code: 2, ..FrameHeader::new(Kind::Request, call) };
-        hear(&mut end, &frame(header, &ext, &vec![0; 100_000]));
+        hear(&mut end, &frame(header, &ext, &vec![0; 200_000]));
     }
     for _ in 0..200 {
         hear(&mut end, &frame(FrameHeader::new(Kind::OneWay, 0), &ext, &[0; 8_000]));
     }
-    let budget = config.request_budget as usize;
-    assert!(end.requests_held() <= budget && end.requests_held() > budget - 110_000);
+    let budget = config.requests_held_max();
+    assert!(end.requests_held() <= budget && end.requests_held() > budget - 210_000);
     let len = |event: &Event| match event {
         Event::Request { body, .. } | Event::OneWay { body, .. } | Event::Chunk { body, .. } => {
             body.len() + 256

@@ -29,7 +29,7 @@ impl Download {
     fn call(&mut self, sharing: Sharing, len: usize) -> Duration {
         let began = self.now();
         let Pair { a, now, .. } = &mut self.path.pair;
-        a.request_as(*now, request(&vec![0; len]), sharing).expect("taken");
+        a.request(*now, Request { sharing, ..request(&vec![0; len]) }).expect("taken");
         while !self.handle_events() {
             assert!(self.path.step(), "it is stuck");
         }

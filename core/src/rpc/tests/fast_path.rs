@@ -35,7 +35,7 @@ fn story(seed: u64, is_short: bool) -> Vec<String> {
                 let call = if is_short {
                     a.request(*now, request)
                 } else {
-                    a.request_as(*now, request, Sharing::default())
+                    a.request_general(*now, request)
                 };
                 seen.push(format!("{call:?}"));
                 calls.extend(call);

@@ -36,7 +36,7 @@ fn s5_3_5_attachments_of_every_size_arrive_beside_every_message() {
             ..request(&body)
         };
         let call = pair.a.request(pair.now, with(&headers)).expect("taken");
-        pair.a.one_way(pair.now, with(&Headers::new())).expect("taken");
+        pair.a.try_one_way(pair.now, with(&Headers::new())).expect("taken");
         // A stream cannot send until its large request has begun.
         pair.pump();
         pair.a
@@ -424,7 +424,7 @@ fn s5_10_5_a_longer_write_does_not_make_turns_longer() {
 
 #[test]
 fn s5_10_6_small_and_large_share() {
-    let mut pair = Pair::connected();
+    let mut pair = Pair::with_channels();
     pair.a.request(pair.now, request(&[1; 900_000])).expect("taken");
     // Small messages are queued faster than they are written.
     let mut small = 0;
@@ -432,7 +432,7 @@ fn s5_10_6_small_and_large_share() {
     let mut out = Transmit::new();
     while pair.a.scheduler.len() > 0 {
         for _ in 0..300 {
-            pair.a.one_way(pair.now, request(&[2; 1_000])).expect("taken");
+            pair.a.try_one_way(pair.now, request(&[2; 1_000])).expect("taken");
         }
         pair.a.poll_transmit(pair.now, &mut out);
         let bytes = write(&mut out);

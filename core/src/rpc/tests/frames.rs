@@ -41,7 +41,7 @@ fn script(large: &[&[u8]]) -> (Vec<u8>, impl Fn() -> End + use<>) {
     pair.a.respond_with(now, ids[0], &headers, &[], Ok(b"eins".into())).expect("open");
     pair.a.respond(now, ids[1], Err(Status::new(Code::AppError, "no"))).expect("open");
     let cancelled = pair.a.request(now, Request { headers, ..within(MS, b"hi") }).expect("taken");
-    pair.a.one_way(now, request(b"")).expect("taken");
+    pair.a.try_one_way(now, request(b"")).expect("taken");
     pair.a.gossip(now, b"news from the cluster").expect("taken");
     for body in large {
         pair.a.request(now, request(body)).expect("taken");
@@ -116,7 +116,7 @@ fn bodies_of_every_size_arrive_whole_and_aligned() {
 #[test]
 fn every_frame_begins_at_a_multiple_of_16() {
     let (stream, _) = script(&[&[7; 9_001]]);
-    let hello_len = hello(1).encode(&Config::default()).len();
+    let hello_len = hello(1).encode(&Config::default(), None).len();
     let kinds: Vec<u8> =
         parse(&stream[hello_len..]).iter().map(|(header, ..)| header.kind.get()).collect();
     assert_eq!(kinds, [3, 3, 5, 1, 2, 6, 4, 8, 1, 7, 9], "every kind, Intern before its first use");
@@ -168,10 +168,10 @@ fn s5_2_3_unknown_flags_and_unexpected_parts_are_ignored() {
 fn s5_2_5_methods_are_named_once_and_in_order() {
     let mut pair = Pair::connected();
     for _ in 0..3 {
-        pair.a.one_way(pair.now, request(b"x")).expect("taken");
-        pair.a.one_way(pair.now, Request { method: "shout", ..request(b"x") }).expect("taken");
+        pair.a.try_one_way(pair.now, request(b"x")).expect("taken");
+        pair.a.try_one_way(pair.now, Request { method: "shout", ..request(b"x") }).expect("taken");
         pair.a
-            .one_way(pair.now, Request { fingerprint: Fingerprint::new(1), ..request(b"x") })
+            .try_one_way(pair.now, Request { fingerprint: Fingerprint::new(1), ..request(b"x") })
             .expect("taken");
     }
     let bytes = drain(&mut pair.a, pair.now);
@@ -265,7 +265,7 @@ fn s5_3_2_stamps_carry_causality_and_a_refused_one_is_counted() {
     );
     pair.pump();
     let fast = later(pair.now, ahead);
-    pair.a.one_way(fast, request(b"from ahead")).expect("taken");
+    pair.a.try_one_way(fast, request(b"from ahead")).expect("taken");
     pair.pump();
     let stamps: Vec<_> = events(&mut pair.b)
         .iter()

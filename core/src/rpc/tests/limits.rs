@@ -15,7 +15,7 @@ fn s5_7_1_a_sender_refuses_what_the_receiver_would_not_take() {
     let wide = Headers::new().with("k", &[0; 300]).expect("small");
     let too_large = RequestError::TooLarge { len: 10_001, len_max: 10_000 };
     assert_eq!(pair.a.request(pair.now, request(&[0; 10_001])), Err(too_large));
-    assert_eq!(pair.a.one_way(pair.now, request(&[0; 10_001])), Err(too_large));
+    assert_eq!(pair.a.try_one_way(pair.now, request(&[0; 10_001])), Err(too_large));
     let request_with = Request { headers: wide.clone(), ..request(b"") };
     assert_eq!(
         pair.a.request(pair.now, request_with),
@@ -55,10 +55,8 @@ fn s5_7_1_what_waited_for_the_hello_meets_the_peers_limits_then() {
     let fits = pair.a.request(pair.now, request(b"fits")).expect("taken");
     let waits = pair.a.request(pair.now, request(b"one too many")).expect("taken");
     let beyond = pair.a.request(pair.now, request(&[0; 20_000])).expect("taken");
-    pair.a.one_way(pair.now, request(&[0; 20_000])).expect("taken");
     pair.pump();
     assert!(matches!(events(&mut pair.a)[..], [Event::Connected(_)]));
-    assert_eq!(pair.a.stats().one_way_dropped, 1);
     let ids = inbound_ids(&events(&mut pair.b));
     assert_eq!((ids.len(), pair.a.number_of(waits)), (1, None), "it waits for room");
     pair.b.respond(pair.now, ids[0], Ok(Body::EMPTY)).expect("open");
@@ -74,7 +72,7 @@ fn s5_7_1_what_waited_for_the_hello_meets_the_peers_limits_then() {
     pair.pump();
     assert_eq!(response(&mut pair.a).0, waits);
     let other = Request { method: "other", ..request(b"") };
-    assert_eq!(pair.a.one_way(pair.now, other), Err(RequestError::TooManyMethods));
+    assert_eq!(pair.a.try_one_way(pair.now, other), Err(RequestError::TooManyMethods));
 }
 
 #[test]
@@ -111,7 +109,7 @@ fn s5_7_2_too_large_is_skipped_and_answered() {
             deliver(&mut connection, start(), &one_way(ext, len), chunk);
         }
         assert!(events(&mut connection).is_empty());
-        let answers = parse(&drain(&mut connection, start()));
+        let answers = written_without_reports(&mut connection);
         assert_eq!(answers.len(), 4);
         for (header, ..) in &answers {
             assert_eq!((header.code, header.flags, header.call), (Code::TooLarge.get(), 1, 1));
@@ -183,12 +181,11 @@ fn s5_7_4_a_full_queue_refuses_and_changes_nothing() {
         let mut pair = Pair::with(small, Config::default());
         if is_connected {
             pair.pump();
-            pair.a.one_way(pair.now, request(&[0; 100_000])).expect("it waits for the socket");
+            pair.a.try_one_way(pair.now, request(&[0; 100_000])).expect("it waits for the socket");
+            let refused = pair.a.try_one_way(pair.now, request(&[0; 2_000]));
+            assert_eq!(refused, Err(RequestError::Full));
         }
-        pair.a.one_way(pair.now, request(&[0; 64_000])).expect("room");
-        let body = vec![0; 2_000];
         let before = pair.a.queued_len();
-        assert_eq!(pair.a.one_way(pair.now, request(&body)), Err(RequestError::Full));
         for _ in 0..2 {
             assert_eq!(pair.a.gossip(pair.now, &vec![0; 250_000]), Ok(()), "it has its own");
         }
@@ -196,7 +193,7 @@ fn s5_7_4_a_full_queue_refuses_and_changes_nothing() {
         assert_eq!(pair.a.calls_open(), 0);
         assert!(pair.a.queued_len() < before + 501_000);
         pair.pump();
-        assert!(pair.a.one_way(pair.now, request(b"")).is_ok());
+        assert!(pair.a.try_one_way(pair.now, request(b"")).is_ok());
         assert!(pair.a.gossip(pair.now, &vec![0; 250_000]).is_ok());
     }
 }
@@ -228,7 +225,7 @@ fn s5_12_8_a_grant_that_is_due_dies_with_the_connection() {
     let slow = Config { transmit_len_max: 4 * 1024, ..Config::default() };
     let mut pair = Pair::connected_with(Config::default(), slow);
     let (ours, _, id) = pair.open(Shape::CLIENT_STREAMING);
-    pair.b.one_way(pair.now, request(&[0; 100_000])).expect("taken");
+    pair.b.try_one_way(pair.now, request(&[0; 100_000])).expect("taken");
     let mut out = Transmit::new();
     assert!(pair.b.poll_transmit(pair.now, &mut out) > 0, "half of it");
     pair.a.send(pair.now, ours, (&[1; 700_000]).into(), &[]).expect("room");
@@ -321,7 +318,7 @@ fn s5_7_6_a_driver_that_does_not_take_events_sheds_what_may_be_shed() {
     assert!(matches!(all.last(), Some(Event::Response { .. })), "a response always passes");
     let stats = connection.stats();
     assert_eq!(stats.gossip_dropped + stats.one_way_dropped + stats.refused, 300 - 16);
-    let answers = parse(&drain(&mut connection, start()));
+    let answers = written_without_reports(&mut connection);
     assert!(answers.iter().all(|(header, ..)| header.code == Code::Overloaded.get()));
     assert_eq!(answers.len() as u64, stats.refused);
 }
@@ -332,8 +329,8 @@ fn one_transmit_is_bounded_and_a_large_body_leaves_in_pieces() {
         Config { transmit_len_max: 10_000, ..Config::default() },
         Config::default(),
     );
-    pair.a.one_way(pair.now, request(&[1; 100_000])).expect("taken");
-    pair.a.one_way(pair.now, request(b"after")).expect("taken");
+    pair.a.try_one_way(pair.now, request(&[1; 100_000])).expect("taken");
+    pair.a.try_one_way(pair.now, request(b"after")).expect("taken");
     let mut out = Transmit::new();
     let mut calls = 0;
     loop {

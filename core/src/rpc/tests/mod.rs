@@ -151,6 +151,18 @@ impl Pair {
         pair
     }
 
+    /// Returns a connected pair with channels, so that A's one-way messages have no window.
+    pub(super) fn with_channels() -> Self {
+        let mut pair = Self::new();
+        pair.a.offer_channels(1);
+        pair.b.offer_channels(2);
+        pair.pump();
+        pair.b.name_record(channel::Token(1));
+        pair.pump();
+        drop((events(&mut pair.a), events(&mut pair.b)));
+        pair
+    }
+
     /// Delivers bytes in both directions until neither end has output.
     pub(super) fn pump(&mut self) {
         while self.a_to_b() + self.b_to_a() > 0 {}
@@ -310,6 +322,7 @@ pub(super) fn request(body: &[u8]) -> Request<'_> {
         chunk_len_max: 1 << 20,
         depth: 0,
         caller: 0,
+        sharing: Sharing::default(),
     }
 }
 
@@ -353,7 +366,7 @@ pub(super) fn intern(id: u16, service: &str, method: &str) -> Vec<u8> {
 /// One connection, past the hello, whose peer is written by hand and has named method 0.
 pub(super) fn beside_a_hand_written_peer(config: Config) -> End {
     let mut connection = connection(1, config);
-    let greeting = hello(2).encode(&Config::default());
+    let greeting = hello(2).encode(&Config::default(), None);
     deliver(&mut connection, start(), &greeting, usize::MAX);
     deliver(&mut connection, start(), &intern(0, "echo", "say"), usize::MAX);
     assert!(matches!(events(&mut connection)[..], [Event::Connected(_)]));
@@ -364,6 +377,15 @@ pub(super) fn beside_a_hand_written_peer(config: Config) -> End {
 /// A `Request` written by hand.
 pub(super) fn raw_request(call: u32, timeout: u64, body: &[u8]) -> Vec<u8> {
     frame(FrameHeader::new(Kind::Request, call), &extension(0, timeout), body)
+}
+
+/// Returns the frames that `connection` has to write, without its reports of room.
+pub(super) fn written_without_reports(
+    connection: &mut Connection,
+) -> Vec<(FrameHeader, Vec<u8>, Vec<u8>)> {
+    let mut frames = parse(&drain(connection, start()));
+    frames.retain(|(header, ..)| header.kind != Kind::Room);
+    frames
 }
 
 /// The frames in `bytes`: header, extension, body.

@@ -1,6 +1,8 @@
-//! §5.6, §5.12.11: one-way messages and large requests between two sides that report their room.
+//! §5.6.8, §5.12.11: reports of room, which release large requests, and which acknowledge one-way
+//! messages by count if a side offers no channels.
 
 use super::*;
+use crate::rpc::channel::{Carrier, Channel, Lost, MailboxId, Message};
 use crate::rpc::flow::reports::Report;
 use crate::rpc::types::config::MAILBOX_WINDOW;
 use crate::rpc::types::sizes::charge_of;
@@ -10,21 +12,12 @@ fn tight() -> Config {
     Config { message_len_max: 100_000, request_budget: 500_000, ..Config::default() }
 }
 
-/// Returns a connected pair. `reports` selects the ends that report their free capacity.
-fn pair_of(config: Config, reports: [bool; 2]) -> Pair {
-    let mut pair = Pair::with(config.clone(), config);
-    for (end, reports) in [&mut pair.a, &mut pair.b].into_iter().zip(reports) {
-        if reports {
-            end.report_room();
-        }
-    }
-    pair.pump();
-    drop((events(&mut pair.a), events(&mut pair.b)));
-    pair
+fn pair_of(config: Config) -> Pair {
+    Pair::connected_with(config.clone(), config)
 }
 
 fn reporting() -> Pair {
-    pair_of(tight(), [true; 2])
+    pair_of(tight())
 }
 
 #[test]
@@ -39,27 +32,50 @@ fn a_report_waits_for_the_write_of_the_answers_but_goes_alone_at_once() {
     assert_eq!(pair.b.flush(), Flush::AfterTurn);
 }
 
-fn numbered(number: u32, len: usize) -> Vec<u8> {
-    let mut body = number.to_le_bytes().to_vec();
-    body.resize(len, 0);
-    body
+/// A channel of A, which offers channels, to B, which offers none.
+struct Mail {
+    pair: Pair,
+    channel: Channel,
 }
 
-/// The one-way messages that have come to B.
-fn arrived(pair: &mut Pair) -> Vec<Bytes> {
-    pair.pump();
-    let body = |event| if let Event::OneWay { body, .. } = event { Some(body) } else { None };
-    events(&mut pair.b).into_iter().filter_map(body).collect()
-}
+impl Mail {
+    fn new() -> Self {
+        let mut pair = Pair::new();
+        pair.a.offer_channels(1);
+        pair.pump();
+        drop((events(&mut pair.a), events(&mut pair.b)));
+        assert!(!pair.a.has_channels() && pair.a.takes_channels());
 
-/// B begins all messages until none comes. Returns their numbers.
-fn begin_all(pair: &mut Pair) -> Vec<u32> {
-    let mut numbers = Vec::new();
-    while let bodies @ [_, ..] = &arrived(pair)[..] {
-        pair.b.settle_one_ways(pair.now, bodies.len() as u64, 0);
-        numbers.extend(bodies.iter().map(|it| u32::from_le_bytes(it[..4].try_into().expect("4"))));
+        let mut channel = Channel::new(&Config::default(), MailboxId::of_service("echo"), 500);
+        channel.attach(pair.now.mono, &mut pair.a);
+        Self { pair, channel }
     }
-    numbers
+
+    /// Queues a message of `len` bytes that begins with `number`.
+    fn queue(&mut self, number: u32, len: usize) {
+        let mut body = number.to_le_bytes().to_vec();
+        body.resize(len, 0);
+        let Request { service, method, fingerprint, headers, .. } = request(&[]);
+        let name = MethodName { service, method, fingerprint };
+        let message =
+            Message { name, headers, body: body.into(), attachments: Vec::new(), deadline: None };
+        self.channel.queue(self.pair.now.mono, message);
+    }
+
+    /// Lets the channel send what fits, and returns the numbers that have come to B.
+    fn arrived(&mut self) -> Vec<u32> {
+        let Self { pair, channel } = self;
+        pair.pump();
+        channel.hear(pair.now.mono, &mut pair.a);
+        channel.pump(pair.now, &mut Carrier::Connection(&mut pair.a));
+        pair.pump();
+
+        let number = |event| match event {
+            Event::OneWay { body, .. } => body.first_chunk().copied().map(u32::from_le_bytes),
+            _ => None,
+        };
+        events(&mut pair.b).into_iter().filter_map(number).collect()
+    }
 }
 
 fn room(totals: [u64; 3]) -> Vec<u8> {
@@ -67,95 +83,69 @@ fn room(totals: [u64; 3]) -> Vec<u8> {
 }
 
 #[test]
-#[ignore = "slow"]
-fn s5_6_1_messages_of_any_size_arrive_in_order_whoever_reports() {
-    for reports in [[true, true], [true, false], [false, true], [false, false]] {
-        let mut pair = pair_of(Config::default(), reports);
-        for number in 0..300 {
-            let len = [4, 200_000, 9_000, 8_000][number as usize % 4];
-            pair.a.one_way(pair.now, request(&numbered(number, len))).expect("accepted");
+fn s5_6_8_messages_of_any_size_reach_a_peer_without_channels_in_order() {
+    let mut mail = Mail::new();
+    for number in 0..300 {
+        mail.queue(number, [4, 200_000, 9_000, 8_000][number as usize % 4]);
+    }
+
+    let mut numbers = Vec::new();
+    while let batch @ [_, ..] = &mail.arrived()[..] {
+        mail.pair.b.settle_one_ways(mail.pair.now, batch.len() as u64, 0);
+        numbers.extend_from_slice(batch);
+    }
+    assert!(numbers.into_iter().eq(0..300));
+    assert_eq!((mail.channel.settled(), mail.channel.poll_loss()), (800, None));
+    assert!(!mail.pair.a.has_one_ways() && !mail.pair.b.has_one_ways());
+    nothing_is_held(&mut mail.pair.b);
+}
+
+#[test]
+fn s5_6_8_a_count_settles_the_oldest_messages_and_a_drop_is_a_loss() {
+    let mut mail = Mail::new();
+    (0..20).for_each(|number| mail.queue(number, 896));
+    assert_eq!(mail.arrived().len(), 20);
+
+    mail.pair.b.settle_one_ways(mail.pair.now, 7, 3);
+    assert!(mail.arrived().is_empty(), "nothing is repeated");
+    assert_eq!(mail.channel.settled(), 510);
+    assert_eq!(mail.channel.poll_loss(), Some(Lost::new(3, Loss::Dropped)));
+}
+
+#[test]
+fn s5_6_8_no_more_than_a_window_is_sent_until_messages_begin() {
+    let mut pair = pair_of(Config::default());
+    let fill = |pair: &mut Pair| {
+        let mut count = 0;
+        while pair.a.try_one_way(pair.now, request(&[0; 896])).is_ok() {
+            count += 1;
         }
-        assert!(begin_all(&mut pair).into_iter().eq(0..300), "{reports:?}");
-        let MailboxProgress { settled, lost, loss, .. } = pair.a.mailbox();
-        let expected =
-            if reports == [true; 2] { (0, None) } else { (300, Some(Loss::Unconfirmed)) };
-        assert_eq!((settled, (lost, loss)), (300, expected));
-        assert_eq!(pair.a.stats().unknown_frames + pair.b.stats().unknown_frames, 0);
-        nothing_is_held(&mut pair.b);
-    }
-}
-
-#[test]
-fn s5_6_2_no_more_than_a_window_is_sent_until_messages_begin() {
-    let mut pair = pair_of(Config::default(), [true; 2]);
-    for number in 0..2_000 {
-        pair.a.one_way(pair.now, request(&numbered(number, 896))).expect("accepted");
-    }
-    assert_eq!(arrived(&mut pair).len(), MAILBOX_WINDOW / 1_024);
+        count
+    };
+    assert_eq!(fill(&mut pair), MAILBOX_WINDOW / 1_024);
     pair.call(b"calls pass");
+
     pair.b.settle_one_ways(pair.now, 7, 3);
-    assert_eq!(arrived(&mut pair).len(), 10);
-    let MailboxProgress { accepted, sent, settled, lost, loss, .. } = pair.a.mailbox();
-    assert_eq!((accepted, sent, settled, lost, loss), (2_000, 1_034, 10, 3, Some(Loss::Dropped)));
-    pair.a.handle_closed(pair.now);
-    let MailboxProgress { sent, settled, lost, .. } = pair.a.mailbox();
-    assert_eq!((sent, settled, lost), (1_034, 2_000, 1_993));
+    pair.pump();
+    assert_eq!(fill(&mut pair), 10);
 }
 
 #[test]
-fn s5_6_2_the_queue_is_bounded_for_senders_that_do_not_wait() {
-    let mut pair = reporting();
-    let body = [0; 99_000];
-    pair.a.pause_one_ways();
-    let awaited: Vec<u64> =
-        (0..20).map(|_| pair.a.await_one_way(pair.now, request(&body)).expect("waits")).collect();
-    (0..4).for_each(|_| pair.a.one_way(pair.now, request(&body)).expect("accepted"));
-    assert!(pair.a.detach_one_way(awaited[0]) && !pair.a.detach_one_way(awaited[1]));
-    assert_eq!(pair.a.one_way(pair.now, request(&body)), Err(RequestError::Full));
-    assert!(pair.a.withdraw_one_way(pair.now, awaited[5]));
-    assert!(!pair.a.withdraw_one_way(pair.now, awaited[5]) && arrived(&mut pair).is_empty());
-    pair.a.resume_one_ways(pair.now);
-    assert_eq!(begin_all(&mut pair).len(), 23);
-    assert_eq!((pair.a.mailbox().lost, pair.a.has_one_ways()), (0, false));
-}
-
-#[test]
-fn s5_6_2_an_awaited_message_is_withdrawn_from_a_peer_without_reports() {
-    let mut pair = Pair::new();
-    pair.a.report_room();
-    pair.a.await_one_way(pair.now, request(b"awaited")).expect("waits");
-    pair.a.one_way(pair.now, request(b"accepted")).expect("accepted");
-    assert_eq!(arrived(&mut pair), [&b"accepted"[..]]);
-}
-
-#[test]
-fn s5_9_1_the_go_away_follows_the_queue_and_a_slow_receiver_prolongs_the_drain() {
-    let mut pair = pair_of(Config::default(), [true; 2]);
-    (0..300).for_each(|_| pair.a.one_way(pair.now, request(&[0; 8_000])).expect("accepted"));
+fn s5_9_2_a_slow_receiver_prolongs_the_drain() {
+    let mut pair = pair_of(Config::default());
+    (0..30).for_each(|_| pair.a.try_one_way(pair.now, request(&[0; 8_000])).expect("room"));
     pair.a.go_away(pair.now);
-    let mut count = 0;
     for _ in 0..30 {
-        count += arrived(&mut pair).len();
+        pair.pump();
         assert!(!pair.a.is_closed() && !pair.b.is_closed());
         pair.pass(Duration::from_secs(4));
-        pair.b.settle_one_ways(pair.now, 10, 0);
+        pair.b.settle_one_ways(pair.now, 1, 0);
     }
     pair.pump();
-    assert_eq!((count, pair.a.mailbox().lost), (300, 0));
     assert_eq!(
         [closed(&mut pair.a), closed(&mut pair.b)],
         [const { Some(CloseReason::Drained) }; 2]
     );
-}
-
-#[test]
-fn s5_9_6_what_waits_for_a_peer_that_is_shut_out_is_not_sent() {
-    let mut pair = pair_of(Config::default(), [true; 2]);
-    (0..200).for_each(|_| pair.a.one_way(pair.now, request(&[0; 8_064])).expect("accepted"));
-    pair.a.give_way(pair.now);
-    pair.a.shut_out(pair.now);
-    assert_eq!((begin_all(&mut pair).len(), pair.a.mailbox().lost), (128, 72));
-    assert_eq!(closed(&mut pair.a), Some(CloseReason::Drained));
 }
 
 #[test]
@@ -180,7 +170,7 @@ fn s5_12_3_a_request_waits_until_the_peer_has_released_room_and_asks_for_it() {
 
 #[test]
 fn s5_12_11_requests_that_are_given_up_or_refused_are_released() {
-    let mut pair = pair_of(Config { transmit_len_max: 20_000, ..tight() }, [true; 2]);
+    let mut pair = pair_of(Config { transmit_len_max: 20_000, ..tight() });
     let body = [0; 100_000];
     for writes in [0, 1, 9] {
         let call = pair.a.request(pair.now, request(&body)).expect("taken");
@@ -218,16 +208,14 @@ fn s5_12_11_a_report_that_cannot_be_true_ends_the_connection() {
         (vec![room([charge, 1, 0]), room([charge - 1, 1, 0])], true),
         (vec![room([0, 1, 0]), room([0, 0, 0])], true),
     ] {
-        for reports in [true, false] {
-            let mut pair = pair_of(tight(), [true, reports]);
-            for len in [9_000, 1] {
-                pair.a.one_way(pair.now, request(&vec![0; len])).expect("accepted");
-            }
-            pair.a_to_b();
-            deliver(&mut pair.a, pair.now, &frames.concat(), usize::MAX);
-            let is_ended = matches!(closed(&mut pair.a), Some(CloseReason::Protocol(_)));
-            assert_eq!(is_ended, is_bad && reports, "{frames:?}");
+        let mut pair = reporting();
+        for len in [9_000, 1] {
+            pair.a.try_one_way(pair.now, request(&vec![0; len])).expect("accepted");
         }
+        pair.a_to_b();
+        deliver(&mut pair.a, pair.now, &frames.concat(), usize::MAX);
+        let is_ended = matches!(closed(&mut pair.a), Some(CloseReason::Protocol(_)));
+        assert_eq!(is_ended, is_bad, "{frames:?}");
     }
 }
 

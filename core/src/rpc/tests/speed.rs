@@ -25,7 +25,6 @@ impl Path {
         let mut pair = Pair::new();
         for end in [&mut pair.a, &mut pair.b] {
             end.draw_on(&Budget::new(1 << 30));
-            end.report_room();
         }
         Self {
             pair,

@@ -59,22 +59,6 @@ fn s5_3_6_a_frame_with_a_refused_stamp_is_handled() {
 }
 
 #[test]
-fn s5_3_6_a_peer_whose_hello_lacks_the_flag_gets_no_stamp() {
-    const FLAGS_AT: usize = 16 + 68;
-    for (name, act) in ACTS {
-        let mut pair = Pair::new();
-        let mut old_hello = drain(&mut pair.b, pair.now);
-        old_hello[FLAGS_AT] &= !8;
-        deliver(&mut pair.a, pair.now, &old_hello, usize::MAX);
-        let (_, bytes) = cause(&mut pair, 600 * MS, act);
-
-        deliver(&mut pair.b, pair.now, &bytes, usize::MAX);
-        assert_eq!(events(&mut pair.b).len(), 1, "{name}");
-        assert_eq!(pair.b.stats().stamps_refused, 0, "{name}");
-    }
-}
-
-#[test]
 fn s5_3_6_an_end_or_a_cancel_is_handled_whatever_its_extension() {
     let end = FrameHeader { flags: FLAG_END, ..FrameHeader::new(Kind::Data, FIRST) };
     let extensions: [(&str, &[u8]); 4] = [

@@ -172,14 +172,6 @@ pub struct Config {
     /// Bytes of responses over 8 KiB that the peer may send at first: 16 KiB..=64 MiB. Default 1
     /// MiB. One round trip after the first such response, its credit becomes unlimited.
     pub response_window: u32,
-    /// Has no effect.
-    #[doc(hidden)]
-    #[deprecated(note = "answers have no window; `answers_out_max` bounds their memory")]
-    pub response_window_max: u32,
-    /// Has no effect.
-    #[doc(hidden)]
-    #[deprecated(note = "an answer is kept until it is taken")]
-    pub answer_wait_max: Duration,
 
     /// The maximum bytes of calls, and of one-way messages, that wait for capacity: at least 64
     /// KiB. By default there is no limit, because a task that awaits a call holds its memory
@@ -246,28 +238,9 @@ pub struct Config {
     /// version that this build does not support, but `Connection::new` offers it, for tests of the
     /// negotiation.
     pub version_max: u8,
-
-    /// A deprecated setting. A value other than the default is a lower bound for `stream_pool_max`.
-    #[doc(hidden)]
-    #[deprecated(note = "set `stream_pool_max`")]
-    pub data_window: u32,
-    /// A deprecated setting. A value other than the default replaces `stream_pool_max`.
-    #[doc(hidden)]
-    #[deprecated(note = "set `stream_pool_max`")]
-    pub data_window_max: u32,
-    /// A deprecated setting. A value other than the default is a lower bound for `request_budget`.
-    #[doc(hidden)]
-    #[deprecated(note = "set `request_budget`")]
-    pub request_window: u32,
-    /// A deprecated setting. A value other than the default replaces `request_budget`, clamped to
-    /// that field's range.
-    #[doc(hidden)]
-    #[deprecated(note = "set `request_budget`")]
-    pub request_window_max: u32,
 }
 
 impl Default for Config {
-    #[expect(deprecated, reason = "every field needs a value")]
     fn default() -> Self {
         Self {
             in_flight_max: SLOTS_MAX,
@@ -279,8 +252,6 @@ impl Default for Config {
             stream_window: 256 * 1024,
             stream_window_max: 4 * 1024 * 1024,
             response_window: 1024 * 1024,
-            response_window_max: 16 * 1024 * 1024,
-            answer_wait_max: Duration::from_secs(10),
             waiting_calls_max: 1 << 20,
             waiting_len_max: isize::MAX.unsigned_abs(),
             room_wait_max: Duration::from_secs(2),
@@ -299,10 +270,6 @@ impl Default for Config {
             drain_timeout: Duration::from_secs(30),
             version_min: super::sizes::STREAM_VERSION_MIN,
             version_max: super::sizes::STREAM_VERSION_MAX,
-            data_window: 4 * 1024 * 1024,
-            data_window_max: 16 * 1024 * 1024,
-            request_window: 1024 * 1024,
-            request_window_max: 16 * 1024 * 1024,
         }
     }
 }
@@ -351,14 +318,16 @@ impl Config {
     /// keeps, are not included.
     pub fn held_max(&self) -> usize {
         let of = |bytes: u32| bytes as usize;
-        let modern = self.modernized();
+        // A connection uses these two budgets only within their ranges.
+        let Self { stream_pool_max, request_budget, .. } = self.clamped();
+        let effective = Self { request_budget, ..self.clone() };
         let third_more = |bytes: usize| bytes + bytes / 3;
         let small = 16 * 1024 + of(self.headers_len_max) + 1024;
         let largest = of(self.message_len_max) + 208;
         third_more(
-            modern.requests_held_max()
+            effective.requests_held_max()
                 + 2 * of(self.stream_reserve_max)
-                + of(modern.stream_pool_max)
+                + of(stream_pool_max)
                 + self.untaken_max().min(BUDGET_CEILING as usize),
         ) + usize::from(LANES) * largest
             + (2 * of(self.in_flight_max) + self.events_max) * small
@@ -369,28 +338,6 @@ impl Config {
             + small
     }
 
-    /// Returns the same configuration, with the deprecated fields moved into their successors.
-    #[expect(deprecated, reason = "this gives the fields their effect")]
-    pub(crate) fn modernized(&self) -> Self {
-        let Self { data_window, data_window_max, request_window, request_window_max, .. } =
-            Self::default();
-        let changed = |given: u32, default: u32| (given != default).then_some(given);
-        let pool = changed(self.data_window_max, data_window_max).unwrap_or(self.stream_pool_max);
-        let budget =
-            changed(self.request_window_max, request_window_max).unwrap_or(self.request_budget);
-        let moved = Self {
-            stream_pool_max: pool.max(changed(self.data_window, data_window).unwrap_or(0)),
-            request_budget: budget.max(changed(self.request_window, request_window).unwrap_or(0)),
-            data_window,
-            data_window_max,
-            request_window,
-            request_window_max,
-            ..self.clone()
-        };
-        let Self { stream_pool_max, request_budget, .. } = moved.clamped();
-        Self { stream_pool_max, request_budget, ..moved }
-    }
-
     /// Returns whether a call with this timeout uses the pool of slots for long calls. That pool
     /// exists only if the peer has `SLOTS_MAX` slots too.
     #[inline]
@@ -398,9 +345,8 @@ impl Config {
         self.in_flight_max == SLOTS_MAX && timeout.is_none_or(|timeout| timeout > PATIENT_AFTER)
     }
 
-    /// Returns the most bytes of large requests held for a peer that sends capacity reports:
-    /// `request_budget`, plus one largest message for each level of calls nested in handlers, so
-    /// that those cannot deadlock.
+    /// Returns the most bytes of large requests held for a peer: `request_budget`, plus one largest
+    /// message for each level of calls nested in handlers, so that those cannot deadlock.
     pub(crate) fn requests_held_max(&self) -> usize {
         let largest = padded(self.message_len_max as usize) + MESSAGE_CHARGE;
         (self.request_budget as usize).saturating_add(largest.saturating_mul(LEVELS - 1))
@@ -508,6 +454,7 @@ const RANGES: &[FieldRange] = ranges! {
 
 /// A value of a [`Config`] is out of its range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ConfigError {
     /// The name of the invalid field.
     pub field: &'static str,

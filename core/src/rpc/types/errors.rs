@@ -48,7 +48,8 @@ pub enum CloseReason {
     Drained,
     /// Calls were still open `drain_timeout` after a graceful close began.
     DrainTimeout,
-    /// The peer runs an old release whose wire format is no longer supported (`docs/upgrading.md`).
+    /// The peer's hello lacks a flag that this node needs (`docs/protocol.md` §5.1.4). Serving such
+    /// a peer in part could lose data.
     TooOld,
     /// This side no longer trusts the peer, and the connection did not finish draining.
     PeerUntrusted(Distrust),
@@ -88,8 +89,8 @@ impl fmt::Display for CloseReason {
             Self::Drained => f.write_str("drained after a go-away"),
             Self::DrainTimeout => f.write_str("not drained in time after a go-away"),
             Self::TooOld => f.write_str(
-                "the peer runs a release that is too old to form a cluster with this one: stop all \
-                 nodes of that release, and upgrade them",
+                "the peer runs a release that is too old to form a cluster with this one: upgrade \
+                 it to 0.1.12 first, or stop all nodes and upgrade them together",
             ),
             Self::PeerUntrusted(why) => write!(f, "the peer is no longer trusted: {why}"),
             Self::LocalUntrusted(why) => write!(f, "the peer no longer trusts this node: {why}"),
@@ -187,11 +188,6 @@ pub enum RequestError {
     /// The connection has ended.
     #[error("the connection has ended")]
     Closed,
-    /// Never returned: a call that finds no free slot waits for one.
-    #[doc(hidden)]
-    #[deprecated(note = "never returned; see `Full`")]
-    #[error("too many calls are open")]
-    Overloaded,
 }
 
 impl RequestError {
@@ -199,8 +195,7 @@ impl RequestError {
     #[doc(hidden)]
     pub const fn code(self) -> Code {
         match self {
-            #[expect(deprecated, reason = "the match names every variant")]
-            Self::Full | Self::TooManyMethods | Self::Overloaded => Code::Overloaded,
+            Self::Full | Self::TooManyMethods => Code::Overloaded,
             Self::TooLarge { .. } | Self::HeadersTooLarge { .. } | Self::ChunkTooLarge { .. } => {
                 Code::TooLarge
             }

@@ -14,13 +14,6 @@ pub struct CallId {
 }
 
 impl CallId {
-    /// Returns a number that no other open call of the connection has.
-    #[doc(hidden)]
-    #[deprecated(note = "use the `CallId` itself as a key, or `slot`")]
-    pub const fn get(self) -> u32 {
-        self.serial
-    }
-
     /// Returns a small, dense index that no other open or waiting call has. A driver can use it to
     /// keep its wakers in an array.
     pub const fn slot(self) -> usize {

@@ -14,8 +14,6 @@ pub enum Loss {
     Dropped,
     /// The connection ended.
     Closed,
-    /// The peer does not acknowledge one-way messages.
-    Unconfirmed,
     /// The peer was declared dead, has left, or has restarted.
     Gone,
     /// The peer has forgotten which messages it received, so resending could deliver them twice.
@@ -39,7 +37,6 @@ impl fmt::Display for Loss {
             Self::Forgotten => "the receiver forgot this sender while they had no connection",
             Self::ShutDown => "this node shut down before a `flush` or a `leave` had finished",
             Self::Closed => "the connection ended",
-            Self::Unconfirmed => "the receiver runs a release that confirms no one-way messages",
         })
     }
 }

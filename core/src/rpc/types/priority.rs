@@ -13,14 +13,14 @@ pub enum Priority {
     Background,
 }
 
-/// The ways in which a call shares its connection, for
-/// [`Connection::request_as`](crate::rpc::Connection::request_as).
+/// The ways in which a call shares its connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sharing {
     /// The class of the call.
     pub priority: Priority,
-    /// Whether the call's service is isolated, as by
-    /// [`Connection::request_isolated`](crate::rpc::Connection::request_isolated).
+    /// Whether the calls of this service may queue at the peer. They then leave as much of the
+    /// peer's capacity free as they use, and no call to another service waits behind them
+    /// (`docs/protocol.md` §5.12.13).
     pub is_isolated: bool,
 }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::body::Body;
 use super::fingerprint::Fingerprint;
 use super::headers::Headers;
+use super::priority::Sharing;
 
 /// A call or a one-way message to be sent.
 #[derive(Clone, Debug)]
@@ -38,6 +39,8 @@ pub struct Request<'a> {
     /// Any number that identifies the caller. One caller's calls begin in order, and callers that
     /// wait for capacity are served round-robin (`docs/protocol.md` §5.12.2).
     pub caller: u64,
+    /// How the call shares the connection with others. Ignored for a one-way message.
+    pub sharing: Sharing,
 }
 
 impl<'a> Request<'a> {
@@ -60,6 +63,7 @@ impl<'a> Request<'a> {
             chunk_len_max: 0,
             depth: 0,
             caller: 0,
+            sharing: Sharing::default(),
         }
     }
 }

@@ -51,6 +51,7 @@ pub struct Hello {
 
 /// The identity and limits from the peer's hello, and the negotiated protocol version.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct PeerHello {
     /// The id of the peer.
     pub id: NodeId,
@@ -83,50 +84,44 @@ const PREFIX_LEN: usize = ALIGN;
 const FIXED_LEN: usize = 80;
 /// The hello flag of a guest, which calls members without being one.
 const IS_GUEST: u32 = 1;
-/// The hello flag that offers capacity reports, sent as `Room` frames (§5.12.11).
+/// The hello flag of a side that sends capacity reports, as `Room` frames (§5.12.11).
 const REPORTS_ROOM: u32 = 2;
 /// The hello flag that offers channels: numbered one-way messages that survive a reconnection
 /// (§5.6). The node's nonce then follows the cluster's name.
 const HAS_CHANNELS: u32 = 4;
 /// The hello flag of a side that reads the stamps of `Data` and `Cancel` frames (§5.3.6).
 const READS_STREAM_STAMPS: u32 = 8;
+/// The flags that every hello must have (§5.1.4).
+const REQUIRED_FLAGS: u32 = REPORTS_ROOM | READS_STREAM_STAMPS;
 
-/// The extra fields of a hello that offers capacity reports.
+/// The fields of a hello that only the connection uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Offer {
     /// The sender's `stream_reserve_max`: the bytes that it reserves for the initial receive
     /// windows of streams.
     pub(crate) reserve_max: u32,
-    /// The random number that identifies the sender's node, if the hello also offers numbered
-    /// one-way messages.
+    /// The random number that identifies the sender's node, if the hello offers channels.
     pub(crate) nonce: Option<u64>,
 }
 
 /// The result of accepting the peer's hello.
 pub(crate) struct Accepted {
     pub(crate) peer: PeerHello,
-    pub(crate) offer: Option<Offer>,
-    /// Whether the peer reads the stamps of `Data` and `Cancel` frames.
-    pub(crate) reads_stream_stamps: bool,
+    pub(crate) offer: Offer,
     /// The hello's length on the wire, in bytes.
     pub(crate) len: usize,
 }
 
 impl Hello {
-    /// Encodes the hello with the versions and limits from `config`, and no offer of capacity
-    /// reports.
-    pub(crate) fn encode(&self, config: &Config) -> Vec<u8> {
-        self.encode_with(config, None)
-    }
-
-    /// Encodes the hello with the versions and limits from `config`, and with `offer` if given.
-    pub(crate) fn encode_with(&self, config: &Config, offer: Option<Offer>) -> Vec<u8> {
+    /// Encodes the hello with the versions and limits from `config`. With a `nonce`, it offers
+    /// channels.
+    pub(crate) fn encode(&self, config: &Config, nonce: Option<u64>) -> Vec<u8> {
         let name = clip(&self.cluster, NAME_LEN_MAX);
         let ip = match self.addr.ip() {
             IpAddr::V4(ip) => ip.to_ipv6_mapped(),
             IpAddr::V6(ip) => ip,
         };
-        let nonce = offer.and_then(|offer| offer.nonce).map(u64::to_le_bytes);
+        let nonce = nonce.map(u64::to_le_bytes);
         let nonce = nonce.as_ref().map_or(&[][..], |nonce| nonce);
         let len = FIXED_LEN + name.len() + nonce.len();
         let payload_len = u32::try_from(len).expect("the name was cut to 255 bytes");
@@ -149,17 +144,14 @@ impl Hello {
         out.extend_from_slice(&self.epoch.get().to_le_bytes());
         out.extend_from_slice(&ip.octets());
         let limits = [config.in_flight_max, config.message_len_max, config.headers_len_max];
-        let mut flags = READS_STREAM_STAMPS;
+        let mut flags = REQUIRED_FLAGS;
         if self.is_guest {
             flags |= IS_GUEST;
-        }
-        if offer.is_some() {
-            flags |= REPORTS_ROOM;
         }
         if !nonce.is_empty() {
             flags |= HAS_CHANNELS;
         }
-        let reserve_max = offer.map_or(0, |offer| offer.reserve_max);
+        let reserve_max = config.stream_reserve_max;
         let windows = [config.response_window, config.request_budget, flags, 0, reserve_max];
         for limit in limits.into_iter().chain(windows) {
             out.extend_from_slice(&limit.to_le_bytes());
@@ -215,19 +207,15 @@ impl Hello {
         let version = Self::negotiate(config, &theirs)?;
 
         let peer = PeerHello { version, ..theirs.peer };
-        Ok(Some(Accepted {
-            peer,
-            offer: theirs.offer,
-            reads_stream_stamps: theirs.reads_stream_stamps,
-            len: PREFIX_LEN + padded_payload.len(),
-        }))
+        Ok(Some(Accepted { peer, offer: theirs.offer, len: PREFIX_LEN + padded_payload.len() }))
     }
 
     /// Returns the highest protocol version that both sides speak, or the first reason to refuse
     /// a hello from this cluster, in the order of §5.1.4.
     fn negotiate(config: &Config, theirs: &Payload) -> Result<u8, CloseReason> {
-        // The older format also claims version 1, so a comparison of versions would accept it.
-        if theirs.is_too_old {
+        // A peer without these flags also claims version 1, so a comparison of versions would
+        // accept it.
+        if theirs.flags & REQUIRED_FLAGS != REQUIRED_FLAGS {
             return Err(CloseReason::TooOld);
         }
 
@@ -257,10 +245,8 @@ struct Payload {
     fence: Fence,
     epoch: u64,
     cluster: String,
-    /// Whether the hello comes from the incompatible release f4f2c7d, which also claims version 1.
-    is_too_old: bool,
-    offer: Option<Offer>,
-    reads_stream_stamps: bool,
+    flags: u32,
+    offer: Offer,
     /// The peer's identity and limits. Its `version` is 0, because none is negotiated yet.
     peer: PeerHello,
 }
@@ -282,8 +268,7 @@ impl Payload {
         let response_window = reader.u32()?;
         let request_budget = reader.u32()?;
         let flags = reader.u32()?;
-        // Release f4f2c7d has a window in bytes 72 to 75. All later ones must leave them zero.
-        let is_too_old = reader.u32()? != 0;
+        let _zero = reader.u32()?;
         let reserve_max = reader.u32()?;
         let cluster = String::from_utf8_lossy(reader.take(usize::from(name_len))?).into_owned();
         let nonce = if flags & HAS_CHANNELS != 0 { reader.u64() } else { None };
@@ -302,19 +287,8 @@ impl Payload {
             request_budget,
             is_guest: flags & IS_GUEST != 0,
         };
-        let offer = (flags & REPORTS_ROOM != 0).then_some(Offer { reserve_max, nonce });
+        let offer = Offer { reserve_max, nonce };
         let versions = (version_min, version_max);
-        let reads_stream_stamps = flags & READS_STREAM_STAMPS != 0;
-        Some(Self {
-            versions,
-            format,
-            fence,
-            epoch,
-            cluster,
-            is_too_old,
-            offer,
-            reads_stream_stamps,
-            peer,
-        })
+        Some(Self { versions, format, fence, epoch, cluster, flags, offer, peer })
     }
 }

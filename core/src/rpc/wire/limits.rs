@@ -132,6 +132,7 @@ mod tests {
             chunk_len_max: 101,
             depth: 0,
             caller: 0,
+            sharing: crate::rpc::Sharing::default(),
         };
         let fits = [0; 100];
         let long = [0; 101];

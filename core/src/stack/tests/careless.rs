@@ -63,9 +63,8 @@ impl Bench {
         let hello =
             Hello { cluster: cluster.into(), id: id(1), epoch, addr: addr(1), is_guest: false };
         let clock = Arc::new(SharedHlc::new(DRIFT_MAX_DEFAULT));
-        let (mut connection, receiver) =
+        let (connection, receiver) =
             Connection::new(Side::Dialer, Arc::default(), hello, clock, self.now);
-        connection.report_room();
         Peer { socket, connection, receiver }
     }
 
@@ -205,7 +204,7 @@ fn s5_14_3_nothing_is_handled_before_the_id_is_verified_and_nothing_is_lost() {
         bench.stack.membership_mut().set_certified(Certified::All);
         let mut peer = bench.greeted();
         peer.connection.gossip(bench.now, b"gossip").unwrap();
-        peer.connection.one_way(bench.now, request(b"message")).unwrap();
+        peer.connection.try_one_way(bench.now, request(b"message")).unwrap();
         peer.connection.request(bench.now, request(b"call")).unwrap();
         bench.read(&mut peer);
         bench.stack.handle_end_of_stream(bench.now, peer.socket);
@@ -230,19 +229,20 @@ fn s5_14_3_nothing_is_handled_before_the_id_is_verified_and_nothing_is_lost() {
 
 #[test]
 fn s5_6_8_one_way_messages_wait_at_their_sender_until_they_are_polled() {
-    const COUNT: usize = 10_000;
     let mut bench = Bench::new();
     let mut peer = bench.greeted();
-    for _ in 0..COUNT {
-        peer.connection.one_way(bench.now, request(b"")).unwrap();
-    }
+    let fill = |peer: &mut Peer, now| {
+        core::iter::from_fn(|| peer.connection.try_one_way(now, request(b"")).ok()).count()
+    };
+    let window = fill(&mut peer, bench.now);
 
     bench.read(&mut peer);
-    let first = bench.events().len();
     bench.write(&mut peer);
-    bench.read(&mut peer);
-    assert!(first < COUNT);
-    assert_eq!(first + bench.events().len(), COUNT);
+    assert_eq!(fill(&mut peer, bench.now), 0);
+
+    assert_eq!(bench.events().len(), window);
+    bench.write(&mut peer);
+    assert_eq!(fill(&mut peer, bench.now), window);
 }
 
 #[test]

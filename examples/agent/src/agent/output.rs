@@ -73,7 +73,7 @@ pub(super) async fn report(mut watch: Watch, output: Arc<Output>) {
             Event::Conflict { id, known, other } => {
                 json!({ "id": id.get(), "known": known, "other": other, "addr": other })
             }
-            Event::Waiting { addr } | Event::Unreached { addr } | Event::TooOld { from: addr } => {
+            Event::Waiting { addr } | Event::Unreached { addr } => {
                 json!({ "addr": addr.to_string() })
             }
             Event::Isolated | Event::Evicted | Event::Readmitted => json!({}),

@@ -10,15 +10,27 @@ use chinwag_tokio::{Code, Status};
 use super::cuts::Cuts;
 use super::*;
 
+/// Returns `base` with other values in some fields. Answers are `#[non_exhaustive]`, so a struct
+/// expression cannot build them.
+macro_rules! with {
+    (@value $field:ident) => { $field };
+    (@value $field:ident, $value:expr) => { $value };
+    ($base:expr, { $($field:ident $(: $value:expr)?),* }) => {{
+        let mut changed = $base;
+        $(changed.$field = with!(@value $field $(, $value)?);)*
+        changed
+    }};
+}
+
 /// The report of a Raft replica that has these voters, and hears node 1 as its leader.
 fn raft(sets: &[&[u64]]) -> PartReport {
     let name = "raft kv".into();
     let voters = sets.iter().map(|set| set.to_vec()).collect();
-    PartReport { name, voters, needs_leader: true, leader: Some(1), ..PartReport::default() }
+    with!(PartReport::default(), { name, voters, needs_leader: true, leader: Some(1) })
 }
 
 fn reports(parts: impl IntoIterator<Item = PartReport>) -> MemberState {
-    MemberState::Reported(NodeStatus { parts: Vec::from_iter(parts), ..NodeStatus::default() })
+    MemberState::Reported(with!(NodeStatus::default(), { parts: Vec::from_iter(parts) }))
 }
 
 fn fails(code: Code) -> MemberState {
@@ -41,16 +53,17 @@ fn a_part_is_judged_from_all_reports() {
     let up = || reports([three()]);
     let old = || fails(Code::UnknownMethod);
     let silent = || fails(Code::DeadlineExceeded);
-    let lacking = |id| reports([PartReport { missing: vec![id], ..three() }]);
-    let leaderless = || reports([PartReport { leader: None, ..three() }]);
+    let lacking = |id| reports([with!(three(), { missing: vec![id] })]);
+    let leaderless = || reports([with!(three(), { leader: None })]);
     let joint = || reports([raft(&[&[1, 2, 3], &[1, 4, 5]])]);
-    let newer = || reports([PartReport { version: (1, 0), leader: Some(3), ..raft(&[&[3]]) }]);
-    let too_few = || reports([PartReport { voters_min: 3, ..raft(&[&[1]]) }]);
+    let newer = || reports([with!(raft(&[&[3]]), { version: (1, 0), leader: Some(3) })]);
+    let too_few = || reports([with!(raft(&[&[1]]), { voters_min: 3 })]);
     let broken = || {
         let name = "raft kv".into();
         let reason = Some("its disk is full".into());
-        let conditions = vec![ConditionReport { name, reason, has_failed: true }];
-        MemberState::Reported(NodeStatus { conditions, ..NodeStatus::default() })
+        let conditions =
+            vec![with!(ConditionReport::default(), { name, reason, has_failed: true })];
+        MemberState::Reported(with!(NodeStatus::default(), { conditions }))
     };
     for (members, row) in [
         ([up(), up(), up()], "ok|1|3/3|1||"),
@@ -84,11 +97,12 @@ fn nodes_that_cannot_report_are_never_healthy() {
 
 #[test]
 fn hundreds_of_shards_with_long_names_take_a_few_short_rows() {
-    let shard = |number: u64| PartReport {
-        name: format!("raft kv shard {number}"),
-        missing: if number == 70 { vec![2, 3] } else { Vec::new() },
-        leader: Some(1 + number % 3),
-        ..raft(&[&[1, 2, 3]])
+    let shard = |number: u64| {
+        with!(raft(&[&[1, 2, 3]]), {
+            name: format!("raft kv shard {number}"),
+            missing: if number == 70 { vec![2, 3] } else { Vec::new() },
+            leader: Some(1 + number % 3)
+        })
     };
     let mut names = Names::default();
     names.add(2.into(), "checkout-service-in-europe-7d9f8b6c4-x2k9q");
@@ -133,7 +147,7 @@ fn a_departure_causes_a_warning_beside_voters_that_do_not_report() {
 #[test]
 fn a_majority_must_reach_each_other() {
     let five = || raft(&[&[1, 2, 3, 4, 5]]);
-    let leaderless = || PartReport { needs_leader: false, leader: None, ..five() };
+    let leaderless = || with!(five(), { needs_leader: false, leader: None });
     // Of the voters 2 to 4, only 3 reaches both others.
     for (report, stopped, spare) in [
         (five(), &[][..], Some(2)),

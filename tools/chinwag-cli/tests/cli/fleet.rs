@@ -111,28 +111,32 @@ impl Stand {
 
 impl Handler<Describe> for Stand {
     async fn handle(&self, _: &Context, _: View<Describe>) -> Result<Description, Status> {
-        self.answer(Description { version: "0".into(), clock_nanos: 0 }).await
+        let mut description = Description::default();
+        description.version = "0".into();
+        self.answer(description).await
     }
 }
 
 impl Handler<ListKeys> for Stand {
     async fn handle(&self, _: &Context, _: View<ListKeys>) -> Result<Keys, Status> {
-        self.answer(Keys { in_use: 1, accepted: vec![1] }).await
+        let mut keys = Keys::default();
+        keys.in_use = 1;
+        keys.accepted = vec![1];
+        self.answer(keys).await
     }
 }
 
 impl Handler<ListGone> for Stand {
     async fn handle(&self, _: &Context, _: View<ListGone>) -> Result<Vec<GoneMember>, Status> {
-        let dead = GoneMember {
-            id: 77,
-            name: pod(77),
-            addr: "127.0.0.1:0".into(),
-            data_center: String::new(),
-            state: "dead".into(),
-            ago_ms: 60_000,
-            cause: Some(Cause::Silence.name().into()),
-            observers: vec![NodeId::from_name(&pod(2)).get()],
-        };
+        let mut dead = GoneMember::default();
+        dead.id = 77;
+        dead.name = pod(77);
+        dead.addr = "127.0.0.1:0".into();
+        dead.data_center = String::new();
+        dead.state = "dead".into();
+        dead.ago_ms = 60_000;
+        dead.cause = Some(Cause::Silence.name().into());
+        dead.observers = vec![NodeId::from_name(&pod(2)).get()];
         self.answer(vec![dead]).await
     }
 }

@@ -90,7 +90,7 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// member restarts, or tells it that it has added the service. A guest can be told only over an
 /// open connection, so it keeps those to such members.
 ///
-/// That notice can be lost, and members before 0.1.12 send none. So every 3 s the node also asks in
+/// That notice can be lost, and not every member sends one. So every 3 s the node also asks in
 /// the background, at most one member for each call. If calls were too rare for that, a call by key
 /// asks such members itself, unless it has fewer than three [attempts](Self::attempts) or is a
 /// stream that sends chunks.

@@ -11,8 +11,6 @@ use super::channel_task::ChannelTask;
 use super::waiting::{Entry, Offer, UnacceptedMessage};
 use crate::base::runtime::Boxed;
 use crate::call::admission::not_admitted;
-use crate::call::sending::RemoteCall;
-use crate::call::source::Source;
 use crate::call::target::{OutboundRequest, Target};
 use crate::link::one_way::shared_channel::{Address, SharedChannel};
 use crate::serve::registry::shaped;
@@ -198,31 +196,10 @@ impl Target {
                     return Err(self.unfit(unaccepted.into_message(), error));
                 }
                 Some(Offer::Full) => return Err(self.queue_full(true)),
-                // The peer has no flow control for messages, so a call does the waiting (§5.6.8).
-                Some(Offer::NoMailbox) => {
-                    return self.send_as_call(began, unaccepted.into_message()).await;
-                }
                 // The channel has closed, or the sender has lost its place. It starts again, within
                 // the same time limits.
                 None => {}
             }
-        }
-    }
-
-    /// Sends a one-way message as a unary call, for a peer that has flow control only for calls. An
-    /// application error from the handler counts as success, because a one-way sender does not see
-    /// the handler's result.
-    async fn send_as_call(&self, began: Now, message: Message) -> Result<(), Status> {
-        let now = self.shared.node.runtime.now();
-        let request = request_of(message);
-        let deadline = self.deadline(began.mono);
-
-        let target = self.in_foreground();
-        let (_ended_at, response) =
-            RemoteCall::new(&target, now, Source::Kept(&request), deadline, None).await;
-        match response.result {
-            Err(status) if status.code != Code::AppError || !status.may_have_run() => Err(status),
-            _ => Ok(()),
         }
     }
 

@@ -35,8 +35,6 @@ pub(super) enum Offer {
     Unfit(RequestError),
     /// The message was rejected because too many bytes are already waiting in the shared channel.
     Full,
-    /// The peer has no flow control for one-way messages, so the sender must make a call instead.
-    NoMailbox,
 }
 
 /// The result of `enter`: the shared channel has accepted the message, or the sender must wait.
@@ -158,15 +156,10 @@ impl UnacceptedMessage {
         })?
     }
 
-    /// Returns the reason why `carrier` (the shared channel's connection) cannot take the message
-    /// from a sender that waits for capacity: the peer has no flow control, or the message exceeds
-    /// its limits. Returns `None` if there is no such reason.
+    /// Returns the refusal of a message that exceeds the limits of the peer on `carrier`.
     #[inline]
     fn objection(&self, carrier: &mut Carrier<'_>) -> Option<Offer> {
-        match carrier {
-            Carrier::Connection(connection) if !connection.has_reports() => Some(Offer::NoMailbox),
-            _ => carrier.check(self.message()).err().map(Offer::Unfit),
-        }
+        carrier.check(self.message()).err().map(Offer::Unfit)
     }
 }
 

@@ -9,8 +9,8 @@ use crate::base::sync::lock;
 use crate::base::warned::Warned;
 use crate::link::handle::Link;
 
-/// Logs the end of a connection: a rate-limited warning for a version or format mismatch, otherwise
-/// a debug line. `ended` is `None` if the connection was dropped while open.
+/// Logs the end of a connection: a rate-limited warning if the peer's build does not fit this one,
+/// otherwise a debug line. `ended` is `None` if the connection was dropped while open.
 pub(super) fn log_end(
     link: &Link,
     remote: Option<SocketAddr>,
@@ -22,10 +22,11 @@ pub(super) fn log_end(
         return;
     }
 
-    if let Some(reason @ (CloseReason::Version { .. } | CloseReason::Format { .. })) = ended {
-        let reason = reason.to_string();
+    if let Some(reason) = ended
+        && let Some(subject) = subject_of_warning(link, remote, reason)
+    {
         let now = link.runtime.now().mono;
-        let repeats = lock(warned).admit(now, &reason);
+        let repeats = lock(warned).admit(now, &subject);
         if let Some(repeats) = repeats {
             let addr = remote.map(|addr| addr.to_string()).unwrap_or_default();
             return tracing::warn!(
@@ -44,5 +45,24 @@ pub(super) fn log_end(
             tracing::debug!(target: "chinwag::link", link, ?peer, %reason, "connection closed");
         }
         None => tracing::debug!(target: "chinwag::link", link, ?peer, "connection dropped"),
+    }
+}
+
+/// Returns the text by which warnings about this end of a connection are rate-limited, or `None` if
+/// it needs no warning.
+fn subject_of_warning(
+    link: &Link,
+    remote: Option<SocketAddr>,
+    reason: &CloseReason,
+) -> Option<String> {
+    match (reason, link.target) {
+        (CloseReason::Version { .. } | CloseReason::Format { .. }, _) => Some(reason.to_string()),
+        // Each old node has to be upgraded, so each gets a warning of its own.
+        (CloseReason::TooOld, Some(target)) => Some(format!("too old at {}", target.addr)),
+        // A dialler's port changes with each connection.
+        (CloseReason::TooOld, None) => {
+            Some(format!("too old on {:?}", remote.map(|addr| addr.ip())))
+        }
+        _ => None,
     }
 }

@@ -2,8 +2,10 @@
 
 use chinwag_core::endpoint::Report;
 
+use chinwag_core::endpoint::{EARLY_ENDS_FREE, WORKED_AFTER};
+
 use super::*;
-use crate::base::limits::{BACKOFF_MAX, EARLY_ENDS_FREE, IDLE_MAX, WORKED_AFTER};
+use crate::base::limits::{BACKOFF_MAX, IDLE_MAX};
 
 /// Returns the destination at which the first node of a `Pair` dials the second.
 fn second() -> Destination {

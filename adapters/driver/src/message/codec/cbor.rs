@@ -29,8 +29,7 @@ use super::{Codec, CodecError, Encoded};
 /// variants, so they cannot be confused. Unlike JSON, it supports byte strings, every float, nested
 /// options, and maps with any key.
 ///
-/// A value that plain CBOR would change, such as `Some(None)`, is sent in a tagged form. Releases
-/// up to 0.1.2 refuse that form.
+/// A value that plain CBOR would change, such as `Some(None)`, is sent in a tagged form.
 ///
 /// The three tags of that form are not registered with IANA.
 pub type Cbor<T> = Encoded<T, CborCodec>;
@@ -74,7 +73,7 @@ fn choose_form(
     exact: &dyn Fn(Style) -> Result<Vec<u8>, CodecError>,
     arrival: fn(&[u8]) -> Result<Survey, CodecError>,
 ) -> Result<Vec<u8>, CodecError> {
-    // Plain CBOR comes first, because releases up to 0.1.2 refuse the exact form.
+    // Plain CBOR comes first, because any decoder reads it, and stored values have that form.
     let plain_arrival = arrival(&plain).ok();
     if plain_arrival.as_ref() == Some(sent) {
         return Ok(plain);

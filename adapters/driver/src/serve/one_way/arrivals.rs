@@ -1,9 +1,9 @@
 //! [`Arrivals`]: delivers the one-way messages that arrive on one link to the mailboxes (receive
 //! queues) kept for its peer (`docs/protocol.md` §5.6.3).
 //!
-//! A message's *label* has its mailbox and its number. An older peer sends none (§5.6.8). Only the
-//! holder of a mailbox's *claim* may start its messages, which keeps them in order. A *visit* is a
-//! series of consecutive messages of one batch to the same mailbox.
+//! A message's *label* has its mailbox and its number. A peer without channels sends none (§5.6.8).
+//! Only the holder of a mailbox's *claim* may start its messages, which keeps them in order. A
+//! *visit* is a series of consecutive messages of one batch to the same mailbox.
 //!
 //! A *receipt* acknowledges all messages of a mailbox up to a number, and has a flag that asks the
 //! peer to send dropped ones again. Messages without a label are acknowledged by two *counts*:

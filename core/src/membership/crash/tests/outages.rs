@@ -1,6 +1,7 @@
 //! Several members that are killed at once, and firewalls that look the same (`docs/protocol.md`
 //! §4.15.10).
 
+use crate::membership::StreamEnd;
 use core::net::SocketAddr;
 use core::ops::Range;
 
@@ -23,7 +24,7 @@ fn raise_firewall(net: &mut Net, inside: &[usize], outside: &[usize]) {
     for &one in inside {
         for &other in outside {
             for (host, peer) in [(one, net.peer(other)), (other, net.peer(one))] {
-                net.with(host, |machine, now| machine.handle_lost(now, peer));
+                net.with(host, |machine, now| machine.handle_closed(now, peer, StreamEnd::Broken));
             }
         }
     }
@@ -209,7 +210,7 @@ fn s4_15_6_a_close_that_is_read_after_a_pause_does_not_vouch_for_a_firewall() {
     net.stall(0, millis(600));
     net.run_for(millis(599));
     let peer = net.peer(4);
-    net.with(0, |machine, now| machine.handle_closed(now, peer));
+    net.with(0, |machine, now| machine.handle_closed(now, peer, StreamEnd::Orderly));
     net.run_for(secs(7));
     assert!(!has_declared_death(&net, 0, &[1, 2, 3]));
 }

@@ -184,16 +184,3 @@ fn numbers_stay_in_their_ranges() {
         }
     }
 }
-
-#[test]
-#[expect(deprecated, reason = "they are what is tested")]
-fn deprecated_fields_take_effect_when_they_are_changed() {
-    assert_eq!(Config::wan().modernized(), Config::wan());
-    let old = Config { suspicion_mult: 20, told_deaths_doubted: false, ..Config::lan() };
-    let new =
-        Config { pause_forgiven: 20_750 * MS, second_hand_deaths_doubted: false, ..Config::lan() };
-    assert_eq!(old.clone().modernized(), new);
-    assert_eq!([old.suspicion_min(), new.suspicion_min()], [20_000 * MS; 2]);
-    taken(|config| config.suspicion_mult = 1);
-    refused("suspicion_mult", |config| config.suspicion_mult = 0);
-}

@@ -10,7 +10,9 @@ fn limits(quotas: &DepthQuotas) -> CallLimits {
     CallLimits {
         in_flight_max: 1_024,
         request_budget: 64 * MIB,
-        reported: Some(Reported { held, charge_max: 16 * MIB, reserve_max: 64 * MIB }),
+        held,
+        charge_max: 16 * MIB,
+        reserve_max: 64 * MIB,
         holds_small: false,
         holds_large: ByPriority::default(),
     }
@@ -99,15 +101,4 @@ fn s5_12_2_only_streams_with_a_deadline_are_certain_to_make_room() {
         assert_eq!(quotas.blocked_by(limits(&quotas), class), Some(BlockedBy::StreamSlot));
         assert_eq!(quotas.may_stall(limits(&quotas), class, BlockedBy::StreamSlot), is_endless);
     }
-}
-
-#[test]
-fn s5_12_3_a_peer_without_reports_is_sent_no_more_than_the_share_of_a_depth() {
-    let mut quotas = DepthQuotas::default();
-    let limits = CallLimits { reported: None, ..limits(&quotas) };
-    let class = |depth, charge| Class { charge, ..at(depth) };
-    quotas.add(class(1, 34 * MIB));
-    assert_eq!(quotas.blocked_by(limits, class(0, 10_000)), Some(BlockedBy::Budget));
-    assert!(!quotas.may_stall(limits, class(0, 10_000), BlockedBy::Budget));
-    assert_eq!(quotas.blocked_by(limits, class(2, 16 * MIB)), None);
 }

@@ -9,7 +9,7 @@ use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rpc::{
     Body, CallId, Connection, Event, Fingerprint, Flush, Headers, Held, Hello, InboundId, Receiver,
-    Request, Shape, Side, StreamError, StreamRef, Transmit,
+    Request, Shape, Sharing, Side, StreamError, StreamRef, Transmit,
 };
 use chinwag_core::time::{Instant, Now};
 
@@ -43,16 +43,15 @@ struct App {
     /// `kept`.
     letters: VecDeque<Bytes>,
     kept: VecDeque<Bytes>,
-    /// The number of one-way messages sent. `heard` counts those received.
-    told: u8,
+    /// The number of one-way messages received.
     heard: u8,
     /// Whether the connection's task is idle and cannot write. Dropping a message does not wake it.
     is_asleep: bool,
-    /// Whether a failed call or a lost one-way message counts as a failure of the scenario.
+    /// Whether a failed call counts as a failure of the scenario.
     is_strict: bool,
-    /// Whether a one-way message was rejected or out of order, or a call failed under `is_strict`.
+    /// Whether a one-way message was out of order, or a call failed under `is_strict`.
     has_failed: bool,
-    /// The ends of the channels to and from the peer, if the connection carries them.
+    /// The ends of the channels to and from the peer, if the story has them.
     sender: Option<ChannelSender>,
     receiver: Option<ChannelReceiver>,
 }
@@ -91,6 +90,7 @@ fn request(body: Bytes) -> Request<'static> {
         chunk_len_max: 0,
         depth: 0,
         caller: 0,
+        sharing: Sharing::default(),
     }
 }
 
@@ -106,16 +106,16 @@ impl End {
         let (mut machine, receiver) = Connection::new(side, config, hello, clock, now);
         machine.stop_stamps();
 
-        let is_strict = story.ends == Ends::Both;
-        let mut app = App { drops_left: search.drops, is_strict, ..App::default() };
+        let mut app =
+            App { drops_left: search.drops, is_strict: story.is_strict, ..App::default() };
         if story.channels.contains(side) {
             machine.offer_channels(id.get());
+        }
+        if story.channels == Ends::Both {
+            app.receiver = Some(ChannelReceiver::default());
+        }
+        if story.asks[at].iter().any(|ask| matches!(ask, Ask::Send { .. })) {
             app.sender = Some(ChannelSender::new(&story.config));
-            if story.channels == Ends::Both {
-                app.receiver = Some(ChannelReceiver::default());
-            }
-        } else if story.ends.contains(side) {
-            machine.report_room();
         }
 
         Self { machine, receiver, app, pipe: Vec::new() }
@@ -146,14 +146,8 @@ impl End {
             // The second byte is the answer's length, in thousands of bytes.
             Ask::Fetch { thousands, .. } => (vec![0, thousands].into(), Shape::UNARY, 0),
             Ask::Echo { declared, .. } => (body(0, 1), Shape::BIDIRECTIONAL, declared),
-            Ask::Tell { len } => {
-                let message = request(body(self.app.told, len));
-                self.app.has_failed |= self.machine.one_way(now, message).is_err();
-                self.app.told += 1;
-                return;
-            }
             Ask::Send { len, is_dropped } => {
-                let sender = self.app.sender.as_mut().expect("the story offers channels");
+                let sender = self.app.sender.as_mut().expect("an end that sends has a channel");
                 sender.send(now, &mut self.machine, len, is_dropped);
                 return;
             }
@@ -356,9 +350,8 @@ impl End {
     }
 
     fn has_ended(&self) -> bool {
-        let App { own, nested, running, held, is_strict, has_failed, .. } = &self.app;
-        let has_lost = *is_strict && self.machine.mailbox().lost > 0;
-        if *has_failed || has_lost || self.machine.has_one_ways() {
+        let App { own, nested, running, held, has_failed, .. } = &self.app;
+        if *has_failed || self.machine.has_one_ways() {
             return false;
         }
 

@@ -54,10 +54,9 @@ pub(super) enum Ask {
     /// A bidirectional stream of `chunks` chunks of `len` bytes, which the handler echoes.
     /// `declared` is the chunk limit that the call declares.
     Echo { chunks: u8, len: usize, declared: u32 },
-    /// A one-way message of `len` bytes. Its handler drops it in a later step than it begins.
-    Tell { len: usize },
-    /// Like `Tell`, but through a `Channel`, and the sender waits for capacity. If `is_dropped`,
-    /// the receiver has no memory for the message at first, so it must be repeated.
+    /// A one-way message of `len` bytes, whose sender waits for capacity. Its handler drops it in a
+    /// later step than it begins. If `is_dropped`, the receiver has no memory for the message at
+    /// first, so it must be repeated.
     Send { len: usize, is_dropped: bool },
 }
 
@@ -83,10 +82,9 @@ pub struct Story {
     pub(super) config: Config,
     /// The calls and messages of the dialler, and those of the acceptor.
     pub(super) asks: [&'static [Ask]; 2],
-    /// The ends that send capacity reports (`Room` frames). If both do, the scenario succeeds only
-    /// if nothing is refused, lost or reordered.
-    pub(super) ends: Ends,
-    /// The ends that offer channels (§5.6). Each of them also sends capacity reports.
+    /// Whether the scenario succeeds only if no call fails.
+    pub(super) is_strict: bool,
+    /// The ends that offer channels (§5.6).
     pub(super) channels: Ends,
     /// The planted defect that makes this scenario get stuck, if there is one.
     pub needs: Option<Defect>,
@@ -125,7 +123,7 @@ pub fn stories() -> Vec<Story> {
     let mut all = of_calls();
     all.extend(of_streams());
     all.push(one_sided_wait());
-    all.extend(with_reports());
+    all.extend(without_refusals());
     all.extend(with_channels());
     all
 }
@@ -137,7 +135,7 @@ fn of_calls() -> Vec<Story> {
             name: "nested calls from both ends, larger than the budget together",
             config: tiny(),
             asks: [&[Hops { count: 2, len: LARGE }], &[Hops { count: 2, len: LARGE }]],
-            ends: Ends::Neither,
+            is_strict: false,
             channels: Ends::Neither,
             needs: Some(Defect::BudgetIsWaitedFor),
         },
@@ -145,7 +143,7 @@ fn of_calls() -> Vec<Story> {
             name: "nested calls from both ends, more than there are slots",
             config: Config { in_flight_max: 1, ..tiny() },
             asks: [&[Hops { count: 2, len: 10 }], &[Hops { count: 2, len: 10 }]],
-            ends: Ends::Neither,
+            is_strict: false,
             channels: Ends::Neither,
             needs: Some(Defect::RoomWaitHasNoEnd),
         },
@@ -160,7 +158,7 @@ fn of_calls() -> Vec<Story> {
                 ],
                 &[],
             ],
-            ends: Ends::Neither,
+            is_strict: false,
             channels: Ends::Neither,
             needs: Some(Defect::UntakenStays),
         },
@@ -171,7 +169,7 @@ fn of_calls() -> Vec<Story> {
                 &[Fetch { thousands: 40, is_taken: true }, Fetch { thousands: 40, is_taken: true }],
                 &[],
             ],
-            ends: Ends::Neither,
+            is_strict: false,
             channels: Ends::Neither,
             needs: None,
         },
@@ -188,7 +186,7 @@ fn of_streams() -> Vec<Story> {
                 &[Echo { chunks: 2, len: LARGE, declared: 9_000 }],
                 &[Echo { chunks: 2, len: LARGE, declared: 9_000 }],
             ],
-            ends: Ends::Neither,
+            is_strict: false,
             channels: Ends::Neither,
             needs: Some(Defect::NoReserve),
         },
@@ -199,7 +197,7 @@ fn of_streams() -> Vec<Story> {
                 &[Echo { chunks: 1, len: 18_000, declared: 9_000 }],
                 &[Echo { chunks: 1, len: 10, declared: 9_000 }],
             ],
-            ends: Ends::Neither,
+            is_strict: false,
             channels: Ends::Neither,
             needs: Some(Defect::ChunkExceedsReserve),
         },
@@ -207,7 +205,7 @@ fn of_streams() -> Vec<Story> {
             name: "calls that wait for the slot of a stream",
             config: one_slot(Duration::from_secs(1_000)),
             asks: [WAITS_FOR_A_STREAM, WAITS_FOR_A_STREAM],
-            ends: Ends::Neither,
+            is_strict: false,
             channels: Ends::Neither,
             needs: Some(Defect::OneLimitForAll),
         },
@@ -218,7 +216,7 @@ fn of_streams() -> Vec<Story> {
                 &[Hops { count: 1, len: LARGE }, Echo { chunks: 1, len: 100, declared: 100 }],
                 &[Fetch { thousands: 9, is_taken: true }],
             ],
-            ends: Ends::Neither,
+            is_strict: false,
             channels: Ends::Neither,
             needs: None,
         },
@@ -226,7 +224,7 @@ fn of_streams() -> Vec<Story> {
             name: "one chunk from each end, and no pool",
             config: tiny(),
             asks: [&[Echo { chunks: 1, len: LARGE, declared: 9_000 }]; 2],
-            ends: Ends::Neither,
+            is_strict: false,
             channels: Ends::Neither,
             needs: Some(Defect::NoReserve),
         },
@@ -240,23 +238,23 @@ fn one_sided_wait() -> Story {
         name: "calls of one end that wait for the slot of a stream",
         config: one_slot(Duration::from_secs(10_000)),
         asks: [WAITS_FOR_A_STREAM, &[]],
-        ends: Ends::Neither,
+        is_strict: false,
         channels: Ends::Neither,
         needs: Some(Defect::OneLimitForAll),
     }
 }
 
-fn with_reports() -> Vec<Story> {
-    use Ask::{Echo, Fetch, Hops, Tell};
-    const LONG: Ask = Tell { len: LARGE };
-    const SHORT: Ask = Tell { len: 10 };
+fn without_refusals() -> Vec<Story> {
+    use Ask::{Echo, Fetch, Hops, Send};
+    const LONG: Ask = Send { len: LARGE, is_dropped: false };
+    const SHORT: Ask = Send { len: 10, is_dropped: false };
     const CALL: Ask = Hops { count: 0, len: LARGE };
     const STREAM: Ask = Echo { chunks: 1, len: 100, declared: 40_000 };
     let story = |name, config, asks, needs| Story {
         name,
         config,
         asks,
-        ends: Ends::Both,
+        is_strict: true,
         channels: Ends::Neither,
         needs,
     };
@@ -307,15 +305,6 @@ fn with_reports() -> Vec<Story> {
             [&[STREAM, STREAM], &[]],
             None,
         ),
-        Story {
-            ends: Ends::Dialer,
-            ..story(
-                "a chain and one-way messages, between an end that reports and one that does not",
-                tiny(),
-                [&[Hops { count: 2, len: LARGE }, SHORT], &[SHORT]],
-                None,
-            )
-        },
     ]
 }
 
@@ -329,7 +318,7 @@ fn with_channels() -> Vec<Story> {
         name,
         config: tiny(),
         asks,
-        ends: Ends::Both,
+        is_strict: true,
         channels,
         needs: None,
     };
@@ -350,11 +339,7 @@ fn with_channels() -> Vec<Story> {
             Ends::Both,
             [&[LONG_DROPPED, CALL, LONG], &[]],
         ),
-        story(
-            "a channel to an end that reports, but has no channels",
-            Ends::Dialer,
-            [&[LONG, SHORT, LONG], &[]],
-        ),
+        story("a channel to an end that offers none", Ends::Dialer, [&[LONG, SHORT, LONG], &[]]),
     ]
 }
 

@@ -107,7 +107,13 @@ impl Change {
             Self::RequireEncryption => security.require_anyway(),
             Self::RequireCertificates => security.require_certificates_anyway(),
         }
-        one_way(&link, runtime.now());
+        if !is_handshake_over {
+            runtime.run();
+        }
+
+        // A node that is refused in the handshake cannot send at all.
+        let is_sent = one_way(&link, runtime.now()).is_ok();
+        assert_eq!(is_sent, is_handshake_over || id != 1, "{self:?}, node {id}");
         runtime.run();
         assert_eq!(far.shared().links.len(), usize::from(id != 1), "{self:?}, node {id}");
         far.stats().calls_in > 0
@@ -145,7 +151,7 @@ fn s5_13_6_a_message_in_the_same_write_as_the_hello_is_checked_too() {
         let (mut attacker, mut receiver) = machine(rpc::Side::Dialer, &near);
         receiver.buffer()[..hello.len()].copy_from_slice(&hello);
         attacker.handle_received(now, &mut receiver, hello.len());
-        attacker.one_way(now, request(b"", rpc::Shape::UNARY)).expect("queued");
+        attacker.try_one_way(now, request(b"", rpc::Shape::UNARY)).expect("queued");
         let bytes = sent_by(&mut attacker);
 
         let mut socket = runtime.block_on(runtime.connect(far.local_addr())).expect("connected");
