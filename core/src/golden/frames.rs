@@ -460,6 +460,28 @@ fn stamps_of_streams_and_background_calls() {
 }
 
 #[test]
+fn a_node_talks_with_a_node_and_with_a_stack() {
+    let callees = [
+        ("75c9c8e8/frames.txt", Some(0x2122_2324_2526_2728)),
+        ("75c9c8e8/frames-with-a-stack.txt", None),
+    ];
+
+    for (file, nonce) in callees {
+        let mut talk = Conversation::new(file);
+        talk.caller.machine.offer_channels(0x1112_1314_1516_1718);
+        if let Some(nonce) = nonce {
+            talk.callee.machine.offer_channels(nonce);
+        }
+
+        talk.step("hello");
+        let required = REPORTS_ROOM | READS_STREAM_STAMPS;
+        assert_eq!(talk.flags & required, required, "all bytes are compared");
+        unary_calls(&mut talk);
+        a_stream(&mut talk);
+    }
+}
+
+#[test]
 fn a_hello_without_the_required_flags_is_refused_as_too_old() {
     let mut hellos = Vec::from([Golden::open("f4f2c7d/wire.txt").bytes("hello")]);
     for file in
