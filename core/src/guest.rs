@@ -128,7 +128,7 @@ fn encode<'a>(flags: u8, records: impl Iterator<Item = Record<&'a Member>>) -> V
             record.push(u8::try_from(observers.len()).expect("ACCUSERS_MAX is 8"));
             observers.iter().for_each(|id| put::u64(&mut record, id.get()));
         }
-        // The age comes last, where an older guest ignores it (§5.15.4).
+        // The age follows the record (§5.15.4).
         if let Some(age) = age {
             put::varint(&mut record, age);
         }

@@ -103,7 +103,7 @@ fn a_node_answers_as_in_932c2604() {
     });
 }
 
-/// The balanced callers of release 0.1.9 compare this text.
+/// Balanced callers compare this text.
 #[test]
 fn a_leaving_node_refuses_calls_as_in_932c2604() {
     check(0..1, |world| async move {

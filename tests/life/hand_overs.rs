@@ -153,7 +153,7 @@ fn an_early_guard_that_keeps_a_lease_acts_before_the_extensions_end() {
     });
 }
 
-/// A program written for an earlier release may hold its lease in `main` while its node leaves.
+/// A program may hold its lease in `main` while its node leaves.
 #[test]
 fn a_lease_whose_user_ignores_its_end_holds_a_leave_for_five_seconds() {
     check(0..1, |world| async move {

@@ -107,7 +107,7 @@ mod tests {
         });
     }
 
-    /// Programs of the first releases name these modules, and no feature.
+    /// These modules need no feature.
     #[test]
     fn the_simulator_has_its_searches_by_default() {
         use chinwag_sim::base::choices::Seeded;

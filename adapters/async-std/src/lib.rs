@@ -4,8 +4,9 @@
 //!
 //! [`Node`] is where everything begins, and [`Builder`] has its settings. [`#[service]`](service)
 //! defines a service and its client, and [`#[message]`](message) a message. [`Client`],
-//! [`Balanced`] and [`client::FanOut`] make calls, which fail with a [`Status`]; [`Consistency`] chooses
-//! members; [`Clock`] gives timestamps; [`Watch`] has the events. [`chinwag`] has the whole map.
+//! [`Balanced`] and [`client::FanOut`] make calls, which fail with a [`Status`]; [`Consistency`]
+//! chooses members; [`Clock`] gives timestamps; [`Watch`] has the events. [`chinwag`] has the whole
+//! map.
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

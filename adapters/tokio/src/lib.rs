@@ -4,10 +4,10 @@
 //!
 //! [`Node`] is where everything begins, and [`Builder`] has its settings. [`#[service]`](service)
 //! defines a service and its client, and [`#[message]`](message) a message. [`Client`],
-//! [`Balanced`] and [`client::FanOut`] make calls, which fail with a [`Status`]; [`Consistency`] chooses
-//! members; [`Clock`] gives timestamps; [`Watch`] has the events. [`guide`] shows how services are
-//! written, called and tested, [`guide::streams`] covers streams, and [`chinwag`] has the whole
-//! map.
+//! [`Balanced`] and [`client::FanOut`] make calls, which fail with a [`Status`]; [`Consistency`]
+//! chooses members; [`Clock`] gives timestamps; [`Watch`] has the events. [`guide`] shows how
+//! services are written, called and tested, [`guide::streams`] covers streams, and [`chinwag`] has
+//! the whole map.
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

@@ -33,7 +33,7 @@
 //! | `event` | further fields |
 //! |---|---|
 //! | `joined`, `suspected`, `recovered`, `died`, `left`, `updated` | `id`, `epoch`, `incarnation`, `addr`, `data_center`: the member as it is after the change; `died` also has `cause` and `observers` |
-//! | `conflict` | `id`, and where its two claimants are: `known`, and `other` or `addr` |
+//! | `conflict` | `id`, and where its two claimants are: `known` and `other` |
 //! | `waiting` | `addr`: an earlier run of this node was there, and does not answer |
 //! | `unreached` | `addr`: others do not reach this node there, where it says it is |
 //! | `unreachable` | as `joined`: the member lives, and its host refuses connections |

@@ -159,7 +159,6 @@ async fn two_that_claim_one_id_are_notified() {
         let own = cluster[at].addr();
         assert_eq!(conflict["id"], json!(1));
         assert_eq!((&conflict["known"], &conflict["other"]), (&json!(own), &json!(other)));
-        assert_eq!(conflict["addr"], conflict["other"]);
     }
 }
 

@@ -81,7 +81,8 @@ impl GoneMember {
     }
 }
 
-/// The ids of a node's encryption keys, as [`KeyId::get`](chinwag::security::KeyId::get) returns them.
+/// The ids of a node's encryption keys, as [`KeyId::get`](chinwag::security::KeyId::get) returns
+/// them.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, Default, PartialEq, Eq)]
 #[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]

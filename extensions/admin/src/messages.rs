@@ -158,7 +158,8 @@ impl Message for UseKey {
 }
 
 /// A command that makes the node stop accepting a key, with
-/// [`Security::remove`](chinwag::security::Security::remove). It fails while a live member uses the key.
+/// [`Security::remove`](chinwag::security::Security::remove). It fails while a live member uses the
+/// key.
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
 pub struct RemoveKey {

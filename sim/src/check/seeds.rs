@@ -251,9 +251,9 @@ fn has_parted(runs: &[StoryOutcome]) -> bool {
 }
 
 /// Runs the test function `story` once, and reads every random choice from `bytes`
-/// ([`choices::Bytes`](crate::base::choices::Bytes)). After their end, each choice is "no fault". Use it
-/// as the body of a fuzz target for your services (`docs/fuzzing.md`): a coverage-guided fuzzer
-/// finds schedules that seeds reach only by luck.
+/// ([`choices::Bytes`](crate::base::choices::Bytes)). After their end, each choice is "no fault".
+/// Use it as the body of a fuzz target for your services (`docs/fuzzing.md`): a coverage-guided
+/// fuzzer finds schedules that seeds reach only by luck.
 ///
 /// The first eight bytes also give [`World::seed`], which decides `rand`, the order of hash maps
 /// and that of `select!`. An empty input has the seed 0.

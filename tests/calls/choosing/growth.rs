@@ -156,7 +156,7 @@ fn the_refusals_of_an_outage_use_attempts() {
     });
 }
 
-/// Callers know the refusal by its text, which members of 0.1.10 send too.
+/// Callers know the refusal by its text.
 #[test]
 fn the_refusal_of_a_set_up_keeps_its_text() {
     check(0..1, |world| async move {

@@ -1,8 +1,7 @@
 //! Bursts, rare calls, a rollout and an outage, while members lack the service or add it late
 //! (`docs/protocol.md` §5.5.8).
 //!
-//! With `--nocapture`, each run prints its figures. The file also builds with release 0.1.9, so it
-//! takes no helpers from its parent.
+//! With `--nocapture`, each run prints its figures.
 
 use std::time::Duration;
 

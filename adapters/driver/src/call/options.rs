@@ -10,9 +10,9 @@ use crate::stats::trace::{Parent, TraceContext};
 
 /// The time limits, the headers, the class and the parent span of calls.
 ///
-/// [`Client`](crate::Client), [`Balanced`](crate::Balanced) and [`FanOut`](crate::client::FanOut) accept
-/// all options at once through `with_options`. They also have a method of the same name for each
-/// option except [`urgent`](Self::urgent).
+/// [`Client`](crate::Client), [`Balanced`](crate::Balanced) and [`FanOut`](crate::client::FanOut)
+/// accept all options at once through `with_options`. They also have a method of the same name for
+/// each option except [`urgent`](Self::urgent).
 ///
 /// ```
 /// # use std::time::Duration;

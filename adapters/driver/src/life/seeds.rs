@@ -25,8 +25,8 @@ use crate::base::text;
 /// The provider is called in each round of joining, for as long as the node runs: every few seconds
 /// while the node is alone, and more rarely afterwards (`docs/protocol.md` §4.8). An error, an
 /// empty list, or a call that takes longer than [`LOOKUP_TIMEOUT`](crate::limits::LOOKUP_TIMEOUT)
-/// is counted ([`Stats::lookups_failed`](crate::monitoring::Stats::lookups_failed)), and the last good
-/// addresses stay in use.
+/// is counted ([`Stats::lookups_failed`](crate::monitoring::Stats::lookups_failed)), and the last
+/// good addresses stay in use.
 pub trait SeedProvider: Send + Sync + 'static {
     /// Returns the current seed addresses. The future is dropped if it takes too long.
     fn addresses(&self) -> BoxFuture<io::Result<Vec<SocketAddr>>>;

@@ -54,7 +54,8 @@ pub(crate) struct NodeState {
     pub(crate) received_buffers: ReceivedBuffers,
     /// The number of pending handlers of peers' calls, over all connections.
     handlers: AtomicUsize,
-    /// The number of `handlers` that are [background streams](crate::server::StreamHandler::IS_BACKGROUND).
+    /// The number of `handlers` that are [background
+    /// streams](crate::server::StreamHandler::IS_BACKGROUND).
     background_handlers: AtomicUsize,
     handlers_max: usize,
     /// A random number sent in every hello. Peers use it to find their record of this node's

@@ -1,8 +1,8 @@
 //! [`TaskGuard`]: makes a leave wait for a critical task (`docs/protocol.md` §5.9.5).
 //!
 //! A critical task counts like an open handler. If it awaited the end of the handlers, it would
-//! wait for itself. So [`WorkGuard::drained`](crate::cluster::WorkGuard::drained) looks up the task that
-//! polls it, and moves that task's guard to its own place in the leave.
+//! wait for itself. So [`WorkGuard::drained`](crate::cluster::WorkGuard::drained) looks up the task
+//! that polls it, and moves that task's guard to its own place in the leave.
 //!
 //! A work guard can be moved into a task unseen. So that a task has held one shows only when the
 //! task drops it, which it does at the latest when it returns.

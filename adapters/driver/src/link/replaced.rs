@@ -8,8 +8,8 @@ use std::task::{Context, Poll};
 
 use super::handle::Link;
 
-/// The future of [`StreamCall::replaced`](crate::client::StreamCall::replaced). Once it is ready, it stays
-/// ready, but [yields](crate::NodeRuntime::cooperate) now and then.
+/// The future of [`StreamCall::replaced`](crate::client::StreamCall::replaced). Once it is ready,
+/// it stays ready, but [yields](crate::NodeRuntime::cooperate) now and then.
 #[must_use = "a future does nothing unless it is awaited"]
 pub struct Replaced {
     /// The watched link; `None` for a node's call to itself, where the future is never ready.

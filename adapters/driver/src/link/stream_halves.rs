@@ -138,9 +138,10 @@ impl DeadlineOrigin {
 /// send more, so a slow reader slows down only this stream's sender.
 ///
 /// The stream ends when the other end has finished, or at once if the chunk type is
-/// [`Never`](crate::messages::Never). If the call fails earlier, the stream yields that error once and ends.
-/// A handler that returns ends its call too. So a task that reads on after that gets the chunks
-/// that have arrived, and then the error `Cancelled`, unless the caller had already finished.
+/// [`Never`](crate::messages::Never). If the call fails earlier, the stream yields that error once
+/// and ends. A handler that returns ends its call too. So a task that reads on after that gets the
+/// chunks that have arrived, and then the error `Cancelled`, unless the caller had already
+/// finished.
 ///
 /// After this value is dropped, further chunks are discarded as they arrive.
 pub struct Incoming<B> {
@@ -319,8 +320,9 @@ impl<B: Body> Outgoing<B> {
 
 impl Outgoing<Raw> {
     /// Sends `bytes` of any length, as chunks of the method's
-    /// [`CHUNK_LEN_MAX`](crate::messages::Streaming::CHUNK_LEN_MAX). The chunks are slices of `bytes`. Empty
-    /// bytes send no chunk. If the future is dropped, the first chunks may have been sent.
+    /// [`CHUNK_LEN_MAX`](crate::messages::Streaming::CHUNK_LEN_MAX). The chunks are slices of
+    /// `bytes`. Empty bytes send no chunk. If the future is dropped, the first chunks may have been
+    /// sent.
     ///
     /// # Errors
     /// As [`Outgoing::send`].

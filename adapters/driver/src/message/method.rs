@@ -23,8 +23,8 @@ use crate::message::width::Check;
 use crate::message::{archive, width};
 
 /// A type that can be the body of a message: any [`Payload`] or a [`View`] of it, which are both
-/// received as that view; [`Raw`], which is received as [`Bytes`]; or [`Encoded`](crate::messages::Encoded),
-/// which holds a serde or prost type. The trait is sealed.
+/// received as that view; [`Raw`], which is received as [`Bytes`]; or
+/// [`Encoded`](crate::messages::Encoded), which holds a serde or prost type. The trait is sealed.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the body of a message",
     label = "this type cannot be sent",

@@ -335,7 +335,8 @@ impl<R> Builder<R> {
     /// On one connection, calls of up to 8 KiB overtake large messages, and wait only for the bytes
     /// that are already in the socket buffers. Large messages and streams take turns of 64 to
     /// 256 KiB. Waiting handlers and unread streams delay nobody. All
-    /// [background](crate::client::CallOptions::background) calls together get an eighth of the bytes.
+    /// [background](crate::client::CallOptions::background) calls together get an eighth of the
+    /// bytes.
     ///
     /// While 64 MiB of answers wait for the socket, a call waits to begin if its method has ever
     /// given a large answer. Nested calls then begin first. Among the others, the node alternates
@@ -392,8 +393,8 @@ impl<R> Builder<R> {
     /// Sets the maximum number of connections, dialled and accepted, including those of
     /// non-members. At the limit, an incoming connection replaces an idle one of a non-member, or
     /// else is closed at once and counted as
-    /// [`connections_refused`](crate::monitoring::Stats::connections_refused). Calls that need a new connection
-    /// fail as `Overloaded` without being sent. The default is [`CONNECTIONS_MAX`].
+    /// [`connections_refused`](crate::monitoring::Stats::connections_refused). Calls that need a
+    /// new connection fail as `Overloaded` without being sent. The default is [`CONNECTIONS_MAX`].
     #[must_use]
     pub fn connections_max(mut self, connections_max: usize) -> Self {
         self.connections_max = connections_max;

@@ -8,9 +8,9 @@ use crate::node::handle::Node;
 /// members and spawn tasks, all through the public [`Node`]. `docs/extensions.md` describes how to
 /// write and test one, and its lifecycle.
 ///
-/// Its tasks and services should hold only a [`WeakNode`](crate::cluster::WeakNode), clients, clocks and
-/// watches, because these do not keep the node alive. A simulated leave or crash ends the node
-/// anyway, so only a test that drops its last handle finds a leaked `Node`.
+/// Its tasks and services should hold only a [`WeakNode`](crate::cluster::WeakNode), clients,
+/// clocks and watches, because these do not keep the node alive. A simulated leave or crash ends
+/// the node anyway, so only a test that drops its last handle finds a leaked `Node`.
 ///
 /// Keep serving other members while they leave, because their handlers may still use the extension.
 /// A task that follows the members should stop at `Event::LeaveCompleted { .. }`, because its own

@@ -497,8 +497,8 @@ impl Node {
 
     /// Ends the node as `kill -9` ends a process, for tests of failover. Nothing more is sent: its
     /// connections break without a goodbye and its port refuses new ones, so the others report it
-    /// dead with [`Cause::Refused`](crate::cluster::Cause::Refused). After [`Node::shutdown`] they find out
-    /// only by its silence.
+    /// dead with [`Cause::Refused`](crate::cluster::Cause::Refused). After [`Node::shutdown`] they
+    /// find out only by its silence.
     ///
     /// It returns at once; call `shutdown` afterwards to wait until the port is free. Unlike a
     /// kill, it runs the `Drop` of services and tasks. The simulator's disk shows what a process

@@ -159,7 +159,8 @@ impl Node {
 impl Context {
     /// Waits until the handler's node has announced its leave, or has ended. A long poll should
     /// end then: its client's next call goes to another node, and the leave would wait for it until
-    /// `drain_timeout`. A [subscription](crate::messages::Streaming::IS_SUBSCRIPTION) ends by itself.
+    /// `drain_timeout`. A [subscription](crate::messages::Streaming::IS_SUBSCRIPTION) ends by
+    /// itself.
     pub fn leaving(&self) -> Leaving {
         Leaving::new(&self.shared().node.life, Phase::Announced)
     }

@@ -12,8 +12,8 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 impl Node {
     /// Reports the node's [statistics](Node::stats) to the program's `metrics` recorder, now and
     /// then at intervals of `every` (at least 100 ms), until the node ends. The names are those of
-    /// [`Metric`](crate::monitoring::Metric), with the label `node_id`. Call it after installing the recorder.
-    /// A second call does nothing.
+    /// [`Metric`](crate::monitoring::Metric), with the label `node_id`. Call it after installing
+    /// the recorder. A second call does nothing.
     ///
     /// `metrics-exporter-prometheus` writes durations as a summary, unless you pass
     /// [`Metric::duration_buckets`](crate::monitoring::Metric::duration_buckets) to its

@@ -171,8 +171,8 @@ impl Security<'_> {
     }
 
     /// Returns the live members that announce no certificate. While this node is
-    /// [transitional](crate::security::Certificates::transitional), the secret authenticates connections with
-    /// them.
+    /// [transitional](crate::security::Certificates::transitional), the secret authenticates
+    /// connections with them.
     pub fn uncertified(&self) -> Vec<NodeId> {
         let members = self.node.members();
         let members = members.members().iter().filter(|member| !secure::has_certificate(member));

@@ -94,8 +94,8 @@ impl Certificates {
     }
 
     /// Also allows connections with nodes that have only the secret, until
-    /// [`require_certificates`](crate::security::Security::require_certificates) is called. Use this while a
-    /// running cluster adopts certificates.
+    /// [`require_certificates`](crate::security::Security::require_certificates) is called. Use
+    /// this while a running cluster adopts certificates.
     #[must_use]
     pub fn transitional(mut self) -> Self {
         self.is_transitional = true;

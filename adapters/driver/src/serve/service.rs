@@ -53,9 +53,9 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// The service's name on the wire, 1 to 255 bytes. It must be unique within a node.
     const NAME: &'static str;
 
-    /// Whether to refuse a call that does not send its [`Layouts`](crate::messages::Layouts) (the full
-    /// structure of its types) when the method has them on this node. Default `false`: such a call
-    /// runs if its fingerprint matches, so that nodes can adopt layouts one at a time.
+    /// Whether to refuse a call that does not send its [`Layouts`](crate::messages::Layouts) (the
+    /// full structure of its types) when the method has them on this node. Default `false`: such a
+    /// call runs if its fingerprint matches, so that nodes can adopt layouts one at a time.
     const IS_STRICT: bool = false;
 
     /// Whether the service's one-way messages have a mailbox of their own, so that they neither
@@ -149,8 +149,8 @@ impl<S: Service> Service for Arc<S> {
 
 /// How a [`Service`] answers one method. Written as a plain `async fn`.
 ///
-/// `M` is a [`Message`](crate::messages::Message), whose request arrives as a [`View`](crate::View) of it, or
-/// any other [`Method`].
+/// `M` is a [`Message`](crate::messages::Message), whose request arrives as a [`View`](crate::View)
+/// of it, or any other [`Method`].
 ///
 /// For a peer's call, a handler that is known to be short is first polled in the connection's task,
 /// and gets its own task if it waits. Any other gets a task from the start. A call's handler is
@@ -217,8 +217,8 @@ pub trait StreamHandler<M: Streaming>: Service {
     const IS_LONG: bool = false;
 
     /// Whether the stream carries what other handlers produce, and so must outlast them in a leave.
-    /// [`WorkGuard::drained`](crate::cluster::WorkGuard::drained) does not wait for it. The leave itself
-    /// does, so end the stream once `drained` has returned.
+    /// [`WorkGuard::drained`](crate::cluster::WorkGuard::drained) does not wait for it. The leave
+    /// itself does, so end the stream once `drained` has returned.
     ///
     /// If work under a lease needs the stream, wait for
     /// [`WorkGuard::drained_last`](crate::cluster::WorkGuard::drained_last) instead.

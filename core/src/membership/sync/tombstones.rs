@@ -7,7 +7,7 @@ use crate::membership::table::ring::Slot;
 use crate::membership::table::{LOCAL, Table};
 
 /// The number of initial exchanges in which a new node asks for the whole table. One is not enough:
-/// the first peer may be new itself, or of a release that gives joiners no tombstones.
+/// the first peer may be new itself.
 const FIRST_EXCHANGES: u8 = 2;
 
 /// The maximum number of answered exchanges in a resync (a series of requests for whole tables). A

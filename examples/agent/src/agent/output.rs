@@ -71,7 +71,7 @@ pub(super) async fn report(mut watch: Watch, output: Arc<Output>) {
         let name = event.name();
         let fields = match event {
             Event::Conflict { id, known, other } => {
-                json!({ "id": id.get(), "known": known, "other": other, "addr": other })
+                json!({ "id": id.get(), "known": known, "other": other })
             }
             Event::Waiting { addr } | Event::Unreached { addr } => {
                 json!({ "addr": addr.to_string() })

@@ -81,8 +81,8 @@ const READS_MAX: usize = 256;
 /// later. That includes the last commit, unless a crash came just after it and took the journal's
 /// note that it was synced.
 ///
-/// A new file has a journal of 8 MiB, with which a commit takes one sync. A file of a release before
-/// 0.1.7 keeps its format, and takes two syncs.
+/// A new file has a journal of 8 MiB, with which a commit takes one sync. A file of a release
+/// before 0.1.7 keeps its format, and takes two syncs.
 ///
 /// Dropping the storage blocks the thread until the running writes are done and the file is
 /// closed. It needs no runtime.

@@ -210,8 +210,8 @@ async fn the_reply_follows_from_the_type() -> Result<(), Status> {
     assert_eq!(names.declared().await?.into_owned()?, Err(Missing));
     assert_eq!(names.whole().await?, 4);
     names.fallible().await?;
-    // Both methods return a `Result<u8, Missing>`. For compatibility with 0.1.2, the name of the
-    // return type decides whether an `Err` fails the call or is part of the reply.
+    // Both methods return a `Result<u8, Missing>`. The name of the return type decides whether an
+    // `Err` fails the call or is part of the reply.
     assert_eq!(names.fails().await.expect_err("fails").app_error(), Some(Missing));
     assert_eq!(names.outcome().await?.into_owned()?, Err(Missing));
     Ok(())
@@ -269,7 +269,7 @@ async fn a_trait_takes_the_same_functions() -> Result<(), Status> {
     Ok(())
 }
 
-/// Handlers whose error type a generated method cannot name. Release 0.1.2 accepts them.
+/// Handlers whose error type a generated method cannot name.
 #[expect(unreachable_pub, reason = "a public function may return a private error")]
 mod errors_without_a_name {
     use super::*;
