@@ -171,7 +171,6 @@ pub(crate) async fn on_real_sockets(version: Version) -> Result<Vec<u32>, Box<dy
 }
 
 pub(crate) async fn in_the_simulator(world: World, version: Version) {
-    world.strict();
     world.use_tokio().await;
     let nodes = world.cluster(3, move |node: &Node| BoxOffice::open(node, version)).await;
     let up_to = |most| millis(world.choose(most).into());

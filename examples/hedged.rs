@@ -231,7 +231,6 @@ mod tests {
     #[ignore = "slow"]
     fn the_story_holds() {
         check(0..10, |world: World| async move {
-            world.strict();
             let boot = |node: Node| async move {
                 let replica = Replica::default();
                 // The first node is the client.

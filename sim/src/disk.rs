@@ -7,7 +7,6 @@
 //! use chinwag_sim::{check, secs};
 //!
 //! check(0..3, |world| async move {
-//!     world.strict();
 //!     world.cluster(1, |_: &Node| Ok::<(), String>(())).await;
 //!     let mut log = world.disk(0).append("log").expect("opened");
 //!     log.write_all(b"safe").expect("written");
@@ -35,8 +34,8 @@
 //!
 //! # A slow sync
 //!
-//! In a [strict](crate::World::strict) world, a slow sync saves its data only when it returns. A
-//! power cut before that can lose the data, and loses all later changes of the disk.
+//! A slow sync saves its data only when it returns. A power cut before that can lose the data, and
+//! loses all later changes of the disk.
 //!
 //! The simulator cannot stop your code inside a call, so it waits at its next `await`. Therefore
 //! sync in [`Disk::unblock`], and treat the data as saved only after you have awaited that.

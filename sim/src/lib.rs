@@ -8,7 +8,8 @@
 //!
 //! | to | usually | for other cases |
 //! |---|---|---|
-//! | begin | [`strict`](World::strict), then `use_tokio` for tokio code | `preempt_tasks` finds races between tasks |
+//! | begin | `use_tokio`, for tokio code | `preempt_tasks` finds races between tasks |
+//! | break a rule on purpose | [`tolerate`](World::tolerate), with a [`Finding`] | |
 //! | check that the test tests something | [`must_reach`](World::must_reach), with a [point](chinwag::point) | |
 //! | lay out the network | [`name`](World::name) | [`regions`](World::regions), [`spare_hosts`](World::spare_hosts) |
 //! | cause faults | [`chaos`](World::chaos) | [`at`](World::at) and [`now_goes_wrong`](World::now_goes_wrong) cause a chosen one |
@@ -78,8 +79,8 @@ pub mod protocol;
 pub mod search;
 
 pub use check::{
-    Handles, Process, Supervisor, World, check, check_bytes, check_bytes_isolated, millis, secs,
-    step, step_back,
+    Finding, Handles, Process, Supervisor, World, check, check_bytes, check_bytes_isolated, millis,
+    secs, step, step_back,
 };
 /// The `chinwag` library, re-exported so that a test needs only this one dependency.
 pub use chinwag;

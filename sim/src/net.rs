@@ -13,7 +13,6 @@
 //! use tokio::io::{AsyncReadExt, AsyncWriteExt};
 //!
 //! check(0..2, |world| async move {
-//!     world.strict();
 //!     world.use_tokio().await;
 //!     let boot = |_: Node| async {
 //!         let listener = TcpListener::bind("0.0.0.0:80").await?;
@@ -49,8 +48,7 @@
 //! A lost segment is sent again after 200 ms. Each further loss doubles that wait, up to 1.6 s.
 //! Under chaos, and under the faults that a story schedules, each transmission is as likely to
 //! be lost as a datagram. In swarms, plans, tapes and on the command line, a lost segment instead
-//! needs 1 to 4 retransmissions, with equal odds. The same holds in the replay of a shrunk run
-//! whose token lacks a version suffix such as `.v2`.
+//! needs 1 to 4 retransmissions, with equal odds.
 //!
 //! Streams close as on Linux. The stream of a killed process ends cleanly. A socket sends a reset
 //! if it is closed with unread input, or was never accepted. The reset arrives after the bytes that

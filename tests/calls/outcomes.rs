@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use chinwag::server::{CallInfo, Interceptor, Role};
 use chinwag::{Outgoing, service};
+use chinwag_sim::Finding;
 use chinwag_tests::life::lock;
 
 use super::*;
@@ -65,6 +66,7 @@ fn a_stream_that_is_read_to_its_end_has_its_handlers_result() {
 #[test]
 fn a_panic_is_internal_at_the_handlers_node_too() {
     check(0..1, |world| async move {
+        world.tolerate(Finding::Panic);
         let nodes = world.cluster(2, |node: &Node| node.add_service(Rows)).await;
         let ends = Ends::default();
         nodes[0].add_interceptor(Role::Inbound, ends.clone());

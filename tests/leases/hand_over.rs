@@ -48,7 +48,6 @@ fn a_slow_load_spoils_no_later_lease_of_a_slot_that_moves_away_and_back() {
 #[ignore = "slow"]
 fn nothing_is_lost_at_a_join_or_a_leave() {
     check(seeds!(quick: 1, whole: 4), |world| async move {
-        world.strict();
         world.spare_hosts(1);
         let mut caller = Caller::new(&world, 3).await;
         world.start(3).await;
@@ -66,7 +65,6 @@ fn nothing_is_lost_at_a_join_or_a_leave() {
 #[ignore = "slow"]
 fn nothing_is_lost_while_several_nodes_join_and_leave_at_once() {
     check(seeds!(quick: 1, whole: 8), |world| async move {
-        world.strict();
         world.spare_hosts(3);
         let mut caller = Caller::new(&world, 5).await;
         world.now_goes_wrong().delay(millis(world.choose(20).into()), millis(5));
@@ -88,7 +86,6 @@ fn nothing_is_lost_while_several_nodes_join_and_leave_at_once() {
 #[ignore = "slow"]
 fn nothing_is_lost_in_a_rolling_restart_of_the_voters() {
     check(seeds!(quick: 1, whole: 6), |world| async move {
-        world.strict();
         let mut caller = Caller::new(&world, 3).await;
         for host in 0..3 {
             world.now_goes_wrong().leave(host);
@@ -108,7 +105,6 @@ fn nothing_is_lost_in_a_rolling_restart_of_the_voters() {
 #[ignore = "slow"]
 fn a_slot_returns_with_its_state_if_the_next_owner_reaches_no_majority() {
     check(seeds!(quick: 1, whole: 3), |world| async move {
-        world.strict();
         world.spare_hosts(1);
         let mut caller = Caller::new(&world, 3).await;
         world.now_goes_wrong().partition([3], [1, 2]);
@@ -151,7 +147,6 @@ fn a_member_that_reaches_no_majority_gives_its_slots_away_with_their_state() {
 
     let seeds = seeds!(quick: 1, whole: 6);
     check_cases(seeds, &cases, |world, Setup { host, voters, others }| async move {
-        world.strict();
         let mut caller = Caller::new(&world, 5).await;
         world.run_for(millis(world.choose(500).into())).await;
         world.now_goes_wrong().partition([host], voters.iter().copied());
@@ -168,7 +163,6 @@ fn a_member_that_reaches_no_majority_gives_its_slots_away_with_their_state() {
 #[ignore = "slow"]
 fn a_call_waits_out_a_killed_holder_and_fails_without_a_majority() {
     check(0..1, |world| async move {
-        world.strict();
         let caller = Caller::new(&world, 3).await;
         let slots = caller.slots(0);
         let survives = |key: usize| slots.holder(slots.slot_of(key.to_string())) != Some(3.into());

@@ -10,7 +10,7 @@ use chinwag::server::Methods;
 use chinwag::{Builder, Client, ClusterExtension, Config, Consistency, Node};
 use chinwag_leases::{Lease, Leases, Slots};
 use chinwag_share::{Registry, RegistryExtension, Topics, TopicsExtension};
-use chinwag_sim::World;
+use chinwag_sim::{Process, Supervisor, World};
 use chinwag_store::operator::{Describe, Operator};
 use chinwag_store::{Bytes, Keyspace, MemoryStorage, RedbStorage, Storage, Store, StoreExtension};
 use chinwag_tokio::Tokio;
@@ -91,5 +91,7 @@ fn simulator(world: &World, result: Result<(), u8>) {
     is_send_and_sync(world.cluster(1, move |_| result));
     is_send_and_sync(world.cluster_with(1, Config::lan(), |it, _| it, move |_| result));
     is_send_and_sync(world.cluster_of(1, move |_| ready(result)));
-    is_send_and_sync(world.programs(1, move |_| ready(result)));
+    is_send_and_sync(
+        world.processes(1, Supervisor::default(), move |_: Process<()>| ready(result)),
+    );
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use chinwag::error::RunError;
 use chinwag::monitoring::Health;
 use chinwag::{Node, NodeRuntime};
-use chinwag_sim::{check, secs};
+use chinwag_sim::{Finding, check, secs};
 use chinwag_tests::life::Error;
 use chinwag_tests::log::Log;
 use futures_util::future::join;
@@ -35,6 +35,7 @@ async fn run_with(
 #[test]
 fn an_error_or_a_panic_of_a_critical_task_ends_the_run_with_a_leave() {
     check(0..1, |world| async move {
+        world.tolerate(Finding::Panic);
         let log = Log::warnings();
         let nodes = bare(&world, 3).await;
         let failed = run_with(&nodes[0], fail_after(1), world.run_for(secs(60))).await;

@@ -1,4 +1,4 @@
-//! Runs a part of chinwag in supervised processes, under the chaos of a strict world.
+//! Runs a part of chinwag in supervised processes, under chaos.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -31,7 +31,6 @@ pub async fn run<F: Future<Output = Failure> + Send + 'static>(
     time: Duration,
     part: impl Fn(Node) -> F + Send + Sync + 'static,
 ) {
-    world.strict();
     world.name("all", 0..hosts);
     world.chaos(Chaos::lasting(time));
     let own = world.clone();

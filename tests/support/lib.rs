@@ -11,6 +11,7 @@ pub mod keys;
 pub mod life;
 pub mod log;
 pub mod output;
+pub mod programs;
 pub mod reports;
 pub mod timed_disk;
 pub mod twice;

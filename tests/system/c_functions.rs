@@ -7,7 +7,7 @@ use std::ptr::null_mut;
 use std::sync::Mutex;
 use std::time::{Duration, UNIX_EPOCH};
 
-use chinwag_sim::{check, millis, secs, step};
+use chinwag_sim::{Finding, check, millis, secs, step};
 use chinwag_tests::output::assert_warns;
 use chinwag_tests::reports::nothing;
 
@@ -52,7 +52,8 @@ fn entropy_follows_the_seed() {
     assert_ne!(entropy(16), entropy(16));
     let drawn = Mutex::new(BTreeSet::new());
     for _ in 0..2 {
-        check(0..3, async |_| {
+        check(0..3, async |world| {
+            world.tolerate(Finding::NoHosts);
             drawn.lock().unwrap().insert(entropy(16));
             assert_eq!(entropy(257), None);
         });
@@ -63,7 +64,8 @@ fn entropy_follows_the_seed() {
 #[test]
 fn a_forked_child_of_a_run_can_exit() {
     let test = || {
-        check(0..1, async |_| {
+        check(0..1, async |world| {
+            world.tolerate(Finding::NoHosts);
             let mut status = -1;
             // SAFETY: The child only exits, and `status` is valid for writes.
             unsafe {

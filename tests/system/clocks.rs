@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use chinwag::Node;
 use chinwag_sim::base::clock::WALL_START;
-use chinwag_sim::{check, check_bytes, millis, secs, step};
+use chinwag_sim::{Finding, World, check, check_bytes, millis, secs, step};
 use chinwag_tests::reports::{assert_found_and_replayed, nothing};
 
 pub(super) async fn on<T: Send + 'static>(
@@ -74,7 +74,8 @@ fn a_sleep_or_a_busy_loop_moves_its_hosts_clock_which_never_goes_back() {
 
 #[test]
 fn a_timed_wait_expires_after_its_time_or_is_ended_by_another_thread() {
-    check(0..1, |_| async {
+    check(0..1, |world| async move {
+        world.tolerate(Finding::NoHosts);
         let (start, mutex) = (Instant::now(), Mutex::new(()));
         let waited =
             Condvar::new().wait_timeout_while(mutex.lock().unwrap(), millis(20), |()| true);
@@ -98,7 +99,10 @@ fn threads_outside_a_run_keep_the_real_clocks() {
         thread::sleep(millis(2));
         start.elapsed() > millis(2) && wall() > secs(365 * 86_400)
     };
-    let story = |_| async move { assert!(!is_real() && thread::spawn(is_real).join().unwrap()) };
+    let story = |world: World| async move {
+        world.tolerate(Finding::NoHosts);
+        assert!(!is_real() && thread::spawn(is_real).join().unwrap());
+    };
     check(0..1, story);
     check_bytes(&[], story);
     assert!(is_real());

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{LazyLock, Mutex};
 use std::thread;
 
-use chinwag_sim::{World, check, check_bytes_isolated, millis, secs};
+use chinwag_sim::{Finding, World, check, check_bytes_isolated, millis, secs};
 use chinwag_tests::reports::{assert_found_and_replayed, assert_says, nothing, report};
 
 /// Returns a number that depends on the keys of a new map.
@@ -25,7 +25,8 @@ async fn trace(world: &World, number: u64) {
 fn a_run_has_the_keys_of_its_seed_and_other_threads_have_random_ones() {
     let (inside, outside) = (Mutex::new(BTreeSet::new()), Mutex::new(Vec::new()));
     for _ in 0..2 {
-        check(0..8, async |_| {
+        check(0..8, async |world| {
+            world.tolerate(Finding::NoHosts);
             inside.lock().unwrap().insert(hash());
             outside.lock().unwrap().push(thread::spawn(hash).join().unwrap());
         });
@@ -66,7 +67,7 @@ fn the_bytes_that_give_the_seed_are_still_the_first_choices() {
 /// Shrinking removes the fault and all random choices, but must keep the hash order.
 #[test]
 fn a_bug_that_depends_on_hash_order_is_found_shrunk_and_replayed() {
-    let parts = ["the order is [\"index\"", ".none.calm-network-tasks-splits-nodes-story "];
+    let parts = ["the order is [\"index\"", ".none.calm-network-tasks-splits-nodes-story.v4 "];
     assert_found_and_replayed(0..50, &parts, |world| async move {
         world.cluster(2, nothing).await;
         world.now_goes_wrong().loss(0.1);

@@ -39,7 +39,6 @@ impl Hints {
 #[ignore = "slow"]
 fn each_side_of_a_partition_has_a_leader_and_the_whole_has_one() {
     check(0..20, |world: World| async move {
-        world.strict();
         let (_, hints) = Hints::start(&world, 5).await;
         world.run_for(secs(10)).await;
         assert_eq!(hints.of_all(2..=5), [Some(2); 4], "the lowest of those that run it");
@@ -59,7 +58,6 @@ fn each_side_of_a_partition_has_a_leader_and_the_whole_has_one() {
 #[ignore = "slow"]
 fn a_leader_that_crashes_is_followed_by_the_next_and_comes_back() {
     check(0..20, |world: World| async move {
-        world.strict();
         let (_, hints) = Hints::start(&world, 4).await;
         world.run_for(secs(10)).await;
         world.now_goes_wrong().lasting(secs(60)).crash(1);
@@ -74,7 +72,6 @@ fn a_leader_that_crashes_is_followed_by_the_next_and_comes_back() {
 #[test]
 fn it_ends_with_its_handle_and_with_a_leave() {
     check(0..5, |world: World| async move {
-        world.strict();
         let (nodes, hints) = Hints::start(&world, 4).await;
         world.run_for(secs(10)).await;
         drop(hints.0.take(1).expect("it runs"));

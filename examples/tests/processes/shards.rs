@@ -25,7 +25,6 @@ fn value_of(key: u32) -> Vec<u8> {
 #[ignore = "slow"]
 fn keys_survive_the_death_of_each_node_in_turn() {
     check(0..4, |world: World| async move {
-        world.strict();
         let boot = |node: Node| async move { Cache::start(&node) };
         let (_, caches) = world.cluster_of(4, boot).await;
         world.run_for(secs(10)).await;
@@ -54,7 +53,6 @@ fn keys_survive_the_death_of_each_node_in_turn() {
 #[test]
 fn all_stop_at_once_in_seconds() {
     check(0..8, |world: World| async move {
-        world.strict();
         let boot = |node: Node| async move { Cache::start(&node) };
         let (nodes, caches) = world.cluster_of(3, boot).await;
         drop(nodes);

@@ -89,7 +89,6 @@ pub(crate) async fn no_acknowledged_entry_is_lost(
     durability: Durability,
     crashes: &[HostFault],
 ) {
-    world.strict();
     let own = world.clone();
     let boot = move |node: &Node| -> Result<(), Box<dyn std::error::Error>> {
         let log = Log::open(&own.disk_of(node), durability)?;

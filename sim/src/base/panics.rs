@@ -32,7 +32,6 @@ thread_local! {
     static IS_QUIET: Cell<bool> = const { Cell::new(false) };
     static LAST: RefCell<Option<Panic>> = const { RefCell::new(None) };
     static MISUSE: RefCell<Option<Panic>> = const { RefCell::new(None) };
-    static HIDDEN: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 /// A panic: its message, and its file, line and column if they are known.
@@ -108,11 +107,6 @@ pub(crate) fn inherit_quietness() -> impl Fn() {
     move || IS_QUIET.set(is_quiet)
 }
 
-/// Takes the message of the first panic that [`quietly`] has suppressed since the last call.
-pub(crate) fn take_hidden() -> Option<String> {
-    HIDDEN.take()
-}
-
 /// Installs the panic hook that records each panic for its thread, unless it is installed.
 #[expect(
     clippy::disallowed_methods,
@@ -134,8 +128,6 @@ fn watch() {
             // this message is the only output.
             if !IS_QUIET.get() || before.is_some() {
                 shown(panic);
-            } else {
-                HIDDEN.with_borrow_mut(|first| _ = first.get_or_insert_with(|| panic.to_string()));
             }
         }));
     });

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::outcome::{Partitions, StoryOutcome};
+use crate::checker::finding::Finding;
 use crate::fault::FaultKind;
 use crate::node::Terminations;
 
@@ -20,8 +21,9 @@ pub(super) struct Coverage {
     /// The count of each point that some seed has reached.
     points: BTreeMap<&'static str, Count>,
     demanded_points: BTreeSet<String>,
-    pub(super) is_strict: bool,
-    pub(super) has_spawned: bool,
+    /// Whether some seed does not tolerate [`Finding::NoHosts`].
+    needs_hosts: bool,
+    has_spawned: bool,
     pub(super) partitions: Partitions,
 }
 
@@ -41,9 +43,14 @@ impl Count {
 
 impl Coverage {
     pub(super) fn add(&mut self, outcome: &StoryOutcome) {
-        self.is_strict |= outcome.is_strict;
+        self.needs_hosts |= !outcome.tolerated.contains(&Finding::NoHosts);
         self.has_spawned |= outcome.has_spawned;
-        self.partitions.merge(outcome.partitions);
+
+        if outcome.tolerated.contains(&Finding::EmptyPartition) {
+            self.partitions.merge(outcome.partitions.without_empty());
+        } else {
+            self.partitions.merge(outcome.partitions);
+        }
 
         for (&kind, &faults) in &outcome.begun {
             self.kinds.entry(kind).or_default().add_seed(faults);
@@ -57,6 +64,11 @@ impl Coverage {
         for (host, terminations) in outcome.terminations.iter().enumerate() {
             *self.terminations.entry(host).or_default() += *terminations;
         }
+    }
+
+    /// Returns whether the story should have started a host or spawned a task, and no seed has.
+    pub(super) const fn lacks_hosts(&self) -> bool {
+        self.needs_hosts && !self.has_spawned
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -84,9 +96,6 @@ impl Coverage {
         for kind in FaultKind::all() {
             write!(f, "\n  {:<16}", format!("{kind:?}"))?;
             match self.kinds.get(&kind) {
-                None if kind.needs_strict() && !self.is_strict => {
-                    f.write_str("  not tested: needs `World::strict`")?;
-                }
                 None => f.write_str("  not tested: left out")?,
                 Some(Count { times: 0, .. }) => f.write_str("  not tested: never happened")?,
                 Some(Count { times, seeds }) => write!(f, "{times:>8}{seeds:>8}")?,

@@ -40,7 +40,6 @@ impl World {
     /// use chinwag_sim::{check, millis};
     ///
     /// check(0..1, |world| async move {
-    ///     world.strict();
     ///     world.regions(
     ///         &[("eu", &[0, 1]), ("us", &[2, 3]), ("ap", &[4])],
     ///         &[("eu", "us", millis(80)), ("us", "ap", millis(120)), ("eu", "ap", millis(200))],

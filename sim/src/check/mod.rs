@@ -12,7 +12,6 @@
 //! }
 //!
 //! check(0..3, |world| async move {
-//!     world.strict();
 //!     world.chaos(Chaos::lasting(secs(30)));
 //!     world.processes(3, Supervisor::restarting_after(secs(1)), run).await;
 //!     world.run_for(secs(30)).await; // invariants hold at every step
@@ -48,16 +47,14 @@
 //! | `nodes` | early wake-ups, the order of events after a pause, whether a crash is a power cut, the time of a sync, and the data that a disk loses |
 //! | `story` | the results of the test's own calls of `world.choose` |
 //!
-//! A token is `SEED[.FAULTS[.calm-KINDS]][.VERSION]`. `FAULTS` is `none`, `all`, or the numbers of
-//! the faults that shrinking has kept. A story's faults are numbered in order, and random ones from
-//! 1000. In `0-3h2w1`, fault 3 is halved twice and has its weaker form 1. `KINDS` are the sources
-//! of randomness that are off: `network`, `tasks`, `splits`, `nodes` and `story`.
+//! A token is a bare seed such as `17`, which repeats the whole run of that seed. A shrunk run has
+//! the token `SEED.FAULTS[.calm-KINDS].v4`. `FAULTS` is `none`, `all`, or the numbers of the faults
+//! that shrinking has kept. A story's faults are numbered in order, and random ones from 1000. In
+//! `0-3h2w1`, fault 3 is halved twice and has its weaker form 1. `KINDS` are the sources of
+//! randomness that are off: `network`, `tasks`, `splits`, `nodes` and `story`.
 //!
-//! | version | printed for | a token without it |
-//! |---|---|---|
-//! | `v4` | a run under strict chaos, or one whose story yields without tokio | has the faults of 0.1.10 at most, and each such yield lasts until the next event |
-//! | `v3` | a run under the strict chaos of 0.1.10 | draws the faults of 0.1.9, even if it is a bare seed |
-//! | `v2` | another run in which the story's own faults lose packets | gives the losses of 0.1.4, unless it is a bare seed |
+//! A token repeats a run only on the code that has printed it. `17.v4` is the same as `17`. A token
+//! that ends in `.v2` or `.v3` is refused, and so is a shrunk one without `.v4`.
 
 mod at;
 mod attacker;
@@ -65,20 +62,21 @@ mod chaos;
 mod coverage;
 mod handles;
 mod hosts;
+mod names;
 mod outcome;
 mod points;
 mod processes;
-mod programs;
 mod report;
 mod seeds;
 mod shrink;
 mod slow_seed;
 mod starts;
 mod story;
-mod strict;
 mod token;
+mod tolerate;
 mod world;
 
+pub use crate::checker::finding::Finding;
 pub use crate::node::{Captured, Moment, Supervisor};
 pub use at::{At, ClockChange, step, step_back};
 pub use handles::Handles;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::token::{Token, Version};
 use crate::base::trace::TraceHash;
 use crate::base::trace::record::Record;
 use crate::checker::Violation;
+use crate::checker::finding::Finding;
 use crate::fault::{Concern, Fault, FaultKind, Scheduled};
 use crate::node::Terminations;
 
@@ -93,6 +93,11 @@ impl Partitions {
         self.has_real |= other.has_real;
     }
 
+    /// Returns these partitions without those that have an empty side.
+    pub(super) const fn without_empty(self) -> Self {
+        Self { has_empty: false, ..self }
+    }
+
     /// Returns whether there are partitions, and each has an empty side.
     pub(super) const fn are_all_empty(self) -> bool {
         self.has_empty && !self.has_real
@@ -110,13 +115,11 @@ pub(super) struct StoryOutcome {
     pub(super) faults: BTreeMap<usize, Scheduled>,
     /// The numbers of the random ones among them that have not begun.
     pub(super) unused: BTreeSet<usize>,
-    pub(super) is_strict: bool,
+    pub(super) tolerated: BTreeSet<Finding>,
     /// Whether a host was started, or a task spawned.
     pub(super) has_spawned: bool,
     /// The partitions that the story has scheduled itself.
     pub(super) partitions: Partitions,
-    /// Whether the story has yielded, and time has stood still for it.
-    pub(super) has_free_yield: bool,
     /// The records of the run, or none if it was not traced.
     pub(super) trace: Vec<Record>,
     /// The last lines of the run's log.
@@ -135,27 +138,4 @@ pub(super) struct StoryOutcome {
     pub(super) points: BTreeMap<&'static str, u64>,
     /// The points that some seed of the test must reach.
     pub(super) demanded_points: BTreeSet<String>,
-}
-
-impl StoryOutcome {
-    /// Returns `token`, which has given this run, with the lowest version that gives it too.
-    pub(super) fn with_lowest_version(&self, token: &Token) -> Token {
-        let has_strict_chaos = self.is_strict && !self.begun.is_empty();
-        let needed = if has_strict_chaos || self.has_free_yield {
-            Version::V4
-        } else if self.has_own_loss() {
-            Version::V2
-        } else {
-            Version::V1
-        };
-        Token { version: needed.min(token.version), ..token.clone() }
-    }
-
-    /// Returns whether a fault that the test has scheduled itself loses packets.
-    fn has_own_loss(&self) -> bool {
-        self.faults.range(..SWARM_FIRST).any(|(_, own)| match own.timed.fault {
-            Fault::Link { quality, .. } => quality.loss > 0 || quality.burst.is_some(),
-            _ => false,
-        })
-    }
 }

@@ -19,7 +19,6 @@ impl World {
     /// }
     ///
     /// check(0..3, |world| async move {
-    ///     world.strict();
     ///     world.must_reach("the disk is empty");
     ///     world.processes(1, Supervisor::default(), run).await;
     /// });

@@ -49,7 +49,8 @@ impl World {
     /// - The story ends while a program still fails to start, 10 s or more after [`World::calm`].
     ///   An error in its first 2 s counts as that, even if it was ready. This is not checked if a
     ///   fault has outlasted or followed the calm, or the story has stopped a process since.
-    /// - A [strict](World::strict) world finds a crash loop, or a shutdown that fails.
+    /// - A program is in a [crash loop](crate::Finding::CrashLoop), or its
+    ///   [shutdown](crate::Finding::Shutdown) fails.
     pub async fn processes<T, E, F>(
         &self,
         count: usize,
@@ -85,7 +86,7 @@ impl World {
 
         let returned = handles.clone();
         let has_returned = Arc::new(move |host| returned.has(host));
-        let startup = Startup::Program { program, has_returned, supervisor: Some(supervisor) };
+        let startup = Startup::Program { program, has_returned, supervisor };
         self.create_hosts(ClusterOrder { count, config: Config::lan(), startup }).await;
 
         let was_ready = |host| self.engine().state().host_state(host).last_ready_process.is_some();

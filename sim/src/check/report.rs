@@ -167,9 +167,8 @@ impl Test {
         lines_of(&mut text, outcome);
         causes_of(&mut text, &input.token, outcome, shrunk.map(|shrunk| &shrunk.needed));
 
-        let token = outcome.with_lowest_version(&input.token);
         // `--nocapture` shows the message of a replay that passes, which the harness would hide.
-        let replay = self.command(&format!("SIM_REPLAY={}", token.text()), "--nocapture");
+        let replay = self.command(&format!("SIM_REPLAY={}", input.token.text()), "--nocapture");
         writeln!(text, "  repeat it with: {replay}").expect(TAKES_ALL);
 
         let note = match shrunk {

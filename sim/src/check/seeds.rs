@@ -2,7 +2,6 @@
 
 use std::future::Future;
 use std::ops::{ControlFlow, Range};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,15 +13,16 @@ use super::outcome::{Failed, StoryOutcome};
 use super::report::{Test, say};
 use super::shrink::shrink;
 use super::story::{BoxedStory, RunInput, run_story, run_story_here, run_story_with};
-use super::token::{Token, Version};
+use super::token::Token;
 use super::world::World;
 use crate::base::choices::Bytes;
-use crate::base::panics::{quietly, take_hidden};
+use crate::base::panics::quietly;
 use crate::base::pool::{self, isolated, lock};
 use crate::base::progress::Progress;
 use crate::base::repeat::{Twice, parse_seeds};
 use crate::base::system::overrides;
 use crate::base::trace::TraceHash;
+use crate::checker::finding::Finding;
 
 /// The number of reruns of a failing seed that must give the same trace and the same failure before
 /// the seed is shrunk.
@@ -58,9 +58,9 @@ const REPORTED_RUN_BEGINS: &str = "the reported run begins here";
 ///
 /// # Panics
 /// If a seed fails: an invariant is violated, or the story panics, waits for ever, or depends on
-/// something other than its seed. Also if no seed reaches a point of [`World::must_reach`], if a
-/// [strict](World::strict) story tests nothing, if `seeds` is empty, or if an environment variable
-/// is invalid.
+/// something other than its seed. Also if no seed reaches a point of [`World::must_reach`], if the
+/// story has a [`Finding`] that it does not tolerate, if `seeds` is empty, or if an environment
+/// variable is invalid.
 ///
 /// On Unix, a call of `std::process::exit` in the story or on a host aborts the test binary. The
 /// message names the host.
@@ -75,9 +75,7 @@ where
 fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
     let test = Test::here();
     if let Some(token) = variable("SIM_REPLAY") {
-        let token = Token::parse(&token).unwrap_or_else(|| {
-            panic!("SIM_REPLAY={token} is no token: 17, 17.v4, 17.0-3 or 17.0h2-3.calm-tasks")
-        });
+        let token = Token::parse(&token).unwrap_or_else(|why| panic!("SIM_REPLAY={token} {why}"));
         test.notify(&format!("SIM_REPLAY replaces the seeds {seeds:?} with one run"));
         return replay(&test, &RunInput { token, traces: true }, story);
     }
@@ -131,19 +129,19 @@ fn check_coverage(test: &Test, seeds: &Range<u64>, coverage: &Coverage, are_fewe
         test.warn_of_all_runs(&warning);
     }
 
-    if coverage.is_strict && !coverage.has_spawned {
+    if coverage.lacks_hosts() {
         return test.report_all_runs(&format!(
             "none of the seeds {seeds:?} starts a host or spawns a task\n  Look for a missing \
-             `.await` after `World::processes` or `World::cluster`. A story that needs no host \
-             needs no `World::strict`."
+             `.await` after `World::processes` or `World::cluster`.{}",
+            Finding::NoHosts.advice()
         ));
     }
 
     // One run proves no mistake, because a story may draw its sides at random.
     if coverage.partitions.are_all_empty() {
         let finding = format!("each partition of the seeds {seeds:?} has an empty side");
-        if coverage.is_strict && !are_fewer {
-            return test.report_all_runs(&finding);
+        if !are_fewer {
+            return test.report_all_runs(&(finding + &Finding::EmptyPartition.advice()));
         }
         test.warn_of_all_runs(&finding);
     }
@@ -180,7 +178,6 @@ fn replay(test: &Test, input: &RunInput, story: &BoxedStory<'_>) {
     say(REPORTED_RUN_BEGINS);
     let outcome = isolated(|| run_story(input, story));
     test.warn(input.token.seed, &outcome);
-    let lacks_faults = outcome.is_strict && input.token.version < Version::V4;
 
     // The silent run is reported too, if only it has failed.
     for outcome in [Some(outcome), first].iter().flatten() {
@@ -189,9 +186,6 @@ fn replay(test: &Test, input: &RunInput, story: &BoxedStory<'_>) {
         }
     }
 
-    if lacks_faults {
-        test.notify("only a token that ends in `.v4` draws all faults of a strict world");
-    }
     test.notify(&format!(
         "{} did not fail. If the code is unchanged, look for state that differs between processes, \
          such as the order of a map with foldhash (hashbrown's default) or ahash.",
@@ -251,9 +245,9 @@ fn has_parted(runs: &[StoryOutcome]) -> bool {
 }
 
 /// Runs the test function `story` once, and reads every random choice from `bytes`
-/// ([`choices::Bytes`](crate::base::choices::Bytes)). After their end, each choice is "no fault".
-/// Use it as the body of a fuzz target for your services (`docs/fuzzing.md`): a coverage-guided
-/// fuzzer finds schedules that seeds reach only by luck.
+/// ([`Bytes`]). After their end, each choice is "no fault". Use it as the body of a fuzz target for
+/// your services (`docs/fuzzing.md`): a coverage-guided fuzzer finds schedules that seeds reach
+/// only by luck.
 ///
 /// The first eight bytes also give [`World::seed`], which decides `rand`, the order of hash maps
 /// and that of `select!`. An empty input has the seed 0.
@@ -292,22 +286,12 @@ fn check_input<S: Future<Output = ()>>(test: &Test, bytes: &[u8], story: impl Fn
 
     // A fuzzer aborts at the first panic that it sees, so hide panics until the timeline is
     // written.
-    take_hidden();
     let outcome = quietly(|| run_story_with(&input, Box::new(Bytes::new(bytes)), story));
     test.warn_of_input(&outcome);
 
-    let fail = |what: &str, text: &dyn std::fmt::Display| {
-        let left = test.leave_input(bytes, &outcome, what);
-        panic!("{text}\n    {}\n  {left}", outcome.lines.join("\n    "));
-    };
-    match (&outcome.failed, take_hidden()) {
-        (Some(failed), _) => fail(failed.violation.oracle, failed),
-        // A panic that was caught, as in a handler, fails only a strict run. Raise it again so
-        // that a fuzzer still sees it.
-        (None, Some(panic)) if !outcome.is_strict => {
-            _ = catch_unwind(AssertUnwindSafe(|| fail("panic", &panic)));
-        }
-        (None, _) => {}
+    if let Some(failed) = &outcome.failed {
+        let left = test.leave_input(bytes, &outcome, failed.violation.oracle);
+        panic!("{failed}\n    {}\n  {left}", outcome.lines.join("\n    "));
     }
 }
 
@@ -339,7 +323,6 @@ fn run_seeds(
         test.warn(seed, &outcome);
         lock(&coverage).add(&outcome);
 
-        let token = outcome.with_lowest_version(&Token::of(seed));
         let failed = match outcome.failed {
             None if twice.holds(seed - seeds.start) => {
                 run_again(outcome.hash, outcome.ended_at, run)
@@ -349,7 +332,7 @@ fn run_seeds(
         progress.done(done.fetch_add(1, Ordering::Relaxed) + 1);
 
         let Some(failed) = failed else { return ControlFlow::Continue(()) };
-        lock(&failing).push((token, failed));
+        lock(&failing).push((Token::of(seed), failed));
         ControlFlow::Break(())
     });
     progress.end();

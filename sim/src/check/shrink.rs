@@ -62,7 +62,7 @@ impl Needed {
 pub(super) fn shrink(input: &RunInput, story: &BoxedStory<'_>) -> Shrunk {
     let mut limit = TimeLimit::start();
     let outcome = run_story(input, story);
-    let original = outcome.with_lowest_version(&input.token);
+    let original = input.token.clone();
 
     // A candidate counts only if it fails at the same assertion or oracle.
     let what = outcome.failed.map(Failed::what);

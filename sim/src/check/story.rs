@@ -18,7 +18,7 @@ use super::hosts::no_host;
 use super::outcome::{Failed, Partitions, SWARM_FIRST, StoryOutcome};
 use super::slow_seed;
 use super::starts::STARTS_WITHIN;
-use super::token::{Token, Version, Without};
+use super::token::{Token, Without};
 use super::world::{ClusterOrder, IfRunning, Look, Orders, Swarm, WAIT_MAX, World};
 use crate::base::choices::{Choices, Seeded};
 use crate::base::clock::nanos;
@@ -26,9 +26,10 @@ use crate::base::exits::NoExit;
 use crate::base::panics::{Panic, caught, inherit_quietness, take_last, take_tokio_misuse};
 use crate::base::pool::isolated;
 use crate::base::system::{self, overrides};
+use crate::checker::finding::Finding;
 use crate::checker::{Check, Violation, ensure};
 use crate::fault::swarm;
-use crate::fault::{Concern, Fault, Mistake, Plan, Rules, Scheduled};
+use crate::fault::{Concern, Fault, Mistake, Plan, Scheduled};
 use crate::node::bridge::{BLOCKS_MAX, EventLoop, TokioFailure, enter_ended_runtime};
 use crate::node::{Cluster, Setup, Unended, owner};
 
@@ -181,19 +182,11 @@ fn drop_world(world: &World, story_run: StoryRun<'_>) -> Result<(), Panic> {
     dropped.and(caught(|| drop(orders)))
 }
 
-fn rules(world: &World, version: Version) -> Rules {
-    match world.orders(|orders| orders.is_strict) {
-        false => Rules::Plain,
-        true if version < Version::V4 => Rules::StrictV3,
-        true => Rules::StrictV4,
-    }
-}
-
 /// Returns the outcome of a story that has ended before its world had hosts.
 fn passed_before(world: &World, tokio: Option<&EventLoop>) -> StoryOutcome {
     warnings::warn_of_late_calls(world);
     world.orders(|orders| StoryOutcome {
-        is_strict: orders.is_strict,
+        tolerated: orders.tolerated.clone(),
         has_spawned: tokio.is_some_and(EventLoop::has_spawned),
         warnings: std::mem::take(&mut orders.warnings),
         demanded_points: orders.demanded_points.clone(),
@@ -286,10 +279,10 @@ impl<'a> StoryRun<'a> {
 
         let mut cluster = Cluster::new(setup, Plan::default(), choices);
         let regions = world.orders(|orders| orders.regions.take()).unwrap_or_default();
+        let tolerated = world.orders(|orders| orders.tolerated.clone());
         cluster.engine.with(|state| {
             state.env.network.regions = regions;
-            state.env.rules = rules(world, input.token.version);
-            state.scheduler.story_yields.take_time = input.token.version < Version::V4;
+            state.diagnostics.tolerated = tolerated;
         });
         cluster.processes.spare_hosts = spare_hosts;
         cluster.oracles.views.allow_users();
@@ -524,11 +517,9 @@ impl<'a> StoryRun<'a> {
 
     /// Checks a fault that the story has scheduled itself, and adds it.
     fn add_own_fault(&mut self, fault: Scheduled) -> Check {
-        let hosts = self.cluster.setup.nodes;
-        if let Some(host) = self.find_missing_host(&fault.timed.fault) {
-            return Err(Violation { oracle: "test", detail: no_host(host, hosts) });
-        }
+        self.check_hosts_of(&fault.timed.fault)?;
 
+        let hosts = self.cluster.setup.nodes;
         let is_past = fault.timed.at < self.cluster.engine.now();
         if let Some(mistake) = Mistake::of(&fault.timed.fault, hosts) {
             self.world.warn(mistake, &fault, fault.timed.at);
@@ -541,20 +532,22 @@ impl<'a> StoryRun<'a> {
         Ok(())
     }
 
-    /// Returns a host of `fault` that does not exist, if that fails the test.
-    fn find_missing_host(&self, fault: &Fault) -> Option<u32> {
+    /// Fails if `fault` can have no effect, because it names a host that does not exist.
+    fn check_hosts_of(&self, fault: &Fault) -> Check {
+        let hosts = self.cluster.setup.nodes;
         let (from, to) = fault.sides();
-        let is_missing = |host: &u32| *host as usize >= self.cluster.setup.nodes;
+        let is_missing = |host: &u32| *host as usize >= hosts;
 
         if !fault.is_between_nodes() {
-            return from.into_iter().chain(to).filter(is_missing).max();
-        }
-        if !self.is_strict() {
-            return None;
+            let missing = from.into_iter().chain(to).filter(is_missing).max();
+            let Some(host) = missing else { return Ok(()) };
+            return Err(Violation { oracle: "test", detail: no_host(host, hosts) });
         }
 
         // A fault between nodes has an effect as long as one host of each side exists.
-        [from, to].into_iter().find_map(|side| side.into_iter().min().filter(is_missing))
+        let mut lowest = [from, to].into_iter().filter_map(|side| side.into_iter().min());
+        let Some(host) = lowest.find(is_missing) else { return Ok(()) };
+        self.cluster.judge().fail_unless_tolerated(Finding::EmptyPartition, &no_host(host, hosts))
     }
 
     /// Carries out the starts and restarts that the story has asked for.
@@ -624,20 +617,11 @@ impl<'a> StoryRun<'a> {
     fn update_look(&mut self) {
         let look = match self.cluster.survey().unconverged() {
             Some(reason) => Look::Wrong(reason),
-            None if self.is_strict() && self.cluster.judge().may_be_in_crash_loop() => {
-                Look::Unproven
-            }
+            None if self.world.tolerates(Finding::CrashLoop) => Look::Converged,
+            None if self.cluster.judge().may_be_in_crash_loop() => Look::Unproven,
             None => Look::Converged,
         };
         self.world.orders(|orders| orders.look = Some(look));
-    }
-
-    fn is_strict(&self) -> bool {
-        self.world.orders(|orders| orders.is_strict)
-    }
-
-    fn rules(&self) -> Rules {
-        self.cluster.engine.inner().state().env.rules
     }
 
     /// Warns of the test's own faults that have not begun.
@@ -670,10 +654,7 @@ impl<'a> StoryRun<'a> {
         self.numbers_in_cluster.insert(number, self.cluster.faults.next_number());
         match origin {
             Origin::Drawn => self.cluster.schedule_drawn(timed),
-            Origin::Story if self.input.token.version >= Version::V2 => {
-                self.cluster.schedule_with_exact_loss(timed);
-            }
-            Origin::Story => self.cluster.schedule(timed),
+            Origin::Story => self.cluster.schedule_own(timed),
         }
     }
 
@@ -735,13 +716,9 @@ impl<'a> StoryRun<'a> {
         let unused = drawn.filter(|(_, in_cluster)| !self.cluster.faults.has_begun(**in_cluster));
         StoryOutcome {
             failed,
-            is_strict: self.is_strict(),
+            tolerated: self.world.orders(|orders| orders.tolerated.clone()),
             has_spawned: self.cluster.engine.has_spawned(),
             partitions: self.partitions,
-            has_free_yield: self
-                .cluster
-                .engine
-                .with(|state| state.scheduler.story_yields.have_held_time),
             unused: unused.map(|(number, _)| *number).collect(),
             hash: self.cluster.engine.hash(),
             faults: std::mem::take(&mut self.faults),

@@ -148,40 +148,45 @@ pub(super) struct Token {
     pub(super) kept: Option<Vec<KeptFault>>,
     /// The sources of randomness that are switched off.
     pub(super) calm: Vec<Chance>,
-    pub(super) version: Version,
 }
 
-/// The rules by which a [`Token`] is turned into a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Version {
-    /// Packet loss that the test schedules causes the longer stream delays of a swarm, as in the
-    /// releases up to 0.1.4.
-    V1,
-    /// Such loss hits TCP segments with exactly the given odds. Chaos draws the kinds of 0.1.9. A
-    /// bare seed has this version.
-    V2,
-    /// Strict chaos also draws the kinds from `FaultAtPoint` on.
-    V3,
-    /// A strict world has the rules of `Rules::StrictV4`. A story's yields take no time.
-    V4,
+/// The reason why a text is no [`Token`]. Its message follows that text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum TokenError {
+    #[error("is no token: 17, 17.0-3.v4 or 17.0h2-3.calm-tasks.v4")]
+    Malformed,
+    #[error(
+        "ends in `.{suffix}`, whose rules this simulator does not have. Run the whole seed with \
+         SIM_REPLAY={seed}"
+    )]
+    OtherRules { suffix: &'static str, seed: u64 },
+    #[error(
+        "is a shrunk token without the suffix `.v4`, so it is cut short or has rules that this \
+         simulator does not have. Run the whole seed with SIM_REPLAY={seed}"
+    )]
+    NoSuffix { seed: u64 },
 }
 
 impl Token {
     /// Returns the token of the whole run of `seed`.
     pub(super) const fn of(seed: u64) -> Self {
-        Self { seed, kept: None, calm: Vec::new(), version: Version::V4 }
+        Self { seed, kept: None, calm: Vec::new() }
     }
 
-    /// Formats the token as `SEED`, `SEED.FAULTS` or `SEED.FAULTS.calm-KINDS`, and its version.
+    const fn is_shrunk(&self) -> bool {
+        self.kept.is_some() || !self.calm.is_empty()
+    }
+
+    /// Formats the token as `SEED`, `SEED.FAULTS.v4` or `SEED.FAULTS.calm-KINDS.v4`.
     pub(super) fn text(&self) -> String {
         let mut text = self.seed.to_string();
+        if !self.is_shrunk() {
+            return text;
+        }
+
         let kept =
             self.kept.as_ref().map(|kept| kept.iter().map(KeptFault::text).collect::<Vec<_>>());
-
         match kept {
-            // A bare seed is read as version 2.
-            None if self.calm.is_empty() && self.version < Version::V3 => return text,
-            None if self.calm.is_empty() => {}
             None => text += ".all",
             Some(kept) if kept.is_empty() => text += ".none",
             Some(kept) => text += &format!(".{}", kept.join("-")),
@@ -194,23 +199,27 @@ impl Token {
             }
         }
 
-        text + match self.version {
-            Version::V1 => "",
-            Version::V2 => ".v2",
-            Version::V3 => ".v3",
-            Version::V4 => ".v4",
+        text + ".v4"
+    }
+
+    pub(super) fn parse(text: &str) -> Result<Self, TokenError> {
+        let (run, suffix) = match text.rsplit_once('.') {
+            Some((run, suffix @ ("v2" | "v3" | "v4"))) => (run, Some(suffix)),
+            _ => (text, None),
+        };
+        let token = Self::parse_run(run).ok_or(TokenError::Malformed)?;
+
+        let seed = token.seed;
+        match suffix {
+            Some("v2") => Err(TokenError::OtherRules { suffix: "v2", seed }),
+            Some("v3") => Err(TokenError::OtherRules { suffix: "v3", seed }),
+            None if token.is_shrunk() => Err(TokenError::NoSuffix { seed }),
+            _ => Ok(token),
         }
     }
 
-    pub(super) fn parse(text: &str) -> Option<Self> {
-        let (text, version) = match text.rsplit_once('.') {
-            None => (text, Version::V2),
-            Some((rest, "v2")) => (rest, Version::V2),
-            Some((rest, "v3")) => (rest, Version::V3),
-            Some((rest, "v4")) => (rest, Version::V4),
-            Some(_) => (text, Version::V1),
-        };
-
+    /// Parses the part of a token before its suffix.
+    fn parse_run(text: &str) -> Option<Self> {
         let mut parts = text.split('.');
         let seed = parts.next()?.parse().ok()?;
         let kept = match parts.next() {
@@ -230,7 +239,7 @@ impl Token {
         if parts.next().is_some() {
             return None;
         }
-        Some(Self { seed, kept, calm, version })
+        Some(Self { seed, kept, calm })
     }
 }
 
@@ -245,27 +254,19 @@ mod tests {
         let half = KeptFault { number: 3, halvings: 2, weaker: vec![0, 12] };
         let texts = [
             ("42", None, vec![]),
-            ("42.none", Some(vec![]), vec![]),
-            ("42.4.v2", Some(vec![KeptFault::all_of(4)]), vec![]),
-            ("42.v3", None, vec![]),
-            ("42.v4", None, vec![]),
-            ("42.4.calm-tasks.v3", Some(vec![KeptFault::all_of(4)]), vec![Chance::Tasks]),
-            ("42.4", Some(vec![KeptFault::all_of(4)]), vec![]),
-            ("42.0-3h2w0w12", Some(vec![KeptFault::all_of(0), half]), vec![]),
-            ("42.all.calm-tasks", None, vec![Chance::Tasks]),
-            ("42.none.calm-network-story", Some(vec![]), vec![Chance::Network, Chance::Story]),
+            ("42.none.v4", Some(vec![]), vec![]),
+            ("42.4.v4", Some(vec![KeptFault::all_of(4)]), vec![]),
+            ("42.0-3h2w0w12.v4", Some(vec![KeptFault::all_of(0), half]), vec![]),
+            ("42.all.calm-tasks.v4", None, vec![Chance::Tasks]),
+            ("42.none.calm-network-story.v4", Some(vec![]), vec![Chance::Network, Chance::Story]),
         ];
         for (text, kept, calm) in texts {
-            let version = match text {
-                "42" | "42.4.v2" => Version::V2,
-                "42.v3" | "42.4.calm-tasks.v3" => Version::V3,
-                "42.v4" => Version::V4,
-                _ => Version::V1,
-            };
-            let token = Token { seed: 42, kept, calm, version };
+            let token = Token { seed: 42, kept, calm };
             assert_eq!(token.text(), text);
-            assert_eq!(Token::parse(text), Some(token));
+            assert_eq!(Token::parse(text), Ok(token));
         }
+        assert_eq!(Token::parse("42.v4"), Ok(Token::of(42)));
+
         for wrong in [
             "",
             "x",
@@ -280,7 +281,7 @@ mod tests {
             "1.none.calm-x",
             "1.2.calm-tasks.4",
         ] {
-            assert_eq!(Token::parse(wrong), None, "{wrong}");
+            assert_eq!(Token::parse(wrong), Err(TokenError::Malformed), "{wrong}");
         }
     }
 

@@ -18,6 +18,7 @@ use super::handles::Handles;
 use crate::base::choices::{Odds, Site};
 use crate::base::panics::raise;
 use crate::base::pool::lock;
+use crate::checker::finding::Finding;
 use crate::fault::{Chaos, Concern, Mistake, Scheduled};
 use crate::network::Regions;
 use crate::node::{Boot, Configure, Hook, Inner, Moment, Obstacle, Startup, Virtual, VirtualTimer};
@@ -28,14 +29,14 @@ pub(super) const LOOK_EVERY: Duration = Duration::from_millis(100);
 pub(super) const WAIT_MAX: Duration = secs(3_600);
 /// The longest time that a node may take to shut down, whatever it was doing.
 const ENDS_WITHIN: Duration = secs(2);
-/// The longest time for which a strict world waits to see whether a program fails again.
+/// The longest time for which the world waits to see whether a program fails again.
 const CRASH_LOOP_WATCHED_FOR: Duration = secs(60);
 /// The value of `Key::who` for the test's own random choices, which belong to no host.
 const STORY: u32 = u32::MAX;
 
-/// A test's function that starts a node or a program. It is boxed, so that the code around it is
-/// not compiled again for each test.
-pub(super) type Start<A, T> = Box<dyn Fn(A) -> BoxFuture<Result<T, String>> + Send + Sync>;
+/// A test's function that sets up a node. It is boxed, so that the code around it is not compiled
+/// again for each test.
+type Start<T> = Box<dyn Fn(Node) -> BoxFuture<Result<T, String>> + Send + Sync>;
 
 /// The wait for a cluster to form. It is boxed, so that only this crate compiles it.
 type Forming<'a> = Pin<Box<dyn Future<Output = Vec<Node>> + Send + Sync + 'a>>;
@@ -97,7 +98,7 @@ pub(super) struct Orders {
     pub(super) look: Option<Look>,
     pub(super) wants_tokio: bool,
     preempts_tasks: bool,
-    pub(super) is_strict: bool,
+    pub(super) tolerated: BTreeSet<Finding>,
     pub(super) demanded_points: BTreeSet<String>,
     pub(super) warnings: Vec<(Concern, String)>,
     /// The DNS names that the test has defined before the hosts exist.
@@ -279,7 +280,6 @@ impl World {
     /// }
     ///
     /// check(0..2, |world| async move {
-    ///     world.strict();
     ///     let boot = |node: Node| async move { node.add_extension(Name).await };
     ///     let (nodes, names) = world.cluster_of(3, boot).await;
     ///     assert_eq!(nodes.len(), 3);
@@ -320,7 +320,7 @@ impl World {
         E: Display,
         B: Future<Output = Result<T, E>> + Send + 'static,
     {
-        let boot: Start<Node, T> = Box::new(move |node| {
+        let boot: Start<T> = Box::new(move |node| {
             let booting = boot(node);
             Box::pin(async move { booting.await.map_err(|error| error.to_string()) })
         });
@@ -332,7 +332,7 @@ impl World {
         count: usize,
         config: Config,
         configure: Configure,
-        boot: Start<Node, T>,
+        boot: Start<T>,
     ) -> (Vec<Node>, Handles<T>) {
         let handles = Handles::new(self.clone());
         self.orders(|orders| orders.on_end = Some(handles.remover()));
@@ -435,7 +435,6 @@ impl World {
     /// use chinwag_sim::check::check;
     ///
     /// check(0..2, |world| async move {
-    ///     world.strict();
     ///     let nodes = world.cluster(3, |_: &Node| Ok::<(), AddServiceError>(())).await;
     ///     let seeds = nodes.iter().map(|node| node.advertised_addr().to_string());
     ///     let guest = Guest::builder(seeds).connect_on(world.runtime(0)).await;
@@ -630,11 +629,10 @@ pub struct Calm {
 
 impl Calm {
     /// Waits until every healthy node has a correct view of all others, and every running
-    /// [program](World::processes) has returned from its start. The test fails if that takes longer
-    /// than `time`.
+    /// [program](World::processes) is ready. The test fails if that takes longer than `time`.
     ///
-    /// If a program has just exited with an error, a [strict](World::strict) world uses up to a
-    /// minute of `time` to see whether it does so again.
+    /// If a program has just exited with an error, it uses up to a minute of `time` to see whether
+    /// the program does so again, unless the story tolerates a [crash loop](Finding::CrashLoop).
     pub async fn converges_within(self, time: Duration) {
         // Let the simulator take one step, in which it ends the faults.
         self.world.run_for(Duration::from_nanos(1)).await;

@@ -65,6 +65,7 @@ pub(crate) mod calm;
 #[cfg(feature = "lab")]
 pub mod clocks;
 pub mod deaths;
+pub(crate) mod finding;
 #[cfg(feature = "lab")]
 pub mod groups;
 mod identities;

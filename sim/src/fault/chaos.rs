@@ -22,8 +22,8 @@ const TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 ///
 /// One kind can hide the bugs of another. A restart or a change of the view, for example, can
 /// repair damaged state before the story sees it. So each chaos enables only some of the allowed
-/// kinds. In a [strict](crate::World::strict) world, it draws one probability for them: 10, 30, 50
-/// or 70 %. Kinds that need many tries get up to 20 percentage points more.
+/// kinds. It draws one probability for them: 10, 30, 50 or 70 %. Kinds that need many tries get up
+/// to 20 percentage points more.
 ///
 /// The following kinds have a fixed probability:
 ///
@@ -43,8 +43,6 @@ const TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// | 1 in 10 | `CrashAfterError` comes more often, and itself fails a write or a sync each time. |
 ///
 /// A chaos of three minutes or more may instead have [one long outage](FaultKind::LongSilence).
-///
-/// In a world that is not strict, the probability is 30, 50 or 70 %, and no draw concentrates.
 ///
 /// # When the faults come
 ///
@@ -101,10 +99,9 @@ impl Chaos {
     /// Leaves out `kinds`. To keep only a few, write `without(FaultKind::all()).with([..])`.
     ///
     /// Three more kinds crash hosts: [`FaultKind::MassCrash`], [`FaultKind::CrashInSend`] and
-    /// [`FaultKind::PowerOffInWrite`]. In a [strict](crate::World::strict) world, they kill only if
-    /// [`FaultKind::Kill`] is allowed, and cut the power only if [`FaultKind::PowerOff`] is. A kind
-    /// that can do neither is left out, unless [`Chaos::with`] names it. In other worlds, leave out
-    /// these kinds yourself.
+    /// [`FaultKind::PowerOffInWrite`]. They kill only if [`FaultKind::Kill`] is allowed, and cut
+    /// the power only if [`FaultKind::PowerOff`] is. A kind that can do neither is left out, unless
+    /// [`Chaos::with`] names it.
     pub fn without(mut self, kinds: impl IntoIterator<Item = FaultKind>) -> Self {
         for kind in kinds {
             self.kinds.remove(&kind);
@@ -132,26 +129,7 @@ impl Chaos {
     }
 }
 
-/// The rules by which a world draws faults, carries them out, and excuses failures.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Rules {
-    /// Those of a world that is not strict.
-    Plain,
-    /// Those of a strict world under a replay token up to version 3.
-    StrictV3,
-    /// Some draws concentrate, and tasks also stall at their start and during a shutdown. Crashes
-    /// come only in the allowed ways. Late starts and brief syncs excuse no suspicion.
-    StrictV4,
-}
-
-impl Rules {
-    pub(crate) fn are_strict(self) -> bool {
-        self > Self::Plain
-    }
-}
-
-/// A kind of fault that a [`Chaos`] can draw. Those from [`FaultKind::CutInSend`] on come only in a
-/// [strict](crate::World::strict) world.
+/// A kind of fault that a [`Chaos`] can draw.
 // The position of a kind is part of the keys of its random choices, so new kinds go last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
@@ -177,8 +155,8 @@ pub enum FaultKind {
     /// One host is paused or cut off for 20 s to 5 minutes, so that the others give up on it.
     /// Like every fault, it ends with the chaos at the latest.
     ///
-    /// In a strict world, half of the draws for three minutes or more have only one such fault,
-    /// for most of their time. It may also be a kill, if [`FaultKind::Kill`] is allowed.
+    /// Half of the draws for three minutes or more have only one such fault, for most of their
+    /// time. It may also be a kill, if [`FaultKind::Kill`] is allowed.
     LongSilence,
     /// A process dies as by `kill -9`, and restarts later.
     Kill,
@@ -301,13 +279,10 @@ impl FaultKind {
         .into_iter()
     }
 
-    pub(crate) fn needs_strict(self) -> bool {
+    /// Returns whether the faults of this kind come on top of a chaos's overall rate, because most
+    /// of them are brief, or never fire.
+    pub(crate) fn comes_on_top(self) -> bool {
         self >= Self::CutInSend
-    }
-
-    /// Returns whether only a replay token of version 3 draws this kind.
-    pub(crate) fn needs_version_3(self) -> bool {
-        self >= Self::FaultAtPoint
     }
 
     /// Returns whether a fault of this kind is no incident, but part of a healthy host's life. It

@@ -25,10 +25,6 @@ pub(crate) enum Concern {
     UnexplainedExit,
     /// A host has blocked its thread, which takes no simulated time.
     Sleep,
-    /// A chaos has only kinds that need a strict world.
-    NeedsStrict,
-    /// The oracle with this name would fail the seed in a strict world.
-    Tolerated(&'static str),
     /// The method of a program's builder that has no effect.
     IgnoredSetting(&'static str),
 }

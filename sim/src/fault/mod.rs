@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::trace::record::RecordKind;
 
-pub(crate) use chaos::{Action, OfChaos, Rules};
+pub(crate) use chaos::{Action, OfChaos};
 pub use chaos::{Chaos, FaultKind};
 pub(crate) use host::Scheduled;
 pub use host::{DiskFault, HostFault};

@@ -1,14 +1,17 @@
 //! [`Diagnostics`]: the findings of a run that wait for the cluster or the story to report them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::activity::ActivityLog;
 use crate::base::panics::Panic;
+use crate::checker::finding::Finding;
 use crate::fault::Concern;
 
 /// The findings that have not been reported yet.
 #[derive(Default)]
 pub(crate) struct Diagnostics {
+    /// The findings that the story causes on purpose.
+    pub(crate) tolerated: BTreeSet<Finding>,
     pub(crate) warnings: BTreeMap<Concern, String>,
     /// The host and the message of each task that has panicked.
     pub(super) panics: Vec<(u32, String)>,

@@ -157,7 +157,7 @@ impl HostDisk {
             return Err(io::Error::other("the simulated disk fails"));
         }
 
-        if is_sync && env.rules.are_strict() {
+        if is_sync {
             self.begin_sync(env);
         }
         Ok(())

@@ -20,7 +20,7 @@ use crate::base::queue::Queue;
 use crate::base::trace::TraceHash;
 use crate::base::trace::record::{RecordKind, Trace};
 use crate::checker::tally::Tally;
-use crate::fault::{Cue, Rules, Trigger};
+use crate::fault::{Cue, Trigger};
 use crate::network::Network;
 
 /// The part of a simulation that all other parts use.
@@ -37,7 +37,6 @@ pub(crate) struct Environment {
     pub(crate) random: Random,
     pub(crate) recorder: Recorder,
     pub(super) triggers: Triggers,
-    pub(crate) rules: Rules,
     last_id: u64,
 }
 
@@ -85,7 +84,6 @@ impl Environment {
             random: Random { seed, choices, asked: BTreeMap::new() },
             recorder: Recorder::default(),
             triggers: Triggers::default(),
-            rules: Rules::Plain,
             last_id: 0,
         }
     }

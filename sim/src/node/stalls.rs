@@ -12,7 +12,6 @@ use super::timers::Timers;
 use crate::base::choices::{Odds, Site};
 use crate::base::clock::nanos;
 use crate::base::trace::short_digest;
-use crate::fault::Rules;
 
 /// Every second task stalls, for one of the eight times 1, 2, 4, … 128 ms.
 const STALL_ODDS: Odds = Odds { per_million: 500_000, most: 8 };
@@ -159,11 +158,6 @@ impl Stalls {
 
     fn may_stall(&self, env: &Environment, host: u32, place: Place) -> bool {
         if !self.are_on(host) {
-            return false;
-        }
-
-        let needs_version_4 = matches!(place, Place::Start(_)) || env.is_any_terminating();
-        if needs_version_4 && env.rules < Rules::StrictV4 {
             return false;
         }
 

@@ -7,10 +7,6 @@ const FREE_YIELDS_MAX: u32 = 1_000;
 
 #[derive(Default)]
 pub(crate) struct StoryYields {
-    /// Whether each yield lasts until the next event, as under tokens before version 4.
-    pub(crate) take_time: bool,
-    /// Whether a yield has kept time from advancing in this run.
-    pub(crate) have_held_time: bool,
     /// Whether the story has woken itself in its last poll.
     has_yielded: bool,
     free_count: u32,
@@ -27,12 +23,11 @@ impl StoryYields {
     /// Returns whether the story runs again before time advances. Call it when no task is ready.
     pub(super) const fn hold_time(&mut self) -> bool {
         let has_yielded = std::mem::replace(&mut self.has_yielded, false);
-        if !has_yielded || self.take_time || self.free_count == FREE_YIELDS_MAX {
+        if !has_yielded || self.free_count == FREE_YIELDS_MAX {
             return false;
         }
 
         self.free_count += 1;
-        self.have_held_time = true;
         true
     }
 }

@@ -9,6 +9,7 @@ use chinwag_sim::check::{World, millis, secs};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_tests::cases::{Case, case, check_cases, combine, in_turn};
 use chinwag_tests::keys::secret;
+use chinwag_tests::programs::programs;
 use chinwag_tests::seeds;
 
 /// Starts `count` nodes in one data centre. Waits until their observers have connected.
@@ -201,7 +202,7 @@ fn replacements_at_new_addresses_are_in_every_view_within_twelve_seconds() {
             let builder = Node::builder(id, SocketAddr::from(([0, 0, 0, 0], 7000)));
             builder.cluster("shop").seeds(["seeds:7000"]).start_on(hosts.runtime(host))
         };
-        let programs = world.programs(count as usize, start).await;
+        let processes = programs(&world, count as usize, start).await;
         let age = world.choose(2) * 40_000 + world.choose(5_000);
         world.run_for(secs(1) + millis(age.into())).await;
 
@@ -223,10 +224,10 @@ fn replacements_at_new_addresses_are_in_every_view_within_twelve_seconds() {
         let gap_max = 1 + world.choose(2) * 1_000;
         for spare in spares {
             world.run_for(millis(world.choose(gap_max).into())).await;
-            programs.start(spare).await;
+            processes.start(spare).await;
         }
         world.run_for(deadline - world.now()).await;
-        let nodes = Vec::from_iter(running.iter().map(|&host| programs.get(host).expect("runs")));
+        let nodes = Vec::from_iter(running.iter().map(|&host| processes.get(host).expect("runs")));
         assert!(list_each_other(&nodes), "after losing {lost:?} of {count}");
     });
 }

@@ -51,7 +51,6 @@ enum Bug {
 }
 
 async fn story(world: World, bug: Option<Bug>) {
-    world.strict();
     world.must_reach("a later save has overtaken this one");
     world.must_reach("an eviction has overtaken the answer");
     world.use_tokio().await;

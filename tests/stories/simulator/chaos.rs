@@ -7,6 +7,7 @@ use std::time::Duration;
 use chinwag_sim::FaultKind::{self, *};
 use chinwag_sim::{Chaos, Handles, Process, Supervisor, World, check, check_bytes, millis, secs};
 use chinwag_tests::cases::{case, check_cases};
+use chinwag_tests::programs::programs;
 use chinwag_tests::reports::{assert_says, is_replay, nothing, replay, report};
 use chinwag_tests::seeds;
 
@@ -56,25 +57,6 @@ async fn time_to_connect(world: &World, from: u32, to: u32) -> Duration {
     world.now() - began
 }
 
-/// Saved tokens name faults by their seed and number, so the draw must never change.
-#[test]
-fn seeds_keep_their_faults() {
-    if is_replay() {
-        return check(0..1, |world| async move {
-            world.spare_hosts(1);
-            world.chaos(Chaos::lasting(secs(120)).with(FaultKind::all()));
-            idle(&world).await;
-            panic!("list the faults");
-        });
-    }
-    let reports = String::from_iter((0..10).map(|seed| replay(&seed.to_string())));
-    let faults = String::from_iter(reports.lines().filter(|line| line.starts_with("  it has")));
-    assert!(
-        FaultKind::all().all(|kind| faults.contains(&format!("({kind:?})")) == (kind <= LostHost))
-    );
-    assert_eq!(chinwag::NodeId::from_name(&faults).get(), 13_664_188_499_031_222_918);
-}
-
 #[test]
 fn two_calls_do_not_share_a_spare_host() {
     check(0..4, |world| async move {
@@ -110,7 +92,7 @@ fn each_call_draws_anew_and_faults_keep_coming() {
 }
 
 #[test]
-fn most_seeds_crash_hosts_and_many_crash_them_together() {
+fn many_seeds_crash_hosts_and_some_crash_them_together() {
     let with_crash = Mutex::new(BTreeSet::new());
     let with_mass_crash = Mutex::new(BTreeSet::new());
     check(0..100, async |world: World| {
@@ -123,8 +105,11 @@ fn most_seeds_crash_hosts_and_many_crash_them_together() {
             with_mass_crash.lock().unwrap().insert(world.seed());
         }
     });
-    assert!((75..100).contains(&with_crash.lock().unwrap().len()));
-    assert!(with_mass_crash.lock().unwrap().len() >= 30);
+
+    let with_crash = with_crash.into_inner().unwrap().len();
+    let with_mass_crash = with_mass_crash.into_inner().unwrap().len();
+    assert!((35..70).contains(&with_crash), "{with_crash} %");
+    assert!(with_mass_crash >= 15, "{with_mass_crash} %");
 }
 
 #[test]
@@ -143,11 +128,7 @@ fn hosts_start_in_every_order() {
 #[test]
 #[ignore = "slow"]
 fn the_calm_ends_every_kind_and_an_exempt_host_gets_none() {
-    let cases = [case("a lenient world", [0], false), case("a strict world", [1], true)];
-    check_cases(0..100, &cases, |world, is_strict| async move {
-        if is_strict {
-            world.strict();
-        }
+    check(0..100, |world| async move {
         world.spare_hosts(2);
         world.chaos(Chaos::lasting(secs(600)).with(FaultKind::all()).exempt([0]));
         let hosts = idle(&world).await;
@@ -184,7 +165,7 @@ fn clocks_stay_within_the_drift_max_of_the_program() {
             Result::Ok(())
         };
         world.chaos(only(600, ClockSkew));
-        world.programs(3, program).await;
+        programs(&world, 3, program).await;
         let mut spread_max = Duration::ZERO;
         for _ in 0..600 {
             world.run_for(secs(1)).await;
@@ -263,29 +244,14 @@ fn a_rolling_restart_stops_one_host_at_a_time() {
 #[test]
 #[ignore = "slow"]
 fn nodes_pass_the_oracles_however_they_are_started() {
-    #[derive(Clone, Copy)]
-    struct Setup {
-        is_cluster: bool,
-        is_strict: bool,
-    }
-
-    let cases = [
-        case("a cluster", [0], Setup { is_cluster: true, is_strict: false }),
-        case("programs", [1], Setup { is_cluster: false, is_strict: false }),
-        case("a strict cluster", [2], Setup { is_cluster: true, is_strict: true }),
-        case("strict programs", [3], Setup { is_cluster: false, is_strict: true }),
-    ];
-
-    check_cases(seeds!(quick: 4, whole: 30), &cases, |world, setup| async move {
-        if setup.is_strict {
-            world.strict();
-        }
+    let cases = [case("a cluster", [0], true), case("programs", [1], false)];
+    check_cases(seeds!(quick: 4, whole: 30), &cases, |world, is_cluster| async move {
         world.spare_hosts(2);
         world.chaos(Chaos::lasting(secs(60)).with(FaultKind::all()));
-        if setup.is_cluster {
+        if is_cluster {
             assert_eq!(world.cluster(4, nothing).await.len(), 4);
         } else {
-            world.programs(4, |_| start_node()).await;
+            programs(&world, 4, |_| start_node()).await;
         }
         world.run_for(secs(45)).await;
         world.calm().converges_within(secs(120)).await;

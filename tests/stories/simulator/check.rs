@@ -227,8 +227,8 @@ fn the_environment_has_the_last_word() {
     assert!(token.starts_with("3.1"), "{token}");
     let (holds, again) = run(&[("SIM_REPLAY", token)]);
     assert!(!holds && again.contains("seed 3 fails: test: planted"), "{again}");
-    let (holds, healed) = run(&[("SIM_REPLAY", "3.none")]);
-    assert!(holds && healed.contains("3.none did not fail"), "without the fault: {healed}");
+    let (holds, healed) = run(&[("SIM_REPLAY", "3.none.v4")]);
+    assert!(holds && healed.contains("3.none.v4 did not fail"), "without the fault: {healed}");
     assert!(
         text.contains("-- --exact simulator::check::a_planted_failure --nocapture\n"),
         "it is shown: {text}"

@@ -57,7 +57,6 @@ enum Bug {
 }
 
 async fn story(world: World, bug: Option<Bug>) {
-    world.strict();
     world.use_tokio().await;
     world.name("db", [DATABASE]);
     world.name("cron", 1..4);

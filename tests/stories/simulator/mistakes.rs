@@ -352,7 +352,7 @@ fn a_fault_that_cannot_happen_gets_a_warning() {
             [5],
             Setup {
                 warning: "names a host that does not exist",
-                schedule: |world| world.now_goes_wrong().partition([1], [2]),
+                schedule: |world| world.now_goes_wrong().partition([0], [1, 2]),
             },
         ),
         case(

@@ -8,6 +8,7 @@ mod check;
 #[cfg(tokio_unstable)]
 mod cron;
 mod endings;
+mod findings;
 mod frames;
 mod hosts;
 mod mistakes;
@@ -19,10 +20,10 @@ mod points;
 mod protocol;
 mod register;
 mod starts;
-mod strict;
 mod suite;
 mod supervised;
 mod swarms;
+mod tokens;
 #[cfg(tokio_unstable)]
 mod with_tokio;
 mod without_tokio;

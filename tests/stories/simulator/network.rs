@@ -153,16 +153,14 @@ fn a_link_that_loses_everything_stops_a_stream_until_it_recovers() {
 }
 
 #[test]
-fn a_token_without_a_version_keeps_at_most_four_retransmissions() {
+fn a_shrunk_run_keeps_the_exact_losses_of_the_story() {
     let text = report(0..1, |world| async move {
         let mut connection = Connection::open(&world).await;
         world.now_goes_wrong().lasting(secs(5)).loss(1.0);
         assert!(connection.transfer(1).await < secs(4), "over four retransmissions");
     });
     if std::env::var_os("SIM_REPLAY").is_none() {
-        let token = token_of(&text);
-        assert_says(&replay(token), &["over four retransmissions"]);
-        assert_says(&replay(token.strip_suffix(".v2").expect("a version")), &["did not fail"]);
+        assert_says(&replay(token_of(&text)), &["over four retransmissions"]);
     }
 }
 

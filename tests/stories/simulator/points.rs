@@ -8,12 +8,11 @@ mod stalls;
 use std::process::Command;
 
 use chinwag::{plain_point, point, service};
-use chinwag_sim::{Process, Supervisor, World, check, millis};
+use chinwag_sim::{Finding, Process, Supervisor, World, check, millis};
 use chinwag_tests::reports::{assert_says, is_replay, replay, report};
 
 /// Reaches `hot` ten times, and `rare` in a blocking job of seed 2.
 async fn count(world: World) {
-    world.strict();
     world.use_tokio().await;
     let seed = world.seed();
     let main = move |process: Process<()>| async move {
@@ -67,7 +66,10 @@ fn a_demand_fails_only_a_whole_run_in_which_no_seed_reaches_the_point() {
 
 #[test]
 fn a_story_that_starts_no_host_misses_its_point() {
-    let text = report(0..1, async |world: World| world.must_reach("paid"));
+    let text = report(0..1, async |world: World| {
+        world.tolerate(Finding::NoHosts);
+        world.must_reach("paid");
+    });
     assert_says(&text, &["reaches \"paid\""]);
 }
 
@@ -91,7 +93,6 @@ impl Till {
 #[test]
 fn a_report_shows_points_notes_and_failed_calls_among_the_faults() {
     let text = report(0..1, async |world: World| {
-        world.strict();
         let nodes = world.cluster(2, |node| node.add_service(Till)).await;
         let till = TillClient(nodes[0].client(2).timeout(millis(100)));
         for number in 0..100 {

@@ -2,6 +2,7 @@
 
 use chinwag_sim::{World, check, secs};
 use chinwag_tests::cases::{case, check_cases};
+use chinwag_tests::programs::programs;
 use chinwag_tests::reports::{assert_says, is_replay, nothing, replay, report};
 use chinwag_tokio::Node;
 
@@ -18,7 +19,7 @@ fn a_swarm_before_slow_programs_fails_no_start() {
                 Ok::<_, String>(())
             }
         };
-        let hosts = world.programs(3, program).await;
+        let hosts = programs(&world, 3, program).await;
         world.calm().converges_within(secs(7)).await;
         assert!((0..3).all(|host| hosts.get(host).is_some()));
     });
@@ -60,7 +61,7 @@ fn the_report_of_a_misspelt_seed_names_it() {
         let text = report(0..1, async |world: World| {
             world.name("shop", 0..3);
             let builder = |id| Node::builder(id, ([0, 0, 0, 0], 7000).into()).cluster("shop");
-            world.programs(3, move |host| builder(u64::from(host)).seeds([seed]).start()).await;
+            programs(&world, 3, move |host| builder(u64::from(host)).seeds([seed]).start()).await;
             world.calm().converges_within(secs(1)).await;
         });
         assert_says(&text, &["sees 0 of 2 others", part]);
@@ -83,7 +84,7 @@ fn a_report_names_members_by_their_hosts() {
 fn the_report_of_a_signal_names_its_replacement() {
     let text = report(0..1, async |world: World| {
         world.use_tokio().await;
-        world.programs(1, |_| tokio::signal::ctrl_c()).await;
+        programs(&world, 1, |_| tokio::signal::ctrl_c()).await;
     });
     assert_says(&text, &["`tokio::signal`", "`Process::terminated`"]);
 }

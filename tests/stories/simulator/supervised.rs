@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chinwag_sim::check::At;
 use chinwag_sim::fault::DiskFault;
-use chinwag_sim::{Handles, Process, Supervisor, World, check, millis, secs};
+use chinwag_sim::{Finding, Handles, Process, Supervisor, World, check, millis, secs};
 use chinwag_tests::cases::{Case, case, check_cases, in_turn};
 use chinwag_tests::reports::{assert_says, is_replay, replay, report};
 use chinwag_tokio::{Identity, Node};
@@ -103,6 +103,7 @@ fn a_slow_shutdown_is_killed_with_a_warning() {
         return assert_says(&replay("0"), &["has not terminated within 2s", "did not fail"]);
     }
     check(0..1, |world| async move {
+        world.tolerate(Finding::Shutdown);
         let supervisor = Supervisor::default().grace_period(secs(2));
         let hosts = one(&world, supervisor, flushes_after_its_leave).await;
         world.at(secs(1)).lasting(secs(1)).leave(0);
@@ -191,6 +192,7 @@ fn a_shutdown_that_always_fails_gets_a_warning() {
         return assert_says(&replay(""), &["host 0 never terminates cleanly", "3 with an error"]);
     }
     check(0..3, |world| async move {
+        world.tolerate(Finding::Shutdown);
         one(&world, Supervisor::default(), main).await;
         world.now_goes_wrong().leave(0);
         world.run_for(secs(1)).await;

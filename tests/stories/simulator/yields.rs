@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chinwag::{Node, Outgoing, Raw, Status, service};
 use chinwag_sim::{World, check, millis, secs};
-use chinwag_tests::reports::{assert_says, is_replay, nothing, replay, report, token_of};
+use chinwag_tests::reports::nothing;
 use futures_lite::future::yield_now;
 
 const CHUNK_COUNT: usize = 6_000;
@@ -73,18 +73,13 @@ fn a_story_that_only_yields_sees_time_pass_with_few_polls() {
 }
 
 #[test]
-fn a_yield_takes_time_under_an_older_token() {
-    let text = report(0..1, async |world: World| {
+fn a_few_yields_take_no_time() {
+    check(0..1, async |world: World| {
         world.cluster(2, nothing).await;
         let began = world.now();
         for _ in 0..10 {
             yield_now().await;
         }
-        assert!(world.now() > began, "no time has passed");
+        assert_eq!(world.now(), began);
     });
-
-    if !is_replay() {
-        assert_says(&replay(token_of(&text)), &["no time has passed"]);
-        assert_says(&replay("0.v3"), &["did not fail"]);
-    }
 }

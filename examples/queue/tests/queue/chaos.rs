@@ -36,7 +36,6 @@ fn every_accepted_job_is_done_after_chaos() {
 }
 
 async fn story(world: World) {
-    world.strict();
     world.name("queue", 0..3);
     world.chaos(Chaos::lasting(secs(5)));
     let nodes = world.processes(3, Supervisor::restarting_after(secs(2)), program).await;

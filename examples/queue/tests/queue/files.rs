@@ -3,6 +3,7 @@
 use chinwag_openraft::RedbLog;
 use chinwag_sim::check;
 use chinwag_store::RedbStorage;
+use chinwag_tests::programs::programs;
 use queue::Error;
 
 #[test]
@@ -15,6 +16,6 @@ fn a_simulated_program_that_opens_a_real_file_is_told_what_to_call() {
             assert!(error.to_string().contains("`RedbStorage::open_simulated`"), "{error}");
             Ok::<_, Error>(())
         };
-        assert!(world.programs(1, program).await.get(0).is_some());
+        assert!(programs(&world, 1, program).await.get(0).is_some());
     });
 }

@@ -11,6 +11,7 @@ use chinwag_store::{MemoryStorage, RedbStorage};
 use chinwag_tests::life::parts::Parts;
 use chinwag_tests::life::{self, App};
 use chinwag_tests::log::Log;
+use chinwag_tests::programs::programs;
 use chinwag_tests::{keys, seeds};
 use futures_lite::future::or;
 use futures_util::future::{FutureExt, join, join_all};
@@ -37,7 +38,7 @@ async fn program(world: World, host: u32) -> Result<Node, Error> {
 async fn start(world: &World, count: usize) -> Handles<Node> {
     world.name("queue", 0..3);
     let own = world.clone();
-    let nodes = world.programs(count, move |host| program(own.clone(), host)).await;
+    let nodes = programs(world, count, move |host| program(own.clone(), host)).await;
     world.calm().converges_within(secs(60)).await;
     nodes
 }

@@ -4,7 +4,6 @@ use chinwag_tokio::{Node, stop_signal_or_exit};
 
 /// Runs servers 1, 2 and 3 on hosts 0, 1 and 2.
 pub async fn start(world: &World) -> Handles<Node> {
-    world.strict(); // turns on all faults and checks
     world.use_tokio().await;
     world.name("tickets", [0, 1, 2]); // a DNS name for these hosts
     world.processes(3, Supervisor::restarting_after(secs(1)), main).await

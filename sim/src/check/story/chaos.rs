@@ -3,9 +3,8 @@
 use super::{Origin, StoryRun};
 use crate::check::hosts::no_host;
 use crate::check::outcome::SWARM_FIRST;
-use crate::check::token::Version;
 use crate::checker::{Check, Violation, ensure};
-use crate::fault::{Action, Chaos, Concern, FaultKind, Rules, Scheduled, swarm};
+use crate::fault::{Action, Chaos, FaultKind, Scheduled, swarm};
 
 /// Whether a chaos can still decide the order of the hosts' first starts.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -20,10 +19,7 @@ impl StoryRun<'_> {
     pub(super) fn draw_chaos(&mut self, mut first_starts: FirstStarts) -> Check {
         for mut chaos in self.world.orders(|orders| std::mem::take(&mut orders.chaos)) {
             ensure(!chaos.kinds.is_empty(), "test", || "`Chaos::without` leaves no kind".into())?;
-            if !self.is_strict() {
-                self.remove_strict_kinds(&mut chaos);
-            }
-            self.remove_impossible_kinds(&mut chaos)?;
+            remove_impossible_kinds(&mut chaos)?;
 
             // The table of coverage tells a kind that never happened from one that was left out.
             for kind in &chaos.kinds {
@@ -51,32 +47,6 @@ impl StoryRun<'_> {
         Ok(())
     }
 
-    fn remove_strict_kinds(&self, chaos: &mut Chaos) {
-        chaos.kinds.retain(|kind| !kind.needs_strict());
-        if chaos.kinds.is_empty() {
-            let warning = "a chaos draws no fault, because all its kinds need `World::strict`";
-            self.world
-                .orders(|orders| orders.warnings.push((Concern::NeedsStrict, warning.into())));
-        }
-    }
-
-    /// Removes the kinds whose effects the story has left out, and those that the token predates.
-    fn remove_impossible_kinds(&self, chaos: &mut Chaos) -> Check {
-        let allowed = chaos.kinds.clone();
-        chaos.kinds.retain(|kind| kind.has_effect_among(&allowed));
-        if self.rules() >= Rules::StrictV4 {
-            chaos.remove_unwanted_crashes();
-        }
-        ensure(allowed.is_empty() || !chaos.kinds.is_empty(), "test", || {
-            format!("a chaos has only {allowed:?}, without the kinds that their rustdoc asks for")
-        })?;
-
-        if self.input.token.version < Version::V3 {
-            chaos.kinds.retain(|kind| !kind.needs_version_3());
-        }
-        Ok(())
-    }
-
     fn draw_plan(&mut self, chaos: &Chaos) -> Result<Vec<Scheduled>, Violation> {
         let hosts = self.cluster.survey().hosts_for(chaos);
         for &host in &chaos.exempt {
@@ -93,10 +63,10 @@ impl StoryRun<'_> {
 
         let call = self.chaos_calls;
         self.chaos_calls += 1;
-        let rules = self.rules();
-        Ok(self.cluster.engine.with(|state| {
-            swarm::chaos::plan(&mut *state.env.random.choices, chaos, &hosts, call, rules)
-        }))
+        Ok(self
+            .cluster
+            .engine
+            .with(|state| swarm::chaos::plan(&mut *state.env.random.choices, chaos, &hosts, call)))
     }
 
     /// Schedules the drawn faults from now on, unless the story waits for a cluster to form.
@@ -111,4 +81,15 @@ impl StoryRun<'_> {
             self.add(fault.delayed_by(now), Origin::Drawn);
         }
     }
+}
+
+/// Removes the kinds whose effects the story has left out.
+fn remove_impossible_kinds(chaos: &mut Chaos) -> Check {
+    let allowed = chaos.kinds.clone();
+    chaos.kinds.retain(|kind| kind.has_effect_among(&allowed));
+    chaos.remove_unwanted_crashes();
+
+    ensure(!chaos.kinds.is_empty(), "test", || {
+        format!("a chaos has only {allowed:?}, without the kinds that their rustdoc asks for")
+    })
 }

@@ -16,9 +16,7 @@ use self::focus::Focus;
 use super::{Draw, MILLI, SECOND};
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::base::clock::nanos;
-use crate::fault::{
-    Action, Chaos, Fault, FaultKind, HostFault, Nodes, OfChaos, Rules, Scheduled, Timed,
-};
+use crate::fault::{Action, Chaos, Fault, FaultKind, HostFault, Nodes, OfChaos, Scheduled, Timed};
 
 /// The family number of the choices that concern all kinds. Those of the kinds follow it.
 const FAMILY_FIRST: u32 = 200;
@@ -41,14 +39,12 @@ pub(crate) fn plan(
     chaos: &Chaos,
     hosts: &Hosts,
     call: u32,
-    rules: Rules,
 ) -> Vec<Scheduled> {
     let draw = Draw { call, ..Draw::new(choices, hosts.count, 0, FAMILY_FIRST) };
     let mut planner = Planner {
         draw,
         hosts,
         span: nanos(chaos.time),
-        rules,
         allowed: chaos.kinds.clone(),
         focus: Focus::None,
         kind: FaultKind::StartOrder,
@@ -57,11 +53,10 @@ pub(crate) fn plan(
     };
 
     let background = planner.take_background_kinds();
-    let kinds = if rules.are_strict() { planner.strict_kinds() } else { planner.usual_kinds() };
+    let kinds = planner.choose_kinds();
 
-    // Faults of any kind come about every 1 to 6 s. Those of a strict world come on top, because
-    // most of them are brief, or never fire.
-    let counted = kinds.iter().filter(|kind| !kind.needs_strict()).count().max(1);
+    // The faults of all counted kinds together come about every 1 to 6 s.
+    let counted = kinds.iter().filter(|kind| !kind.comes_on_top()).count().max(1);
     let overall_gap = planner.draw.scale(SECOND, 6 * SECOND);
 
     // Losses are drawn first, so that later faults can hit the replacements.
@@ -96,7 +91,6 @@ struct Planner<'a> {
     draw: Draw<'a>,
     hosts: &'a Hosts,
     span: u64,
-    rules: Rules,
     /// The kinds that this draw may enable.
     allowed: BTreeSet<FaultKind>,
     focus: Focus,

@@ -4,7 +4,7 @@ use super::Cluster;
 use super::faults::Source;
 use super::lifecycle::Power;
 use crate::base::trace::record::RecordKind;
-use crate::fault::{Action, DiskFault, HostFault, Rules, Scheduled};
+use crate::fault::{Action, DiskFault, HostFault, Scheduled};
 use crate::node::disks::SyncTime;
 use crate::node::events::Step;
 
@@ -12,20 +12,15 @@ use crate::node::events::Step;
 const WAITS_FOR_WRITE: u64 = 1_000_000_000;
 
 impl Cluster {
-    /// Adds a fault to the plan, and schedules its begin and end.
-    pub(crate) fn schedule(&mut self, scheduled: Scheduled) {
+    /// Schedules a fault that a test names itself. TCP segments are lost with exactly the fault's
+    /// odds, without the longer delays that the faults of a swarm cause.
+    pub(crate) fn schedule_own(&mut self, scheduled: Scheduled) {
+        self.make_next_loss_exact();
         self.schedule_from(Source::Given, scheduled);
     }
 
-    /// Calls [`Cluster::schedule`] for a fault that a test names itself. TCP segments are lost with
-    /// exactly the fault's odds, without the longer delays that randomly drawn faults cause.
-    pub(crate) fn schedule_with_exact_loss(&mut self, scheduled: Scheduled) {
-        self.make_next_loss_exact();
-        self.schedule(scheduled);
-    }
-
-    /// Calls [`Cluster::schedule`] for a fault that a test's swarm has picked at random. The test
-    /// cannot know which hosts the swarm has crashed for ever, so the recovery phase restarts them.
+    /// Schedules a fault that a test's swarm or chaos has picked at random. The test cannot know
+    /// which hosts a swarm has crashed for ever, so the recovery phase restarts them.
     pub(crate) fn schedule_drawn(&mut self, scheduled: Scheduled) {
         if scheduled.of_chaos.is_some() {
             self.make_next_loss_exact();
@@ -59,7 +54,7 @@ impl Cluster {
 
         if restarts {
             self.kill_for_restart(host);
-        } else if self.processes.supervisor().is_none() && self.stop_if_left(host) {
+        } else if !self.processes.are_programs() && self.stop_if_left(host) {
             // The process has outlived its node, and makes room for the next one.
             self.kill(host, Power::Stays);
         }
@@ -112,12 +107,11 @@ impl Cluster {
 
     /// Tells the oracle `accuracy` of fault `number`, as far as that can make a member seem dead.
     fn record_excuse(&mut self, number: usize, fault: HostFault) {
-        let is_exact = self.engine.inner().state().env.rules >= Rules::StrictV4;
         let timed = self.faults.timed(number);
 
         match (self.faults.action(number), fault) {
-            (Action::LateStart, _) if is_exact => self.oracles.deaths.late_start(timed),
-            (Action::VarySyncs, _) if is_exact => {}
+            (Action::LateStart, _) => self.oracles.deaths.late_start(timed),
+            (Action::VarySyncs, _) => {}
             (_, HostFault::Disk(DiskFault::Slow(_) | DiskFault::SlowSyncs(_))) => {
                 self.oracles.deaths.fault(timed, false);
             }

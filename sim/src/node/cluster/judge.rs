@@ -1,11 +1,10 @@
-//! [`Judge`]: the oracles for programs. Most fail a seed only in a strict world, and otherwise
-//! warn. Times are nanoseconds of true time.
+//! [`Judge`]: the oracles for programs. Times are nanoseconds of true time.
 
 use super::crash_loop::EXCUSED_FOR;
 use super::supervised::Exit;
 use super::survey::Survey;
+use crate::checker::finding::Finding;
 use crate::checker::{Check, Violation, ensure};
-use crate::fault::Concern;
 
 /// The time after its end for which a fault excuses a failed shutdown.
 const FAULT_EXCUSES_FOR: u64 = 30_000_000_000;
@@ -15,20 +14,16 @@ const RESTART_EXCUSES_FOR: u64 = 10_000_000_000;
 const EXPECTED_ERRORS_ADVICE: &str =
     "\n  If the story expects these errors, await `world.calm().converges_within(..)` after them.";
 
-/// The checks of a cluster's programs. They change nothing but the warnings.
+/// The checks of a cluster's programs. They change nothing.
 #[derive(Clone, Copy)]
 pub(crate) struct Judge<'a>(pub(super) Survey<'a>);
 
 impl Judge<'_> {
-    pub(super) fn fail_if_strict(self, oracle: &'static str, detail: String) -> Check {
-        let mut state = self.0.engine.inner().state();
-        if state.env.rules.are_strict() {
-            return Err(Violation { oracle, detail });
+    pub(crate) fn fail_unless_tolerated(self, finding: Finding, detail: &str) -> Check {
+        if self.0.engine.inner().state().diagnostics.tolerated.contains(&finding) {
+            return Ok(());
         }
-
-        let warning = || format!("{detail}\n  With `world.strict()`, this fails the seed.");
-        state.diagnostics.warnings.entry(Concern::Tolerated(oracle)).or_insert_with(warning);
-        Ok(())
+        Err(Violation { oracle: finding.oracle(), detail: format!("{detail}{}", finding.advice()) })
     }
 
     pub(crate) fn check_spinning(self) -> Check {
@@ -37,18 +32,10 @@ impl Judge<'_> {
             "{task} has not waited for a simulated second. Look for a loop whose `await` is always \
              ready, as on a closed channel"
         );
-        self.fail_if_strict("spin", detail)
+        self.fail_unless_tolerated(Finding::Spin, &detail)
     }
 
     // ---- starts ----
-
-    /// Fails with the error of a program, unless the test has ended its node during the start.
-    pub(super) fn check_start(self, host: u32, result: Result<(), String>) -> Check {
-        if self.0.processes[host].is_ordered_to_end() {
-            return Ok(());
-        }
-        result.map_err(|error| self.program_failure(host, &error))
-    }
 
     pub(super) fn program_failure(self, host: u32, error: &str) -> Violation {
         let advice = self.0.faults.advice_on_exits();
@@ -109,7 +96,7 @@ impl Judge<'_> {
                     "the program on host {host} keeps exiting {when}, with the error: \
                      {error}{advice}"
                 );
-                return self.fail_if_strict("crash_loop", detail);
+                return self.fail_unless_tolerated(Finding::CrashLoop, &detail);
             }
         }
         Ok(())
@@ -156,7 +143,7 @@ impl Judge<'_> {
             "the program on host {host} is asked to terminate in a healthy cluster (see \
              `Process::terminated`), and {how}"
         );
-        self.fail_if_strict("shutdown", detail)
+        self.fail_unless_tolerated(Finding::Shutdown, &detail)
     }
 
     /// Returns whether `host` runs and stays, and has not restarted since shortly before `at`.

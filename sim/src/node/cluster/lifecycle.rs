@@ -63,8 +63,8 @@ impl Cluster {
         if site.is_lost {
             return false;
         }
-        // A supervised process may work on after its node.
-        if self.processes.supervisor().is_some() && self.survey().runs(host) {
+        // A program may work on after its node.
+        if self.processes.are_programs() && self.survey().runs(host) {
             return false;
         }
         site.process.is_none() && !site.is_starting && !self.setup.absent.contains(&host)

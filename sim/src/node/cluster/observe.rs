@@ -12,6 +12,7 @@ use super::{Cluster, Startup};
 use crate::base::panics::Panic;
 use crate::base::trace::record::RecordKind;
 use crate::checker::deaths::Truth;
+use crate::checker::finding::Finding;
 use crate::checker::mutant::Defect;
 use crate::checker::{Check, Violation};
 
@@ -80,7 +81,7 @@ impl Cluster {
         let detail = format!("a handler {owner} panics at {place}: {}", panic.message);
 
         self.record(|| format!("a handler {owner} panics"));
-        self.judge().fail_if_strict("panic", detail)
+        self.judge().fail_unless_tolerated(Finding::Panic, &detail)
     }
 
     /// Injects the `Deaf` defect once it is due: cuts all traffic to the node for ever, without
@@ -110,10 +111,7 @@ impl Cluster {
                     self.processes[host].exits = true;
                     self.restart_after(host, number);
                 }
-                Post::ProgramEnded(result) if self.processes.supervisor().is_some() => {
-                    self.take_exit(host, &result)?;
-                }
-                Post::ProgramEnded(result) => self.judge().check_start(host, result)?,
+                Post::ProgramEnded(result) => self.take_exit(host, &result)?,
                 Post::ShutDown => {
                     self.stopped(host, Truth::Down(self.engine.now()), "shut down");
                     self.processes[host].exits = true;

@@ -33,7 +33,7 @@ pub(crate) struct Processes {
 /// The part of [`Startup::Program`] that concerns running programs.
 struct Programs {
     has_returned: HasReturned,
-    supervisor: Option<Supervisor>,
+    supervisor: Supervisor,
 }
 
 /// A running node, and the state that the cluster keeps to check it.
@@ -122,7 +122,7 @@ impl Processes {
     }
 
     pub(super) fn supervisor(&self) -> Option<Supervisor> {
-        self.programs.as_ref()?.supervisor
+        Some(self.programs.as_ref()?.supervisor)
     }
 
     // ---- one host ----

@@ -18,16 +18,13 @@ impl Cluster {
         self.processes.spawn(&self.engine, host, run);
     }
 
-    /// Ends the program on `host`, which has no node that could leave or shut down first. Returns
-    /// whether one ran.
-    pub(super) fn end_program(&mut self, host: u32) -> bool {
-        let was_running = self.survey().runs(host);
-        if was_running {
+    /// Ends the program on `host`, if one runs. It has no node that could shut down first.
+    pub(super) fn end_program(&mut self, host: u32) {
+        if self.survey().runs(host) {
             self.exit(host);
             self.processes[host].is_starting = false;
             self.engine.trace(host, || RecordKind::Stop { why: "shut down".into() });
         }
-        was_running
     }
 
     /// Registers with the oracles the nodes that the program on `host` started in its last poll.

@@ -18,8 +18,7 @@ pub(crate) type Configure =
 /// A callback for an event of a process, such as a crash. It gets the host's index.
 pub(crate) type Hook = Arc<dyn Fn(u32) + Send + Sync>;
 
-/// The code of a process, given the host's index. Without a supervisor, its future ends only with
-/// the error of a start.
+/// The code of a process from its start to its exit, given the host's index.
 pub(crate) type Program = Arc<dyn Fn(u32) -> BoxFuture<Result<(), String>> + Send + Sync>;
 
 /// A callback that tells whether the running program of a host has completed its start.
@@ -29,12 +28,14 @@ pub(crate) type HasReturned = Arc<dyn Fn(u32) -> bool + Send + Sync>;
 #[derive(Clone)]
 pub(crate) enum Startup {
     /// The cluster builds a node, whose id is its host plus one.
-    Node { configure: Configure, boot: Boot },
+    Node {
+        configure: Configure,
+        boot: Boot,
+    },
     Program {
         program: Program,
         has_returned: HasReturned,
-        /// The process manager, if the program is the whole life of its process.
-        supervisor: Option<Supervisor>,
+        supervisor: Supervisor,
     },
 }
 

@@ -131,7 +131,7 @@ impl<'a> Survey<'a> {
     /// Describes how the views of the healthy nodes differ from the real membership. Returns `None`
     /// if they match.
     pub(crate) fn unconverged(self) -> Option<String> {
-        if let Some(reason) = self.processes.hosts().find_map(|host| self.describe_start(host)) {
+        if let Some(reason) = self.processes.hosts().find_map(|host| self.describe_unready(host)) {
             return Some(reason);
         }
         if let Some(host) = self.faults.restarted_last
@@ -186,27 +186,11 @@ impl<'a> Survey<'a> {
         self.processes.is_program_starting(self.engine, host)
     }
 
-    /// Describes why the start of the program on `host` is not complete, if it is not.
-    fn describe_start(self, host: u32) -> Option<String> {
-        if self.processes.supervisor().is_some() {
-            self.describe_unready(host)
-        } else if self.is_program_starting(host) {
-            Some(format!("the program on host {host} has not returned from its start"))
-        } else {
-            None
-        }
-    }
-
     /// Describes the failure of a story that has `waited` in vain for the start of `host`.
     pub(crate) fn describe_stuck_start(self, host: u32, waited: Duration) -> String {
         match self.describe_unready(host) {
-            Some(reason) if self.processes.supervisor().is_some() => {
-                format!("after {waited:?}, {reason}")
-            }
-            _ => format!(
-                "the start of host {host} has not returned after {waited:?}; a program must spawn \
-                 its loops"
-            ),
+            Some(reason) => format!("after {waited:?}, {reason}"),
+            None => format!("the start of host {host} has not returned after {waited:?}"),
         }
     }
 

@@ -47,10 +47,8 @@ impl Cluster {
             self.keep_down(host, number);
         } else if let Some(supervisor) = self.processes.supervisor() {
             self.terminate(host, number, supervisor);
-        } else if self.node(host).is_some() {
+        } else {
             self.leave_node(host, number);
-        } else if self.end_program(host) {
-            self.restart_after(host, number);
         }
     }
 

@@ -10,12 +10,11 @@ use chinwag_tests::reports::{assert_says, report};
 
 use crate::simulator::supervised::Result;
 
-/// Runs `main` on two hosts of a strict world.
+/// Runs `main` on two hosts.
 async fn two<F: Future<Output = Result<()>> + Send + 'static>(
     world: &World,
     main: fn(World, Process<()>) -> F,
 ) -> Handles<()> {
-    world.strict();
     let own = world.clone();
     let supervisor = Supervisor::restarting_after(secs(1));
     world.processes(2, supervisor, move |process| main(own.clone(), process)).await

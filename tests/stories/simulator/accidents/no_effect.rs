@@ -1,7 +1,7 @@
 //! Stories that start no host, and faults and checks that never take effect.
 
 use chinwag_sim::fault::{Fault, Quality};
-use chinwag_sim::{Chaos, World, check, check_bytes, secs};
+use chinwag_sim::{Chaos, Finding, World, check, check_bytes, secs};
 use chinwag_tests::output::{assert_warns, output_of};
 use chinwag_tests::reports::{assert_says, nothing, report};
 
@@ -9,7 +9,6 @@ use chinwag_tests::reports::{assert_says, nothing, report};
 type Step = fn(&World);
 
 async fn forgets_an_await(world: World) {
-    world.strict();
     drop(world.cluster(3, nothing));
 }
 
@@ -20,18 +19,22 @@ async fn three(world: World, step: Step) {
     world.run_for(secs(1)).await;
 }
 
-fn strict(world: World) -> World {
-    world.strict();
+fn tolerating(finding: Finding, world: World) -> World {
+    world.tolerate(finding);
     world
 }
 
 #[test]
-fn a_strict_check_without_a_host_fails() {
-    let parts = ["none of the seeds 0..100 starts a host", "`.await`"];
+fn a_check_without_a_host_fails() {
+    let parts =
+        ["none of the seeds 0..100 starts a host", "`.await`", "tolerate(Finding::NoHosts)"];
     assert_says(&report(0..100, forgets_an_await), &parts);
 
-    let empty_cluster = async |world| _ = strict(world).cluster(0, nothing).await;
+    let empty_cluster = async |world: World| _ = world.cluster(0, nothing).await;
     assert_says(&report(0..100, empty_cluster), &parts);
+
+    let of_another = |world| forgets_an_await(tolerating(Finding::EmptyPartition, world));
+    assert_says(&report(0..100, of_another), &parts);
 }
 
 #[test]
@@ -46,7 +49,6 @@ fn a_wait_before_the_hosts_start_asks_for_the_await() {
 #[test]
 fn a_host_in_one_seed_is_enough() {
     check(0..3, async |world| {
-        world.strict();
         if world.seed() == 1 {
             world.cluster(1, nothing).await;
         }
@@ -56,39 +58,37 @@ fn a_host_in_one_seed_is_enough() {
 #[cfg(tokio_unstable)]
 #[test]
 fn a_task_is_enough_but_an_idle_runtime_is_not() {
-    let start = async |world: &World| {
-        world.strict();
-        world.use_tokio().await;
-    };
-    assert_says(&report(0..1, async |world| start(&world).await), &["starts a host"]);
+    assert_says(&report(0..1, async |world| world.use_tokio().await), &["starts a host"]);
 
     check(0..1, async |world| {
-        start(&world).await;
+        world.use_tokio().await;
         tokio::spawn(async {});
     });
     check(0..1, async |world| {
-        start(&world).await;
+        world.use_tokio().await;
         world.cluster(0, nothing).await;
         tokio::spawn(async {}).await.unwrap();
     });
     check(0..1, async |world| {
-        start(&world).await;
+        world.use_tokio().await;
         world.cluster(0, nothing).await;
         tokio::task::spawn_blocking(|| ()).await.unwrap();
     });
 }
 
 #[test]
-fn a_replay_an_input_and_a_plain_story_need_no_host() {
+fn a_replay_an_input_and_a_story_that_says_so_need_no_host() {
     assert_warns("an input", &[], || check_bytes(b"input", forgets_an_await));
-    assert_warns("a plain story", &[], || check(0..3, async |_| {}));
+    assert_warns("tolerated", &[], || {
+        check(0..3, async |world| world.tolerate(Finding::NoHosts));
+    });
 
     let replay = output_of("a replay", &[("SIM_REPLAY", "0")], || check(0..3, forgets_an_await));
     assert!(replay.is_none_or(|output| output.has_passed));
 }
 
 #[test]
-fn a_side_without_an_existing_host_fails_only_a_strict_story() {
+fn a_side_without_an_existing_host_fails_unless_it_is_tolerated() {
     let steps: [(&str, Step); 3] = [
         ("a partition", |world| world.now_goes_wrong().partition([0, 1], [3])),
         ("one way", |world| world.now_goes_wrong().one_way([3, 4], [0])),
@@ -98,11 +98,12 @@ fn a_side_without_an_existing_host_fails_only_a_strict_story() {
         }),
     ];
     for (case, step) in steps {
-        let text = report(0..1, |world| three(strict(world), step));
-        assert_says(&text, &["there is no host 3 among 3"]);
+        let text = report(0..1, |world| three(world, step));
+        assert_says(&text, &["there is no host 3 among 3", "tolerate(Finding::EmptyPartition)"]);
 
-        let plain = || check(0..1, |world| three(world, step));
-        assert_warns(case, &["names a host that does not exist"], plain);
+        let tolerated =
+            || check(0..1, |world| three(tolerating(Finding::EmptyPartition, world), step));
+        assert_warns(case, &["names a host that does not exist"], tolerated);
     }
 }
 
@@ -114,7 +115,7 @@ fn a_real_partition_does_not_excuse_one_of_a_missing_host() {
             world.now_goes_wrong().partition([0], [3]);
         }
     };
-    let text = report(0..2, |world| three(strict(world), step));
+    let text = report(0..2, |world| three(world, step));
     assert_says(&text, &["seed 1 fails", "there is no host 3 among 3"]);
 }
 
@@ -122,12 +123,12 @@ fn a_real_partition_does_not_excuse_one_of_a_missing_host() {
 fn a_side_with_an_existing_host_fails_nothing() {
     assert_warns("one of two exists", &["names a host that does not exist"], || {
         let step: Step = |world| world.now_goes_wrong().partition([0], [2, 3]);
-        check(0..1, |world| three(strict(world), step));
+        check(0..1, |world| three(world, step));
     });
     assert_warns("a spare host", &[], || {
         check(0..1, |world| {
             world.spare_hosts(1);
-            three(strict(world), |world| world.now_goes_wrong().partition([0], [3]))
+            three(world, |world| world.now_goes_wrong().partition([0], [3]))
         });
     });
 }
@@ -135,15 +136,18 @@ fn a_side_with_an_existing_host_fails_nothing() {
 #[test]
 fn an_empty_side_counts_only_if_no_seed_has_a_real_partition() {
     let always: Step = |world| world.now_goes_wrong().partition([0, 1, 2], []);
-    let parts = ["each partition of the seeds 0..2 has an empty side"];
-    assert_says(&report(0..2, |world| three(strict(world), always)), &parts);
-    assert_warns("always", &parts, || check(0..2, |world| three(world, always)));
+    let parts = ["each partition of the seeds 0..2 has an empty side", "Finding::EmptyPartition"];
+    assert_says(&report(0..2, |world| three(world, always)), &parts);
+    assert_says(&report(0..2, |world| three(tolerating(Finding::NoHosts, world), always)), &parts);
+    assert_warns("tolerated", &[], || {
+        check(0..2, |world| three(tolerating(Finding::EmptyPartition, world), always));
+    });
 
     let by_chance: Step = |world| {
         let size = u32::from(world.seed() == 1);
         world.now_goes_wrong().partition(0..size, size..3);
     };
-    assert_warns("by chance", &[], || check(0..2, |world| three(strict(world), by_chance)));
+    assert_warns("by chance", &[], || check(0..2, |world| three(world, by_chance)));
 }
 
 #[test]
@@ -166,10 +170,12 @@ fn a_request_that_the_story_does_not_outlive_gets_a_warning() {
 #[test]
 fn faults_in_a_story_without_hosts_get_a_warning() {
     assert_warns("a chaos", &["a chaos never begins"], || {
-        check(0..2, async |world| world.chaos(Chaos::lasting(secs(30))));
+        check(0..2, async |world| {
+            tolerating(Finding::NoHosts, world).chaos(Chaos::lasting(secs(30)));
+        });
     });
     assert_warns("a kill", &["never begins, because the run ends first"], || {
-        check(0..2, async |world| world.at(secs(1)).kill(0));
+        check(0..2, async |world| tolerating(Finding::NoHosts, world).at(secs(1)).kill(0));
     });
 }
 

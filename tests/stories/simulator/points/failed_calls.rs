@@ -16,7 +16,6 @@ async fn main(process: Process<Node>) -> Result<()> {
 #[test]
 fn a_report_names_hosts_and_folds_the_retries_of_a_call() {
     let text = report(0..1, async |world: World| {
-        world.strict();
         let nodes = world.processes(4, Supervisor::default(), main).await;
         world.calm().converges_within(secs(60)).await;
         let node = |host| nodes.get(host).expect("it runs");

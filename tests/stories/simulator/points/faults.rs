@@ -109,20 +109,16 @@ fn kinds(kinds: &[FaultKind]) -> Chaos {
 #[test]
 fn each_kind_obeys_exemptions_exclusions_and_the_calm() {
     let all = kinds(&[FaultAtPoint, StalledTask, SyncLatency, Partition]).exempt([0]);
-    for (is_strict, chaos, expected) in [
-        (true, all.clone(), &[][..]),
-        (true, all.clone().with([Pause]), &[Effect::Stall]),
-        (true, all.clone().with([SlowDisk]), &[Effect::BriefSync]),
-        (true, all.clone().with([Kill]), &[Effect::CrashAtPoint]),
-        (true, all.clone().with([PowerOff]), &[Effect::CrashAtPoint]),
-        (true, kinds(&[Kill, Pause]), &[]),
-        (false, all.with([Kill, Pause]), &[]),
+    for (chaos, expected) in [
+        (all.clone(), &[][..]),
+        (all.clone().with([Pause]), &[Effect::Stall]),
+        (all.clone().with([SlowDisk]), &[Effect::BriefSync]),
+        (all.clone().with([Kill]), &[Effect::CrashAtPoint]),
+        (all.with([PowerOff]), &[Effect::CrashAtPoint]),
+        (kinds(&[Kill, Pause]), &[]),
     ] {
         let seen = Shared::<BTreeSet<_>>::default();
         check(0..60, async |world: World| {
-            if is_strict {
-                world.strict();
-            }
             let effects = effects_under(&world, chaos.clone()).await;
             seen.with(|seen| seen.extend(effects));
         });
@@ -134,16 +130,14 @@ fn each_kind_obeys_exemptions_exclusions_and_the_calm() {
 #[test]
 fn a_kind_without_its_effect_is_an_error() {
     let text = report(0..1, async |world: World| {
-        world.strict();
         effects_under(&world, only(9, StalledTask)).await;
     });
     assert_says(&text, &["a chaos has only {StalledTask}"]);
 }
 
 #[test]
-fn only_a_token_of_version_3_draws_them() {
+fn a_stall_is_reported_and_replayed() {
     let text = report(0..20, async |world: World| {
-        world.strict();
         let effects = effects_under(&world, kinds(&[StalledTask, Pause])).await;
         assert!(effects.is_empty(), "a task has stalled");
     });
@@ -152,8 +146,7 @@ fn only_a_token_of_version_3_draws_them() {
         let token = token_of(&text);
         let seed = token.split('.').next().expect("a seed");
         assert_says(&replay(token), &["a task has stalled"]);
-        assert_says(&replay(&format!("{seed}.v3")), &["a task has stalled"]);
-        assert_says(&replay(seed), &["did not fail"]);
+        assert_says(&replay(seed), &["a task has stalled"]);
     }
 }
 
@@ -214,7 +207,6 @@ async fn listen(world: World, process: Process<()>, seen: Shared<Vec<u8>>) -> io
 fn nothing_is_sent_or_saved_after_a_crash_at_a_plain_point() {
     let crash_count = AtomicU32::new(0);
     check(0..20, async |world: World| {
-        world.strict();
         world.use_tokio().await;
         let last = Shared::<(u8, Duration)>::default();
         let seen = Shared::<Vec<u8>>::default();
@@ -259,7 +251,6 @@ fn nothing_is_sent_or_saved_after_a_crash_at_a_plain_point() {
 fn a_loop_that_retries_a_write_ends_with_its_crash() {
     let retry_count = Shared::<u32>::default();
     check(0..20, async |world: World| {
-        world.strict();
         world.chaos(only(10, FaultAtPoint).with([Kill]));
         let shared = (world.clone(), retry_count.clone());
         let main = move |process: Process<()>| {
@@ -284,7 +275,6 @@ fn a_loop_that_retries_a_write_ends_with_its_crash() {
 #[test]
 fn a_host_crashes_soon_after_an_error_of_its_disk() {
     let text = report(0..20, async |world: World| {
-        world.strict();
         world.chaos(only(20, CrashAfterError).with([PowerOff, DiskError]));
         let shared = (world.clone(), Shared::<Option<Duration>>::default());
         let (own_world, failed_at) = shared.clone();
@@ -316,7 +306,6 @@ fn a_host_crashes_soon_after_an_error_of_its_disk() {
 fn a_rare_point_gets_its_share_beside_a_hot_one() {
     let crashes = Shared::<Vec<&str>>::default();
     check(0..200, async |world: World| {
-        world.strict();
         world.chaos(only(60, FaultAtPoint).with([Kill]));
         let shared = (world.clone(), crashes.clone(), Shared::<u32>::default());
         let main = move |process: Process<()>| {
@@ -347,7 +336,6 @@ fn a_rare_point_gets_its_share_beside_a_hot_one() {
 #[test]
 fn a_task_stalls_at_an_answer_without_any_point() {
     let text = report(0..20, async |world: World| {
-        world.strict();
         let nodes = world.cluster(2, |node| node.add_service(Till)).await;
         world.chaos(only(5, StalledTask).with([Pause]).exempt([1]));
         let till = TillClient(nodes[0].client(2));
@@ -362,13 +350,12 @@ fn a_task_stalls_at_an_answer_without_any_point() {
     assert_says(&text, &["at an answer of \"pay\"", "(StalledTask)"]);
 }
 
-/// Runs two programs through the strict chaos of 30 s. Each probes until it is asked to terminate,
+/// Runs two programs through a chaos of 30 s. Each probes until it is asked to terminate,
 /// and then runs `shut_down` with the effects that it has noticed.
 async fn with_shutdown<F: Future<Output = io::Result<()>> + Send + 'static>(
     world: World,
     shut_down: fn(World, Process<()>, Vec<Effect>) -> F,
 ) {
-    world.strict();
     world.chaos(Chaos::lasting(secs(30)));
     let own_world = world.clone();
     let main = move |process: Process<()>| {

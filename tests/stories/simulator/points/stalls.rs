@@ -13,9 +13,8 @@ use chinwag_tests::reports::{assert_says, is_replay, nothing, replay, report, to
 use super::super::chaos::only;
 
 #[test]
-fn a_new_task_of_a_node_stalls_only_under_a_token_of_version_4() {
+fn a_new_task_of_a_node_stalls() {
     let text = report(0..20, async |world: World| {
-        world.strict();
         let nodes = world.cluster(1, nothing).await;
         world.chaos(only(10, StalledTask).with([Pause]));
 
@@ -36,8 +35,7 @@ fn a_new_task_of_a_node_stalls_only_under_a_token_of_version_4() {
     if !is_replay() {
         assert_says(&text, &["overtaken", "at the start of a task that was spawned at "]);
         let seed = token_of(&text).split('.').next().expect("a seed");
-        assert_says(&replay(&format!("{seed}.v4")), &["overtaken"]);
-        assert_says(&replay(&format!("{seed}.v3")), &["did not fail"]);
+        assert_says(&replay(seed), &["overtaken"]);
     }
 }
 
@@ -67,7 +65,6 @@ fn the_stalls_of_a_shutdown_are_short_and_have_a_limit() {
 
     let sum_max = Arc::new(AtomicU64::new(0));
     check(0..10, async |world: World| {
-        world.strict();
         world.chaos(only(10, StalledTask).with([Pause]));
         let own_world = world.clone();
         let sum_max = sum_max.clone();

@@ -5,7 +5,7 @@ use std::future::pending;
 
 use chinwag::{Node, View, message, service};
 use chinwag_sim::net::TcpStream;
-use chinwag_sim::{World, millis, secs};
+use chinwag_sim::{Finding, World, millis, secs};
 use chinwag_tests::twice::twice_with_tokio;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -61,8 +61,9 @@ fn a_panic_of_a_task_or_job_that_nobody_awaits_fails_the_seed() {
 }
 
 #[test]
-fn a_panic_of_a_handler_or_an_abort_fails_no_seed() {
+fn a_tolerated_panic_of_a_handler_or_an_abort_fails_no_seed() {
     twice_with_tokio(0..1, |world| async move {
+        world.tolerate(Finding::Panic);
         let nodes = world.cluster(2, |node: &Node| node.add_service(Sleeper)).await;
         for id in [1, 2] {
             let client = nodes[0].client::<Sleeper>(id);

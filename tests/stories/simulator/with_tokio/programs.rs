@@ -12,6 +12,7 @@ use chinwag_sim::net::{TcpListener, TcpStream};
 use chinwag_sim::{Handles, World, check, millis, secs};
 use chinwag_tests::cases::{Case, case, check_cases};
 use chinwag_tests::keys::secret;
+use chinwag_tests::programs::programs;
 use chinwag_tests::reports::{assert_found_and_replayed, assert_says, is_replay, replay, report};
 use chinwag_tests::seeds;
 use chinwag_tokio::{Builder, Config, Guest, Identity, Node, NodeId, Tokio};
@@ -34,7 +35,7 @@ async fn start(id: impl Into<Identity>) -> Result<Node> {
 async fn shops(world: &World, id_of: impl Fn(u32) -> u64 + Send + Sync + 'static) -> Handles<Node> {
     world.use_tokio().await;
     world.name("shop", 0..3);
-    let shops = world.programs(3, move |host| start(id_of(host))).await;
+    let shops = programs(world, 3, move |host| start(id_of(host))).await;
     world.calm().converges_within(secs(10)).await;
     shops
 }
@@ -56,7 +57,7 @@ fn an_id_comes_from_the_name_of_the_host_and_a_guest_finds_it() {
             guest.connect().await?.wait_for(|view| view.live() == 2, secs(10)).await?;
             Ok(None)
         };
-        world.programs(3, program).await;
+        programs(&world, 3, program).await;
         world.calm().converges_within(secs(10)).await;
         assert_eq!(ids_seen_by(&world, 0), [NodeId::from_name("node1").get()]);
     });
@@ -99,7 +100,7 @@ fn a_host_returns_with_a_new_id() {
         let shops = shops(&world, move |_| next_id.fetch_sub(1, Relaxed)).await;
         shops.restart(1).await;
         shops.get(2).expect("it runs").leave().await.expect("it leaves");
-        shops.start(2).await;
+        shops.restart(2).await;
         world.calm().converges_within(secs(60)).await;
         assert_eq!(ids_seen_by(&world, 0), [96, 97]);
     });
@@ -116,7 +117,7 @@ fn a_program_restarts_its_node_and_ends_it_by_a_drop() {
             assert!(second.epoch() > first.epoch());
             Result::Ok(second)
         };
-        let shops = world.programs(2, program).await;
+        let shops = programs(&world, 2, program).await;
         world.calm().converges_within(secs(10)).await;
         assert_eq!(ids_seen_by(&world, 0), [1]);
         drop(shops.take(1));
@@ -166,7 +167,7 @@ fn the_oracles_judge_a_program_by_its_own_settings() {
         world.regions(&[("eu", &[0]), ("us", &[1])], &[("eu", "us", round_trip)]);
         world.name("shop", [0, 1]);
         let builder = |host| builder(format!("shop-{host}")).config(Config::local());
-        world.programs(2, move |host| builder(host).start()).await;
+        programs(&world, 2, move |host| builder(host).start()).await;
         world.run_for(secs(10)).await;
     };
     check(0..1, |world| story(world, millis(1)));
@@ -176,7 +177,7 @@ fn the_oracles_judge_a_program_by_its_own_settings() {
 #[test]
 fn the_bound_of_timestamps_follows_the_drift_of_the_program() {
     check(0..1, |world| async move {
-        let nodes = world.programs(1, |_| builder(7).drift_max(secs(60)).start()).await;
+        let nodes = programs(&world, 1, |_| builder(7).drift_max(secs(60)).start()).await;
         let node = nodes.get(0).expect("it runs");
         node.clock().observe(chinwag::Timestamp::at(node.now().wall + secs(30))).expect("near");
         world.run_for(secs(2)).await;
@@ -208,7 +209,7 @@ fn a_mock_without_a_node_has_a_name_and_restarts() {
                 }
             }
         };
-        let apps = world.programs(2, program).await;
+        let apps = programs(&world, 2, program).await;
         let shop = world.node(0).expect("it runs");
         let query = async || TcpStream::connect("db:80").await?.read_u64().await;
         let ask = async || super::on(&shop, query()).await.ok();
@@ -242,7 +243,7 @@ fn a_crash_interrupts_a_start() {
             tokio::time::sleep(secs(3)).await;
             start(7).await
         };
-        world.programs(1, program).await;
+        programs(&world, 1, program).await;
         assert_eq!(world.now().as_secs(), 5);
     });
 }
@@ -263,7 +264,7 @@ fn a_bug_in_a_start_is_found_shrunk_and_replayed() {
     assert_found_and_replayed(0..100, &parts, |world| async move {
         world.name("shop", 0..3);
         let own = world.clone();
-        let shops = world.programs(3, move |host| program(own.clone(), host)).await;
+        let shops = programs(&world, 3, move |host| program(own.clone(), host)).await;
         let ids = || [0, 1, 2].map(|host| shops.get(host).expect("it runs").id());
         let before = ids();
         world.swarm(secs(5));
@@ -279,7 +280,7 @@ fn a_mistaken_program_fails_with_the_cause() {
     type Program = fn(u32) -> chinwag::runtime::BoxFuture<Result<Node>>;
     let cases: [(&str, Program); 6] = [
         ("host 0 fails: no settings", |_| Box::pin(async { Err("no settings".into()) })),
-        ("host 0 has not returned", |_| Box::pin(std::future::pending())),
+        ("host 0 has not called `Process::ready`", |_| Box::pin(std::future::pending())),
         ("by host 0, host 1, idle since", |host| {
             Box::pin(async move {
                 let node = Node::builder(u64::from(host), "127.0.0.1:0".parse()?).start().await?;
@@ -301,7 +302,7 @@ fn a_mistaken_program_fails_with_the_cause() {
     for (cause, program) in cases {
         let text = report(0..1, async |world| {
             world.name("shop", [0, 1]);
-            world.programs(2, program).await;
+            programs(&world, 2, program).await;
             world.calm().converges_within(secs(1)).await;
         });
         assert_says(&text, &[cause]);
@@ -309,7 +310,7 @@ fn a_mistaken_program_fails_with_the_cause() {
     for (cause, name) in [("without a port", "db:80"), ("there is no host 1", "db")] {
         let text = report(0..1, async |world| {
             world.name(name, [1]);
-            world.programs(1, |_| start(7)).await;
+            programs(&world, 1, |_| start(7)).await;
         });
         assert_says(&text, &[cause]);
     }
@@ -331,7 +332,7 @@ fn the_report_of_a_stuck_story_names_the_tasks_that_wait() {
             tokio::spawn(relay(one, to_other, 2));
             Result::Ok(tokio::spawn(relay(other, to_one, 1)))
         };
-        _ = world.programs(1, program).await.take(0).expect("it runs").await;
+        _ = programs(&world, 1, program).await.take(0).expect("it runs").await;
     });
     let position = |offset| text.find(&format!("programs.rs:{}:", LINE + offset));
     assert_eq!(position(10), None, "{text}");
@@ -371,7 +372,7 @@ fn the_real_disk_and_faults_of_the_builder_get_warnings() {
                 Result::Ok(builder.keyring_file(path.join("keys")).start().await?)
             }
         };
-        world.programs(2, program).await;
+        programs(&world, 2, program).await;
         world.now_goes_wrong().fault(Fault::Foreign(1));
         world.now_goes_wrong().power_off(victim);
         world.run_for(secs(2)).await;

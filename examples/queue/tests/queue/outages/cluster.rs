@@ -9,6 +9,7 @@ use chinwag_openraft::RedbLog;
 use chinwag_sim::{Handles, World, millis, secs};
 use chinwag_store::RedbStorage;
 use chinwag_tests::keys;
+use chinwag_tests::programs::programs;
 use futures_lite::future::or;
 use futures_util::future::join_all;
 use queue::{Error, Mode, NodeSettings, Queue, QueueClient};
@@ -117,7 +118,7 @@ impl Cluster {
                 Ok::<_, Error>(process)
             }
         };
-        let processes = world.programs(count as usize, program).await;
+        let processes = programs(world, count as usize, program).await;
         let node = |host| world.node(host).expect("it runs");
         world.run_for(POLL_INTERVAL).await; // the set-ups add their conditions
         for host in 0..count {

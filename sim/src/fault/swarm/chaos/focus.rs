@@ -9,7 +9,6 @@ use crate::base::choices::Odds;
 use crate::fault::FaultKind::{
     self, BadConnections, CrashAfterError, CutInSend, FaultAtPoint, Kill, PowerOff, StartOrder,
 };
-use crate::fault::Rules;
 
 /// The kinds that break connections, but change no view.
 const MILD: [FaultKind; 2] = [BadConnections, CutInSend];
@@ -50,7 +49,7 @@ impl Planner<'_> {
     /// Allows only the mild kinds, if the story allows any.
     pub(super) fn focus_on_mild_kinds(&mut self) {
         let has_mild_kind = MILD.iter().any(|kind| self.allowed.contains(kind));
-        if self.rules < Rules::StrictV4 || !has_mild_kind {
+        if !has_mild_kind {
             return;
         }
 
@@ -60,9 +59,7 @@ impl Planner<'_> {
 
     /// Makes crashes after errors of a disk frequent. The other kinds are drawn as usual.
     pub(super) fn focus_on_disk_errors(&mut self) {
-        if self.rules >= Rules::StrictV4 {
-            self.focus = Focus::DiskErrors;
-        }
+        self.focus = Focus::DiskErrors;
     }
 
     /// Aims crashes at a few points, if the story allows that. They come even if this draw goes on
@@ -70,7 +67,7 @@ impl Planner<'_> {
     pub(super) fn focus_on_points(&mut self) {
         let crashes = self.allowed_of(&[Kill, PowerOff]);
         let is_allowed = self.allowed.contains(&FaultAtPoint) && !crashes.is_empty();
-        if self.rules < Rules::StrictV4 || !is_allowed {
+        if !is_allowed {
             return;
         }
 

@@ -5,11 +5,9 @@ use crate::base::choices::Odds;
 use crate::fault::FaultKind::{self, *};
 
 /// The probabilities that a kind is enabled, in millionths. Each draw uses one of them.
-const SHARES: [u32; 3] = [300_000, 500_000, 700_000];
-/// The same for a strict world, in which some seeds have only two or three kinds.
-const STRICT_SHARES: [u32; 4] = [100_000, 300_000, 500_000, 700_000];
-/// The kinds whose probability is higher by up to [`FAVOUR`] in a strict world. They need many
-/// tries, or come only once or twice in a run.
+const SHARES: [u32; 4] = [100_000, 300_000, 500_000, 700_000];
+/// The kinds whose probability is higher by up to [`FAVOUR`]. They need many tries, or come only
+/// once or twice in a run.
 const FAVOURED: [FaultKind; 8] = [
     PowerOffInWrite,
     LostHost,
@@ -43,12 +41,8 @@ impl Planner<'_> {
         kinds
     }
 
-    pub(super) fn usual_kinds(&mut self) -> Vec<FaultKind> {
-        let share = self.pick(&SHARES);
-        self.enable(|_| share)
-    }
-
-    pub(super) fn strict_kinds(&mut self) -> Vec<FaultKind> {
+    /// Returns the enabled kinds, apart from those of the background.
+    pub(super) fn choose_kinds(&mut self) -> Vec<FaultKind> {
         let is_long = self.span >= LONG_SPAN_MIN && self.allowed.contains(&LongSilence);
         if is_long && self.draw.one_in(2) {
             self.add_long_outage();
@@ -77,7 +71,7 @@ impl Planner<'_> {
             _ => {}
         }
 
-        let share = self.pick(&STRICT_SHARES);
+        let share = self.pick(&SHARES);
         let favoured = share + share.min(FAVOUR);
         self.enable(|kind| if FAVOURED.contains(&kind) { favoured } else { share })
     }

@@ -2,7 +2,7 @@
 
 use super::{Focus, MILLI, Planner, SECOND, Spot};
 use crate::fault::FaultKind::{DiskError, Kill, Partition, Pause, PowerOff};
-use crate::fault::{Action, AtPoint, Cue, Fault, FaultKind, HostFault, Rules, Scheduled, Trigger};
+use crate::fault::{Action, AtPoint, Cue, Fault, FaultKind, HostFault, Scheduled, Trigger};
 
 const SENDS: [Cue; 4] = [Cue::Send, Cue::SendInStream, Cue::SendAfterWrite, Cue::SendAfterConnect];
 
@@ -163,9 +163,6 @@ impl Planner<'_> {
 
     /// Returns the way in which all hosts crash, if the story has left out only the other one.
     pub(super) fn only_way_of_crash(&self) -> Option<HostFault> {
-        if self.rules < Rules::StrictV4 {
-            return None;
-        }
         match self.allowed_of(&[Kill, PowerOff])[..] {
             [Kill] => Some(HostFault::Kill),
             [PowerOff] => Some(HostFault::PowerOff),

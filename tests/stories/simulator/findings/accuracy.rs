@@ -19,7 +19,6 @@ async fn main(process: Process<()>) -> Result<()> {
 
 /// Runs three nodes with the settings for a LAN, at a distance of `round_trip`.
 async fn story(world: World, round_trip: Duration, kinds: &[FaultKind]) {
-    world.strict();
     world.regions(&[("eu", &[0, 1]), ("us", &[2])], &[("eu", "us", round_trip)]);
     world.chaos(Chaos::lasting(secs(20)).without(FaultKind::all()).with(kinds.iter().copied()));
     world.processes(3, Supervisor::default(), main).await;

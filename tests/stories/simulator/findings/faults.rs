@@ -1,4 +1,4 @@
-//! The faults of a strict world. `cron` has a bug for each new kind.
+//! The faults that aim at critical moments. `cron` has a bug for each of their kinds.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -42,18 +42,14 @@ async fn commits(world: World, process: Process<()>) -> Result<()> {
 #[test]
 fn a_power_cut_loses_the_data_of_a_sync_until_it_returns() {
     let hang = DiskFault::SlowSyncs(Duration::MAX);
-    for (is_strict, fault, cut_at, lost) in [
-        (false, hang, 3, 0..=0),
-        (true, hang, 3, 50..=99),
-        (true, hang, 6, 0..=0),
-        (true, DiskFault::SlowSyncs(millis(1_500)), 2, 50..=99),
-        (true, DiskFault::SlowSyncs(millis(1_500)), 3, 0..=0),
-        (true, DiskFault::Slow(millis(700)), 2, 50..=99),
+    for (fault, cut_at, lost) in [
+        (hang, 3, 50..=99),
+        (hang, 6, 0..=0),
+        (DiskFault::SlowSyncs(millis(1_500)), 2, 50..=99),
+        (DiskFault::SlowSyncs(millis(1_500)), 3, 0..=0),
+        (DiskFault::Slow(millis(700)), 2, 50..=99),
     ] {
         let found = percent(async |world| {
-            if is_strict {
-                world.strict();
-            }
             two(&world, commits).await;
             let host = world.choose(2);
             world.now_goes_wrong().lasting(secs(5)).disk(host, fault);
@@ -70,7 +66,6 @@ fn a_power_cut_loses_the_data_of_a_sync_until_it_returns() {
 #[test]
 fn many_seeds_crash_no_host() {
     let found = percent(async |world| {
-        world.strict();
         idle(&world).await;
         crashes(&world, Chaos::lasting(secs(60)), secs(60)).await.is_empty()
     });
@@ -101,27 +96,22 @@ async fn crashes_busy_node(world: World, chaos: Chaos) -> bool {
 #[ignore = "slow"]
 fn a_chaos_without_kills_and_power_cuts_crashes_no_host_unless_it_names_a_kind() {
     let without_crashes = Chaos::lasting(secs(5)).without([Kill, PowerOff]);
-    for (is_strict, named, may_crash) in [
-        (true, None, false),
-        (true, Some(MassCrash), true),
-        (true, Some(CrashInSend), true),
-        (true, Some(PowerOffInWrite), true),
-        (false, None, true),
+    for (named, may_crash) in [
+        (None, false),
+        (Some(MassCrash), true),
+        (Some(CrashInSend), true),
+        (Some(PowerOffInWrite), true),
     ] {
         let found = percent(async |world| {
-            if is_strict {
-                world.strict();
-            }
             crashes_busy_node(world, without_crashes.clone().with(named)).await
         });
-        assert_eq!(found > 0, may_crash, "strict: {is_strict}, with {named:?}: {found} %");
+        assert_eq!(found > 0, may_crash, "with {named:?}: {found} %");
     }
 }
 
 #[test]
 fn a_chaos_without_power_cuts_loses_no_unsynced_data() {
     let found = percent(async |world| {
-        world.strict();
         idle(&world).await;
         world.disk(0).write("unsynced", "data").expect("no fault has begun");
 
@@ -136,7 +126,6 @@ fn a_chaos_without_power_cuts_loses_no_unsynced_data() {
 #[ignore = "slow"]
 fn chaos_finds_a_shutdown_that_always_fails() {
     let text = report(0..100, async |world: World| {
-        world.strict();
         world.chaos(Chaos::lasting(secs(30)));
         two(&world, cannot_terminate).await;
         world.run_for(secs(30)).await;
@@ -148,7 +137,6 @@ fn chaos_finds_a_shutdown_that_always_fails() {
 #[test]
 fn one_byte_of_one_host_is_damaged() {
     check(0..10, |world| async move {
-        world.strict();
         idle(&world).await;
         for disk in [0, 1, 2].map(|host| world.disk(host)) {
             disk.write("file", [7; 100]).unwrap();
@@ -179,7 +167,6 @@ impl Transfers {
 #[ignore = "slow"]
 fn a_cut_cancels_a_brief_handler_halfway() {
     let text = report(0..20, async |world: World| {
-        world.strict();
         world.chaos(only(30, FaultKind::CutInSend));
         let nodes = world.cluster(2, |node| node.add_service(Transfers::default())).await;
         while world.now() < secs(30) {

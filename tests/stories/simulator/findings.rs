@@ -1,4 +1,4 @@
-//! `World::strict`: the broken programs that it fails, and the correct ones that it lets pass.
+//! `Finding`: the broken programs that fail a seed, and the correct ones that pass.
 
 mod accuracy;
 mod faults;
@@ -7,9 +7,10 @@ use std::future::pending;
 use std::panic::catch_unwind;
 
 use chinwag::service;
-use chinwag_sim::{Process, Supervisor, World, check, secs};
+use chinwag_sim::{Finding, Process, Supervisor, World, check, millis, secs};
 use chinwag_tests::cases::{Case, case, check_cases};
-use chinwag_tests::reports::{assert_says, is_replay, replay, report};
+use chinwag_tests::reports::{assert_says, nothing, report};
+use futures_lite::future::yield_now;
 
 use super::supervised::{Result, start_node};
 
@@ -23,21 +24,38 @@ async fn two<F: Future<Output = Result<()>> + Send + 'static>(
     world.processes(2, supervisor, move |process| main(own.clone(), process)).await;
 }
 
-fn strict(world: World) -> World {
-    world.strict();
-    world
+const FINDINGS: [Finding; 6] = [
+    Finding::Panic,
+    Finding::Spin,
+    Finding::CrashLoop,
+    Finding::Shutdown,
+    Finding::NoHosts,
+    Finding::EmptyPartition,
+];
+
+fn tolerate_all_but(finding: Finding, world: &World) {
+    for other in FINDINGS.into_iter().filter(|other| *other != finding) {
+        world.tolerate(other);
+    }
 }
 
-/// Checks that `story` fails in a strict world, and passes with a warning in another. Both must say
-/// all `parts`.
-fn assert_fails_only_if_strict<S: Future<Output = ()>>(parts: &[&str], story: fn(World) -> S) {
-    if is_replay() {
-        return check(0..1, story);
+/// Checks that `story` passes only if it tolerates `finding`. Its report must say all `parts`.
+fn assert_finds<S: Future<Output = ()>>(finding: Finding, parts: &[&str], story: fn(World) -> S) {
+    let advice = format!("`world.tolerate(Finding::{finding:?});`");
+    let plain = report(0..1, story);
+    let with_others = report(0..1, |world| {
+        tolerate_all_but(finding, &world);
+        story(world)
+    });
+    for text in [plain, with_others] {
+        assert_says(&text, parts);
+        assert_says(&text, &[&advice]);
     }
-    assert_says(&report(0..1, |world| story(strict(world))), parts);
-    let output = replay("0");
-    assert_says(&output, parts);
-    assert_says(&output, &["With `world.strict()`, this fails", "did not fail"]);
+
+    check(0..1, |world| {
+        world.tolerate(finding);
+        story(world)
+    });
 }
 
 struct Account;
@@ -57,12 +75,44 @@ impl Account {
 
 #[test]
 fn a_panic_of_a_handler_fails() {
-    let parts = ["a handler of host 1 panics at ", "strict.rs:", "overdrawn"];
-    assert_fails_only_if_strict(&parts, |world| async move {
+    let parts = ["a handler of host 1 panics at ", "findings.rs:", "overdrawn"];
+    assert_finds(Finding::Panic, &parts, |world| async move {
         let nodes = world.cluster(2, |node| node.add_service(Account)).await;
         let account = AccountClient(nodes[0].client(2));
         assert!(*account.recover().await.expect("a panic that it catches is no failure"));
         _ = account.withdraw(10).await;
+    });
+}
+
+#[test]
+fn a_tolerated_panic_hides_no_later_finding() {
+    let text = report(0..1, async |world: World| {
+        world.tolerate(Finding::Panic);
+        let nodes = world.cluster(2, |node| node.add_service(Account)).await;
+        AccountClient(nodes[0].client(2)).withdraw(10).await.expect_err("it panics");
+        world.now_goes_wrong().partition([0], [2]);
+        world.run_for(secs(1)).await;
+    });
+    assert_says(&text, &["there is no host 2", "Finding::EmptyPartition"]);
+}
+
+#[test]
+fn a_finding_is_named_before_the_hosts_start() {
+    let text = report(0..1, async |world: World| {
+        world.cluster(1, nothing).await;
+        world.tolerate(Finding::Panic);
+    });
+    assert_says(&text, &["`world.tolerate(Finding::Panic)` comes before the hosts start"]);
+}
+
+#[test]
+fn strict_changes_nothing() {
+    check(0..1, async |world: World| {
+        world.tolerate(Finding::Panic);
+        World::strict(&world);
+        let nodes = world.cluster(2, |node| node.add_service(Account)).await;
+        World::strict(&world);
+        AccountClient(nodes[0].client(2)).withdraw(10).await.expect_err("it panics");
     });
 }
 
@@ -75,7 +125,7 @@ async fn fails_every_4_s(world: World, process: Process<()>) -> Result<()> {
 #[test]
 fn a_crash_loop_fails() {
     let parts = ["host 1 keeps exiting after `calm`", "a bad record"];
-    assert_fails_only_if_strict(&parts, |world| async move {
+    assert_finds(Finding::CrashLoop, &parts, |world| async move {
         two(&world, fails_every_4_s).await;
         world.disk(1).write("poison", "").unwrap();
         world.calm().lasts(secs(15)).await;
@@ -85,7 +135,6 @@ fn a_crash_loop_fails() {
 #[test]
 fn a_crash_loop_is_awaited_and_leaves_room_in_the_report() {
     let text = report(0..1, async |world: World| {
-        world.strict();
         two(&world, fails_every_4_s).await;
         world.disk(1).write("poison", "").unwrap();
         world.run_for(secs(100)).await;
@@ -98,7 +147,6 @@ fn a_crash_loop_is_awaited_and_leaves_room_in_the_report() {
 fn exits_that_stop_or_have_a_cause_are_no_crash_loop() {
     let cases = [case("the exits have a cause", [0], true), case("the exits stop", [1], false)];
     check_cases(0..2, &cases, |world, has_cause| async move {
-        world.strict();
         two(&world, fails_every_4_s).await;
         world.disk(1).write("poison", "").unwrap();
         if has_cause {
@@ -128,12 +176,12 @@ async fn terminate(world: World, host: u32) {
 
 #[test]
 fn a_shutdown_with_an_error_fails() {
-    assert_fails_only_if_strict(&["host 0 is asked to", "no flush"], |it| terminate(it, 0));
+    assert_finds(Finding::Shutdown, &["host 0 is asked to", "no flush"], |it| terminate(it, 0));
 }
 
 #[test]
 fn a_shutdown_that_hangs_fails() {
-    assert_fails_only_if_strict(&["host 1 is asked to", "within 45s"], |it| terminate(it, 1));
+    assert_finds(Finding::Shutdown, &["host 1 is asked to", "within 45s"], |it| terminate(it, 1));
 }
 
 #[test]
@@ -145,7 +193,7 @@ fn a_fault_or_a_missing_peer_excuses_a_shutdown() {
     ];
     check_cases(0..3, &cases, |world, schedule| async move {
         schedule(&world);
-        terminate(strict(world), 1).await;
+        terminate(world, 1).await;
     });
 }
 
@@ -167,7 +215,6 @@ fn a_task_that_spins_fails() {
         }
     }
     async fn story<const IS_IN_TASK: bool>(world: World) {
-        world.strict();
         world.use_tokio().await;
         two(&world, main::<IS_IN_TASK>).await;
         world.run_for(secs(60)).await;
@@ -176,8 +223,34 @@ fn a_task_that_spins_fails() {
     let in_main = report(0..1, story::<false>);
     assert_says(&in_main, &["spin: the main function or a handler of host 1"]);
 
-    let in_task = report(1..2, story::<true>);
-    assert_says(&in_task, &["spin: a task of host 1, spawned at", "strict.rs:"]);
+    let in_task = report(1..2, |world| {
+        tolerate_all_but(Finding::Spin, &world);
+        story::<true>(world)
+    });
+    assert_says(&in_task, &["spin: a task of host 1, spawned at", "findings.rs:"]);
+    assert_says(&in_task, &["`world.tolerate(Finding::Spin);`"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_tolerated_spin_passes() {
+    async fn spins_for_a_while(world: World, process: Process<()>) -> Result<()> {
+        process.ready(());
+        while process.host() == 1 && world.now() < millis(1_500) {
+            yield_now().await;
+        }
+        pending().await
+    }
+    async fn story(world: World) {
+        two(&world, spins_for_a_while).await;
+        world.run_for(secs(2)).await;
+    }
+
+    assert_says(&report(0..1, story), &["spin: "]);
+    check(0..1, |world| {
+        world.tolerate(Finding::Spin);
+        story(world)
+    });
 }
 
 #[test]

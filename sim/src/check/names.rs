@@ -1,0 +1,31 @@
+//! [`World::name`]: the DNS names of hosts.
+
+use super::world::World;
+
+impl World {
+    /// Makes the DNS name `name` resolve to the addresses of `hosts`, whether or not they run. A
+    /// later call replaces the list, and an empty list makes look-ups fail.
+    ///
+    /// # Panics
+    /// If `name` is no host name, for example because it has a port. Also if a host does not exist,
+    /// once the world has its hosts.
+    #[track_caller]
+    pub fn name(&self, name: &str, hosts: impl IntoIterator<Item = u32>) {
+        let is_allowed =
+            |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '.' | '_');
+        assert!(
+            name.chars().all(is_allowed) && name.contains(char::is_alphabetic),
+            "`World::name` takes a host name without a port, such as \"db\", and not {name:?}"
+        );
+
+        let hosts = Vec::from_iter(hosts);
+        if self.has_cluster() {
+            for &host in &hosts {
+                self.require_host(host);
+            }
+            self.engine().state().names.set_alias(name, hosts);
+        } else {
+            self.orders(|orders| orders.names.insert(name.to_owned(), hosts));
+        }
+    }
+}
