@@ -5,7 +5,6 @@ use std::cell::Cell;
 use chinwag::Raw;
 use chinwag::select::{Nearest, Spread};
 use chinwag_share::{Item, TopicsExtension};
-use chinwag_tests::log::Log;
 use futures_lite::future::or;
 
 use super::*;
@@ -108,9 +107,8 @@ fn s5_6_1_the_backlog_of_a_far_receiver_shrinks_when_it_slows_down() {
 
 #[test]
 #[ignore = "slow"]
-fn a_node_without_a_selector_warns_once_that_its_calls_leave_the_region() {
+fn the_selector_decides_how_many_calls_stay_in_the_region() {
     check(0..1, |world| async move {
-        let log = Log::warnings();
         world.regions(
             &[("eu", &[0, 1, 2]), ("uk", &[3, 4, 5]), ("ap", &[6, 7, 8])],
             &[("eu", "uk", millis(20)), ("eu", "ap", millis(150)), ("uk", "ap", millis(150))],
@@ -127,20 +125,9 @@ fn a_node_without_a_selector_warns_once_that_its_calls_leave_the_region() {
                 let id = client.put(&zeros(0)).await.expect("answered").to_native();
                 stayed += u32::from((id - 1) / 3 == host / 3);
             }
-            seen.push((stayed, log.of(host + 1, "`Nearest`").len()));
+            seen.push(stayed);
         }
-        assert_eq!(seen, [(0, 1), (0, 0), (200, 0), (200, 0)]);
-    });
-}
-
-#[test]
-fn a_node_in_the_only_data_center_needs_no_selector() {
-    check(0..1, |world| async move {
-        let log = Log::warnings();
-        world.regions(&[("eu", &[0, 1, 2])], &[]);
-        let (nodes, _) = cluster(&world, 3).await;
-        WorkerClient(nodes[0].balanced()).put(&zeros(0)).await.expect("answered");
-        assert_eq!(log.of(1, "`Nearest`"), [""; 0]);
+        assert_eq!(seen, [50, 0, 200, 200]);
     });
 }
 

@@ -296,9 +296,16 @@ fn s5_12_13_a_service_that_hangs_delays_no_other() {
 
 /// Jobs arrive at 133 % of the workers' rate, evenly or at random, and have 5 s each. The workers
 /// can finish about 120.
+///
+/// A place that is kept busy runs its jobs back to back, until the last one has waited too long.
+/// Whether one more job fits depends on when that place began, and so on the worker at which the
+/// rotation starts. So two schedules that leave no place idle differ by up to one job for each.
 #[test]
 #[ignore = "slow"]
 fn s5_12_13_long_jobs_beyond_the_capacity_fare_no_worse_balanced_than_in_rotation() {
+    /// Three workers with two handlers each.
+    const PLACES: usize = 3 * 2;
+
     #[derive(Clone, Copy)]
     struct Setup {
         time_ms: u64,
@@ -328,7 +335,11 @@ fn s5_12_13_long_jobs_beyond_the_capacity_fare_no_worse_balanced_than_in_rotatio
             ends.iter().flatten().count()
         };
         let (with, without) = (successes(true).await, successes(false).await);
-        assert!(with + 5 >= without && with >= 90, "{with} and {without} of 160");
+
+        // A job of 4 s can hardly wait. If none could, and all went to random workers at random
+        // times, Erlang's loss formula for two places at 8/3 erlangs would leave 51 % of them.
+        let floor = if is_even || time_ms < 4_000 { 90 } else { 81 };
+        assert!(with + PLACES >= without && with >= floor, "{with} and {without} of 160");
     });
 }
 

@@ -20,7 +20,7 @@
 //!
 //! | selector | prefers |
 //! |---|---|
-//! | [`Spread`] | other data centres, one member of each; all in turn. The default |
+//! | [`Spread`] | other data centres, one member of each; all in turn. The default of `select` |
 //! | [`LocalFirst`] | the local data centre, then as `Spread` |
 //! | [`Nearest`] | the local data centre, then the others by their round trips |
 //! | [`PowerOfTwo`] | of two at random, the one with fewer calls outstanding |
@@ -29,6 +29,7 @@
 //! This module deliberately omits nested selectors (their interactions are hard to predict), and
 //! caching of results (which would stop the rotation).
 
+mod in_turn;
 mod level_names;
 mod load;
 mod nearest;
@@ -40,6 +41,8 @@ mod spread;
 mod tests;
 mod topology;
 
+#[doc(hidden)]
+pub use in_turn::InTurn;
 pub use level_names::ParseConsistencyError;
 pub use load::{Load, Outstanding};
 pub use nearest::Nearest;

@@ -1,9 +1,10 @@
-//! [`Spread`], the default selector, and [`LocalFirst`]. Both rotate through the members.
+//! [`Spread`] and [`LocalFirst`]. Both rotate through the members.
 
 use super::topology::Pool;
 use super::{Consistency, NodeSelector, Picks, Preference, SelectError, Topology, feasible};
 
-/// The default selector, which spreads its picks over data centres. Use it to place copies of data.
+/// A selector that spreads its picks over data centres. Use it to place copies of data. It is the
+/// default of a node's `select`, but not of its balanced calls.
 ///
 /// - `One`, `Two`, `Three`: other data centres first, one member of each; then more of them,
 ///   evenly; members of the local data centre only when the others have no more. Data centres take

@@ -53,13 +53,14 @@ fn spread(on: &Topology, level: Consistency) -> Vec<NodeId> {
     pick(&Spread, on, level).unwrap()
 }
 
-fn selectors(seed: u64) -> [(&'static str, alloc::boxed::Box<dyn NodeSelector>); 5] {
+fn selectors(seed: u64) -> [(&'static str, alloc::boxed::Box<dyn NodeSelector>); 6] {
     [
         ("spread", alloc::boxed::Box::new(Spread)),
         ("local first", alloc::boxed::Box::new(LocalFirst)),
         ("nearest", alloc::boxed::Box::new(Nearest)),
         ("power of two", alloc::boxed::Box::new(PowerOfTwo::new(seed))),
         ("rendezvous", alloc::boxed::Box::new(Rendezvous::from_hash(seed))),
+        ("in turn", alloc::boxed::Box::new(InTurn)),
     ]
 }
 
@@ -643,5 +644,19 @@ fn nodes_with_different_seeds_spread_their_first_selections() {
             assert_eq!(counts.len(), len, "{name}: {counts:?}");
             assert!(counts.values().all(|count| *count > 60), "{name}: {counts:?}");
         }
+    }
+}
+
+#[test]
+fn in_turn_takes_each_member_once_and_alternates_between_data_centres() {
+    let cycle = |on: &Topology| {
+        Vec::from_iter((0..on.len()).map(|_| pick(&InTurn, on, Consistency::One).unwrap()[0]))
+    };
+    let data_centers = cycle(&topology(&[2, 4, 2])).into_iter().map(dc_of);
+    assert_eq!(Vec::from_iter(data_centers), [0, 1, 2, 1, 2, 1, 1]);
+
+    for seed in 0..200 {
+        let on = topology(&any_sizes(&mut Rng::new(seed))).seeded(seed);
+        assert_eq!(BTreeSet::from_iter(cycle(&on)), BTreeSet::from_iter(on.iter()));
     }
 }

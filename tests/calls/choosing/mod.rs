@@ -4,6 +4,7 @@ mod batches;
 mod by_key;
 mod cache;
 mod changes;
+mod cold_starts;
 mod cut_off;
 mod data_centers;
 mod growth;
@@ -17,7 +18,9 @@ mod retries;
 mod roles;
 mod seed_failures;
 mod settings;
+mod turns;
 mod uploads;
+mod versions;
 mod weighted;
 
 use std::collections::BTreeMap;

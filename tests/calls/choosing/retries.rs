@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use chinwag::select::Nearest;
+use chinwag_tests::cases::{check_cases, in_turn};
 
 use super::*;
 
@@ -76,11 +77,13 @@ fn a_call_returns_to_an_overloaded_member_rather_than_to_one_without_the_service
     });
 }
 
+/// A handler returns `ConnectionLost` if it passes on the failure of a nested call.
 #[test]
 fn a_fifth_of_the_calls_are_retried_in_an_overload() {
-    check(0..1, |world| async move {
+    let cases = in_turn("code", [Code::Overloaded, Code::ConnectionLost]);
+    check_cases(0..2, &cases, |world, code| async move {
         let nodes = bare(&world, 3).await;
-        let flaky = Flaky::new(Code::Overloaded, u32::MAX);
+        let flaky = Flaky::new(code, u32::MAX);
         for node in &nodes[1..] {
             node.add_service(flaky.clone()).expect("added");
         }
@@ -89,6 +92,49 @@ fn a_fifth_of_the_calls_are_retried_in_an_overload() {
         paced(&world, 300, async |_| client.work().await.expect_err("overloaded")).await;
         let retries = nodes[0].stats().retries;
         assert!((150..=160).contains(&retries), "{retries} retries, of which 100 were saved");
+    });
+}
+
+#[test]
+fn no_idempotent_call_fails_when_a_member_crashes_under_six_hundred() {
+    struct Slow;
+
+    #[service(name = "slow")]
+    impl Slow {
+        #[method(name = "work", idempotent)]
+        async fn work(&self, cx: &Context) {
+            cx.runtime().sleep(millis(500)).await;
+        }
+    }
+
+    check_cases(0..2, &in_turn("has a key", [false, true]), |world, has_key| async move {
+        let nodes = bare(&world, 4).await;
+        for node in &nodes[1..] {
+            node.add_service(Slow).expect("added");
+        }
+
+        let all = nodes[0].balanced();
+        let call = async |key: u32| {
+            let client = if has_key { all.by_key(key.to_be_bytes()) } else { all.clone() };
+            SlowClient(client).work().await
+        };
+        world.at(world.now() + millis(200)).kill(2);
+        assert_all_ok(join_all((0..600).map(call)).await);
+    });
+}
+
+#[test]
+fn a_call_that_has_no_other_member_to_try_takes_nothing_from_the_budget() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 2).await;
+        nodes[1].add_service(Flaky::new(Code::ConnectionLost, u32::MAX)).expect("added");
+        let client = FlakyClient(nodes[0].balanced());
+        paced(&world, 200, async |_| client.work().await.expect_err("it fails")).await;
+
+        nodes[1].remove_service::<Flaky>();
+        nodes[1].add_service(Flaky::new(Code::Overloaded, 50)).expect("added");
+        assert_all_ok(join_all((0..50).map(|_| client.work())).await);
+        assert_eq!(nodes[0].stats().retries_unaffordable, 0);
     });
 }
 

@@ -1,5 +1,7 @@
 //! The check before a node's first balanced upload to a run (`docs/protocol.md` §5.5.8).
 
+use chinwag_tests::cases::{check_cases, in_turn};
+
 use super::late_servers::{Jobs, Style, serve, start};
 use super::*;
 
@@ -60,5 +62,17 @@ fn an_upload_whose_check_is_not_answered_has_not_run() {
         let status = Style::Upload.run(hasty, 0).await.expect_err("the member is paused");
         assert_eq!((status.code, status.may_have_run()), (Code::DeadlineExceeded, false));
         upload(&caller).await.expect("it outlasts the pause");
+    });
+}
+
+#[test]
+fn an_upload_finds_the_only_server_five_seconds_after_its_notice_was_lost() {
+    check_cases(0..6, &in_turn("server", 0..6), |world, server: usize| async move {
+        let (caller, members) = start(&world, 6, millis(1)).await;
+        upload(&caller).await.expect_err("none has the service");
+
+        lose_notices(&world, || serve(&members[server..=server])).await;
+        world.run_for(secs(2)).await;
+        upload(&caller).await.expect("the records are stale");
     });
 }

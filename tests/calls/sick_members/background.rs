@@ -1,4 +1,6 @@
-//! The duration of a background call says nothing about its member, but its failure does.
+//! Background calls go around sick members too, but their duration diverts no ordinary call.
+
+use std::cell::Cell;
 
 use super::*;
 
@@ -48,5 +50,56 @@ fn background_calls_go_around_a_silent_connection() {
         world.now_goes_wrong().partition([0], [2]);
         let times = cluster.call_every(millis(50), 80, Balanced::background, || 20).await;
         assert_eq!(count_bad(&times[40..]), 0);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn background_calls_go_around_a_member_that_hangs() {
+    check(0..1, |world| async move {
+        let cluster = Cluster::in_one_data_center(&world, 3).await;
+        cluster.load_with(1, Balanced::background, || 20).await;
+        cluster.set_sick([(3, Sickness::Hangs)]);
+
+        let times = cluster.call_every(millis(20), 500, Balanced::background, || 20).await;
+        assert!(count_bad(&times) < 15, "{} of 500", count_bad(&times));
+    });
+}
+
+/// Eight tasks share 800 calls of 20 ms. That takes 2 s without the slow member, and 35 s if it
+/// gets a third of them.
+#[test]
+fn a_batch_of_background_calls_goes_around_a_slow_member() {
+    check(0..1, |world| async move {
+        let cluster = Cluster::in_one_data_center(&world, 3).await;
+        cluster.set_sick([(3, Sickness::Slow)]);
+        let client = ServerClient(cluster.caller.balanced().background());
+        let left = Cell::new(800);
+        let task = async |_| {
+            while left.get() > 0 {
+                left.set(left.get() - 1);
+                client.lookup(20).await.expect("answered");
+            }
+        };
+
+        let begun = world.now();
+        join_all((0..8).map(task)).await;
+        assert!(world.now() - begun < secs(6), "{:?}", world.now() - begun);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn rare_background_calls_go_around_a_member_that_ordinary_calls_avoid() {
+    check_cases(0..3, &in_turn("sickness", Sickness::AVOIDED), |world, sickness| async move {
+        let cluster = Cluster::in_one_data_center(&world, 3).await;
+        cluster.load(1).await;
+        cluster.set_sick([(3, sickness)]);
+        cluster.load(2).await;
+
+        let ordinary = cluster.call_every(millis(20), 1_500, |client| client, || 20);
+        let rare = cluster.call_every(millis(1_997), 15, Balanced::background, || 20);
+        let (_, times) = join(ordinary, rare).await;
+        assert!(count_bad(&times) <= 1, "{times:?}");
     });
 }

@@ -61,6 +61,31 @@ fn s5_17_it_follows_a_service_that_is_added_and_removed() {
     }
 }
 
+/// An earlier version of [`Feed`], without the subscription.
+struct OldFeed;
+
+#[service(name = "feed")]
+impl OldFeed {
+    #[method(name = "poll")]
+    async fn poll(&self) {}
+}
+
+#[test]
+fn s5_17_it_ends_when_its_key_moves_to_an_owner_without_the_method() {
+    check(0..1, |world| async move {
+        let nodes = without_services(&world, 3).await;
+        let client = nodes[0].balanced().by_key(key_ranking(&nodes[0], &[3, 2]));
+        nodes[1].add_service(Feed).expect("added");
+        let mut call = follow_at(&client, 2).await;
+
+        nodes[2].add_service(OldFeed).expect("added");
+        assert_eq!(end_within(&world, millis(1_100), &mut call).await, Some(Code::Unavailable));
+
+        let mut again = FeedClient(client).follow().await.expect("it is sent");
+        assert_eq!(end_within(&world, secs(1), &mut again).await, Some(Code::UnknownMethod));
+    });
+}
+
 #[test]
 fn s5_17_a_restart_moves_only_the_keys_of_its_member() {
     check(0..1, |world| async move {

@@ -3,6 +3,7 @@
 mod declaring;
 mod keys;
 mod leaves;
+mod reopening;
 mod rooms;
 
 use std::sync::{Arc, Mutex};

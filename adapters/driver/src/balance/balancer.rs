@@ -13,7 +13,7 @@ mod lacking;
 use std::time::Duration;
 
 use chinwag_core::id::{Epoch, NodeId};
-use chinwag_core::rpc::{Code, Priority, Status};
+use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::{Preference, Topology};
 use chinwag_core::time::Instant;
 
@@ -44,8 +44,8 @@ const COMPARED_MAX: usize = 8;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TrackedCall {
     pub(crate) member: NodeId,
-    /// The call's sequence number, or `None` for a background call. Such a call yields to others,
-    /// so its duration says nothing about the member.
+    /// The call's sequence number, or `None` if the call is *untimed*: its duration says nothing
+    /// about the member.
     number: Option<u64>,
 }
 
@@ -72,7 +72,7 @@ pub(crate) struct Balancer {
 /// The recent calls of one method to one member.
 #[derive(Clone, Copy, Debug, Default)]
 struct Record {
-    /// The number of calls that have not ended, other than background calls.
+    /// The number of calls that have not ended, other than untimed ones.
     open: u32,
     /// The sequence number of the latest call.
     begun: u64,
@@ -129,6 +129,13 @@ pub(crate) enum Symptom {
     Hanging,
 }
 
+impl TrackedCall {
+    /// Returns this call as one that [`Balancer::begin_untimed`] has begun.
+    pub(crate) fn untimed(self) -> Self {
+        Self { number: None, ..self }
+    }
+}
+
 impl Balancer {
     /// Forgets the members outside of `view`, the whole cluster, unless they have open calls.
     pub(crate) fn prune(&mut self, view: &Topology) {
@@ -139,24 +146,8 @@ impl Balancer {
 
     /// Records the start of a call.
     #[inline]
-    pub(crate) fn begin(
-        &mut self,
-        now: Instant,
-        member: NodeId,
-        priority: Priority,
-    ) -> TrackedCall {
-        let record = self.members.entry(member).or_default();
-
-        // Failures say nothing about a member that has not been called for long.
-        if record.is_outdated(now) {
-            *record = Record { longest: record.longest, turn: record.turn, ..Record::default() };
-        }
-
-        // It may be a trial, but the next one must not wait for it.
-        if priority == Priority::Background {
-            record.trial_at = Some(now + TRIAL_WAIT_MIN);
-            return TrackedCall { member, number: None };
-        }
+    pub(crate) fn begin(&mut self, now: Instant, member: NodeId) -> TrackedCall {
+        let record = self.current_record(now, member);
 
         // The wait counts from the first unanswered call, so further calls do not restart it.
         if record.open == 0 || record.awaited_since.is_none() {
@@ -167,6 +158,23 @@ impl Balancer {
         record.begun_at = now;
         record.trial_at = Some(now + TRIAL_WAIT_MAX);
         TrackedCall { member, number: Some(record.begun) }
+    }
+
+    /// Records the start of an untimed call.
+    pub(crate) fn begin_untimed(&mut self, now: Instant, member: NodeId) {
+        // It may be a trial, but the next one must not wait for it.
+        self.current_record(now, member).trial_at = Some(now + TRIAL_WAIT_MIN);
+    }
+
+    #[inline]
+    fn current_record(&mut self, now: Instant, member: NodeId) -> &mut Record {
+        let record = self.members.entry(member).or_default();
+
+        // Failures say nothing about a member that has not been called for long.
+        if record.is_outdated(now) {
+            *record = Record { longest: record.longest, turn: record.turn, ..Record::default() };
+        }
+        record
     }
 
     /// Records the end of a call that `took` this long.
@@ -221,6 +229,11 @@ impl Balancer {
         }
     }
 
+    /// Returns whether `member` fails or hangs, whatever the others do.
+    pub(crate) fn is_sick(&self, now: Instant, member: NodeId) -> bool {
+        self.record(member).symptom(now).is_some()
+    }
+
     /// Returns whether a call that could go to any member of `among` must pass over `member`. A
     /// sick member is ejected only while another can be expected to succeed.
     #[inline]
@@ -272,7 +285,7 @@ impl Balancer {
         for id in among.members.iter().filter(|id| !among.lacks(*id)) {
             let record = self.record(id);
             serving += usize::from(!record.has_refused);
-            if record.may_succeed(now) {
+            if record.may_succeed(now) && !among.is_sick_elsewhere(now, id) {
                 times.push(record.latest.max(record.reply_wait(now)));
             }
         }

@@ -2,6 +2,7 @@
 //! retries are left. The calls that use it are in `call::balanced`.
 
 pub(crate) mod balancer;
+pub(crate) mod balancers;
 pub(crate) mod owner_checks;
 pub(crate) mod retries;
 pub(crate) mod rotation;

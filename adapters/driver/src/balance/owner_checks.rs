@@ -38,9 +38,9 @@ pub(crate) struct Check {
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// The member would take a call.
+    /// A call by key would stay with the member, even if that lacks the method.
     Takes,
-    /// The member lacks the service or the method.
+    /// The member lacks the service.
     Lacks,
     /// The member is not ready, is leaving, or cannot be connected to.
     Unavailable,
@@ -140,8 +140,8 @@ impl Verdict {
     /// Returns the verdict of a check that has ended with `result`.
     pub(crate) fn of(result: &Result<(), Status>) -> Self {
         match result.as_ref().map_err(|status| status.code) {
-            Ok(()) => Self::Takes,
-            Err(Code::UnknownService | Code::UnknownMethod) => Self::Lacks,
+            Ok(()) | Err(Code::UnknownMethod) => Self::Takes,
+            Err(Code::UnknownService) => Self::Lacks,
             Err(Code::Unavailable) => Self::Unavailable,
             Err(_) => Self::Unknown,
         }

@@ -347,8 +347,8 @@ impl<R> Builder<R> {
         self
     }
 
-    /// Sets the selector that [`Node::select`] uses. The default is
-    /// [`Spread`](crate::select::Spread).
+    /// Sets the selector of [`Node::select`] and of balanced calls. By default, `select` uses
+    /// [`Spread`](crate::select::Spread), and balanced calls go to all members in turn.
     #[must_use]
     pub fn selector(mut self, selector: impl NodeSelector + 'static) -> Self {
         self.selector = Some(Box::new(selector));

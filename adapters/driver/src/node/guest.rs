@@ -410,7 +410,7 @@ impl<R> GuestBuilder<R> {
         self.with(|node| node.rpc(config))
     }
 
-    /// Sets the selector that [`Guest::select`] uses.
+    /// Sets the selector that [`Guest::select`] and [`Guest::balanced`] use.
     pub fn selector(self, selector: impl NodeSelector + 'static) -> Self {
         self.with(|node| node.selector(selector))
     }

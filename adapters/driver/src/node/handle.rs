@@ -141,8 +141,9 @@ impl Node {
         member.map(|member| self.client(member.id)).ok_or_else(unknown)
     }
 
-    /// Returns a client for the service `S` that asks the node's selector for a member on each
-    /// call, and retries on another member if the call did not get through.
+    /// Returns a client for the service `S` that calls the other members in turn, unless the node
+    /// has a [selector](Node::set_selector). It retries on another member if a call did not get
+    /// through.
     pub fn balanced<S: Service>(&self) -> Balanced<S> {
         Balanced::new(self.target(self.id()))
     }

@@ -65,8 +65,6 @@ pub(crate) struct Shared {
     pub(crate) selector: ArcSwap<Box<dyn NodeSelector>>,
     /// Whether the program has chosen `selector`.
     pub(crate) has_selector: AtomicBool,
-    /// Whether the log has not yet warned of the default selector.
-    pub(crate) may_warn_of_selector: AtomicBool,
     /// Whether the node has been cut off since the log last warned that it is a quorum by itself.
     pub(crate) may_warn_of_lone_quorum: AtomicBool,
     pub(crate) registry: Registry,
@@ -189,7 +187,6 @@ impl Shared {
                 links,
                 view: SharedView::new(view, seed),
                 has_selector: selector.is_some().into(),
-                may_warn_of_selector: true.into(),
                 may_warn_of_lone_quorum: false.into(),
                 selector: ArcSwap::from_pointee(selector.unwrap_or_else(|| Box::new(Spread))),
                 registry,

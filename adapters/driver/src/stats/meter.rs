@@ -7,7 +7,8 @@ use std::time::Duration;
 use chinwag_core::rpc::Code;
 use chinwag_core::time::Instant;
 
-use crate::balance::balancer::{Balancer, CandidateSets};
+use crate::balance::balancer::CandidateSets;
+use crate::balance::balancers::Balancers;
 use crate::base::runtime::Runtime;
 use crate::base::sharded::Sharded;
 use crate::stats::counters::{Count, MethodStats, Role};
@@ -25,7 +26,7 @@ pub(crate) struct Meter {
     /// The number of failures, by code. They are rare, so these counters are not sharded.
     errors: [Count; CODES],
     /// The recent balanced calls to each member.
-    pub(crate) balancer: Mutex<Balancer>,
+    pub(crate) balancers: Mutex<Balancers>,
     /// The members for the balanced calls that are not restricted to a group.
     pub(crate) candidates: CandidateSets,
 }

@@ -8,10 +8,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chinwag_core::id::NodeId;
+use chinwag_core::rpc::Priority;
 use chinwag_core::select::Topology;
 use chinwag_core::time::Instant;
 
-use super::LackingMethod;
+use super::{Balancer, LackingMethod};
 use crate::balance::rotation::Rotation;
 use crate::base::sync::lock;
 
@@ -25,8 +26,15 @@ const REUSE_MAX: Duration = Duration::from_millis(500);
 /// The state of one method's balanced calls to a cluster or group, without and with the local node.
 #[derive(Debug, Default)]
 pub(crate) struct CandidateSets {
-    others: Set,
-    including_local: Set,
+    others: SetsByPriority,
+    including_local: SetsByPriority,
+}
+
+/// Background calls avoid further members, so they have their own rotation and answers.
+#[derive(Debug, Default)]
+struct SetsByPriority {
+    normal: Set,
+    background: Set,
 }
 
 #[derive(Debug, Default)]
@@ -42,7 +50,10 @@ pub(crate) struct Candidates<'a> {
     pub(crate) members: Arc<Topology>,
     /// The members that have lacked the method, if there may be any.
     pub(crate) lacking: Option<LackingMethod<'a>>,
-    set: &'a Set,
+    priority: Priority,
+    sets: &'a SetsByPriority,
+    /// Another balancer whose sick members the call avoids too.
+    other_balancer: Option<&'a Balancer>,
 }
 
 /// A summary of how well the members of a set could take the calls of a sick one.
@@ -72,18 +83,50 @@ impl CandidateSets {
         &self,
         version: u64,
         includes_local: bool,
+        priority: Priority,
         all: impl FnOnce() -> Arc<Topology>,
     ) -> Candidates<'_> {
-        let set = if includes_local { &self.including_local } else { &self.others };
-        let members = set.rotation.of(version, |before| match includes_local {
+        let sets = if includes_local { &self.including_local } else { &self.others };
+        let members = sets.of(priority).rotation.of(version, |before| match includes_local {
             true => all().including_local(before),
             false => all().part(before, |_| true),
         });
-        Candidates { members, lacking: None, set }
+        Candidates { members, lacking: None, priority, sets, other_balancer: None }
+    }
+}
+
+impl SetsByPriority {
+    #[inline]
+    fn of(&self, priority: Priority) -> &Set {
+        match priority {
+            Priority::Normal => &self.normal,
+            Priority::Background => &self.background,
+        }
     }
 }
 
 impl Candidates<'_> {
+    /// Returns the priority of the call.
+    #[inline]
+    pub(crate) fn priority(&self) -> Priority {
+        self.priority
+    }
+
+    /// Returns the same members, with the survey that the main balancer has made of them.
+    pub(crate) fn for_main_balancer(&self) -> Self {
+        Self { members: self.members.clone(), priority: Priority::Normal, ..*self }
+    }
+
+    /// Returns the same members, of which none is a substitute while `other` finds it sick. Two
+    /// balancers could otherwise eject two members in favour of each other.
+    pub(crate) fn judged_also_by<'a>(&'a self, other: &'a Balancer) -> Candidates<'a> {
+        Candidates { members: self.members.clone(), other_balancer: Some(other), ..*self }
+    }
+
+    pub(super) fn is_sick_elsewhere(&self, now: Instant, member: NodeId) -> bool {
+        self.other_balancer.is_some_and(|other| other.is_sick(now, member))
+    }
+
     /// Returns whether `member` has lacked the method when it was last asked.
     #[inline]
     pub(crate) fn lacks(&self, member: NodeId) -> bool {
@@ -91,17 +134,17 @@ impl Candidates<'_> {
     }
 
     pub(super) fn recent_survey(&self, now: Instant) -> Option<Survey> {
-        self.recent(now, &self.set.survey)
+        self.recent(now, &self.set().survey)
     }
 
     pub(super) fn set_survey(&self, now: Instant, survey: Survey) {
-        *lock(&self.set.survey) = Some(self.cached(now, survey));
+        *lock(&self.set().survey) = Some(self.cached(now, survey));
     }
 
     /// Returns the last result of [`find_substitutes`](Self::find_substitutes), if it is recent.
     /// Its members may have fallen sick since.
     pub(crate) fn recent_substitutes(&self, now: Instant) -> Option<Arc<Topology>> {
-        self.recent(now, &self.set.substitutes)
+        self.recent(now, &self.set().substitutes)
     }
 
     /// Returns the members that are not avoided. They continue the rotation of the last result, so
@@ -112,11 +155,19 @@ impl Candidates<'_> {
         mut is_avoided: impl FnMut(NodeId) -> bool,
     ) -> Arc<Topology> {
         // With an old survey, all members could be ejected in favour of each other.
-        *lock(&self.set.survey) = None;
-        let before = lock(&self.set.substitutes).as_ref().map(|cached| cached.value.clone());
+        *lock(&self.sets.normal.survey) = None;
+        if self.priority == Priority::Background {
+            *lock(&self.sets.background.survey) = None;
+        }
+
+        let before = lock(&self.set().substitutes).as_ref().map(|cached| cached.value.clone());
         let found = Arc::new(self.members.part(before.as_deref(), |id| !is_avoided(id)));
-        *lock(&self.set.substitutes) = Some(self.cached(now, found.clone()));
+        *lock(&self.set().substitutes) = Some(self.cached(now, found.clone()));
         found
+    }
+
+    fn set(&self) -> &Set {
+        self.sets.of(self.priority)
     }
 
     fn recent<T: Clone>(&self, now: Instant, cache: &Mutex<Option<Cached<T>>>) -> Option<T> {

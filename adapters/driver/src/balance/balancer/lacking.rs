@@ -80,14 +80,16 @@ pub(crate) struct Refusal {
 #[derive(Clone, Copy)]
 pub(crate) struct LackingMethod<'a> {
     lacking: &'a Lacking,
-    method: &'static str,
+    /// The kind of record that counts, beside those of the whole service.
+    missing: Missing,
 }
 
 impl Lacking {
     /// Returns the records that concern `method`, or `None` if the whole service has none.
     #[inline]
     pub(crate) fn of(&self, method: &'static str) -> Option<LackingMethod<'_>> {
-        self.has_records.load(Relaxed).then_some(LackingMethod { lacking: self, method })
+        let missing = Missing::Method(method);
+        self.has_records.load(Relaxed).then_some(LackingMethod { lacking: self, missing })
     }
 
     /// Records `refusal`, unless a notice may have overtaken it.
@@ -146,6 +148,12 @@ impl Lacking {
 }
 
 impl LackingMethod<'_> {
+    /// Returns only the records of the members that lack the whole service.
+    #[inline]
+    pub(crate) fn of_whole_service(self) -> Self {
+        Self { missing: Missing::Service, ..self }
+    }
+
     pub(crate) fn contains(self, member: NodeId) -> bool {
         self.refused_at(member).is_some()
     }
@@ -160,7 +168,7 @@ impl LackingMethod<'_> {
     pub(crate) fn refused_at(self, member: NodeId) -> Option<Instant> {
         let table = lock(&self.lacking.table);
         let record = |missing| table.records.get(&(member, missing));
-        let found = record(Missing::Service).or_else(|| record(Missing::Method(self.method)));
+        let found = record(Missing::Service).or_else(|| record(self.missing));
         found.map(|record| record.refused_at)
     }
 
@@ -168,7 +176,7 @@ impl LackingMethod<'_> {
     pub(crate) fn remove(self, member: NodeId) {
         self.lacking.change(|table| {
             let of_service = table.records.remove(&(member, Missing::Service));
-            let of_method = table.records.remove(&(member, Missing::Method(self.method)));
+            let of_method = table.records.remove(&(member, self.missing));
             if of_service.is_some() || of_method.is_some() {
                 self.lacking.finds.fetch_add(1, Relaxed);
             }
@@ -180,8 +188,8 @@ impl LackingMethod<'_> {
         self.lacking.finds.load(Relaxed)
     }
 
-    /// Returns the member whose check is most overdue, if any, and the method to ask it for.
-    pub(crate) fn poll_check(self, now: Instant) -> Option<(NodeId, &'static str)> {
+    /// Returns the member whose check is most overdue, if any, and what it has lacked.
+    pub(crate) fn poll_check(self, now: Instant) -> Option<(NodeId, Missing)> {
         let mut table = lock(&self.lacking.table);
         let Table { records, next_check_at, .. } = &mut *table;
         if now < *next_check_at {
@@ -196,9 +204,6 @@ impl LackingMethod<'_> {
         }
 
         record.check_at = now + CHECK_INTERVAL;
-        match missing {
-            Missing::Service => Some((member, self.method)),
-            Missing::Method(method) => Some((member, method)),
-        }
+        Some((member, missing))
     }
 }

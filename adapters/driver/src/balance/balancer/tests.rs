@@ -1,5 +1,7 @@
 use std::sync::Arc;
 
+use chinwag_core::rpc::Priority;
+
 use super::Outcome::*;
 use super::*;
 
@@ -34,19 +36,19 @@ impl Fixture {
         };
         for (id, (outcomes, open)) in ids.zip(members) {
             outcomes.iter().for_each(|outcome| fixture.call(id, 20, *outcome));
-            (0..*open).for_each(|_| _ = fixture.balancer.begin(fixture.now, id, Priority::Normal));
+            (0..*open).for_each(|_| _ = fixture.balancer.begin(fixture.now, id));
         }
         fixture
     }
 
     fn call(&mut self, member: NodeId, took_ms: u64, outcome: Outcome) {
-        let call = self.balancer.begin(self.now, member, Priority::Normal);
+        let call = self.balancer.begin(self.now, member);
         self.balancer.end(self.now, call, Duration::from_millis(took_ms), outcome);
     }
 
     fn verdict_after(&mut self, ms: u64) -> Verdict {
         self.now = self.now + Duration::from_millis(ms);
-        let among = self.sets.of(1, false, || self.among.clone());
+        let among = self.sets.of(1, false, Priority::Normal, || self.among.clone());
         if !self.balancer.ejects(self.now, FIRST, &among) {
             return Verdict::Admit;
         }
@@ -118,7 +120,7 @@ fn a_dropped_call_counts_only_if_its_reply_was_overdue() {
 }
 
 #[test]
-fn only_the_failures_of_background_calls_count() {
+fn only_the_failures_of_untimed_calls_count() {
     for (outcome, verdict) in [
         (None, Verdict::Admit),
         (Some(Success), Verdict::Admit),
@@ -128,7 +130,8 @@ fn only_the_failures_of_background_calls_count() {
     ] {
         let mut fixture = Fixture::new(&[(&[Success], 0), (&[Success], 0)]);
         for _ in 0..5 {
-            let call = fixture.balancer.begin(fixture.now, FIRST, Priority::Background);
+            fixture.balancer.begin_untimed(fixture.now, FIRST);
+            let call = TrackedCall { member: FIRST, number: None };
             if let Some(outcome) = outcome {
                 fixture.balancer.end(fixture.now, call, Duration::from_secs(9), outcome);
             }
@@ -158,7 +161,7 @@ fn a_busy_member_gives_its_turn_to_one_that_is_not_idle_because_of_errors() {
 fn a_member_that_is_always_selected_gets_only_its_turn_if_it_may_be_failing() {
     for (outcome, expected) in [(Success, 6), (RequestError, 2), (OpaqueReply, 2)] {
         let Fixture { mut balancer, among, sets, now } = Fixture::new(&[(&[outcome][..], 0); 3]);
-        let among = sets.of(1, false, || among);
+        let among = sets.of(1, false, Priority::Normal, || among);
         let chosen = (0..6).map(|_| balancer.limit_to_turn(now, FIRST, &among, |_| true));
         assert_eq!(chosen.filter(|id| *id == FIRST).count(), expected, "{outcome:?}");
     }
@@ -167,7 +170,7 @@ fn a_member_that_is_always_selected_gets_only_its_turn_if_it_may_be_failing() {
 #[test]
 fn a_survey_from_before_a_common_outage_ejects_no_further_member() {
     let mut fixture = Fixture::new(&[(&[Success], 0), (&[Failure; 5], 0)]);
-    let among = fixture.sets.of(1, false, || fixture.among.clone());
+    let among = fixture.sets.of(1, false, Priority::Normal, || fixture.among.clone());
     assert!(fixture.balancer.ejects(fixture.now, NodeId::new(2), &among));
     (0..5).for_each(|_| fixture.call(FIRST, 0, Failure));
     assert_eq!(fixture.verdict_after(0), Verdict::Admit);
@@ -176,11 +179,11 @@ fn a_survey_from_before_a_common_outage_ejects_no_further_member() {
 #[test]
 fn substitutes_are_reused_briefly_and_only_in_their_own_set_and_view() {
     let Fixture { among: all, sets, now, .. } = Fixture::new(&[(&[][..], 0); 30]);
-    let among = sets.of(1, false, || all.clone());
+    let among = sets.of(1, false, Priority::Normal, || all.clone());
     among.find_substitutes(now, |id| id == FIRST);
     let len_after = |ms| Some(among.recent_substitutes(now + Duration::from_millis(ms))?.len());
     assert_eq!([29, 30].map(len_after), [Some(29), None]);
-    assert!(sets.of(1, true, || all.clone()).recent_substitutes(now).is_none());
+    assert!(sets.of(1, true, Priority::Normal, || all.clone()).recent_substitutes(now).is_none());
     let next = all.next(2, all.local(), "", [(FIRST, "")]);
-    assert!(sets.of(2, false, || next.into()).recent_substitutes(now).is_none());
+    assert!(sets.of(2, false, Priority::Normal, || next.into()).recent_substitutes(now).is_none());
 }

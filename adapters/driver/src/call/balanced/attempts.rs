@@ -30,6 +30,7 @@ use chinwag_core::select::Picks;
 use chinwag_core::time::{Instant, nanos};
 
 use super::fitness::Fitness;
+use crate::balance::balancer::RecordAge;
 use crate::base::limits::{
     BALANCED_DIAL_WAIT, RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN,
 };
@@ -63,6 +64,8 @@ pub(super) struct Attempts {
     quickest_refusal: Duration,
     /// The members that are left to ask although they have lacked the method, the next one last.
     lacking_left: Vec<NodeId>,
+    /// Whether the members with a recent record have been added to `tried`.
+    has_skipped_refusers: bool,
 }
 
 /// The settings of a call that decide its retries.
@@ -70,14 +73,17 @@ pub(super) struct Attempts {
 pub(super) struct Rules {
     pub(super) kind: Kind,
     pub(super) attempts_max: u32,
+    pub(super) is_by_key: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A unary call whose handler may run twice.
     Idempotent,
-    /// Any other unary call, or a stream without chunks from the caller.
+    /// Any other unary call, or a stream of neither of the kinds below.
     AtMostOnce,
+    /// A subscription without chunks from the caller.
+    Subscription,
     Upload,
 }
 
@@ -132,14 +138,18 @@ pub(super) trait Inputs {
     /// Returns the members that the call takes to lack the method, the one to ask first last.
     fn lacking_in_reverse(&self) -> Vec<NodeId>;
 
-    /// Returns whether `member` has a record of any age.
-    fn has_record(&self, member: NodeId) -> bool;
+    /// Returns the record of `member`, if it has one that concerns the call.
+    fn record(&self, member: NodeId) -> Option<Record>;
 
     /// Returns whether the fitness of `member` is `Silent`.
     fn is_silent(&self, member: NodeId) -> bool;
 
     /// Returns whether `member` is connected, or is this node.
     fn is_connected(&self, member: NodeId) -> bool;
+
+    /// Returns the same for a `member` at which an attempt has just failed. If the end of its
+    /// connection was the cause, `is_connected` may not show that yet.
+    fn is_still_connected(&self, member: NodeId) -> bool;
 
     /// Returns `Connected`, or else how the dials to `member` went. Returns `None` if it is gone.
     fn reach(&self, member: NodeId) -> Option<Reach>;
@@ -155,6 +165,14 @@ pub(super) trait Inputs {
 
     /// Returns a random number.
     fn seed(&self) -> u64;
+}
+
+/// The node's record that a member has lacked the method.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Record {
+    pub(super) age: RecordAge,
+    /// Whether the member has other methods of the service.
+    pub(super) has_service: bool,
 }
 
 /// The members among which a call chooses.
@@ -213,14 +231,20 @@ struct Counts {
 struct Latest {
     asked_at: Instant,
     was_connected: bool,
-    /// Whether it is the check of an upload, at a member that had lacked the method before.
+    /// Whether it asks a member with a record on behalf of the others that have one.
     is_recheck: bool,
 }
 
 struct Failures {
     last: Status,
+    /// The member at which the call has failed with `last`.
+    member: NodeId,
+    /// Whether the retry after `last` is charged to the budget. The next poll decides that.
+    is_charged: bool,
     /// The latest status before `last` that does not merely say that a member lacks the method.
     earlier: Option<Box<Status>>,
+    /// The first `UnknownMethod` of any attempt.
+    unknown_method: Option<Box<Status>>,
     /// Whether a handler may have run in any attempt.
     may_have_run: bool,
 }
@@ -230,6 +254,12 @@ impl Rules {
     #[inline]
     pub(super) fn may_ask_again(self) -> bool {
         self.kind != Kind::Upload && self.skips_for_free()
+    }
+
+    /// Returns whether one member with a record is asked on behalf of all with a recent one. A
+    /// plain call asks them all, or it would miss a server whose notice is still on its way.
+    fn asks_one_refuser(self) -> bool {
+        matches!(self.kind, Kind::Upload | Kind::Subscription)
     }
 
     /// Returns whether skips use no attempt. A low limit counts every member that gets the call,
@@ -253,6 +283,7 @@ impl Attempts {
             failures: None,
             quickest_refusal: ROUND_TRIP_MAX,
             lacking_left: Vec::new(),
+            has_skipped_refusers: false,
         }
     }
 
@@ -280,16 +311,7 @@ impl Attempts {
             self.lacking_left.clear();
         }
 
-        let may_have_run = status.may_have_run();
-        let Some(failures) = &mut self.failures else {
-            self.failures = Some(Failures { last: status, earlier: None, may_have_run });
-            return;
-        };
-        failures.may_have_run |= may_have_run;
-        let before = replace(&mut failures.last, status);
-        if !lacks_method(&before) {
-            failures.earlier = Some(Box::new(before));
-        }
+        self.failures = Some(Failures::new(self.failures.take(), member, status));
     }
 
     /// Returns the next step. The members that it adds to `dials` must be dialled before that.
@@ -337,6 +359,11 @@ impl Attempts {
         inputs: &dyn Inputs,
         dials: &mut Dials,
     ) -> Step {
+        if let Some(failures) = &mut self.failures {
+            // Decide before any wait, during which a lost member could be connected to again.
+            failures.is_charged = is_charged(&failures.last, failures.member, inputs);
+        }
+
         if let Some(Failures { last, .. }) = &self.failures {
             if !self.may_retry(now, last, inputs) {
                 return self.give_up();
@@ -345,9 +372,8 @@ impl Attempts {
                 // A refusal runs no handler, so its time is an estimate of the round trip.
                 self.quickest_refusal = self.quickest_refusal.min(now.since(self.latest.asked_at));
             }
-            if self.latest.is_recheck && lacks_method(last) {
-                // The other members with a record would have said so if they had the method.
-                self.tried.extend(inputs.lacking_in_reverse());
+            if self.latest.is_recheck && lacks_method(last) && !self.has_skipped_refusers {
+                self.skip_recent_refusers(inputs);
             }
         }
 
@@ -370,6 +396,9 @@ impl Attempts {
         if !is_worth_another(last, self.rules.kind) {
             return false;
         }
+        if self.rules.is_by_key && !may_move_key(last) {
+            return false;
+        }
         if self.attempts_used() >= self.rules.attempts_max {
             return false;
         }
@@ -387,6 +416,24 @@ impl Attempts {
     fn is_too_late(&self, now: Instant, inputs: &dyn Inputs) -> bool {
         let Some(deadline) = self.deadline else { return false };
         inputs.quickest_reply().is_some_and(|quickest| deadline.since(now) < quickest)
+    }
+
+    /// Adds the members with a recent record to `tried`, because they would have sent a notice if
+    /// they had the method now. A stale record may have missed its notice.
+    fn skip_recent_refusers(&mut self, inputs: &dyn Inputs) {
+        self.has_skipped_refusers = true;
+
+        // The caller's fallback needs one `UnknownMethod`, if any member would answer that.
+        let failures = self.failures.as_ref();
+        let mut needs_answer = failures.is_some_and(|failures| failures.unknown_method.is_none());
+        for member in inputs.lacking_in_reverse().into_iter().rev() {
+            let Some(record) = inputs.record(member) else { continue };
+            if record.has_service && needs_answer && !inputs.is_silent(member) {
+                needs_answer = false;
+            } else if record.age == RecordAge::Recent {
+                self.tried.push(member);
+            }
+        }
     }
 
     /// Takes the next member from `lacking_left` that is untried and not silent.
@@ -454,13 +501,15 @@ impl Attempts {
     /// Begins an attempt at `member`. A retry must first be in time and within the budget, and
     /// pauses after an overload.
     fn admit(&mut self, now: Instant, member: NodeId, inputs: &dyn Inputs) -> Step {
-        let Some(last) = self.last_failure() else { return self.begin(now, member, inputs) };
+        let Some(Failures { last, is_charged, .. }) = &self.failures else {
+            return self.begin(now, member, inputs);
+        };
 
         // At its deadline, the call would no longer know that no handler has run, nor why.
         if is_unoffered(last) && self.is_too_far(now, member, inputs) {
             return self.give_up();
         }
-        if is_charged(last) && !inputs.take_retry() {
+        if *is_charged && !inputs.take_retry() {
             return self.give_up();
         }
         if last.code != Code::Overloaded {
@@ -487,14 +536,13 @@ impl Attempts {
     }
 
     fn begin(&mut self, now: Instant, member: NodeId, inputs: &dyn Inputs) -> Step {
-        let is_upload = self.rules.kind == Kind::Upload;
         self.counts.begun += 1;
         self.latest = Latest {
             asked_at: now,
             was_connected: inputs.is_connected(member),
-            is_recheck: is_upload && inputs.has_record(member),
+            is_recheck: self.rules.asks_one_refuser() && inputs.record(member).is_some(),
         };
-        if is_upload { Step::Check(member) } else { Step::Send(member) }
+        if self.rules.kind == Kind::Upload { Step::Check(member) } else { Step::Send(member) }
     }
 
     /// Returns whether `status` shows that the member is leaving. A member that is merely not ready
@@ -508,19 +556,47 @@ impl Attempts {
         }
     }
 
-    /// Ends the call with the last attempt's status, which is marked as "may have run" if a handler
-    /// may have run in any attempt.
     fn give_up(&mut self) -> Step {
-        let Some(Failures { last, earlier, may_have_run }) = self.failures.take() else {
-            return Step::GiveUp(None);
-        };
+        Step::GiveUp(self.failures.take().map(Failures::into_status))
+    }
+}
 
+impl Failures {
+    /// Returns the failures of a call after one more, in which `member` has answered `last`.
+    fn new(before: Option<Self>, member: NodeId, last: Status) -> Self {
+        let mut may_have_run = last.may_have_run();
+        let mut earlier = None;
+        let mut unknown_method = None;
+        if let Some(before) = before {
+            may_have_run |= before.may_have_run;
+            earlier =
+                if lacks_method(&before.last) { before.earlier } else { Some(before.last.into()) };
+            unknown_method = before.unknown_method;
+        }
+
+        if last.code == Code::UnknownMethod && unknown_method.is_none() {
+            unknown_method = Some(Box::new(last.clone()));
+        }
+        Self { last, member, is_charged: false, earlier, unknown_method, may_have_run }
+    }
+
+    /// Returns the error of the whole call (`docs/protocol.md` §5.5.12).
+    fn into_status(self) -> Status {
+        let Self { last, earlier, unknown_method, may_have_run, .. } = self;
         let status = match earlier {
             // A member that is still starting must not hide why the others have failed.
             Some(earlier) if lacks_method(&last) && !last.may_have_run() => *earlier,
             _ => last,
         };
-        Step::GiveUp(Some(if may_have_run { status.having_run() } else { status }))
+        if may_have_run {
+            return status.having_run();
+        }
+
+        match unknown_method {
+            // The caller can fall back to an older method, which that member would serve.
+            Some(unknown_method) if shows_absence(&status) => *unknown_method,
+            _ => status,
+        }
     }
 }
 
@@ -581,13 +657,26 @@ fn is_worth_another(status: &Status, kind: Kind) -> bool {
     }
 }
 
-/// Returns whether a retry after `status` is charged to the retry budget. The retry is free if the
-/// member was gone, unavailable or lacks the method, and no handler ran: such a member did no work
-/// and is not overloaded.
-fn is_charged(status: &Status) -> bool {
-    use Code::{PeerGone, Unavailable, UnknownMethod, UnknownService};
-    status.may_have_run()
-        || !matches!(status.code, Unavailable | PeerGone | UnknownService | UnknownMethod)
+/// Returns whether `status` says that the member, or its service, is not there to take calls.
+fn shows_absence(status: &Status) -> bool {
+    matches!(status.code, Code::UnknownService | Code::Unavailable | Code::PeerGone)
+}
+
+/// Returns whether a call by key may leave the member that has answered `status`
+/// (`docs/protocol.md` §5.5.10). After any other refusal, that member goes on serving the key's
+/// other calls, so the next one in rank would be a second owner.
+fn may_move_key(status: &Status) -> bool {
+    shows_absence(status)
+        || matches!(status.code, Code::ConnectionLost | Code::Overloaded)
+        || member_fault::is_marked(status)
+}
+
+/// Returns whether the retry of an attempt that has failed at `member` with `status` is charged to
+/// the budget (`docs/protocol.md` §5.5.11). The budget keeps retries from adding to the work of
+/// busy members. A refusal was no work, and the work of a lost member must be done by another.
+fn is_charged(status: &Status, member: NodeId, inputs: &dyn Inputs) -> bool {
+    // The code cannot show a lost member, because a handler can return `ConnectionLost` too.
+    status.code == Code::Overloaded || (status.may_have_run() && inputs.is_still_connected(member))
 }
 
 /// Returns a random wait before a retry. Its upper bound doubles, up to a limit, with `overloaded`,

@@ -11,17 +11,17 @@ use std::sync::atomic::Ordering::Relaxed;
 use chinwag_core::endpoint::Reach;
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rpc::{Priority, Status};
-use chinwag_core::select::{NodeSelector, Topology};
+use chinwag_core::select::{InTurn, NodeSelector, Topology};
 use chinwag_core::time::{Instant, Now};
 
+use super::Balanced;
 use super::attempts::{Dials, Rules, Wanted};
 use super::fitness::{CallTraits, Routing};
 use super::method_check::{self, Asked};
 use super::search::search;
 use super::selection::{Selection, destination};
-use super::{Balanced, Policy};
 use crate::balance::ServiceCalls;
-use crate::balance::balancer::{Candidates, Lacking, Outcome, TrackedCall};
+use crate::balance::balancer::{Candidates, Lacking, LackingMethod, Outcome, TrackedCall};
 use crate::balance::retries::RetryBudget;
 use crate::base::sync::lock;
 use crate::call::group::Group;
@@ -75,7 +75,7 @@ impl<'a> Chooser<'a> {
             selector: client.policy.selector(),
             group: client.group.as_ref(),
             includes_local: client.may_choose_local(),
-            is_by_key: matches!(client.policy, Policy::Key(_)),
+            is_by_key: rules.is_by_key,
             may_ask_again: rules.may_ask_again(),
             priority: client.target.options.class.priority(),
             lacking,
@@ -92,7 +92,7 @@ impl<'a> Chooser<'a> {
     pub(super) fn begin_call(&self, shared: &SharedRef, now: Now) {
         self.retries.deposit();
         if let Some(lacking) = self.lacking.of(self.method) {
-            method_check::review(shared, self.service, lacking, now.mono);
+            method_check::review(shared, self.service, self.method, lacking, now.mono);
         }
     }
 
@@ -120,7 +120,7 @@ impl<'a> Chooser<'a> {
 
         method_check::check(target, self.service, self.method, deadline).await?;
         if let Some(epoch) = self.connected_run(target.peer) {
-            lock(&self.meter.balancer).confirmed.insert(target.peer, epoch);
+            lock(&self.meter.balancers).main.confirmed.insert(target.peer, epoch);
         }
         Ok(())
     }
@@ -130,11 +130,19 @@ impl<'a> Chooser<'a> {
     fn is_confirmed(&self, member: NodeId) -> bool {
         let Some(epoch) = self.connected_run(member) else { return false };
         !self.has_record(member)
-            && lock(&self.meter.balancer).confirmed.get(&member) == Some(&epoch)
+            && lock(&self.meter.balancers).main.confirmed.get(&member) == Some(&epoch)
     }
 
-    pub(super) fn has_record(&self, member: NodeId) -> bool {
+    fn has_record(&self, member: NodeId) -> bool {
         self.lacking.of(self.method).is_some_and(|lacking| lacking.contains(member))
+    }
+
+    /// Returns the records by which the call avoids members. A key has one owner for all methods of
+    /// a service, so a call by key does not avoid a member that lacks only its method.
+    #[inline]
+    pub(super) fn records(&self) -> Option<LackingMethod<'a>> {
+        let records = self.lacking.of(self.method)?;
+        Some(if self.is_by_key { records.of_whole_service() } else { records })
     }
 
     /// Returns the run that a call to `member` would reach. The view may still list an earlier one.
@@ -152,7 +160,7 @@ impl<'a> Chooser<'a> {
             if !selection.allows_ejection() {
                 return Ok(Attempt { member, begun: now, observation: None });
             }
-            let call = selection.begin_balanced(member, self.priority).ok_or(picked)?;
+            let call = selection.begin_balanced(member).ok_or(picked)?;
             Ok(self.observe(now, call))
         })
     }
@@ -163,7 +171,7 @@ impl<'a> Chooser<'a> {
         if !self.with_selector(|selector| selector.allows_ejection()) {
             return Attempt { member, begun, observation: None };
         }
-        let call = lock(&self.meter.balancer).begin(begun.mono, member, self.priority);
+        let call = lock(&self.meter.balancers).begin(begun.mono, member, self.priority);
         self.observe(begun, call)
     }
 
@@ -182,10 +190,7 @@ impl<'a> Chooser<'a> {
     ) -> T {
         let Self { shared, service, method, meter, may_ask_again, is_by_key, .. } = *self;
         let mut among = self.candidates();
-        among.lacking = self.lacking.of(method);
-        if self.selector.is_none() {
-            self.warn_of_default_selector(&among.members);
-        }
+        among.lacking = self.records();
 
         self.with_selector(|selector| {
             let routes = shared.links.routes();
@@ -218,14 +223,15 @@ impl<'a> Chooser<'a> {
             Some(group) => group.candidates(self.service, self.method),
             None => &self.meter.candidates,
         };
-        sets.of(self.shared.view.version(), self.includes_local, || self.follow_view())
+        let version = self.shared.view.version();
+        sets.of(version, self.includes_local, self.priority, || self.follow_view())
     }
 
     /// Tells the balancer of a changed view, and returns the members of the cluster or group in it.
     #[cold]
     fn follow_view(&self) -> Arc<Topology> {
         let view = self.shared.view.topology();
-        lock(&self.meter.balancer).prune(&view);
+        lock(&self.meter.balancers).prune(&view);
         self.group.map_or_else(|| view.clone(), Group::topology)
     }
 
@@ -234,10 +240,11 @@ impl<'a> Chooser<'a> {
         let of_node;
         ask(match self.selector {
             Some(selector) => selector,
-            None => {
+            None if self.shared.has_selector.load(Relaxed) => {
                 of_node = self.shared.selector.load();
                 &***of_node
             }
+            None => &InTurn,
         })
     }
 
@@ -297,25 +304,6 @@ impl<'a> Chooser<'a> {
             && self.shared.links.find(member).is_none_or(|link| !link.has_waiting_calls())
     }
 
-    /// Warns once if the default selector has to choose between the data centres of `on`. A guest
-    /// measures no distances, so no other selector would serve it better.
-    fn warn_of_default_selector(&self, on: &Topology) {
-        let may_warn = &self.shared.may_warn_of_selector;
-        if may_warn.load(Relaxed)
-            && !self.shared.has_selector.load(Relaxed)
-            && !self.shared.node.is_guest
-            && on.data_centers().filter(|(_, members)| members.len() > 0).count() > 1
-            && may_warn.swap(false, Relaxed)
-        {
-            tracing::warn!(
-                target: "chinwag::call",
-                local = self.shared.node.id.get(),
-                "balanced calls prefer other data centres, because their client has no selector: \
-                 give `Balanced::selector` either `Nearest` to keep them close, or `Spread`"
-            );
-        }
-    }
-
     pub(super) fn now(&self) -> Now {
         self.shared.node.runtime.now()
     }
@@ -331,6 +319,6 @@ impl Drop for Observation<'_> {
     fn drop(&mut self) {
         let Self { chooser, call, since, outcome } = *self;
         let now = chooser.now().mono;
-        lock(&chooser.meter.balancer).end(now, call, now.since(since), outcome);
+        lock(&chooser.meter.balancers).end(now, call, chooser.priority, now.since(since), outcome);
     }
 }

@@ -7,10 +7,13 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
+use chinwag_core::rpc::{Code, Status};
 use chinwag_core::time::Instant;
 
 use crate::base::runtime::Alarm;
 use crate::base::sync::lock;
+use crate::call::observed::CallName;
+use crate::call::target::{OutboundRequest, Target};
 use crate::serve::shared::Shared;
 
 /// The time after the node's start until which calls wait. It is enough for TCP, TLS, the hello and
@@ -23,14 +26,16 @@ pub(super) fn is_open(shared: &Shared, now: Instant) -> bool {
     now < shared.node.started_at + SEED_WAIT_MAX && may_get_first_answer(shared)
 }
 
-/// Waits until a seed has answered, all have failed, or the time for that is over.
-pub(super) async fn await_end(shared: &Shared, deadline: Option<Instant>) {
+/// Waits until a seed has answered, all have failed, or the time for that is over. The timeout of
+/// `request` begins afterwards.
+///
+/// # Errors
+/// The fixed deadline of `target` has passed. The call must not guess its owner to meet that.
+pub(super) async fn await_end(target: &Target, request: &OutboundRequest) -> Result<(), Status> {
+    let shared = &*target.shared;
     let node = &shared.node;
-    let now = node.runtime.now().mono;
-
-    // Leave at least half of the remaining time for the call itself.
-    let half = deadline.map_or(Duration::MAX, |deadline| deadline.since(now) / 2);
-    let until = now + half.min((node.started_at + SEED_WAIT_MAX).since(now));
+    let deadline = target.options.deadline.unwrap_or(Instant::FAR_FUTURE);
+    let until = deadline.min(node.started_at + SEED_WAIT_MAX);
 
     let mut registration = node.seed_waiters.registration();
     let ended = poll_fn(|cx| {
@@ -39,6 +44,16 @@ pub(super) async fn await_end(shared: &Shared, deadline: Option<Instant>) {
         if may_get_first_answer(shared) { Poll::Pending } else { Poll::Ready(()) }
     });
     Alarm::new(&*node.runtime).race(until, ended).await;
+    if node.runtime.now().mono < deadline {
+        return Ok(());
+    }
+
+    let why = "the deadline passed before this node's seeds had answered, so no owner was known";
+    let status = Status::unsent(Code::DeadlineExceeded, why);
+    CallName::new(request, None).report_failure(&status);
+    // Yield now and then, so that a loop of failing calls does not block the thread.
+    node.quick_calls.extend().await;
+    Err(status)
 }
 
 #[cold]

@@ -3,7 +3,8 @@
 //!
 //! - A member *lacks* the method if it has refused a call as `UnknownService` or `UnknownMethod`.
 //!   The node keeps a *record* of that until the member says that it has added the service. A
-//!   record is *stale* 4.5 s after the latest refusal (`docs/protocol.md` §5.5.8).
+//!   record is *stale* 4.5 s after the latest refusal (`docs/protocol.md` §5.5.8). For a call
+//!   by key, only `UnknownService` counts (§5.5.10).
 //! - A connection is *silent* if it has brought no byte for 1.5 s although it was pinged (§5.8.3).
 //! - The method's balancer *ejects* a member whose handlers fail or hang, while another does
 //!   better.

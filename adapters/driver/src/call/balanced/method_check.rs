@@ -71,6 +71,7 @@ impl Asked {
 pub(super) fn review(
     shared: &SharedRef,
     service: &'static str,
+    called_method: &'static str,
     lacking: LackingMethod<'_>,
     now: Instant,
 ) {
@@ -82,7 +83,11 @@ pub(super) fn review(
     if shared.node.life.has_reached_or_ended(Phase::Begun) {
         return;
     }
-    if let Some((member, method)) = lacking.poll_check(now) {
+    if let Some((member, missing)) = lacking.poll_check(now) {
+        let method = match missing {
+            Missing::Service => called_method,
+            Missing::Method(method) => method,
+        };
         let target = Target::new(shared.clone(), member, shared.next_caller());
         let target = Target { is_balanced: true, ..target };
         let task = async move {

@@ -79,7 +79,8 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// }
 /// ```
 ///
-/// It calls only other members, unless you set [`including_local`](Self::including_local).
+/// It calls the other members in turn, whatever their data centres, unless you set a
+/// [`selector`](Self::selector). [`including_local`](Self::including_local) adds this node,
 /// [`among`](Self::among) restricts it to a group, and [`by_key`](Self::by_key) calls the owner of
 /// a key.
 ///
@@ -131,8 +132,9 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// counts once the member has answered a later one. Your own selector keeps its order, unless the
 /// member's last reply took over 0.5 s plus twice the other member's longest.
 ///
-/// The duration of a [background](Self::background) call never counts against its member, nor does
-/// its missed deadline. Its other failures do, and so does a silent connection.
+/// [Background](Self::background) calls avoid the members that other calls avoid, and also those at
+/// which background calls are slow or hang. Their durations and missed deadlines divert no other
+/// call, but their other failures do.
 ///
 /// The errors that count are a [`Status`], and the `Err` of a `Result` that a macro declares as the
 /// reply. Any other reply but `()` may hide an error. With such a reply, a member gives up its turn
@@ -149,7 +151,8 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// A failed call is retried on another member
 ///
 /// * if it is certain that no handler has run ([`Status::may_have_run`] is `false`): the member was
-///   gone, overloaded, going away, or has no such service or method;
+///   gone, overloaded or going away, has no such service or method, has other types for it, or an
+///   interceptor has refused the call. A call [by key](Self::by_key) is retried in fewer cases;
 /// * if the method is [`IDEMPOTENT`](Message::IDEMPOTENT) and the connection or the member was lost
 ///   while it was under way;
 /// * if the method is idempotent, [needs](Service::NEEDS) the store, and has returned an error of
@@ -160,8 +163,8 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// has taken. [`attempts`](Balanced::attempts) limits the number of attempts, which all share one
 /// deadline. So does a retry budget, which all clients of a node for one service share. Each call
 /// adds a fifth of a retry to it, so the load rises by only a fifth when every call fails. A retry
-/// is not charged to the budget if the member was gone, was leaving, or has no such service or
-/// method.
+/// is charged to the budget only after `Overloaded`, or if the handler may have run and its member
+/// is still connected. So the crash of a member costs none.
 ///
 /// After an `Overloaded` status, the call waits for a random time before the retry: up to 10 ms at
 /// first, and the bound doubles each time. The call may then return to a member that it has already
@@ -214,9 +217,11 @@ impl<S: Service> Balanced<S> {
         }
     }
 
-    /// Sets the selector that chooses members. The default is the node's selector. If the selector
-    /// has a fixed order, retries follow that order. To call the owner of a key, use
-    /// [`by_key`](Self::by_key): with [`Rendezvous`] alone, an owner would skip itself.
+    /// Sets the selector that chooses members. The default is the selector that the program has
+    /// given the node. Without either, calls go to all members in turn.
+    ///
+    /// If the selector has a fixed order, retries follow that order. To call the owner of a key,
+    /// use [`by_key`](Self::by_key): with [`Rendezvous`] alone, an owner would skip itself.
     #[must_use]
     pub fn selector(mut self, selector: impl NodeSelector + 'static) -> Self {
         self.policy = Policy::Selector(Arc::new(selector));
@@ -244,12 +249,18 @@ impl<S: Service> Balanced<S> {
     /// ```
     ///
     /// It ranks the members as [`Node::owners`](crate::Node::owners) does, within the group if
-    /// [`among`](Self::among) sets one, and calls the first that has the method. Once views and
+    /// [`among`](Self::among) sets one, and calls the first that has the service. Once views and
     /// services have been stable for 5 s, all nodes and guests call the same member. A leaving node
     /// stops choosing itself at its announcement, unless no other member is left.
     ///
+    /// A key has one owner for all methods of the service. So if the owner lacks the method or has
+    /// other types for it, the call fails with `UnknownMethod` or `SchemaMismatch`. An
+    /// interceptor's refusal ends the call too, unless its code says that the owner is absent or
+    /// overloaded, as `Unavailable` and `Overloaded` do.
+    ///
     /// A node that knows no other member owns every key. So in the first second after its start, a
-    /// call waits until a seed has answered or all have failed, for at most half of its timeout.
+    /// call waits until a seed has answered or all have failed. Its timeout begins after that wait.
+    /// If a [deadline](Self::until) passes first, the call fails without being sent.
     ///
     /// A [subscription](Streaming::IS_SUBSCRIPTION) ends when its key moves. Any other stream stays
     /// with the member on which it was opened.
@@ -273,9 +284,6 @@ impl<S: Service> Balanced<S> {
     /// Lets the selector choose this node too, like any member of its data centre. With
     /// [`among`](Balanced::among), the node must be in the group. It changes nothing on a guest.
     /// A node that leaves or is evicted is chosen only until its handlers and guards have ended.
-    ///
-    /// The default selector prefers other data centres. If there are any, also set the
-    /// [selector](Balanced::selector) `Nearest`.
     #[must_use]
     pub fn including_local(mut self) -> Self {
         self.includes_local = true;
@@ -303,6 +311,9 @@ impl<S: Service> Balanced<S> {
     /// The status of the last attempt, not counting members that lack the method unless all do.
     /// `Unavailable` if there is no other member at all.
     /// [`Status::may_have_run`] is `true` if that holds for any attempt.
+    ///
+    /// If no handler has run and a member has answered `UnknownMethod`, that status takes the place
+    /// of `UnknownService`, `Unavailable` or `PeerGone`. You can then fall back to an older method.
     pub async fn call<M: Message>(&self, message: &M) -> Result<Received<M::Reply>, Status>
     where
         S: Handler<M>,
@@ -335,32 +346,34 @@ impl<S: Service> Balanced<S> {
         let request = request.encoder();
 
         let kind = if M::IDEMPOTENT { Kind::Idempotent } else { Kind::AtMostOnce };
-        let rules = Rules { kind, attempts_max: self.attempts };
+        let rules = self.rules(kind);
+
+        let runtime = &self.target.shared.node.runtime;
+        let mut now = runtime.now();
+        if self.awaits_seeds(now.mono) {
+            // The body cannot stay in the scratch buffer during a wait.
+            outbound.body.share();
+            // Boxed, so that this rare path does not enlarge the future of every call.
+            Box::pin(first_round::await_end(&self.target, &outbound)).await?;
+            now = runtime.now();
+        }
+
         let chooser = Chooser::new(self, &outbound, rules);
-        let now = chooser.now();
         chooser.begin_call(&self.target.shared, now);
         let mut attempts = Attempts::new(now.mono, rules, self.target.deadline(now.mono));
 
-        let mut first = None;
-        let awaits_seeds = self.awaits_seeds(now.mono);
-        if !awaits_seeds {
-            match chooser.begin_at_once(now) {
-                Ok(attempt) => {
-                    attempts.handle_sent_at_once();
-                    first = Some(attempt);
-                }
-                Err(picked) => attempts.handle_first_pick(picked),
+        let mut first = match chooser.begin_at_once(now) {
+            Ok(attempt) => {
+                attempts.handle_sent_at_once();
+                Some(attempt)
             }
-        }
-
-        if first.is_none() {
-            // The search for a member may wait, so the body cannot stay in the scratch buffer.
-            outbound.body.share();
-        }
-        if awaits_seeds {
-            // Boxed, so that this rare path does not enlarge the future of every call.
-            Box::pin(first_round::await_end(&self.target.shared, attempts.deadline())).await;
-        }
+            Err(picked) => {
+                attempts.handle_first_pick(picked);
+                // The search for a member may wait too.
+                outbound.body.share();
+                None
+            }
+        };
 
         loop {
             let mut attempt = match first.take() {
@@ -393,7 +406,9 @@ impl<S: Service> Balanced<S> {
     /// An *upload*, which is a call that sends chunks, cannot move. So before this node's first
     /// upload of a method to a member, `open` asks whether the member has the method, and otherwise
     /// chooses another. That takes one round trip, and is repeated after the member has restarted.
-    /// It asks only one of the members that have lacked the method before.
+    ///
+    /// Of the members that have lacked the method in the last 4.5 s, an upload or a subscription
+    /// asks only one, or two if only some of them have the service.
     ///
     /// An upload can still be refused if the member has removed the service since, or has just
     /// begun to leave. It has then never run, so you can open it again.
@@ -449,12 +464,13 @@ impl<S: Service> Balanced<S> {
             ..request.outbound::<S>(self.target.options.headers.clone())?
         };
 
-        let now = self.target.shared.node.runtime.now();
-        let attempts =
-            Attempts::new(now.mono, self.stream_rules::<M>(), self.target.deadline(now.mono));
-        if self.awaits_seeds(now.mono) {
-            first_round::await_end(&self.target.shared, attempts.deadline()).await;
+        let runtime = &self.target.shared.node.runtime;
+        if self.awaits_seeds(runtime.now().mono) {
+            first_round::await_end(&self.target, &outbound).await?;
         }
+
+        let now = runtime.now().mono;
+        let attempts = Attempts::new(now, self.stream_rules::<M>(), self.target.deadline(now));
         self.clone().open_next(outbound, attempts).await
     }
 
@@ -498,8 +514,13 @@ impl<S: Service> Balanced<S> {
     }
 
     fn stream_rules<M: Streaming>(&self) -> Rules {
-        let kind = if M::SHAPE.streams_in { Kind::Upload } else { Kind::AtMostOnce };
-        Rules { kind, attempts_max: self.attempts }
+        if M::SHAPE.streams_in {
+            self.rules(Kind::Upload)
+        } else if M::IS_SUBSCRIPTION {
+            self.rules(Kind::Subscription)
+        } else {
+            self.rules(Kind::AtMostOnce)
+        }
     }
 
     /// Sends one attempt of a unary call, and returns the result. Each time the call has waited
@@ -562,6 +583,16 @@ impl<S: Service> Balanced<S> {
 }
 
 impl<S> Balanced<S> {
+    #[inline]
+    fn rules(&self, kind: Kind) -> Rules {
+        Rules { kind, attempts_max: self.attempts, is_by_key: self.is_by_key() }
+    }
+
+    #[inline]
+    fn is_by_key(&self) -> bool {
+        matches!(self.policy, Policy::Key(_))
+    }
+
     /// Returns when a call that waits for a member's capacity next looks for another member.
     fn next_move_at(&self, deadline: Option<Instant>) -> Instant {
         let node = &self.target.shared.node;
@@ -575,7 +606,7 @@ impl<S> Balanced<S> {
     /// Returns whether a call that begins at `now` must first wait for the node's seeds.
     #[inline]
     fn awaits_seeds(&self, now: Instant) -> bool {
-        matches!(self.policy, Policy::Key(_)) && first_round::is_open(&self.target.shared, now)
+        self.is_by_key() && first_round::is_open(&self.target.shared, now)
     }
 
     /// Returns what a subscription needs in order to follow this client's key, if it has one.
@@ -592,7 +623,7 @@ impl<S> Balanced<S> {
 
     /// Returns whether a call that begins now may go to this node.
     fn may_choose_local(&self) -> bool {
-        let includes_local = self.includes_local || matches!(self.policy, Policy::Key(_));
+        let includes_local = self.includes_local || self.is_by_key();
         includes_local && !self.target.shared.node.life.has_reached_or_ended(Phase::WorkEnded)
     }
 }

@@ -8,13 +8,13 @@ use chinwag_core::drain::Phase;
 use chinwag_core::endpoint::Reach;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
-use chinwag_core::rpc::Priority;
 use chinwag_core::select::{Consistency, NodeSelector, Picks, Preference, Topology};
 use chinwag_core::time::Now;
 
 use super::attempts::Dials;
 use super::fitness::{CallTraits, Connection, Facts, Fitness, fitness};
-use crate::balance::balancer::{Balancer, Candidates, Symptom, TrackedCall};
+use crate::balance::balancer::{Candidates, Symptom, TrackedCall};
+use crate::balance::balancers::Balancers;
 use crate::base::sync::lock;
 use crate::link::routes::Routes;
 use crate::serve::shared::Shared;
@@ -47,25 +47,25 @@ impl Selection<'_> {
     /// Begins a call at `picked` or a less busy member, under one lock. Returns `None` if `picked`
     /// is ejected.
     #[inline]
-    pub(super) fn begin_balanced(&self, picked: NodeId, priority: Priority) -> Option<TrackedCall> {
-        self.with_balancer(|balancer| {
-            if balancer.ejects(self.now.mono, picked, &self.among) {
+    pub(super) fn begin_balanced(&self, picked: NodeId) -> Option<TrackedCall> {
+        self.with_balancers(|balancers| {
+            if balancers.ejects(self.now.mono, picked, &self.among) {
                 return None;
             }
-            let member = self.balance_with(balancer, picked, &[]);
-            Some(balancer.begin(self.now.mono, member, priority))
+            let member = self.balance_with(balancers, picked, &[]);
+            Some(balancers.begin(self.now.mono, member, self.among.priority()))
         })
     }
 
     /// Returns `picked`, or a less busy member outside `tried` that suits the selector as well.
     pub(super) fn balance(&self, picked: NodeId, tried: &[NodeId]) -> NodeId {
-        self.with_balancer(|balancer| self.balance_with(balancer, picked, tried))
+        self.with_balancers(|balancers| self.balance_with(balancers, picked, tried))
     }
 
-    fn balance_with(&self, balancer: &mut Balancer, picked: NodeId, tried: &[NodeId]) -> NodeId {
+    fn balance_with(&self, balancers: &mut Balancers, picked: NodeId, tried: &[NodeId]) -> NodeId {
         let Some(preference) = self.preference else { return picked };
         let is_usable = |id| !tried.contains(&id) && self.is_ready_at_best(id);
-        balancer.balance(self.now.mono, picked, preference, &self.among, is_usable)
+        balancers.balance(self.now.mono, picked, preference, &self.among, is_usable)
     }
 
     pub(super) fn allows_ejection(&self) -> bool {
@@ -130,7 +130,7 @@ impl Selection<'_> {
 
     fn ejects(&self, member: NodeId) -> bool {
         self.allows_ejection()
-            && self.with_balancer(|balancer| balancer.ejects(self.now.mono, member, &self.among))
+            && self.with_balancers(|balancers| balancers.ejects(self.now.mono, member, &self.among))
     }
 
     fn is_unreachable(&self, member: NodeId) -> bool {
@@ -176,12 +176,12 @@ impl Selection<'_> {
     /// Runs `work` under the balancer's lock. Reports new ejections after the lock is released,
     /// because logging runs user code.
     #[inline]
-    fn with_balancer<T>(&self, work: impl FnOnce(&mut Balancer) -> T) -> T {
-        let mut balancer = lock(&self.meter.balancer);
-        let result = work(&mut balancer);
-        if !balancer.ejections.is_empty() {
-            let ejections = std::mem::take(&mut balancer.ejections);
-            drop(balancer);
+    fn with_balancers<T>(&self, work: impl FnOnce(&mut Balancers) -> T) -> T {
+        let mut balancers = lock(&self.meter.balancers);
+        let result = work(&mut balancers);
+        if !balancers.main.ejections.is_empty() {
+            let ejections = std::mem::take(&mut balancers.main.ejections);
+            drop(balancers);
             self.report(&ejections);
         }
         result

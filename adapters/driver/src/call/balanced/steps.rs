@@ -1,5 +1,6 @@
 //! [`next_member`]: the loop that carries out the steps of [`Attempts`], for calls and streams.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag_core::endpoint::Reach;
@@ -7,7 +8,7 @@ use chinwag_core::id::NodeId;
 use chinwag_core::rpc::{Code, Status};
 use chinwag_core::time::{Instant, Now};
 
-use super::attempts::{Accepts, Attempts, Choice, Dials, Inputs, Step, Wanted};
+use super::attempts::{Accepts, Attempts, Choice, Dials, Inputs, Record, Step, Wanted};
 use super::chooser::Chooser;
 use super::fitness::Fitness;
 use super::search::search;
@@ -16,6 +17,7 @@ use crate::base::runtime::Alarm;
 use crate::base::sync::lock;
 use crate::call::observed::CallName;
 use crate::call::target::{OutboundRequest, Target};
+use crate::link::handle::Link;
 use crate::serve::shared::Shared;
 
 /// Carries out steps until `request` can be sent, and returns the member to send it to.
@@ -147,8 +149,10 @@ impl Inputs for NodeInputs<'_> {
         self.with_selection(|selection| selection.lacking_in_reverse())
     }
 
-    fn has_record(&self, member: NodeId) -> bool {
-        self.chooser.has_record(member)
+    fn record(&self, member: NodeId) -> Option<Record> {
+        let records = self.chooser.records()?;
+        let age = records.age(self.now.mono, member)?;
+        Some(Record { age, has_service: !records.of_whole_service().contains(member) })
     }
 
     fn is_silent(&self, member: NodeId) -> bool {
@@ -158,6 +162,12 @@ impl Inputs for NodeInputs<'_> {
     fn is_connected(&self, member: NodeId) -> bool {
         let shared = self.chooser.shared;
         shared.node.is_at(member) || shared.links.is_connected(member)
+    }
+
+    fn is_still_connected(&self, member: NodeId) -> bool {
+        let shared = self.chooser.shared;
+        let is_open = |link: Arc<Link>| link.peer().is_some() && !link.has_ended();
+        shared.node.is_at(member) || shared.links.find(member).is_some_and(is_open)
     }
 
     fn reach(&self, member: NodeId) -> Option<Reach> {
@@ -173,7 +183,7 @@ impl Inputs for NodeInputs<'_> {
     }
 
     fn quickest_reply(&self) -> Option<Duration> {
-        lock(&self.chooser.meter.balancer).quickest
+        lock(&self.chooser.meter.balancers).main.quickest
     }
 
     fn take_retry(&self) -> bool {

@@ -16,6 +16,8 @@ enum Answer {
     Refuse(Code),
     /// It fails, and its handler may have run.
     Fail(Code),
+    /// Its connection ends while its handler runs.
+    Crash,
     Leave,
     /// Its dial never ends, so the call is never sent.
     Hang,
@@ -24,6 +26,7 @@ enum Answer {
 use Answer::*;
 
 const LACK: Answer = Refuse(Code::UnknownService);
+const OLD: Answer = Refuse(Code::UnknownMethod);
 const BUSY: Answer = Refuse(Code::Overloaded);
 const LOST: Answer = Fail(Code::ConnectionLost);
 
@@ -90,11 +93,14 @@ impl Inputs for Members {
     }
 
     fn lacking_in_reverse(&self) -> Vec<NodeId> {
-        self.ids().into_iter().rev().filter(|id| self.has_record(*id)).collect()
+        self.ids().into_iter().rev().filter(|id| self.record(*id).is_some()).collect()
     }
 
-    fn has_record(&self, member: NodeId) -> bool {
-        self.fitness(member).is_lacking()
+    /// A record is stale if its member has the method by now.
+    fn record(&self, member: NodeId) -> Option<Record> {
+        let (fitness, answer) = self.get(member);
+        let age = if answer == Reply { RecordAge::Stale } else { RecordAge::Recent };
+        fitness.is_lacking().then_some(Record { age, has_service: answer == OLD })
     }
 
     fn is_silent(&self, member: NodeId) -> bool {
@@ -103,6 +109,11 @@ impl Inputs for Members {
 
     fn is_connected(&self, member: NodeId) -> bool {
         self.reach(member) == Some(Reach::Connected)
+    }
+
+    fn is_still_connected(&self, member: NodeId) -> bool {
+        let (_, answer) = self.get(member);
+        self.is_connected(member) && answer != Crash
     }
 
     fn reach(&self, member: NodeId) -> Option<Reach> {
@@ -135,20 +146,25 @@ impl Inputs for Members {
 struct Call {
     kind: Kind,
     attempts_max: u32,
+    is_by_key: bool,
     timeout_ms: u64,
     /// The retries that the budget allows.
     retries: u32,
 }
 
-const CALL: Call = Call { kind: AtMostOnce, attempts_max: 3, timeout_ms: 5_000, retries: 100 };
+const CALL: Call =
+    Call { kind: AtMostOnce, attempts_max: 3, is_by_key: false, timeout_ms: 5_000, retries: 100 };
 const IDEMPOTENT: Call = Call { kind: Idempotent, ..CALL };
+const BY_KEY: Call = Call { is_by_key: true, ..CALL };
+const SUBSCRIPTION: Call = Call { kind: Subscription, ..CALL };
 const UPLOAD: Call = Call { kind: Upload, ..CALL };
 
 /// Carries out the steps of `call`, and returns them as text.
 fn run(call: Call, members: &[(Fitness, Answer)]) -> String {
     let members = Members { members: members.to_vec().into(), retries_left: call.retries.into() };
     let mut now = Instant::ZERO;
-    let rules = Rules { kind: call.kind, attempts_max: call.attempts_max };
+    let rules =
+        Rules { kind: call.kind, attempts_max: call.attempts_max, is_by_key: call.is_by_key };
     let mut attempts =
         Attempts::new(now, rules, Some(now + Duration::from_millis(call.timeout_ms)));
 
@@ -199,6 +215,7 @@ fn status_of(answer: Answer) -> Option<Status> {
         Reply => None,
         Refuse(code) => Some(Status::never_ran(code, "")),
         Fail(code) => Some(Status::new(code, "").having_run()),
+        Crash => status_of(LOST),
         Leave => Some(Status::never_ran(Code::Unavailable, LEAVING)),
         Hang => Some(Status::unsent(Code::Unavailable, "")),
     }
@@ -230,6 +247,56 @@ fn a_failed_call_is_retried_within_its_attempts_and_the_budget() {
 }
 
 #[test]
+fn s5_5_10_a_key_moves_only_if_its_owner_is_absent_or_overloaded() {
+    let after = |answer| [(Ready, answer), (Ready, Reply)];
+    check(&[
+        (BY_KEY, &after(LACK), "send 1, send 2"),
+        (BY_KEY, &after(Leave), "send 1, send 2"),
+        (BY_KEY, &after(Refuse(Code::PeerGone)), "send 1, send 2"),
+        (BY_KEY, &after(Refuse(Code::ConnectionLost)), "send 1, send 2"),
+        (BY_KEY, &after(BUSY), "send 1, pause, send 2"),
+        (Call { kind: Idempotent, ..BY_KEY }, &after(Crash), "send 1, send 2"),
+        (BY_KEY, &after(OLD), "send 1, UnknownMethod"),
+        (Call { kind: Upload, ..BY_KEY }, &after(OLD), "check 1, UnknownMethod"),
+        (BY_KEY, &after(Refuse(Code::SchemaMismatch)), "send 1, SchemaMismatch"),
+        (BY_KEY, &after(Refuse(Code::AppError)), "send 1, AppError"),
+        (BY_KEY, &after(Refuse(Code::Internal)), "send 1, Internal"),
+    ]);
+}
+
+#[test]
+fn s5_5_11_a_retry_is_charged_only_if_its_member_is_busy_or_has_worked_in_vain() {
+    let broke = Call { retries: 0, ..IDEMPOTENT };
+    let after = |answer| [(Ready, answer), (Ready, Reply)];
+    check(&[
+        (broke, &after(BUSY), "send 1, Overloaded"),
+        (broke, &after(LOST), "send 1, ConnectionLost, ran"),
+        (broke, &after(Crash), "send 1, send 2"),
+        (broke, &after(Refuse(Code::ConnectionLost)), "send 1, send 2"),
+        (broke, &after(Refuse(Code::SchemaMismatch)), "send 1, send 2"),
+        (broke, &after(Refuse(Code::AppError)), "send 1, send 2"),
+    ]);
+}
+
+#[test]
+fn s5_5_12_a_missing_method_is_reported_rather_than_an_absent_member() {
+    for (other, expected) in [
+        (LACK, "UnknownMethod"),
+        (Refuse(Code::Unavailable), "UnknownMethod"),
+        (Refuse(Code::PeerGone), "UnknownMethod"),
+        (Refuse(Code::SchemaMismatch), "SchemaMismatch"),
+        (Refuse(Code::AppError), "AppError"),
+        (Fail(Code::PeerGone), "PeerGone, ran"),
+    ] {
+        for answers in [[OLD, other], [other, OLD]] {
+            let steps = run(IDEMPOTENT, &answers.map(|answer| (Ready, answer)));
+            assert_eq!(steps, format!("send 1, send 2, {expected}"), "{answers:?}");
+        }
+    }
+    check(&[(BY_KEY, &[(Ready, BUSY), (Ready, OLD)], "send 1, pause, send 2, Overloaded")]);
+}
+
+#[test]
 fn skips_are_free_unless_the_limit_is_low_and_end_before_the_deadline() {
     let late = [(Ready, LACK), (Ready, Leave), (Ready, LACK), (Ready, Reply)];
     let hasty = Call { timeout_ms: 300, ..CALL };
@@ -245,14 +312,19 @@ fn skips_are_free_unless_the_limit_is_low_and_end_before_the_deadline() {
 }
 
 #[test]
-fn members_with_a_record_are_asked_last_and_by_an_upload_only_once() {
+fn members_with_a_record_are_asked_last_and_only_one_by_an_upload_or_a_subscription() {
     let costly = (LackingAtACost, LACK);
+    let old = (LackingAtACost, OLD);
     check(&[
         (CALL, &[(Lacking, LACK), (Lacking, Reply), (Ready, LACK)], "send 3, send 1, send 2"),
         (CALL, &[(Silent, Reply), (Lacking, LACK)], "send 2, send 1"),
         (UPLOAD, &[costly; 3], "check 1, UnknownService"),
         (UPLOAD, &[costly, costly, (Ready, LACK)], "check 3, check 1, UnknownService"),
         (UPLOAD, &[costly, costly, (Silent, Reply)], "check 1, check 3"),
+        (UPLOAD, &[costly, costly, (LackingAtACost, Reply)], "check 1, check 3"),
+        (UPLOAD, &[costly, costly, old, old], "check 1, check 3, UnknownMethod"),
+        (UPLOAD, &[old, costly, old], "check 1, UnknownMethod"),
+        (SUBSCRIPTION, &[(Lacking, LACK); 3], "send 1, UnknownService"),
     ]);
 }
 
@@ -272,7 +344,7 @@ fn an_overloaded_call_pauses_and_may_return_to_its_member() {
 fn a_pause_does_not_reach_the_deadline() {
     let members = Members { members: vec![(Ready, BUSY)].into(), retries_left: 1.into() };
     let first = NodeId::new(1);
-    let rules = Rules { kind: AtMostOnce, attempts_max: 3 };
+    let rules = Rules { kind: AtMostOnce, attempts_max: 3, is_by_key: false };
     let mut attempts = Attempts::new(Instant::ZERO, rules, Some(Instant::ZERO));
     attempts.handle_sent_at_once();
     attempts.handle_failure(first, Status::never_ran(Code::Overloaded, ""));
