@@ -224,7 +224,9 @@ fn run() -> Outcome {
         "views" => views::exchange(folder, &released("viewer"), &tree("viewer")),
         "late" => {
             late::add_service(folder, &released("latecomer"), &tree("latecomer"))?;
-            late::add_service(folder, &tree("latecomer"), &released("latecomer"))
+            late::add_service(folder, &tree("latecomer"), &released("latecomer"))?;
+            late::add_method(folder, &released("latecomer"), &tree("latecomer"))?;
+            late::add_method(folder, &tree("latecomer"), &released("latecomer"))
         }
         "stacks" => {
             stacks::exchange(folder, &tree("sender"), &released("stack"))?;
