@@ -34,7 +34,7 @@ fn a_crashed_node_is_dead_also_for_a_test_that_keeps_its_handle() {
         }
         while watch.next().await.is_some() {}
         assert_eq!(nodes[1].wait_for(|_| false, secs(9)).await.err(), Some(WaitError::Closed));
-        assert_eq!(nodes[1].leave().await, Err(LeaveError::Aborted));
+        assert_eq!(nodes[1].leave().await, Err(LeaveError::RuntimeEnded));
     });
 }
 
