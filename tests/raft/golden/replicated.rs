@@ -69,6 +69,7 @@ async fn add_a_voter_and_write<S: Kind>(world: World) {
     for method in ["write", "read", "install snapshot", "append verbatim"] {
         assert_golden::<S>(&method.replace(' ', "-"), &transcript.of(method));
     }
+    nodes[0].ready(secs(30)).await.expect("it leads the group");
     follower.stop().await;
     let copy = world.disk(1).read("copy").expect("read");
     let saved = table::<u64>(&copy, "snapshot") + &table::<u64>(&copy, "entries");

@@ -190,12 +190,16 @@ fn copy_logs(release: &str, ids: &[u64]) -> tempfile::TempDir {
     folder
 }
 
-/// Checks that the group gets ready, has the commands 0 to 19, and takes another one.
-async fn assert_continues(replicas: &[(Node, Replicated<History>)]) {
+/// Checks that all replicas get ready, and then that the group continues.
+async fn assert_restarts(replicas: &[(Node, Replicated<History>)]) {
     for (node, _) in replicas {
         node.ready(PATIENCE).await.expect("it has caught up");
     }
+    assert_continues(replicas).await;
+}
 
+/// Checks that the group has the commands 0 to 19, and takes another one.
+async fn assert_continues(replicas: &[(Node, Replicated<History>)]) {
     assert_eq!(replicas[2].1.write(20).await.expect("written"), 21);
     for (_, group) in replicas {
         assert_eq!(group.read(()).await.expect("read"), Vec::from_iter(0..=20));
@@ -207,7 +211,7 @@ async fn assert_continues(replicas: &[(Node, Replicated<History>)]) {
 async fn continue_on_the_files_of(release: &str, id: u64) {
     let folder = copy_logs(release, &[1, 2, 3]);
     let replicas = start_group(folder.path(), Settings::default()).await;
-    assert_continues(&replicas).await;
+    assert_restarts(&replicas).await;
     for (_, group) in &replicas {
         assert_eq!(group.router.local().expect("it runs").answer().group(), Some(id));
     }
@@ -228,7 +232,7 @@ async fn a_group_continues_on_its_files_and_keeps_its_id() {
 async fn a_stopped_group_of_each_release_continues() {
     let restart = async |release| {
         let folder = copy_logs(release, &[1, 2, 3]);
-        assert_continues(&start_group(folder.path(), Settings::default()).await).await;
+        assert_restarts(&start_group(folder.path(), Settings::default()).await).await;
     };
     let releases = ["bfe90230", "932c2604", "999ba6f9", "89a30c8b", "75c9c8e8"];
     futures_util::future::join_all(releases.map(restart)).await;
@@ -268,7 +272,7 @@ async fn a_group_starts_on_a_file_that_the_release_has_recovered() {
 async fn a_shard_continues_on_its_files_and_answers_the_calls_of_the_release() {
     let folder = copy_logs("cf7fada8", &[1, 2, 3]);
     let replicas = start_group(folder.path(), Settings::default().shard(SHARD)).await;
-    assert_continues(&replicas).await;
+    assert_restarts(&replicas).await;
 
     let call = read("cf7fada8", "shard.txt");
     let call = Vec::from_iter(str::from_utf8(&call).expect("text").lines());
