@@ -56,7 +56,7 @@ impl Streaming for TakeBackup {
 }
 
 /// The reply to [`TakeBackup`].
-#[derive(Archive, Deserialize, Serialize, Clone, Copy, Debug)]
+#[derive(Archive, Deserialize, Serialize, Clone, Copy, Debug, Default)]
 #[rkyv(derive(Layout))]
 #[non_exhaustive]
 pub struct BackupTaken {

@@ -256,8 +256,8 @@ fn has_parted(runs: &[StoryOutcome]) -> bool {
 /// [`check_bytes_isolated`].
 ///
 /// # Panics
-/// If an invariant is violated, or the story panics or waits for ever. The message gives the path
-/// of the run's timeline.
+/// If an invariant is violated, or the story panics, waits for ever, or has a [`Finding`] that it
+/// does not tolerate. The message gives the path of the run's timeline.
 pub fn check_bytes<F, S>(bytes: &[u8], story: F)
 where
     F: FnOnce(World) -> S,

@@ -5,8 +5,8 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Finding {
-    /// Code panics, and chinwag catches the panic: a handler, a critical task, a state machine of
-    /// Raft, or a storage of the store. The report calls it `panic`.
+    /// Code panics, and chinwag catches the panic: a handler, an interceptor, a critical task, a
+    /// state machine of Raft, or a storage of the store. The report calls it `panic`.
     ///
     /// A panic that your own `catch_unwind` catches is no finding. A panic of the story, of a
     /// program's main function or of any other task always fails the seed.
@@ -23,6 +23,9 @@ pub enum Finding {
     ///
     /// A story without `calm` is calm once each host has been ready, if no fault has begun and it
     /// has stopped no process. If it causes a few errors on purpose, await `calm` after them.
+    ///
+    /// An error in the first 2 s of a process counts as a failed start, which no story tolerates
+    /// after `calm`.
     ///
     /// `converges_within` watches for repeated exits for at most a minute, which is too short if
     /// each process runs for over 20 s before it fails. Then let the story go on for three times as

@@ -196,7 +196,10 @@ fn the_loss_of_a_plan_stalls_a_quarter_of_the_lost_segments_for_three_seconds() 
     let mut network = with(Quality::losing(0.1));
     let mut seeded = Seeded::new(4);
     let times = (0..10_000).map(|_| network.segment(&mut seeded, 0, (0, 1), 100).takes);
-    let stalls = times.filter(|&takes| takes > 3_000_000_000).count();
+    let times = Vec::from_iter(times);
+    assert!(times.iter().all(|&takes| takes < 4_000_000_000), "over four retransmissions");
+
+    let stalls = times.iter().filter(|&&takes| takes > 3_000_000_000).count();
     assert!((200..300).contains(&stalls), "{stalls}");
     assert!((0..100).all(|_| !network.loses_segment(&mut seeded, 0, 1)), "it is not lost twice");
 }

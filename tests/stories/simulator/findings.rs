@@ -5,12 +5,14 @@ mod faults;
 
 use std::future::pending;
 use std::panic::catch_unwind;
+use std::time::Duration;
 
-use chinwag::service;
+use chinwag::server::{CallInfo, Interceptor, Role};
+use chinwag::{Status, service};
 use chinwag_sim::{Finding, Process, Supervisor, World, check, millis, secs};
 use chinwag_tests::cases::{Case, case, check_cases};
 use chinwag_tests::reports::{assert_says, nothing, report};
-use futures_lite::future::yield_now;
+use futures_lite::future::{poll_once, yield_now};
 
 use super::supervised::{Result, start_node};
 
@@ -81,6 +83,26 @@ fn a_panic_of_a_handler_fails() {
         let account = AccountClient(nodes[0].client(2));
         assert!(*account.recover().await.expect("a panic that it catches is no failure"));
         _ = account.withdraw(10).await;
+    });
+}
+
+struct Meter;
+
+impl Interceptor for Meter {
+    fn after(&self, _: &CallInfo, result: std::result::Result<(), &Status>, _: Duration) {
+        assert!(result.is_ok(), "unmetered");
+    }
+}
+
+#[test]
+fn a_panic_of_an_interceptor_whose_call_is_dropped_fails() {
+    assert_finds(Finding::Panic, &["unmetered"], |world| async move {
+        let nodes = world.cluster(2, |node| node.add_service(Account)).await;
+        nodes[0].add_interceptor(Role::Outbound, Meter);
+
+        let account = AccountClient(nodes[0].client(2));
+        assert!(poll_once(account.withdraw(1)).await.is_none(), "the answer takes time");
+        world.run_for(secs(1)).await;
     });
 }
 

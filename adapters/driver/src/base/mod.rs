@@ -1,6 +1,7 @@
 //! The tools that all other layers use, and that know nothing of a node: the interface to the
 //! runtime, the limits, locks and wakers, containers, and the reading of text files.
 
+pub(crate) mod caught_panic;
 pub(crate) mod id_map;
 pub mod limits;
 #[cfg(test)]

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use chinwag_core::rpc::config::ATTACHMENTS_MAX;
 use chinwag_core::rpc::{Code, Config, Headers, Status};
 
+use crate::base::caught_panic::record_caught_panic;
 use crate::base::runtime::BoxFuture;
 use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
@@ -96,18 +97,6 @@ impl<B: Deref<Target = [u8]> + Into<Bytes>> Response<B> {
 thread_local! {
     /// The nesting depth that a call gets if it is made on this thread now: 0 outside a handler.
     static DEPTH: Cell<u8> = const { Cell::new(0) };
-    static HAS_CAUGHT_PANIC: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Records for the simulator that chinwag has caught a panic of user code on this thread.
-#[cold]
-pub fn record_caught_panic() {
-    HAS_CAUGHT_PANIC.set(true);
-}
-
-/// Returns whether [`record_caught_panic`] was called on this thread since the last call.
-pub fn take_caught_panic() -> bool {
-    HAS_CAUGHT_PANIC.take()
 }
 
 /// Returns the nesting depth for a call made now, through any client: 0 unless a handler is being

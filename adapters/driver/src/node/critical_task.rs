@@ -10,12 +10,12 @@ use std::task::Poll;
 use chinwag_core::drain::Phase;
 use chinwag_core::rpc::Status;
 
+use crate::base::caught_panic::record_caught_panic;
 use crate::base::runtime::BoxFuture;
 use crate::life::lifecycle::Life;
 use crate::life::node_runtime::NodeRuntime;
 use crate::life::owned_task::{OwnedTask, panic_message};
 use crate::life::task_guard::TaskGuard;
-use crate::message::answer::record_caught_panic;
 use crate::node::handle::Node;
 use crate::node::readiness::NotReady;
 

@@ -13,8 +13,8 @@ use crate::life::watch::Watch;
 use crate::node::builder::Builder;
 use crate::node::handle::Node;
 
+pub use crate::base::caught_panic::{record_caught_panic, take_caught_panic};
 pub use crate::base::observer::{Observer, Stall, install_observer};
-pub use crate::message::answer::{record_caught_panic, take_caught_panic};
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<dyn Process>>> = const { RefCell::new(None) };

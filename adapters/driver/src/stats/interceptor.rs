@@ -12,6 +12,7 @@ use chinwag_core::rpc::{Code, Headers, Status};
 use chinwag_core::time::Instant;
 use tracing::Span;
 
+use crate::base::caught_panic::record_caught_panic;
 use crate::base::runtime::Runtime;
 use crate::base::sync::lock;
 use crate::stats::counters::Role;
@@ -373,6 +374,7 @@ impl Drop for Entered {
             let at = self.runtime.now().mono;
             // A handler's panic may be unwinding now, and a second panic would abort the process.
             if catch_unwind(AssertUnwindSafe(|| self.finish(Err(&status), at))).is_err() {
+                record_caught_panic();
                 tracing::error!(
                     target: "chinwag::call",
                     "an interceptor panicked while its call was dropped"

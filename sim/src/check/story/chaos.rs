@@ -90,6 +90,9 @@ fn remove_impossible_kinds(chaos: &mut Chaos) -> Check {
     chaos.remove_unwanted_crashes();
 
     ensure(!chaos.kinds.is_empty(), "test", || {
-        format!("a chaos has only {allowed:?}, without the kinds that their rustdoc asks for")
+        format!(
+            "a chaos has only {allowed:?}, without the kinds that their rustdoc asks for. For a \
+             kind that crashes hosts, allow `Kill` or `PowerOff`, or name it in `Chaos::with`"
+        )
     })
 }
