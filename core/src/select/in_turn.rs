@@ -34,6 +34,6 @@ impl NodeSelector for InTurn {
     }
 
     fn preference(&self) -> Preference {
-        Preference::DataCenter
+        Preference::Indifferent
     }
 }

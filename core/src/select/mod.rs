@@ -213,6 +213,8 @@ pub enum Preference {
     DataCenter,
     /// The member's few outstanding calls.
     LowLoad,
+    /// No property: all members take turns.
+    Indifferent,
 }
 
 /// Returns `required` if the topology has at least that many other members, and an error otherwise.

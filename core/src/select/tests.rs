@@ -648,13 +648,10 @@ fn nodes_with_different_seeds_spread_their_first_selections() {
 }
 
 #[test]
-fn in_turn_takes_each_member_once_and_alternates_between_data_centres() {
+fn in_turn_takes_each_member_once() {
     let cycle = |on: &Topology| {
         Vec::from_iter((0..on.len()).map(|_| pick(&InTurn, on, Consistency::One).unwrap()[0]))
     };
-    let data_centers = cycle(&topology(&[2, 4, 2])).into_iter().map(dc_of);
-    assert_eq!(Vec::from_iter(data_centers), [0, 1, 2, 1, 2, 1, 1]);
-
     for seed in 0..200 {
         let on = topology(&any_sizes(&mut Rng::new(seed))).seeded(seed);
         assert_eq!(BTreeSet::from_iter(cycle(&on)), BTreeSet::from_iter(on.iter()));

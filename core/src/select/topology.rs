@@ -442,38 +442,12 @@ impl Topology {
     pub(super) fn take_in_turn(&self, count: usize, out: &mut Picks) {
         // Only the local data centre, and so its cursor, outlasts every change of the members.
         let first = self.zones[self.local_zone].cursor.fetch_add(u32_of(count), Relaxed);
-        let len = u32_of(self.len());
-        let mut place = first % len;
-        for _ in 0..count {
-            out.push(self.id_at(self.interleaved(place) as usize));
-            place = if place + 1 == len { 0 } else { place + 1 };
+        let (before, from) = self.members.split_at((first % u32_of(self.len())) as usize);
+        if count == 1 {
+            out.push(from[0].id);
+            return;
         }
-    }
-
-    /// Returns the index of the member at `place` in an order that alternates between the data
-    /// centres. A call's retry thus leaves a data centre that has an outage.
-    #[inline]
-    fn interleaved(&self, mut place: u32) -> u32 {
-        if self.zones.len() == 1 {
-            return place;
-        }
-
-        // Round n has the n-th member of each data centre that has so many. Each pass of this loop
-        // covers the rounds until the next data centre runs out.
-        let mut round = 0;
-        loop {
-            let zones = || self.zones.iter().filter(move |zone| zone.len > round);
-            let width = u32_of(zones().count());
-            let end = zones().map(|zone| zone.len).min().expect("`place` is below `len`");
-
-            let covered = width * (end - round);
-            if place < covered {
-                let zone = zones().nth((place % width) as usize).expect("there are `width`");
-                return zone.start + round + place / width;
-            }
-            place -= covered;
-            round = end;
-        }
+        out.extend(from.iter().chain(before).take(count).map(|member| member.id));
     }
 
     /// Appends one member from each of the next `count` other data centres to `out`, in round-robin

@@ -102,26 +102,27 @@ fn a_burst_does_not_wait_for_a_member_without_the_service_that_has_lost_its_link
 
 #[test]
 #[ignore = "slow"]
-fn only_the_first_of_frequent_uploads_is_slow_if_no_member_has_the_service() {
+fn only_the_first_upload_is_slow_if_no_member_has_the_service() {
     const ROUND_TRIP: Duration = millis(120);
 
     check(0..1, |world| async move {
-        let (caller, members) = start(&world, 12, ROUND_TRIP).await;
+        let (caller, members) = start(&world, 39, ROUND_TRIP).await;
         // The first upload has the time to ask all members only if they are connected.
         join_all(members.iter().map(|member| call(caller.client(member.id()), waiting(0)))).await;
 
         let mut times = Vec::new();
-        for _ in 0..20 {
+        let gaps = [[millis(100); 4], [secs(2); 4], [secs(5); 4]];
+        for gap in gaps.into_iter().flatten() {
             let begun = world.now();
             let status = Style::Upload.run(caller.balanced(), 0).await.expect_err("none has it");
             assert_eq!((status.code, status.may_have_run()), (Code::UnknownService, false));
             times.push(world.now() - begun);
-            world.run_for(millis(100)).await;
+            world.run_for(gap).await;
         }
         println!("uploads without a server: {times:?}");
         assert!(times[1..].iter().all(|time| *time < ROUND_TRIP * 3 / 2), "{times:?}");
 
-        serve(&members[11..]);
+        serve(&members[38..]);
         world.run_for(ROUND_TRIP).await;
         Style::Upload.run(caller.balanced(), 0).await.expect("one has it now");
     });

@@ -1,5 +1,7 @@
 //! Without a chosen selector, balanced calls go to the members of all data centres in turn.
 
+use std::cell::Cell;
+
 use chinwag::Consistency;
 use chinwag_tests::cases::{case, check_cases};
 
@@ -68,20 +70,88 @@ impl Reports {
 }
 
 #[test]
-fn a_call_does_not_use_all_its_attempts_in_a_data_centre_that_has_an_outage() {
-    check(0..1, |world| async move {
-        let nodes = placed(&world, &["a", "b", "b", "b", "c", "c", "c"]).await;
+#[ignore = "slow"]
+fn s5_5_13_a_call_does_not_use_all_its_attempts_in_a_data_centre_that_has_an_outage() {
+    let cases = [
+        case::<&[&str]>("equal sizes", [0], &["a", "b", "b", "b", "c", "c", "c"]),
+        case("the larger remote one", [1], &["a", "b", "b", "b", "c"]),
+        case("the local one", [2], &["b", "b", "b", "b", "a"]),
+        case("a much larger one", [3], &["a", "b", "b", "b", "b", "b", "b", "c", "c"]),
+    ];
+    check_cases(0..4, &cases, |world, names| async move {
+        let nodes = placed(&world, names).await;
         let databases = Vec::from_iter(nodes.iter().map(|node| node.condition("database")));
-        for (node, database) in nodes.iter().zip(&databases) {
+        for ((node, database), name) in nodes.iter().zip(&databases).zip(names) {
             database.set_ready();
             node.add_service(Reports).expect("added");
-        }
-        for database in &databases[1..4] {
-            database.set_failed("it is lost");
+            if *name == "b" {
+                database.set_failed("it is lost");
+            }
         }
         world.run_for(secs(6)).await;
 
         let reports = ReportsClient(nodes[0].balanced());
         assert_all_ok(paced(&world, 30, async |_| reports.read().await).await);
+        assert_all_ok(join_all((0..120).map(|_| reports.read())).await);
+    });
+}
+
+/// The remote member gets its own quarter of the calls, and the quarter that is retried.
+#[test]
+fn s5_5_13_a_retry_in_another_data_centre_takes_no_turn_from_the_healthy_members() {
+    check(0..1, |world| async move {
+        let nodes = placed(&world, &["a", "a", "a", "a", "b"]).await;
+        nodes[1].add_service(OtherDelay).expect("added");
+        for node in &nodes[2..] {
+            node.add_service(Delay(Duration::ZERO)).expect("added");
+        }
+
+        let delay = DelayClient(nodes[0].balanced());
+        let call = async |_| NodeId::from(delay.wait().await.expect("served").to_native());
+        let shares = shares(paced(&world, 40, call).await);
+        assert_eq!(Vec::from_iter(shares.into_values()), [10, 10, 20]);
+    });
+}
+
+/// Replies with the id of its node after this time.
+struct Delay(Duration);
+
+#[service(name = "delay")]
+impl Delay {
+    #[method(name = "wait")]
+    async fn wait(&self, cx: &Context) -> Result<u64, Status> {
+        cx.runtime().sleep(self.0).await;
+        Ok(cx.runtime().id().get())
+    }
+}
+
+/// [`Delay`] in a program that has other types for it.
+struct OtherDelay;
+
+#[service(name = "delay")]
+impl OtherDelay {
+    #[method(name = "wait")]
+    async fn wait(&self, _reason: String) {}
+}
+
+#[test]
+fn a_slow_member_gives_its_turn_to_another_data_centre() {
+    check(0..1, |world| async move {
+        let nodes = placed(&world, &["a", "a", "b", "b"]).await;
+        for (node, time) in nodes[1..].iter().zip([400, 5, 5]) {
+            node.add_service(Delay(millis(time))).expect("added");
+        }
+
+        let delay = DelayClient(nodes[0].balanced());
+        let calls_left = Cell::new(400);
+        let task = async |_| {
+            while calls_left.replace(calls_left.get() - 1) > 0 {
+                delay.wait().await.expect("served");
+            }
+        };
+        let begun = world.now();
+        join_all((0..8).map(task)).await;
+        let took = world.now() - begun;
+        assert!(took < secs(1), "equal shares take 7 s, and this took {took:?}");
     });
 }

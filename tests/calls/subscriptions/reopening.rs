@@ -35,3 +35,24 @@ fn s5_5_8_each_opening_asks_one_member_and_all_find_a_new_server_at_once() {
         assert!(world.now() - added_at < millis(250));
     });
 }
+
+/// The members that refuse are near, so their answers come before the server's notice.
+#[test]
+fn s5_5_8_a_first_opening_finds_a_far_server_whose_notice_is_on_its_way() {
+    check_cases(0..3, &in_turn("server", 1..4), |world, server: u32| async move {
+        let near = Vec::from_iter((0..4).filter(|host| *host != server));
+        world.regions(&[("here", &near), ("there", &[server])], &[("here", "there", millis(120))]);
+        let nodes = without_services(&world, 4).await;
+        let feed = FeedClient(nodes[0].balanced());
+        let mut refused = feed.follow().await.expect("it opens");
+        assert_eq!(end_within(&world, secs(1), &mut refused).await, Some(Code::UnknownService));
+        world.run_for(millis(500)).await;
+
+        let server = &nodes[server as usize];
+        server.add_service(Feed).expect("added");
+        let openings = (0..30).map(async |_| served(feed.follow().await).await);
+        for (_, member) in join_all(openings).await {
+            assert_eq!(member, server.id());
+        }
+    });
+}

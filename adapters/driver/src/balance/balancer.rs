@@ -313,6 +313,9 @@ impl Balancer {
     ) -> NodeId {
         let members = &*among.members;
         match preference {
+            Preference::Indifferent => {
+                return self.less_busy(now, selected, || members.after(selected), is_usable);
+            }
             Preference::DataCenter => {}
             Preference::LowLoad => selected = self.limit_to_turn(now, selected, among, is_usable),
             // The order may matter to the user, so it holds unless its member is clearly slow.

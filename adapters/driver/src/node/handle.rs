@@ -285,7 +285,7 @@ impl Node {
     }
 
     /// Returns whether the program has given this node a selector. Otherwise an extension is free
-    /// to prefer other members than the default selector does.
+    /// to prefer other members than `Spread` does.
     pub fn has_selector(&self) -> bool {
         self.shared().has_selector.load(Ordering::Relaxed)
     }

@@ -284,7 +284,7 @@ impl Selection {
         let stays_local =
             || node.select_on(&topology, level).is_ok_and(|picks| picks.iter().all(is_local));
         if access == Access::Write && !stays_local() {
-            // The default selector would have made this write outlast the local data centre.
+            // `Spread` would have made this write outlast the local data centre.
             let local_max = match (level, groups) {
                 (Consistency::Quorum, [group]) => group.needed.saturating_sub(1),
                 _ => 0,

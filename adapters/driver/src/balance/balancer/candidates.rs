@@ -42,6 +42,8 @@ struct Set {
     rotation: Rotation,
     survey: Mutex<Option<Cached<Survey>>>,
     substitutes: Mutex<Option<Cached<Arc<Topology>>>>,
+    /// The time at which a subscription has last found no server among these members.
+    no_server_at: Mutex<Option<Instant>>,
 }
 
 /// The members that one call may choose from, with the caches of their set.
@@ -131,6 +133,15 @@ impl Candidates<'_> {
     #[inline]
     pub(crate) fn lacks(&self, member: NodeId) -> bool {
         self.lacking.is_some_and(|lacking| lacking.contains(member))
+    }
+
+    /// Returns the time at which a subscription has last found no server among these members.
+    pub(crate) fn no_server_at(&self) -> Option<Instant> {
+        *lock(&self.set().no_server_at)
+    }
+
+    pub(crate) fn note_no_server(&self, now: Instant) {
+        *lock(&self.set().no_server_at) = Some(now);
     }
 
     pub(super) fn recent_survey(&self, now: Instant) -> Option<Survey> {

@@ -47,6 +47,10 @@ const ROUND_TRIP_MAX: Duration = Duration::from_millis(400);
 /// The round trips of a dial without encryption: one for TCP, and one for the hello.
 const DIAL_ROUND_TRIPS: u32 = 2;
 
+/// The time after a subscription has found no server in which the next counts as a reopening. A
+/// loop without a pause of its own reopens every 100 ms (`docs/protocol.md` §5.17).
+const REOPENING_GAP_MAX: Duration = Duration::from_millis(250);
+
 /// The state of one balanced call. Call [`poll`](Self::poll), carry out the step, and poll again.
 /// After a failed `Send` or `Check`, first call [`handle_failure`](Self::handle_failure).
 pub(super) struct Attempts {
@@ -135,11 +139,23 @@ pub(super) trait Inputs {
         dials: &mut Dials,
     ) -> Option<NodeId>;
 
+    /// Chooses a member outside `tried` that is not avoided, and shares its data centre with none
+    /// of `failed`. Returns `None` if there is none, or the selector has preferences of its own.
+    fn choose_elsewhere(
+        &self,
+        failed: &[NodeId],
+        tried: &[NodeId],
+        dials: &mut Dials,
+    ) -> Option<NodeId>;
+
     /// Returns the members that the call takes to lack the method, the one to ask first last.
     fn lacking_in_reverse(&self) -> Vec<NodeId>;
 
     /// Returns the record of `member`, if it has one that concerns the call.
     fn record(&self, member: NodeId) -> Option<Record>;
+
+    /// Returns the time at which a subscription of the method has last found no server.
+    fn no_server_at(&self) -> Option<Instant>;
 
     /// Returns whether the fitness of `member` is `Silent`.
     fn is_silent(&self, member: NodeId) -> bool;
@@ -245,6 +261,8 @@ struct Failures {
     earlier: Option<Box<Status>>,
     /// The first `UnknownMethod` of any attempt.
     unknown_method: Option<Box<Status>>,
+    /// The members at which the call has failed, other than those that it has skipped.
+    failed: Vec<NodeId>,
     /// Whether a handler may have run in any attempt.
     may_have_run: bool,
 }
@@ -254,12 +272,6 @@ impl Rules {
     #[inline]
     pub(super) fn may_ask_again(self) -> bool {
         self.kind != Kind::Upload && self.skips_for_free()
-    }
-
-    /// Returns whether one member with a record is asked on behalf of all with a recent one. A
-    /// plain call asks them all, or it would miss a server whose notice is still on its way.
-    fn asks_one_refuser(self) -> bool {
-        matches!(self.kind, Kind::Upload | Kind::Subscription)
     }
 
     /// Returns whether skips use no attempt. A low limit counts every member that gets the call,
@@ -305,13 +317,19 @@ impl Attempts {
     /// Records that the latest attempt has failed at `member` with `status`.
     pub(super) fn handle_failure(&mut self, member: NodeId, status: Status) {
         self.tried.push(member);
-        self.counts.leaving += u32::from(self.shows_leave(&status));
-        self.counts.unoffered += u32::from(is_unoffered(&status));
+        let is_leaving = self.shows_leave(&status);
+        let is_unoffered = is_unoffered(&status);
+        self.counts.leaving += u32::from(is_leaving);
+        self.counts.unoffered += u32::from(is_unoffered);
         if !lacks_method(&status) {
             self.lacking_left.clear();
         }
 
-        self.failures = Some(Failures::new(self.failures.take(), member, status));
+        let mut failures = Failures::new(self.failures.take(), member, status);
+        if !is_leaving && !is_unoffered {
+            failures.failed.push(member);
+        }
+        self.failures = Some(failures);
     }
 
     /// Returns the next step. The members that it adds to `dials` must be dialled before that.
@@ -348,6 +366,11 @@ impl Attempts {
 
     pub(super) fn last_failure(&self) -> Option<&Status> {
         self.failures.as_ref().map(|failures| &failures.last)
+    }
+
+    /// Returns whether the call is a subscription that has met a member without its method.
+    pub(super) fn is_refused_subscription(&self) -> bool {
+        self.rules.kind == Kind::Subscription && self.counts.unoffered > 0
     }
 
     /// Chooses the member for the next attempt, and goes on with it. Gives up if the call may not
@@ -454,6 +477,14 @@ impl Attempts {
         inputs: &dyn Inputs,
         dials: &mut Dials,
     ) -> Option<NodeId> {
+        // The cause of a failure may affect a whole data centre (`docs/protocol.md` §5.5.13).
+        if let Some(Failures { failed, .. }) = &self.failures
+            && !failed.is_empty()
+            && let Some(member) = inputs.choose_elsewhere(failed, &self.tried, dials)
+        {
+            return Some(member);
+        }
+
         if self.last_failure().is_some_and(|last| last.code == Code::Overloaded) {
             let wanted = Wanted::NoWorseThanOverloaded;
             if let Some(choice) = inputs.choose(picked.take(), &self.tried, wanted, dials) {
@@ -540,9 +571,22 @@ impl Attempts {
         self.latest = Latest {
             asked_at: now,
             was_connected: inputs.is_connected(member),
-            is_recheck: self.rules.asks_one_refuser() && inputs.record(member).is_some(),
+            is_recheck: self.asks_one_refuser(now, inputs) && inputs.record(member).is_some(),
         };
         if self.rules.kind == Kind::Upload { Step::Check(member) } else { Step::Send(member) }
+    }
+
+    /// Returns whether one member with a record is asked on behalf of all with a recent one.
+    fn asks_one_refuser(&self, now: Instant, inputs: &dyn Inputs) -> bool {
+        match self.rules.kind {
+            Kind::Upload => true,
+            // A loop that misses a new server finds it with its next opening.
+            Kind::Subscription => {
+                inputs.no_server_at().is_some_and(|at| now < at + REOPENING_GAP_MAX)
+            }
+            // The call would miss a server whose notice is still on its way.
+            Kind::Idempotent | Kind::AtMostOnce => false,
+        }
     }
 
     /// Returns whether `status` shows that the member is leaving. A member that is merely not ready
@@ -567,17 +611,19 @@ impl Failures {
         let mut may_have_run = last.may_have_run();
         let mut earlier = None;
         let mut unknown_method = None;
+        let mut failed = Vec::new();
         if let Some(before) = before {
             may_have_run |= before.may_have_run;
             earlier =
                 if lacks_method(&before.last) { before.earlier } else { Some(before.last.into()) };
             unknown_method = before.unknown_method;
+            failed = before.failed;
         }
 
         if last.code == Code::UnknownMethod && unknown_method.is_none() {
             unknown_method = Some(Box::new(last.clone()));
         }
-        Self { last, member, is_charged: false, earlier, unknown_method, may_have_run }
+        Self { last, member, is_charged: false, earlier, unknown_method, failed, may_have_run }
     }
 
     /// Returns the error of the whole call (`docs/protocol.md` §5.5.12).

@@ -21,7 +21,9 @@ use super::method_check::{self, Asked};
 use super::search::search;
 use super::selection::{Selection, destination};
 use crate::balance::ServiceCalls;
-use crate::balance::balancer::{Candidates, Lacking, LackingMethod, Outcome, TrackedCall};
+use crate::balance::balancer::{
+    CHECK_INTERVAL, Candidates, Lacking, LackingMethod, Outcome, TrackedCall,
+};
 use crate::balance::retries::RetryBudget;
 use crate::base::sync::lock;
 use crate::call::group::Group;
@@ -118,11 +120,29 @@ impl<'a> Chooser<'a> {
             return Ok(());
         }
 
-        method_check::check(target, self.service, self.method, deadline).await?;
+        let others = self.due_beside(target.peer);
+        method_check::check_with_others(target, &others, self.service, self.method, deadline)
+            .await?;
         if let Some(epoch) = self.connected_run(target.peer) {
             lock(&self.meter.balancers).main.confirmed.insert(target.peer, epoch);
         }
         Ok(())
+    }
+
+    /// Returns the answering members whose records are due for a check, if `member` has a record
+    /// too. The call has no better member then, and would ask each stale one in a round trip of its
+    /// own. A record is due well before it is stale, so none turns stale during the checks.
+    fn due_beside(&self, member: NodeId) -> Vec<NodeId> {
+        let Some(records) = self.records().filter(|records| records.contains(member)) else {
+            return Vec::new();
+        };
+
+        let now = self.now().mono;
+        let routes = self.shared.links.routes();
+        let is_answering = |id| self.shared.node.is_at(id) || routes.is_answering(id);
+        let is_due = |id| records.refused_at(id).is_some_and(|at| at + CHECK_INTERVAL <= now);
+        let members = self.candidates().members;
+        members.iter().filter(|id| *id != member && is_due(*id) && is_answering(*id)).collect()
     }
 
     /// Returns whether a check has found the method in the connected run of `member`, and that
@@ -218,7 +238,7 @@ impl<'a> Chooser<'a> {
     /// Returns the members that may be called. Each method rotates through them by itself, or two
     /// methods that alternate would each reach only every second member.
     #[inline]
-    fn candidates(&self) -> Candidates<'a> {
+    pub(super) fn candidates(&self) -> Candidates<'a> {
         let sets = match self.group {
             Some(group) => group.candidates(self.service, self.method),
             None => &self.meter.candidates,

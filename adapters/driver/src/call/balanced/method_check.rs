@@ -7,6 +7,10 @@
 //! Real calls cannot replace checks: a node whose calls cannot be repeated would never return to a
 //! member that it has met during that member's set-up.
 
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
+
 use chinwag_core::drain::Phase;
 use chinwag_core::id::NodeId;
 use chinwag_core::rpc::{Code, Headers, MethodName, Status};
@@ -95,6 +99,47 @@ pub(super) fn review(
         };
         OwnedTask::spawn(&shared.node, Box::pin(task));
     }
+}
+
+/// Does a [`check`] of the peer of `target`, and of `others` at the same time. If the peer fails
+/// it, the answers of the others are recorded before this returns.
+///
+/// # Errors
+/// As [`check`], for the peer.
+pub(super) async fn check_with_others(
+    target: &Target,
+    others: &[NodeId],
+    service: &'static str,
+    method: &'static str,
+    deadline: Option<Instant>,
+) -> Result<(), Status> {
+    // A member that does not answer must leave the call time for a server that another check finds.
+    let now = target.shared.node.runtime.now().mono;
+    let half = deadline.map_or(CHECK_INTERVAL, |deadline| deadline.since(now) / 2);
+    let until = now + CHECK_INTERVAL.min(half);
+
+    let mut open = Vec::new();
+    for member in others {
+        let target = target.at(*member);
+        open.push(Box::pin(async move { check(&target, service, method, Some(until)).await }));
+    }
+
+    let mut of_peer = pin!(check(target, service, method, deadline));
+    let mut failure = None;
+    poll_fn(|cx| {
+        if failure.is_none() {
+            match of_peer.as_mut().poll(cx) {
+                Poll::Ready(Ok(())) => return Poll::Ready(()),
+                Poll::Ready(Err(status)) => failure = Some(status),
+                Poll::Pending => {}
+            }
+        }
+
+        open.retain_mut(|other| other.as_mut().poll(cx).is_pending());
+        if failure.is_some() && open.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+    failure.map_or(Ok(()), Err)
 }
 
 /// Asks the peer of `target` for a method, and records the answer.

@@ -127,10 +127,11 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// packets, for as long as the member's bytes still arrive. Below 1 Mbit/s, this node's own large
 /// writes can make a member seem silent.
 ///
-/// A slow member gives its turn to a member of its data centre that has fewer open calls, and no
-/// more errors among its last eight replies. It keeps a turn now and then. An open call no longer
-/// counts once the member has answered a later one. Your own selector keeps its order, unless the
-/// member's last reply took over 0.5 s plus twice the other member's longest.
+/// A slow member gives its turn to a member that has fewer open calls, and no more errors among its
+/// last eight replies. If you have set a selector, that member must be in the same data centre. The
+/// slow member keeps a turn now and then. An open call no longer counts once the member has
+/// answered a later one. Your own selector keeps its order, unless the member's last reply took
+/// over 0.5 s plus twice the other member's longest.
 ///
 /// [Background](Self::background) calls avoid the members that other calls avoid, and also those at
 /// which background calls are slow or hang. Their durations and missed deadlines divert no other
@@ -165,6 +166,9 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// adds a fifth of a retry to it, so the load rises by only a fifth when every call fails. A retry
 /// is charged to the budget only after `Overloaded`, or if the handler may have run and its member
 /// is still connected. So the crash of a member costs none.
+///
+/// Unless you have set a selector, a retry prefers the data centres in which the call has not
+/// failed.
 ///
 /// After an `Overloaded` status, the call waits for a random time before the retry: up to 10 ms at
 /// first, and the bound doubles each time. The call may then return to a member that it has already
@@ -407,8 +411,10 @@ impl<S: Service> Balanced<S> {
     /// upload of a method to a member, `open` asks whether the member has the method, and otherwise
     /// chooses another. That takes one round trip, and is repeated after the member has restarted.
     ///
-    /// Of the members that have lacked the method in the last 4.5 s, an upload or a subscription
-    /// asks only one, or two if only some of them have the service.
+    /// Of the members that have lacked the method in the last 3 s, an upload asks only one, or two
+    /// if only some of them have the service. It asks those that have lacked it earlier all at
+    /// once. A subscription skips recent refusers too, but only if another has just found no
+    /// server, as in a loop that reopens it.
     ///
     /// An upload can still be refused if the member has removed the service since, or has just
     /// begun to leave. It has then never run, so you can open it again.

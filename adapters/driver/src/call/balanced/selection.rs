@@ -8,6 +8,7 @@ use chinwag_core::drain::Phase;
 use chinwag_core::endpoint::Reach;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
+use chinwag_core::rng::Rng;
 use chinwag_core::select::{Consistency, NodeSelector, Picks, Preference, Topology};
 use chinwag_core::time::Now;
 
@@ -52,20 +53,61 @@ impl Selection<'_> {
             if balancers.ejects(self.now.mono, picked, &self.among) {
                 return None;
             }
-            let member = self.balance_with(balancers, picked, &[]);
+            let member = self.balance_with(balancers, picked, |_| true);
             Some(balancers.begin(self.now.mono, member, self.among.priority()))
         })
     }
 
     /// Returns `picked`, or a less busy member outside `tried` that suits the selector as well.
     pub(super) fn balance(&self, picked: NodeId, tried: &[NodeId]) -> NodeId {
-        self.with_balancers(|balancers| self.balance_with(balancers, picked, tried))
+        let is_allowed = |id| !tried.contains(&id);
+        self.with_balancers(|balancers| self.balance_with(balancers, picked, is_allowed))
     }
 
-    fn balance_with(&self, balancers: &mut Balancers, picked: NodeId, tried: &[NodeId]) -> NodeId {
+    fn balance_with(
+        &self,
+        balancers: &mut Balancers,
+        picked: NodeId,
+        is_allowed: impl Fn(NodeId) -> bool,
+    ) -> NodeId {
         let Some(preference) = self.preference else { return picked };
-        let is_usable = |id| !tried.contains(&id) && self.is_ready_at_best(id);
+        let is_usable = |id| is_allowed(id) && self.is_ready_at_best(id);
         balancers.balance(self.now.mono, picked, preference, &self.among, is_usable)
+    }
+
+    /// Returns a member outside `tried` that is not avoided, and shares its data centre with none
+    /// of `failed`. Returns `None` if the selector has preferences of its own.
+    ///
+    /// The member is drawn at random. Asking the selector would advance its rotation past the
+    /// healthy members of those data centres, and they would get no calls.
+    pub(super) fn choose_elsewhere(
+        &self,
+        failed: &[NodeId],
+        tried: &[NodeId],
+        dials: &mut Dials,
+    ) -> Option<NodeId> {
+        if self.preference != Some(Preference::Indifferent) {
+            return None;
+        }
+
+        let members = &self.among.members;
+        let failed = Vec::from_iter(failed.iter().filter_map(|id| members.data_center(*id)));
+        let others = members.data_centers().filter(|(name, _)| !failed.contains(name));
+        let mut left = Vec::from_iter(others.flat_map(|(_, ids)| ids));
+        left.retain(|id| !tried.contains(id));
+        if failed.is_empty() || left.is_empty() {
+            return None;
+        }
+
+        let mut rng = Rng::new(self.shared.node.runtime.seed());
+        while !left.is_empty() {
+            let drawn = left.swap_remove(rng.index(left.len()));
+            if !self.rule_out(drawn, dials) {
+                let is_allowed = |id| left.contains(&id);
+                return Some(self.with_balancers(|all| self.balance_with(all, drawn, is_allowed)));
+            }
+        }
+        None
     }
 
     pub(super) fn allows_ejection(&self) -> bool {

@@ -53,6 +53,10 @@ pub(super) async fn next_member(
             Step::DialOthers => chooser.dial_others(),
             Step::Pause(until) => Alarm::new(&*shared.node.runtime).sleep(until).await,
             Step::GiveUp(status) => {
+                if attempts.is_refused_subscription() {
+                    chooser.candidates().note_no_server(chooser.now().mono);
+                }
+
                 // Yield now and then, so that a loop of failing calls does not block the thread.
                 shared.node.quick_calls.extend().await;
                 return Err(status.unwrap_or_else(|| no_member(shared, request)));
@@ -145,6 +149,15 @@ impl Inputs for NodeInputs<'_> {
         })
     }
 
+    fn choose_elsewhere(
+        &self,
+        failed: &[NodeId],
+        tried: &[NodeId],
+        dials: &mut Dials,
+    ) -> Option<NodeId> {
+        self.with_selection(|selection| selection.choose_elsewhere(failed, tried, dials))
+    }
+
     fn lacking_in_reverse(&self) -> Vec<NodeId> {
         self.with_selection(|selection| selection.lacking_in_reverse())
     }
@@ -153,6 +166,10 @@ impl Inputs for NodeInputs<'_> {
         let records = self.chooser.records()?;
         let age = records.age(self.now.mono, member)?;
         Some(Record { age, has_service: !records.of_whole_service().contains(member) })
+    }
+
+    fn no_server_at(&self) -> Option<Instant> {
+        self.chooser.candidates().no_server_at()
     }
 
     fn is_silent(&self, member: NodeId) -> bool {

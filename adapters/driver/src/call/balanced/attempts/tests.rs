@@ -92,6 +92,11 @@ impl Inputs for Members {
         Some(self.best(passed, |id| accepts(id, dials))?.member)
     }
 
+    /// All members are in one data centre.
+    fn choose_elsewhere(&self, _: &[NodeId], _: &[NodeId], _: &mut Dials) -> Option<NodeId> {
+        None
+    }
+
     fn lacking_in_reverse(&self) -> Vec<NodeId> {
         self.ids().into_iter().rev().filter(|id| self.record(*id).is_some()).collect()
     }
@@ -101,6 +106,11 @@ impl Inputs for Members {
         let (fitness, answer) = self.get(member);
         let age = if answer == Reply { RecordAge::Stale } else { RecordAge::Recent };
         fitness.is_lacking().then_some(Record { age, has_service: answer == OLD })
+    }
+
+    /// A subscription has found no server just before the call.
+    fn no_server_at(&self) -> Option<Instant> {
+        Some(Instant::ZERO)
     }
 
     fn is_silent(&self, member: NodeId) -> bool {
