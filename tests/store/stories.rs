@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use chinwag::Consistency;
-use chinwag_sim::{check, millis, secs};
+use chinwag_sim::{Finding, check, millis, secs};
 use chinwag_store::IsKept;
 use chinwag_tests::failing::{DiskFault, failing};
 use chinwag_tests::wait::holds_by;
@@ -315,6 +315,10 @@ fn a_clock_that_was_set_back_loses_no_write() {
 fn a_disk_that_fails_is_believed_nothing() {
     for fault in DiskFault::ALL {
         check(0..3, |world| async move {
+            if fault == DiskFault::Panics {
+                world.tolerate(Finding::Panic);
+            }
+
             let fails = Arc::new(AtomicBool::new(false));
             let disks = Disks::default();
             let (opened, switch) = (disks.clone(), fails.clone());

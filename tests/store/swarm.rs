@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use chinwag::protocol::rng::Rng;
 use chinwag::{Bytes, Consistency, Node, NodeId};
-use chinwag_sim::{World, check, millis, secs};
+use chinwag_sim::{Finding, World, check, millis, secs};
 use chinwag_store::{Document, Keyspace, Storage, StoreExtension};
 use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::failing::{DiskFault, Failing, failing};
@@ -339,6 +339,7 @@ fn now_and_then(below: Disk) -> Failing<Disk> {
 #[ignore = "slow"]
 fn nothing_acknowledged_is_lost_when_disks_fail_and_fill() {
     check(seeds!(quick: 1, whole: 6), |world| async move {
+        world.tolerate(Finding::Panic); // one of the storage's faults
         users_write_and_things_go_wrong(&world, Scene::new(swarm, now_and_then)).await;
     });
 }
