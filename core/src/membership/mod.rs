@@ -148,7 +148,7 @@
 //! # assert_eq!((&near.events[..], &far.events[..]), (&["joined"][..], &["joined"][..]));
 //! # assert_eq!(near.kept, 1);
 //! # near.is_alone = true;
-//! # near.inbox.push_back(Input::ConnectionBroke(far.local));
+//! # near.inbox.push_back(Input::ConnectionEnded(far.local, StreamEnd::Broken));
 //! # (30_000..31_000).step_by(10).for_each(|millis| _ = turn(at(millis), &mut a, &mut near));
 //! # assert_eq!(near.events.last(), Some(&"died"), "refusal is faster than silence");
 //! ```
