@@ -13,7 +13,7 @@ use super::bridge::{Proposal, Types};
 use super::history::Claim;
 use super::replica::{Replica, Shards};
 use super::state::shell::services::Named;
-use super::state::{Snapshots, Summary};
+use super::state::{Shell, Snapshots, Summary};
 use super::wire::{
     Ballot, Ids, LOADING, OVERLOADED, Outcome, Position, Probe, ProbeAnswer, Report,
 };
@@ -139,6 +139,19 @@ fn verbatim_entries_are_read_whole_and_written_alike() {
     assert!(matches!(request.entries[1].payload, EntryPayload::Normal(Proposal(42))));
     assert_eq!(encode(&request.entries[1]).expect("encoded"), saved[1]);
     assert_eq!(verbatim::pack(&request, &saved).expect("encoded"), body);
+}
+
+/// A member of [`start`](crate::start) sends its commands in the plain form.
+#[test]
+fn an_append_with_commands_is_read_as_plain_cbor_too() {
+    let body = read("c5a69bc1", "append-verbatim.bin");
+    let (request, saved) =
+        verbatim::unpack::<Types<History>>(&body, CborCodec::decode).expect("decoded");
+
+    let shell = Shell::of::<History>();
+    let plain = shell.decode_append(encode(&request).expect("encoded")).expect("decoded");
+    let entry = plain.entries.into_iter().nth(1).expect("it has two entries");
+    assert_eq!((shell.entries.encode)(entry).expect("encoded"), saved[1]);
 }
 
 #[test]
