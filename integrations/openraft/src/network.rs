@@ -36,6 +36,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::batch::Batch;
+#[cfg(feature = "redb")]
 pub(crate) use self::batch::first_batch;
 use self::confirmed::Confirmed;
 use self::pipeline::Pipeline;

@@ -1,4 +1,4 @@
-//! [`Oracles`]: the checks of membership events and records that both levels of the simulator (bare
+//! `Oracles`: the checks of membership events and records that both levels of the simulator (bare
 //! state machines, and whole nodes) share.
 
 use chinwag_core::membership::{Event, Member};
