@@ -29,9 +29,9 @@ pub(super) struct NodeArgs {
     /// Where the documents are kept; without it, in memory
     #[arg(long, value_name = "FILE")]
     pub(super) data: Option<PathBuf>,
-    /// Quorums assume at least this many replicas; with 1, a node that is alone is a quorum
-    #[arg(long, value_name = "N", default_value = "1")]
-    pub(super) replicas_at_least: NonZeroUsize,
+    /// The number of replicas that found the store, and that quorums assume; needed with `--seed`
+    #[arg(long, value_name = "N")]
+    pub(super) replicas_at_least: Option<NonZeroUsize>,
 }
 
 /// Parses the command line. After an error, `--help` or `--generate-secret`, returns the exit code.

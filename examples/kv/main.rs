@@ -7,7 +7,7 @@
 //!    [..as an agent]
 //! ```
 //!
-//! Set `--replicas-at-least` to the size of the cluster, or the first node is a quorum by itself.
+//! In a cluster, give every node the number of nodes as `--replicas-at-least`.
 //!
 //! With `--data` the documents are kept in that file and survive a crash. Without it they are in
 //! memory. The program prints the agent's events, and an `opened` event with the number of
@@ -36,6 +36,7 @@ mod backup;
 mod commands;
 mod demo;
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -75,7 +76,7 @@ struct InitialContents {
 async fn open(
     node: &Node,
     data: Option<PathBuf>,
-    replicas_min: usize,
+    replicas_min: Option<NonZeroUsize>,
 ) -> Result<(Store, InitialContents), String> {
     let (extension, held) = match data {
         Some(file) => {
@@ -86,7 +87,10 @@ async fn open(
         }
         None => (StoreExtension::new(MemoryStorage::new()), InitialContents::default()),
     };
-    let extension = extension.replicas_at_least(replicas_min);
+    let extension = match replicas_min {
+        Some(count) => extension.replicas_at_least(count.get()),
+        None => extension,
+    };
     let store = node.add_extension(extension).await.map_err(|error| error.to_string())?;
     Ok((store, held))
 }
@@ -113,7 +117,7 @@ pub(crate) fn main() -> ExitCode {
         Err(exit) => return exit,
     };
     agent::run(args.agent, start, async |node: &Node, output: &Output| {
-        let (store, held) = open(node, args.data, args.replicas_at_least.get()).await?;
+        let (store, held) = open(node, args.data, args.replicas_at_least).await?;
         output
             .event("opened", json!({ "documents": held.documents, "tombstones": held.tombstones }))
             .await;

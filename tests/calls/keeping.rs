@@ -120,7 +120,7 @@ fn s5_12_4_a_handler_keeps_more_than_the_budgets() {
 fn s5_12_4_a_handler_puts_more_than_the_budget_into_a_store_in_memory() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 2).await;
-        let store = StoreExtension::new(MemoryStorage::new());
+        let store = StoreExtension::new(MemoryStorage::new()).replicas_at_least(1);
         let store = nodes[1].add_extension(store).await.expect("added");
         let keyspace = Some(store.keyspace("blobs").expect("a name"));
         nodes[1].add_service(Shelf { keyspace, ..Shelf::default() }).expect("added");

@@ -56,7 +56,7 @@ fn assert_warns<E: ClusterExtension + 'static>(setting: &'static str, extension:
 #[test]
 fn the_store_warns_of_each_zero() {
     fn store() -> StoreExtension {
-        StoreExtension::new(MemoryStorage::default())
+        StoreExtension::new(MemoryStorage::default()).replicas_at_least(1)
     }
     assert_warns("timeout", || store().timeout(ZERO));
     assert_warns("exchange_interval", || store().exchange_interval(ZERO));

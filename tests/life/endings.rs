@@ -31,7 +31,9 @@ impl Handles {
     async fn add_to(node: Node) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
         let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
         Ok(Self {
-            store: node.add_extension(StoreExtension::new(MemoryStorage::new())).await?,
+            store: node
+                .add_extension(StoreExtension::new(MemoryStorage::new()).replicas_at_least(1))
+                .await?,
             slots: leases.spread("slots", 4)?,
             leases,
             registry: node.add_extension(RegistryExtension::new()).await?,

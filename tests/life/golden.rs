@@ -29,7 +29,9 @@ fn extensions_announce_themselves_as_in_c5a69bc1() {
         let node = world.cluster(1, |_: &Node| Ok::<(), Infallible>(())).await.remove(0);
         let _registry = node.add_extension(RegistryExtension::new()).await.expect("added");
         let _topics = node.add_extension(TopicsExtension::new()).await.expect("added");
-        let store = node.add_extension(StoreExtension::new(MemoryStorage::new())).await;
+        let store = node
+            .add_extension(StoreExtension::new(MemoryStorage::new()).replicas_at_least(1))
+            .await;
         let leases = node.add_extension(Leases::voters([1])).await.expect("added");
         let _shards = leases.spread("shards", 4).expect("a name");
         let election = leases.elect("cleaner").expect("a name");
@@ -52,7 +54,10 @@ fn stalled_parts_announce_themselves_as_in_8102d770() {
         let nodes = world.cluster(2, |_: &Node| Ok::<(), Infallible>(())).await;
         let node = &nodes[0];
         let storage = RedbStorage::open_simulated(&world.disk(0), "store").expect("it opens");
-        let store = node.add_extension(StoreExtension::new(storage)).await.expect("added");
+        let store = node
+            .add_extension(StoreExtension::new(storage).replicas_at_least(1))
+            .await
+            .expect("added");
         let _voter = nodes[1].add_extension(Leases::voters([2])).await.expect("added");
         let leases = node.add_extension(Leases::voters([2])).await.expect("added");
         let _shards = leases.spread("shards", 4).expect("a name");

@@ -116,7 +116,9 @@ fn leases_wait_again_after_a_later_name_with_another_count() {
 fn a_node_whose_store_has_retired_is_not_ready_until_it_has_another() {
     check(0..1, |world| async move {
         let boot = |node: Node| async move {
-            let store = node.add_extension(StoreExtension::new(MemoryStorage::new())).await?;
+            let store = node
+                .add_extension(StoreExtension::new(MemoryStorage::new()).replicas_at_least(1))
+                .await?;
             store.ready().await?;
             Ok::<_, Error>(store)
         };
@@ -139,7 +141,7 @@ fn a_failed_storage_makes_its_node_unready_until_it_works_again() {
         let flag = is_full.clone();
         let fault = move || flag.load(SeqCst).then_some(DiskFault::Full);
         let storage = failing(MemoryStorage::new(), fault);
-        let store = node.add_extension(StoreExtension::new(storage)).await;
+        let store = node.add_extension(StoreExtension::new(storage).replicas_at_least(1)).await;
         let keyspace = store.expect("it opens").keyspace("k").expect("a good name");
         node.ready(secs(10)).await.expect("it is alone");
         is_full.store(true, SeqCst);
@@ -157,7 +159,7 @@ fn a_failed_storage_makes_its_node_unready_until_it_works_again() {
 fn the_store_exports_metrics_and_its_watch_is_a_stream() {
     check(0..1, |world| async move {
         let store = |node: Node| async move {
-            node.add_extension(StoreExtension::new(MemoryStorage::new())).await
+            node.add_extension(StoreExtension::new(MemoryStorage::new()).replicas_at_least(1)).await
         };
         let (nodes, stores) = world.cluster_of(2, store).await;
         let store = stores.take(0).expect("it runs");

@@ -71,7 +71,11 @@ fn a_failed_condition_a_closed_store_and_an_eviction_end_no_run() {
         let set_up = async {
             nodes[0].condition("cache").set_failed("it is broken");
             let file = chinwag_store::RedbStorage::open_simulated(&world.disk(0), "store")?;
-            nodes[0].add_extension(StoreExtension::new(file)).await?.close().await;
+            nodes[0]
+                .add_extension(StoreExtension::new(file).replicas_at_least(1))
+                .await?
+                .close()
+                .await;
             world.run_for(secs(10)).await;
             Ok(nodes[1].evict(nodes[0].id())?)
         };

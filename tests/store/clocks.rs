@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use chinwag::Consistency::{None as Local, Quorum};
 use chinwag::Node;
+use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs, step, step_back};
 use chinwag_store::{Keyspace, OpenError, Store, StoreExtension, WriteError};
 use chinwag_tests::log::Log;
@@ -66,6 +67,36 @@ fn a_write_succeeds_as_soon_as_the_other_clocks_have_jumped_too() {
         let began = world.now();
         keyspace.put(1, "x", Local).await.expect("the clocks agree again");
         assert!(world.now() - began < millis(100));
+    });
+}
+
+#[test]
+fn a_refusal_does_not_wait_for_a_paused_peer() {
+    check(0..2, |world| async move {
+        let keyspace = three(&world).await.keyspace(0);
+        world.now_goes_wrong().lasting(secs(4)).pause(2);
+        jump(&world, [0]).await;
+
+        for key in 0..3 {
+            let began = world.now();
+            assert_refused(&keyspace, key).await;
+            assert!(world.now() - began < millis(100), "{:?}", world.now() - began);
+        }
+    });
+}
+
+/// The near peer confirms the refusal first, but the far one then agrees with the local clock.
+#[test]
+#[ignore = "slow"]
+fn a_refusal_waits_for_a_peer_that_is_merely_far() {
+    check(0..1, |world| async move {
+        let keyspace = three(&world).await.keyspace(0);
+        let quality = Quality { delay: millis(150), ..Quality::default() };
+        world.now_goes_wrong().fault(Fault::Link { from: vec![2], to: vec![0, 1], quality });
+        world.run_for(secs(30)).await;
+
+        jump(&world, [0, 2]).await;
+        keyspace.put(1, "x", Local).await.expect("only one of two peers contradicts its clock");
     });
 }
 

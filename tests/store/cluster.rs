@@ -201,7 +201,8 @@ impl Stores {
         open: impl Fn(&Node) -> S + Send + Sync + 'static,
         configure: fn(StoreExtension) -> StoreExtension,
     ) -> Self {
-        let extension = move |node: &Node| configure(StoreExtension::new(open(node)));
+        let extension =
+            move |node: &Node| configure(StoreExtension::new(open(node)).replicas_at_least(1));
         Self::start_extensions(world, count, Box::new(extension)).await
     }
 

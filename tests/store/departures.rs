@@ -116,7 +116,7 @@ fn forget_waits_for_a_survivor_that_is_behind_without_a_restart() {
         wait(&world, 1).await;
         world.now_goes_wrong().fault(narrow(&[1, 2], &[0], 250_000));
         write(&deployment, 2, 10_000, Quorum).await;
-        assert!(deployment.keyspace(0).len() < 1_000, "there is no backlog");
+        assert!(deployment.held(0) < 1_000, "there is no backlog");
         for (host, survivor) in [(2, first_survivor), (1, 0)] {
             let leaver = leave(&deployment, host, survivor).await;
             deployment.store(survivor).forget(leaver).await.expect("it has left");
@@ -175,7 +175,7 @@ fn a_removal_goes_on_after_forget_is_cancelled() {
         or(forget, world.run_for(secs(10))).await;
         let is_removed = || deployment.state(0, 2) == Some(Removed);
         deployment.until(5 * MINUTE, "the removal goes on", is_removed).await;
-        assert_eq!(deployment.keyspace(0).len(), 3_000);
+        assert_eq!(deployment.held(0), 3_000);
     });
 }
 
@@ -217,7 +217,7 @@ fn a_site_that_leaves_with_a_backlog_has_it_an_hour_later() {
         for host in [4, 3] {
             leave(&deployment, host, 0).await;
         }
-        assert!(deployment.keyspace(0).len() < 1_000, "there is no backlog");
+        assert!(deployment.held(0) < 1_000, "there is no backlog");
         assert_eq!(deployment.state(0, 4), Some(Removed));
         wait(&world, 65).await;
         // The replica that was removed may also return first, and replace the one that was kept.

@@ -151,7 +151,8 @@ impl Deployment {
                 disk.hooks.called_back = None;
                 disk.hooks.rosters = Some(rosters.clone());
                 let disk = Hooked { below: disk, hooks: Switched(disks.switch(node.id())) };
-                let extension = StoreExtension::new(disk).read_cache_len(TINY_CACHE_LEN);
+                let extension =
+                    StoreExtension::new(disk).replicas_at_least(1).read_cache_len(TINY_CACHE_LEN);
                 (shape.configure)(extension.may_found(may_found))
             };
             let own = node.clone();
@@ -186,7 +187,8 @@ impl Deployment {
 
     /// Opens the store on an idle host, on a storage without latency.
     pub(crate) async fn add(&self, host: u32) -> Store {
-        let extension = (self.configure)(StoreExtension::new(self.disks.of(id_of(host))));
+        let extension =
+            (self.configure)(StoreExtension::new(self.disks.of(id_of(host))).replicas_at_least(1));
         let node = self.world.node(host).expect("it runs");
         let store = node.add_extension(extension).await.expect("it opens");
         self.idle.lock().expect("whole").remove(&host);
@@ -207,6 +209,13 @@ impl Deployment {
 
     pub(crate) fn keyspace(&self, host: u32) -> Keyspace {
         self.store(host).keyspace("k").expect("a name")
+    }
+
+    /// Returns the number of values in the keyspace `k` on the disk of `host`. Unlike
+    /// [`Keyspace::len`], it does not wait for the first copy.
+    pub(crate) fn held(&self, host: u32) -> usize {
+        let Ok(entries) = block_on(self.disks.of(id_of(host)).scan("k", None, usize::MAX));
+        entries.iter().filter(|entry| !entry.is_tombstone).count()
     }
 
     /// Returns the state of the replica `of` as the replica on `host` sees it.

@@ -67,7 +67,7 @@ fn quorums_and_reads_wait_only_for_the_nearest_replicas() {
 
 #[test]
 #[ignore = "slow"]
-fn a_write_waits_for_the_nearest_other_region_unless_a_selector_decides() {
+fn a_write_waits_for_the_nearest_other_region() {
     check(0..1, |world| async move {
         let deployment = three_regions(&world).await;
         // Quick reads must not make a write give up on the other region.
@@ -82,6 +82,10 @@ fn a_write_waits_for_the_nearest_other_region_unless_a_selector_decides() {
             assert_eq!(asked, (6..9).map(id_of).collect(), "{level:?}");
         }
         world.node(USER).expect("it runs").set_selector(LocalFirst);
-        assert_eq!(BTreeSet::from_iter(awaited(&deployment, Two).await), [4, 5].map(id_of).into());
+        for _ in 0..10 {
+            let hosts = awaited(&deployment, Two).await.into_iter().map(|id| id.get() - 1);
+            let regions = hosts.map(|host| region(u32::try_from(host).expect("few")));
+            assert_eq!(Vec::from_iter(regions), ["home", "near"]);
+        }
     });
 }

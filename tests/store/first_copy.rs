@@ -1,11 +1,10 @@
 //! Calls and local reads on a replica that is not ready yet (PROTOCOL.md §6.4.7).
 
-use chinwag::Consistency::{All, None as Local};
-use chinwag::{Code, Node, Status, service};
+use chinwag::Consistency::{All, None as Local, One, Quorum};
+use chinwag::{Code, Node, Status, View, service};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
-use chinwag_store::{Keyspace, MemoryStorage, OpenError, Store, StoreExtension};
-use chinwag_tests::log::Log;
+use chinwag_store::{Keyspace, MemoryStorage, OpenError, ReadError, Store, StoreExtension};
 use chinwag_tests::wait::until;
 
 use crate::cluster::{Disks, id};
@@ -20,6 +19,12 @@ impl Lookup {
     #[method(name = "has", needs = ["store"])]
     async fn has(&self) -> Result<bool, Status> {
         Ok(self.0.get(KEYS - 1, Local).await?.is_some())
+    }
+
+    #[method(name = "note", one_way, needs = ["store"])]
+    async fn note(&self, key: View<u64>) -> Result<(), Status> {
+        self.0.put(key.to_native(), "noted", Quorum).await?;
+        Ok(())
     }
 }
 
@@ -58,82 +63,105 @@ async fn has_last_key(node: &Node) -> Result<bool, Status> {
     Ok(*LookupClient(node.client(node.id())).has().await?)
 }
 
-#[test]
-#[ignore = "slow"]
-fn calls_are_refused_while_a_replica_makes_its_first_copy() {
-    check(0..2, |world| async move {
-        let disks = Disks::default();
-        let stores = filled(&world, &disks).await;
-        disks.lose(id(2));
-        let store = restart(&world, &stores).await;
-        let node = world.node(2).expect("it runs");
-        node.wait_for(|view| view.live() > 1, secs(30)).await.expect("it joins");
-        // The replica learns of the voters from the same event. Until then it could be the first.
-        world.run_for(millis(1)).await;
-
-        let mut refusals = 0;
-        while !store.is_ready() {
-            match has_last_key(&node).await {
-                Ok(has) => assert!(has, "a call has run before the copy"),
-                Err(status) => {
-                    assert!(status.code == Code::Unavailable && !status.may_have_run(), "{status}");
-                    refusals += 1;
-                }
-            }
-            world.run_for(millis(20)).await;
-        }
-        assert!(refusals > 20, "{refusals}");
-        assert!(has_last_key(&node).await.expect("it is ready"));
-    });
+/// Restarts host 2 with an empty disk, and returns its store while it copies.
+async fn copying(world: &World) -> (chinwag_sim::Handles<Store>, Store) {
+    let disks = Disks::default();
+    let stores = filled(world, &disks).await;
+    disks.lose(id(2));
+    let store = restart(world, &stores).await;
+    (stores, store)
 }
 
 #[test]
 #[ignore = "slow"]
-fn the_first_local_read_before_the_end_of_the_first_copy_warns() {
-    for read in ["get", "get_many", "scan", "len", "watch", "early watch", "none"] {
-        check(0..1, move |world| async move {
-            let log = Log::warnings();
-            let disks = Disks::default();
-            let stores = filled(&world, &disks).await;
-            disks.lose(id(2));
-            let store = restart(&world, &stores).await;
-            if read != "early watch" {
-                let node = world.node(2).expect("it runs");
-                node.wait_for(|view| view.live() > 1, secs(30)).await.expect("it joins");
-                world.run_for(millis(200)).await;
-            }
-
+fn a_miss_on_a_new_replica_is_asked_again() {
+    for (level, wait) in [(Local, 0), (Local, 300), (One, 0)] {
+        check(0..2, move |world| async move {
+            let (_stores, store) = copying(&world).await;
+            world.run_for(millis(wait)).await;
             let keyspace = store.keyspace("k").expect("a name");
-            for _ in 0..2 {
-                let finds_nothing = match read {
-                    "get" => keyspace.get(0, Local).await.expect("read").is_none(),
-                    "get_many" => keyspace.get_many([0], Local).await.expect("read") == [None],
-                    "scan" => keyspace.scan(.., 1).await.expect("read").items.is_empty(),
-                    "len" => keyspace.is_empty(),
-                    "none" => true,
-                    _ => keyspace.watch("").is_loaded(),
-                };
-                assert!(finds_nothing, "{read}");
-            }
+            assert!(!store.is_ready());
 
-            store.ready().await.expect("it catches up");
-            keyspace.get(0, Local).await.expect("read").expect("it was copied");
-            assert_eq!(log.take("`Store::ready`").len(), usize::from(read != "none"), "{read}");
+            let single =
+                futures_util::future::join_all([0, 1, KEYS].map(|key| keyspace.get(key, level)));
+            let batch = keyspace.get_many([KEYS, KEYS - 1], level);
+            let (single, batch) = futures_util::future::join(single, batch).await;
+            let single = single.into_iter().map(|value| value.expect("a quorum answers"));
+            let values = single.chain(batch.expect("a quorum answers"));
+            let are_found = Vec::from_iter(values.map(|value| value.is_some()));
+            assert_eq!(are_found, [true, true, false, false, true], "{level:?}");
         });
     }
 }
 
 #[test]
-fn an_empty_replica_that_may_not_found_refuses_calls_before_it_meets_a_voter() {
-    check(0..1, |world| async move {
-        let nodes = world.cluster(1, |_| Ok::<(), std::convert::Infallible>(())).await;
-        let extension = StoreExtension::new(MemoryStorage::new()).may_found(false);
-        let store = nodes[0].add_extension(extension).await.expect("it opens");
-        nodes[0].add_service(Lookup(store.keyspace("k").expect("a name"))).expect("added");
+#[ignore = "slow"]
+fn a_listing_on_a_new_replica_waits_for_the_copy() {
+    for listing in ["keys", "scan", "len", "load"] {
+        check(0..1, move |world| async move {
+            let (_stores, store) = copying(&world).await;
+            let keyspace = store.keyspace("k").expect("a name");
+            let count = match listing {
+                "keys" => keyspace.keys(.., 100).await.expect("copied").items.len(),
+                "scan" => keyspace.scan(.., 100).await.expect("copied").items.len(),
+                "len" => keyspace.len().await.expect("copied"),
+                _ => keyspace.watch("").load().await.expect("copied").len(),
+            };
+            assert_eq!(count as u64, KEYS, "{listing}");
+        });
+    }
+}
 
-        let status = has_last_key(&nodes[0]).await.expect_err("it lacks the documents");
-        assert!(status.code == Code::Unavailable && !status.may_have_run(), "{status}");
+#[test]
+#[ignore = "slow"]
+fn no_event_is_lost_while_a_replica_makes_its_first_copy() {
+    check(0..2, |world| async move {
+        let (stores, store) = copying(&world).await;
+        let node = world.node(2).expect("it runs");
+        node.wait_for(|view| view.live() > 1, secs(30)).await.expect("it joins");
+
+        let client = LookupClient(node.client(node.id()));
+        let events = 1_000..1_100;
+        for key in events.clone() {
+            client.note(&key).await.expect("it is queued");
+            world.run_for(millis(10)).await;
+        }
+        assert!(!store.is_ready(), "the events have come during the copy");
+
+        world.run_for(secs(10)).await;
+        let keyspace = stores.get(0).expect("it runs").keyspace("k").expect("a name");
+        let noted = keyspace.get_many(events, Quorum).await.expect("all run");
+        assert_eq!(noted.iter().flatten().count(), 100);
     });
+}
+
+#[test]
+#[ignore = "slow"]
+fn without_a_quorum_a_new_replica_invents_no_answer() {
+    for may_found in [true, false] {
+        check(0..1, move |world| async move {
+            let nodes = world.cluster(1, chinwag_tests::reports::nothing).await;
+            let extension = StoreExtension::new(MemoryStorage::new()).replicas_at_least(3);
+            let store =
+                nodes[0].add_extension(extension.may_found(may_found)).await.expect("opened");
+            let keyspace = store.keyspace("k").expect("a name");
+            nodes[0].add_service(Lookup(keyspace.clone())).expect("added");
+
+            let failed = has_last_key(&nodes[0]).await.expect_err("no quorum answers");
+            assert!(failed.message.contains("not enough replicas"), "{failed}");
+
+            let began = world.now();
+            let error = keyspace.keys(.., 1).await.expect_err("it has no copy");
+            assert!(error.to_string().contains("`Store::ready`"), "{error}");
+            assert!((secs(5)..millis(5_100)).contains(&(world.now() - began)));
+            let is_empty = keyspace.is_empty().await;
+            assert!(matches!(is_empty, Err(ReadError::NotCopied)), "{is_empty:?}");
+            keyspace.watch("").load().await.expect_err("it has no copy");
+
+            let refused = has_last_key(&nodes[0]).await.expect_err("5 s have passed");
+            assert!(refused.code == Code::Unavailable && !refused.may_have_run(), "{refused}");
+        });
+    }
 }
 
 /// Founders have nothing to copy, so their calls wait for the founding.
@@ -156,7 +184,6 @@ fn no_call_is_refused_when_all_replicas_start_empty() {
 #[test]
 fn the_first_of_three_replicas_reads_its_own_writes() {
     check(0..2, |world| async move {
-        let log = Log::warnings();
         world.spare_hosts(2);
         let disks = Disks::default();
         let (nodes, stores) = world.cluster_of(1, move |node| open(node, disks.clone())).await;
@@ -170,14 +197,12 @@ fn the_first_of_three_replicas_reads_its_own_writes() {
             world.start(host).await;
         }
         nodes[0].ready(secs(20)).await.expect("the others have come");
-        assert_eq!(log.take("`Store::ready`"), [""; 0]);
     });
 }
 
 #[test]
 fn a_restarted_voter_that_is_cut_off_reads_its_file() {
     check(0..1, |world| async move {
-        let log = Log::warnings();
         let stores = filled(&world, &Disks::default()).await;
         world.now_goes_wrong().partition([2], [0, 1]);
         let store = restart(&world, &stores).await;
@@ -187,6 +212,7 @@ fn a_restarted_voter_that_is_cut_off_reads_its_file() {
         world.run_for(secs(10)).await;
         let keyspace = store.keyspace("k").expect("a name");
         assert!(!store.is_ready() && keyspace.get(0, Local).await.expect("read").is_some());
-        assert_eq!(log.take("`Store::ready`"), [""; 0]);
+        assert_eq!(keyspace.get(KEYS, Local).await.expect("a miss needs no quorum"), None);
+        assert_eq!(keyspace.keys(.., 100).await.expect("it has a copy").items.len() as u64, KEYS);
     });
 }

@@ -59,7 +59,7 @@ async fn start(id: u64, seed: Option<&Node>) -> Node {
 
 /// Returns a replica that keeps its tombstones and its roster, however old the file is.
 fn replica(storage: impl Storage) -> StoreExtension {
-    StoreExtension::new(storage).purge_after(NEVER).forget_after(NEVER)
+    StoreExtension::new(storage).replicas_at_least(1).purge_after(NEVER).forget_after(NEVER)
 }
 
 async fn roster(storage: &RedbStorage) -> Bytes {

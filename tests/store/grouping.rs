@@ -204,7 +204,7 @@ fn a_waiting_write_ends_with_its_caller_or_its_node() {
             deployment.add(1).await;
             world.run_for(secs(3)).await;
             assert!(join_all(puts).await.iter().all(Result::is_ok));
-            assert_eq!(keyspace.len(), documents);
+            assert_eq!(keyspace.len().await.expect("it has a copy"), documents);
 
             let puts = begin().await;
             world.shut_down(0).await;

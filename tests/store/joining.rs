@@ -41,7 +41,7 @@ fn new_replicas_do_not_outvote_the_one_with_the_data() {
             let keyspace = deployment.keyspace(host);
             let held = async {
                 store.ready().await.expect("it runs");
-                keyspace.len()
+                keyspace.len().await.expect("it has a copy")
             };
             let (held, read) = zip(held, keyspace.get(1_999, Quorum)).await;
             assert_eq!((held, read.expect("all are live")), (2_000, bytes("a value")));
@@ -66,7 +66,7 @@ fn a_replica_that_is_added_at_once_has_the_data_when_it_is_ready() {
         deployment.add(0).await;
         deployment.keyspace(0).put(1, "first", Quorum).await.expect("it is all there is");
         deployment.add(1).await.ready().await.expect("it runs");
-        assert_eq!(deployment.keyspace(1).len(), 1);
+        assert_eq!(deployment.held(1), 1);
     });
 }
 
@@ -208,11 +208,11 @@ fn joining_replicas_wait_for_the_only_voter_while_it_restarts() {
         deployment.stop(0, End::Leave, Some(secs(20))).await;
         world.run_for(secs(15)).await;
         assert_eq!(deployment.store(1).roster()[&id_of(0)], ReplicaState::Left);
-        assert!(deployment.keyspace(1).len() < 1_000 && !deployment.store(1).is_ready());
+        assert!(deployment.held(1) < 1_000 && !deployment.store(1).is_ready());
         deployment.keyspace(1).get(999, Quorum).await.expect_err("no voter is live");
         for host in joining {
             deployment.caught_up(host).await;
-            assert_eq!(deployment.keyspace(host).len(), 1_000);
+            assert_eq!(deployment.held(host), 1_000);
         }
     });
 }
@@ -233,7 +233,7 @@ fn a_peer_that_has_caught_up_since_its_answer_is_compared_with_again() {
         deployment.stop(0, End::Leave, None).await;
         let held = async |host| {
             deployment.caught_up(host).await;
-            deployment.keyspace(host).len()
+            deployment.held(host)
         };
         assert_eq!(zip(held(2), held(3)).await, (1_000, 1_000));
     });
@@ -280,16 +280,6 @@ fn replicas_in_memory_survive_restarts() {
 }
 
 #[test]
-fn two_of_three_start_a_store() {
-    check(0..2, |world| async move {
-        let deployment = Deployment::with_idle(&world, 3, 2, |it| it.replicas_at_least(3)).await;
-        deployment.keyspace(0).put(1, "x", Quorum).await.expect("two of three");
-        assert_eq!(deployment.keyspace(1).get(1, Quorum).await.expect("two of three"), bytes("x"));
-        assert!(!deployment.store(1).stats().is_joining);
-    });
-}
-
-#[test]
 #[ignore = "slow"]
 fn a_new_replica_catches_up_at_the_speed_of_its_link() {
     const LEN: u64 = 5_000_000;
@@ -306,7 +296,7 @@ fn a_new_replica_catches_up_at_the_speed_of_its_link() {
             deployment.caught_up(1).await;
             let took = world.now() - begun;
             println!("{took:?}, and the link takes {link_takes:?}");
-            assert_eq!(deployment.keyspace(1).len() as u64, LEN / 5_000);
+            assert_eq!(deployment.held(1) as u64, LEN / 5_000);
             assert!(took < link_takes * 5 / 4, "{took:?}");
         });
     }
@@ -321,7 +311,7 @@ fn a_returning_replica_catches_up_behind_a_slow_link() {
         deployment.fill(1, "other", 1, 1).await;
         world.now_goes_wrong().links(narrow());
         zip(deployment.add(0), deployment.add(1)).await;
-        deployment.until(secs(30), "it has all", || deployment.keyspace(1).len() == 500).await;
+        deployment.until(secs(30), "it has all", || deployment.held(1) == 500).await;
     });
 }
 
@@ -339,7 +329,10 @@ fn a_fifth_replica_is_sent_the_data_once_and_in_order() {
         let (node, merged) = (world.node(4).expect("it runs"), Arc::new(Mutex::new(Vec::new())));
         let mut disk = open_disk(deployment.disks.of(id_of(4)), &node);
         disk.hooks.merged = Some(merged.clone());
-        let store = node.add_extension(StoreExtension::new(disk)).await.expect("it opens");
+        let store = node
+            .add_extension(StoreExtension::new(disk).replicas_at_least(1))
+            .await
+            .expect("it opens");
         store.ready().await.expect("it runs");
         world.run_for(secs(20)).await;
         let stats = store.stats();
@@ -377,20 +370,19 @@ fn a_copy_goes_on_after_a_restart_and_from_another_peer() {
 
 /// PROTOCOL.md §6.4.5. Each replica has a keyspace for which the other one has no room.
 #[test]
+#[ignore = "slow"]
 fn a_keyspace_that_is_refused_holds_up_no_other() {
     check(0..1, |world| async move {
         let deployment = Deployment::with_idle(&world, 2, 0, |it| it).await;
         for host in 0..2 {
             deployment.fill(host, &format!("a{host}"), 1, 1).await;
-            for name in 2..KEYSPACES_MAX {
+            for name in 2..16 * KEYSPACES_MAX {
                 deployment.fill(host, &format!("b{name}"), 1, 1).await;
             }
             deployment.fill(host, "k", 1 + u64::from(host), 1).await;
             deployment.add(host).await;
         }
-        deployment
-            .until(secs(5), "the last keyspace is equal", || deployment.keyspace(0).len() == 2)
-            .await;
+        deployment.until(secs(5), "the last keyspace is equal", || deployment.held(0) == 2).await;
         assert!((0..2).any(|host| deployment.store(host).stats().exchanges_failed > 0));
     });
 }

@@ -51,7 +51,7 @@ fn a_stopped_site_keeps_its_backlog_although_it_loses_its_last_vote() {
         }
         deployment.up([2]).await;
         deployment.ready([2]).await;
-        assert!(deployment.keyspace(0).len() < 1_000, "there is no backlog");
+        assert!(deployment.held(0) < 1_000, "there is no backlog");
         assert_eq!(deployment.state(0, 3), Some(Removed));
         let meanwhile = deployment.keyspace(0).get(999, EachQuorum).await;
         let written = deployment.keyspace(0).put(0, "x", EachQuorum).await;
@@ -260,7 +260,7 @@ fn replicas_that_leave_at_once_do_not_rely_on_each_other() {
         let deployment = with_backlog(&world, shape).await;
         deployment.down([3, 4], End::Leave).await;
         deployment.sees(0, 2).await;
-        assert!(deployment.keyspace(0).len() < 1_000, "there is no backlog");
+        assert!(deployment.held(0) < 1_000, "there is no backlog");
         assert_ne!(deployment.store(0).pending_hand_overs(), []);
     });
 }
@@ -420,7 +420,8 @@ fn replicas_that_may_not_found_wait_for_one_that_may() {
             assert!(!store.is_ready());
         }
         // The only replica that may found the store does not wait for those with lower ids.
-        let (node, founder) = (world.node(2), StoreExtension::new(MemoryStorage::new()));
+        let (node, founder) =
+            (world.node(2), StoreExtension::new(MemoryStorage::new()).replicas_at_least(1));
         node.expect("it runs").add_extension(founder).await.expect("it opens");
         deployment.ready(0..2).await;
         deployment.keyspace(0).put(1, "x", All).await.expect("all are there");

@@ -53,7 +53,9 @@ fn nothing_is_left_of_a_store_whose_node_was_shut_down() {
         let boot = move |node: Node| {
             let disk = open_disk(opened.of(node.id()), &node);
             let storage = Hooked { below: disk, hooks: Lock::take(&lock_at(&node)) };
-            async move { node.add_extension(quick(StoreExtension::new(storage))).await }
+            async move {
+                node.add_extension(quick(StoreExtension::new(storage).replicas_at_least(1))).await
+            }
         };
         let (nodes, stores) = world.cluster_of(3, boot).await;
         world.run_for(secs(3)).await;

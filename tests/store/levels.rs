@@ -59,8 +59,7 @@ fn the_first_writes_wait_for_the_replicas_that_there_must_be() {
         assert!(world.now() - begun >= secs(2) && !first.is_ready());
         let second = nodes[1].add_extension(of_three()).await.expect("it starts");
         let written = second.keyspace("k").expect("a name").put(1, "x", Quorum).await;
-        assert_eq!(written.expect("two of three").replicas, [id(1), id(0)]);
-        second.ready().await.expect("two of three");
+        assert_eq!(written.expect_err("a new store needs all three").is_kept(), IsKept::No);
         let third = nodes[2].add_extension(of_three()).await.expect("it starts");
         let written = third.keyspace("k").expect("a name").put(1, "y", All).await;
         assert_eq!(written.expect("all").replicas.len(), 3);
@@ -83,9 +82,9 @@ fn a_replica_is_ready_once_it_has_caught_up() {
             keyspace.put_many(keys, Quorum).await.expect("two of three");
         }
         let back = stores.next(&world, 2).await;
-        assert!(!back.is_ready() && back.keyspace("k").expect("a name").is_empty());
+        assert!(!back.is_ready() && back.stats().documents == 0);
         back.ready().await.expect("it runs");
-        assert_eq!(back.keyspace("k").expect("a name").len(), 1_000);
+        assert_eq!(back.keyspace("k").expect("a name").len().await.expect("it has a copy"), 1_000);
     });
 }
 
@@ -173,7 +172,7 @@ fn a_slow_replica_gets_the_write_in_the_background() {
             assert!(world.now() - begun < Duration::from_millis(100), "{:?}", world.now() - begun);
         }
         world.run_for(secs(3)).await;
-        assert_eq!(stores.at(1).expect("started").keyspace("k").expect("a name").len(), 40);
+        assert_eq!(stores.at(1).expect("started").stats().documents, 40);
     });
 }
 
@@ -185,7 +184,7 @@ fn replicas_that_join_are_whole_soon() {
     check(0..5, |world| async move {
         let nodes = world.cluster(10, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
         let open = async |at: usize| {
-            let extension = StoreExtension::new(MemoryStorage::new());
+            let extension = StoreExtension::new(MemoryStorage::new()).replicas_at_least(1);
             nodes[at].add_extension(extension).await.expect("it starts")
         };
         let (first, _second, _third) = (open(0).await, open(1).await, open(2).await);
@@ -199,10 +198,10 @@ fn replicas_that_join_are_whole_soon() {
             for at in joiners {
                 stores.push(open(at).await);
             }
-            let len = |store: &chinwag_store::Store| store.keyspace("k").expect("a name").len();
+            let len = |store: &chinwag_store::Store| store.stats().documents;
             let have_all = async || stores.iter().all(|store| len(store) >= 1_000);
             let have_all = holds_by(&world, begun + within, millis(10), have_all).await;
-            let lens: Vec<usize> = stores.iter().map(len).collect();
+            let lens: Vec<u64> = stores.iter().map(len).collect();
             assert!(have_all && world.now() - begun <= within, "{lens:?} after {within:?}");
         }
     });
@@ -215,7 +214,7 @@ fn who_has_left_counts_nowhere() {
     check(0..5, |world| async move {
         let nodes = world.cluster(5, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
         let open = async |at: usize| {
-            let extension = quick(StoreExtension::new(MemoryStorage::new()));
+            let extension = quick(StoreExtension::new(MemoryStorage::new()).replicas_at_least(1));
             nodes[at].add_extension(extension).await.expect("it starts")
         };
         let stores = [open(0).await, open(1).await, open(2).await, open(3).await];
@@ -242,7 +241,7 @@ fn who_left_and_came_back_counts_again() {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
         let disks = Disks::default();
         let open = async |node: &Node| {
-            let extension = quick(StoreExtension::new(disks.of(node.id())));
+            let extension = quick(StoreExtension::new(disks.of(node.id())).replicas_at_least(1));
             node.add_extension(extension).await.expect("it starts")
         };
         let (first, _second, _third) =
@@ -277,7 +276,7 @@ fn who_is_back_without_a_store_counts_no_more() {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
         let mut stores = Vec::new();
         for node in &nodes {
-            let extension = quick(StoreExtension::new(MemoryStorage::new()));
+            let extension = quick(StoreExtension::new(MemoryStorage::new()).replicas_at_least(1));
             stores.push(node.add_extension(extension).await.expect("it starts"));
         }
         world.run_for(secs(5)).await;
@@ -360,7 +359,8 @@ fn who_has_never_spoken_counts_no_more_when_it_has_died() {
             let nodes = world.cluster(4, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
             let mut stores = Vec::new();
             for node in &nodes[..if has_left { 4 } else { 3 }] {
-                let extension = quick(StoreExtension::new(MemoryStorage::new()));
+                let extension =
+                    quick(StoreExtension::new(MemoryStorage::new()).replicas_at_least(1));
                 stores.push(node.add_extension(extension).await.expect("it starts"));
             }
             let keyspace = stores[0].keyspace("k").expect("a name");
@@ -418,6 +418,6 @@ fn a_replica_without_its_disk_is_ready_once_it_has_caught_up() {
         let back = stores.next(&world, 2).await;
         assert!(!back.is_ready());
         back.ready().await.expect("it runs");
-        assert_eq!(back.keyspace("k").expect("a name").len(), 1_000);
+        assert_eq!(back.keyspace("k").expect("a name").len().await.expect("it has a copy"), 1_000);
     });
 }

@@ -15,14 +15,14 @@ fn keys_and_documents_come_in_pages() {
     check(0..1, |world| async move {
         let stores = Stores::start(&world, 1, |_| MemoryStorage::new(), quick).await;
         let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
-        assert!(keyspace.is_empty());
+        assert!(keyspace.is_empty().await.expect("it has a copy"));
         for key in 0..40_u64 {
             keyspace.put(key, format!("{key}"), Consistency::None).await.expect("local");
         }
         for key in (0..40_u64).filter(|key| key % 4 == 0) {
             keyspace.delete(key, Consistency::None).await.expect("local");
         }
-        assert_eq!(keyspace.len(), 30);
+        assert_eq!(keyspace.len().await.expect("it has a copy"), 30);
         let bounds = [
             (Bound::Unbounded, Bound::Unbounded),
             (Bound::Included(3), Bound::Excluded(21)),

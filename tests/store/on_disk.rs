@@ -68,7 +68,7 @@ async fn boot(
     loop {
         match open(&world, &node, files, &promises).await {
             Ok(storage) => {
-                let extension = StoreExtension::new(storage).timeout(secs(1));
+                let extension = StoreExtension::new(storage).replicas_at_least(1).timeout(secs(1));
                 if let Ok(store) = node.add_extension(extension.exchange_interval(secs(2))).await {
                     return Ok(store);
                 }

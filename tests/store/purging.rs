@@ -183,7 +183,7 @@ fn a_write_from_before_a_receipt_is_refused_after_the_purge() {
         write.await.expect("it is sent again, as the tombstone");
         let stale: u64 = (0..5).map(|host| deployment.store(host).stats().stale).sum();
         assert!(stale > 0, "the old document is taken");
-        assert!((0..5).all(|host| deployment.keyspace(host).is_empty()), "a deleted key returns");
+        assert!((0..5).all(|host| deployment.held(host) == 0), "a deleted key returns");
     });
 }
 
@@ -252,7 +252,10 @@ fn a_pending_replica_holds_back_exactly_the_tombstones_that_it_lacks() {
         let found = keyspace.get_many(keys, All).await.expect("all are there");
         assert_eq!(found, [None, None, None], "a deleted key returns");
         assert_eq!(Vec::from_iter(held.iter().map(Option::is_some)), [true, false, true]);
-        assert_eq!((keyspace.len(), deployment.tombstones(2).count()), (1, 0));
+        assert_eq!(
+            (keyspace.len().await.expect("it has a copy"), deployment.tombstones(2).count()),
+            (1, 0)
+        );
     });
 }
 
@@ -442,7 +445,7 @@ fn the_disk_of_a_leaver_may_go_only_after_its_hand_over() {
         deployment.ready([3]).await;
         deployment.down([3], End::Leave).await;
         deployment.until(MINUTE, "the disk may go", || deployment.may_delete_disk(3)).await;
-        assert_eq!(deployment.keyspace(0).len(), 5);
+        assert_eq!(deployment.held(0), 5);
     });
 }
 

@@ -14,7 +14,7 @@ async fn the_file_of_a_dropped_node_opens_again() {
         let store = node.add_extension(StoreExtension::new(storage)).await.expect("it opens");
         let keyspace = store.keyspace("k").expect("a name");
         keyspace.put(run, "x", Consistency::Quorum).await.expect("it is alone");
-        assert_eq!(keyspace.len() as u64, run + 1);
+        assert_eq!(keyspace.len().await.expect("it has a copy") as u64, run + 1);
 
         if run % 2 == 0 {
             node.leave().await.expect("it leaves");

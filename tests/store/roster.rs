@@ -119,7 +119,7 @@ fn leaving_and_forgetting_loses_no_write_while_a_minority_is_behind() {
         }
         deployment.up([2]).await;
         deployment.ready(0..3).await;
-        assert_eq!(deployment.keyspace(0).len(), 3_000);
+        assert_eq!(deployment.held(0), 3_000);
     });
 }
 
@@ -314,7 +314,7 @@ fn a_new_replica_copies_from_its_own_site() {
         deployment.up([4]).await;
         deployment.ready([4]).await;
         assert!(far() - before < 100_000, "{} bytes", far() - before);
-        assert_eq!(deployment.keyspace(4).len(), 1_000);
+        assert_eq!(deployment.held(4), 1_000);
     });
 }
 
@@ -378,10 +378,7 @@ fn two_stores_that_were_founded_apart_merge_and_lose_nothing() {
         }
         world.run_for(secs(80)).await;
         for host in 0..4 {
-            assert_eq!(
-                (deployment.state(host, 3), deployment.keyspace(host).len()),
-                (Some(Ready), 2)
-            );
+            assert_eq!((deployment.state(host, 3), deployment.held(host)), (Some(Ready), 2));
         }
     });
 }

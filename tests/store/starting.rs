@@ -1,16 +1,10 @@
 //! The first moments of a replica: its first write, and its advice on settings and absent voters.
 
 use chinwag::Consistency::{All, EachQuorum, LocalQuorum, Quorum};
-use chinwag::Node;
 use chinwag_sim::{check, millis, secs};
-use chinwag_store::{MemoryStorage, StoreExtension, WriteError};
-use chinwag_tests::log::Log;
+use chinwag_store::{StoreExtension, WriteError};
 
 use crate::deployment::{Deployment, End, Shape};
-
-fn in_memory() -> StoreExtension {
-    StoreExtension::new(MemoryStorage::new())
-}
 
 /// PROTOCOL.md §6.3.8. A simulated node has itself as a seed.
 #[test]
@@ -37,33 +31,6 @@ fn the_first_write_of_a_replica_that_needs_others_fails_after_one_timeout() {
         let refused = keyspace.put(1, "x", Quorum).await;
         assert!(matches!(refused, Err(WriteError::Select(_))), "{refused:?}");
         assert!(world.now() - began < millis(5_100));
-    });
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_replica_without_a_minimum_warns_once_when_it_has_another_voter() {
-    check(0..1, |world| async move {
-        let log = Log::warnings();
-        let nodes = world.cluster(5, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
-        let warnings = |id| log.of(id, "`replicas_at_least`").len();
-
-        let first = nodes[0].add_extension(in_memory()).await.expect("added");
-        first.keyspace("k").expect("a name").put(1, "x", Quorum).await.expect("it is alone");
-        world.run_for(secs(2)).await;
-        assert_eq!(warnings(1), 0, "it is the only voter");
-
-        let others = [
-            in_memory(),
-            in_memory().replicas_at_least(1),
-            in_memory().replicas_at_least(3),
-            in_memory().may_found(false),
-        ];
-        for (node, extension) in nodes[1..].iter().zip(others) {
-            node.add_extension(extension).await.expect("added");
-        }
-        world.run_for(secs(10)).await;
-        assert_eq!([1, 2, 3, 4, 5].map(warnings), [1, 1, 0, 0, 0]);
     });
 }
 

@@ -123,10 +123,20 @@ fn a_write_that_nobody_waits_for_spreads() {
         let impatient = world.node(0).expect("it runs").sleep(millis(50));
         let put = async { drop(keyspace.put(1, "x", Quorum).await) };
         futures_lite::future::or(put, impatient).await;
-        assert!(keyspace.is_empty(), "the disk is busy");
+        assert!(keyspace.is_empty().await.expect("it has a copy"), "the disk is busy");
         world.run_for(secs(2)).await;
         for at in 0..3 {
-            assert_eq!(stores.at(at).expect("started").keyspace("k").expect("a name").len(), 1);
+            assert_eq!(
+                stores
+                    .at(at)
+                    .expect("started")
+                    .keyspace("k")
+                    .expect("a name")
+                    .len()
+                    .await
+                    .expect("it has a copy"),
+                1
+            );
         }
         assert_eq!(stores.at(0).expect("started").stats().written, 1, "it is counted, too");
     });

@@ -35,9 +35,14 @@ fn a_watcher_gets_the_documents_and_then_the_changes_under_its_prefix() {
             .expect("all");
         here.delete("a/3", All).await.expect("all");
         let mut watcher = here.watch("a/");
-        assert!(!watcher.is_loaded() && here.watch("c").is_loaded());
         assert_eq!(drain(&world, &mut watcher).await, ["a/1=y", "a/2=x"]);
-        assert!(watcher.is_loaded());
+        assert!(here.watch("c").load().await.expect("it has a copy").is_empty());
+
+        // A load has all values, also those that were yielded before. No update repeats them.
+        here.put("a/2", "w", All).await.expect("all");
+        let loaded = Vec::from_iter(watcher.load().await.expect("it has a copy").into_values());
+        assert_eq!(loaded, ["y", "w"]);
+        assert_eq!(drain(&world, &mut watcher).await, [""; 0]);
 
         let other = deployment.store(1).keyspace("other").expect("a name");
         other.put("a/1", "elsewhere", All).await.expect("all");

@@ -15,7 +15,7 @@ async fn bare(world: &World, count: usize) -> Vec<Node> {
 }
 
 fn in_memory() -> StoreExtension {
-    StoreExtension::new(MemoryStorage::new())
+    StoreExtension::new(MemoryStorage::new()).replicas_at_least(1)
 }
 
 /// Adds a replica to each of `nodes`, and waits until all are ready.

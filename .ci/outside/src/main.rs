@@ -41,8 +41,8 @@ impl Handler<Hello> for Greeter {
 async fn story(one: Node, two: Node) -> Result<(), Box<dyn Error>> {
     two.add_service(Greeter)?;
     let stores = [
-        one.add_extension(StoreExtension::new(MemoryStorage::new())).await?,
-        two.add_extension(StoreExtension::new(MemoryStorage::new())).await?,
+        one.add_extension(StoreExtension::new(MemoryStorage::new()).replicas_at_least(2)).await?,
+        two.add_extension(StoreExtension::new(MemoryStorage::new()).replicas_at_least(2)).await?,
     ];
     for node in [&one, &two] {
         node.wait_for(|view| view.members().len() == 1, Duration::from_secs(30)).await?;

@@ -64,7 +64,7 @@ async fn measure(keys: u64) -> Result<Cost, Fault> {
     let directory = tempfile::tempdir()?;
     let storage = RedbStorage::open(directory.path().join("new")).await?;
     let begun = Instant::now();
-    let store = nodes[2].add_extension(StoreExtension::new(storage)).await?;
+    let store = nodes[2].add_extension(StoreExtension::new(storage).replicas_at_least(1)).await?;
     store.ready().await?;
     let (time, stats, written) = (begun.elapsed(), store.stats(), bytes_written());
     for node in nodes {
@@ -83,7 +83,7 @@ async fn open_filled(node: &Node, keys: u64) -> Result<Store, Fault> {
     storage
         .merge("bench", (0..keys).map(|key| (Key::from(key), document.clone())).collect())
         .await?;
-    Ok(node.add_extension(StoreExtension::new(storage)).await?)
+    Ok(node.add_extension(StoreExtension::new(storage).replicas_at_least(1)).await?)
 }
 
 /// Returns the bytes that the writer thread of the only open `RedbStorage` has written.

@@ -32,7 +32,8 @@ impl Nodes {
                 .cluster("bench")
                 .config(config());
             let node = builder.seeds(seeds).start().await?;
-            let store = node.add_extension(StoreExtension::new(storage)).await?;
+            let store =
+                node.add_extension(StoreExtension::new(storage).replicas_at_least(3)).await?;
             nodes.push((node, store));
         }
         let begun = Instant::now();

@@ -196,7 +196,10 @@ impl Run {
     async fn puts(&self) {
         let interval = if self.plan.has_exchanges { secs(10) } else { secs(3_600) };
         let store = || {
-            StoreExtension::new(MemoryStorage::new()).timeout(secs(60)).exchange_interval(interval)
+            StoreExtension::new(MemoryStorage::new())
+                .replicas_at_least(1)
+                .timeout(secs(60))
+                .exchange_interval(interval)
         };
         let adding = self.nodes[..3].iter().map(|node| node.add_extension(store()));
         let stores = try_join_all(adding).await.expect("added");

@@ -78,8 +78,7 @@ pub trait Service: Sized + Send + Sync + 'static {
     ///
     /// Later, calls are refused once the condition has been unmet for 5 s in all, and until it has
     /// been met for 5 s in a row. Handlers that have begun go on. The conditions of chinwag's own
-    /// extensions have these 5 s at their start too, because their operations wait. But a new
-    /// replica of the store refuses calls at once while it makes its first copy.
+    /// extensions have these 5 s at their start too, because their operations wait.
     ///
     /// The node must have each condition when the service is added. If one is removed later, calls
     /// are refused at once. [`Node::check_need`](crate::Node::check_need) applies these rules to

@@ -123,7 +123,7 @@ impl Store {
         while let Some(Block { keyspace, documents }) = reader.next().await? {
             let keyspace = self.keyspace(&keyspace).map_err(WriteError::from)?;
             imported.documents += documents.len() as u64;
-            let written = keyspace.put_many(documents, level).await?;
+            let written = keyspace.for_import().put_many(documents, level).await?;
             imported.superseded += written.superseded as u64;
         }
         Ok(imported)

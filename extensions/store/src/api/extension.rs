@@ -25,8 +25,8 @@ use crate::sync::{collector, departure, metrics, upkeep};
 ///
 /// # One node
 ///
-/// A single replica is a `Quorum` by itself, and needs no settings. If its node has seeds and finds
-/// no member, the first write at `Quorum` waits 5 s for them.
+/// A single replica is a `Quorum` by itself, and needs no settings. If its node has seeds, as every
+/// simulated one does, set `replicas_at_least(1)`. It then first waits 5 s for members.
 ///
 /// ```
 /// use chinwag_store::{Consistency, MemoryStorage, StoreExtension};
@@ -111,23 +111,27 @@ impl StoreExtension {
         self
     }
 
-    /// Sets how long an absent replica is waited for. Default one week.
+    /// Sets the time after which any absent replica is given up, with the writes that only it has.
     ///
     /// Until then an absent voter counts for quorums, and the tombstones that it may lack are not
     /// purged. Purges also wait for a removed replica that has not handed over its documents.
     /// [`Store::forget`] ends the wait sooner.
+    ///
+    /// By default, an absent replica loses its vote after a week. It is given up then too, but only
+    /// if it has handed over or its data centre has a live voter. So a data centre that is cut off
+    /// keeps its writes, and purges and `EachQuorum` wait until it returns or is forgotten.
     #[must_use]
     pub fn forget_after(mut self, time: Duration) -> Self {
-        self.config.forget_after = time;
+        self.config.forget_after = Some(time);
         self
     }
 
-    /// Sets the minimum number of replicas, this one included. `Quorum` and `All` assume at least
-    /// `count` replicas, even if fewer have joined (PROTOCOL.md §6.3.8).
+    /// Sets the minimum number of replicas, this one included. A new store is founded only by that
+    /// many replicas. `Quorum` and `All` assume at least that many (PROTOCOL.md §6.3.8).
     ///
-    /// Default 1: a replica that starts first and alone is a quorum by itself. So is one that
-    /// restarts empty, until it has found the others. A replica therefore warns when it has another
-    /// voter, unless you set this or `may_found(false)`.
+    /// A node with seeds must set it, unless it has [`may_found(false)`](Self::may_found):
+    /// `add_extension` fails with [`OpenError::NoReplicaCount`]. Otherwise the default is 1. Set it
+    /// too if you add the seeds later, or an emptied replica is a quorum until it finds the others.
     #[must_use]
     pub fn replicas_at_least(mut self, count: usize) -> Self {
         self.config.replicas_min = Some(count);
@@ -136,9 +140,9 @@ impl StoreExtension {
 
     /// Sets whether this replica may found a new store when it finds none. Default `true`.
     ///
-    /// Turn it off once the store exists. Otherwise empty replicas that reach only each other found
-    /// a second store, whose reads miss the writes of the first until the two merge. With `false`,
-    /// an empty replica is not ready until it has reached a store or a replica that founds one.
+    /// Turn it off once the store exists. Otherwise `replicas_at_least` empty replicas that reach
+    /// only each other found a second store, whose reads miss the writes of the first until the two
+    /// merge. With `false`, an empty replica waits for a store, or for a replica that founds one.
     ///
     /// If one of two stores purges a delete before they merge, the key gets the other's value,
     /// however old. Either roster can win the merge. If the winner has no live majority, `Quorum`
@@ -167,7 +171,7 @@ impl StoreExtension {
             ("timeout", config.timeout.is_zero(), "reads and writes time out at once"),
             ("exchange_interval", config.exchange_interval.is_zero(), "exchanges never pause"),
             ("purge_interval", config.purge_interval.is_zero(), "purges never pause"),
-            ("forget_after", config.forget_after.is_zero(), "absent replicas are forgotten"),
+            ("forget_after", config.absence_max().is_zero(), "absent replicas are forgotten"),
         ];
         for warning in chinwag::text::zero_warnings(&settings) {
             tracing::warn!(target: "chinwag::store", local = %node.id(), "{warning}");
@@ -192,6 +196,9 @@ impl StoreExtension {
 
     /// Opens the replica, and starts its services and tasks.
     async fn open(self, node: &Node) -> Result<Store, OpenError> {
+        if self.config.founds_alone_by_default() && !node.seeds().is_empty() {
+            return Err(OpenError::NoReplicaCount);
+        }
         self.warn_of_zeros(node);
 
         let Self { storage, config } = self;

@@ -15,7 +15,7 @@ use futures_util::future::BoxFuture;
 
 use crate::model::document::Document;
 use crate::model::key::{IntoKey, Key, KeyError};
-use crate::model::limits::{BATCH_COUNTED_MAX, BATCH_MAX};
+use crate::model::limits::{BATCH_COUNTED_MAX, BATCH_MAX, KEYSPACES_HELD_MAX, KEYSPACES_MAX};
 use crate::replica::error::{LimitError, ReadError, WriteError};
 use crate::sync::shared::Shared;
 
@@ -46,11 +46,18 @@ pub struct Keyspace {
     shared: Arc<Shared>,
     groups: Arc<Groups>,
     name: Arc<str>,
+    /// The number of keyspaces from which a write may not create this one.
+    keyspaces_max: usize,
 }
 
 impl Keyspace {
     pub(crate) fn new(shared: Arc<Shared>, groups: Arc<Groups>, name: &str) -> Self {
-        Self { shared, groups, name: name.into() }
+        Self { shared, groups, name: name.into(), keyspaces_max: KEYSPACES_MAX }
+    }
+
+    /// Returns a handle for an import, which may bring as many keyspaces as a peer.
+    pub(crate) fn for_import(self) -> Self {
+        Self { keyspaces_max: KEYSPACES_HELD_MAX, ..self }
     }
 
     /// Returns the name of the keyspace.
@@ -116,6 +123,9 @@ impl Keyspace {
 
     /// Returns the newest value of `key` among the replicas that `level` requires, or `None` if the
     /// key is absent or deleted.
+    ///
+    /// Until a new replica has copied the store, it looks up a missing key at `Quorum`, whatever
+    /// the level. So a miss can then fail.
     ///
     /// # Errors
     /// [`ReadError`].

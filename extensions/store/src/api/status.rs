@@ -55,6 +55,13 @@ fn status(census: &Census<'_>) -> PartStatus {
         let warning = "purges have stopped, waiting for";
         status.warnings.push((warning.into(), Vec::from_iter(absent)));
     }
+
+    let lost = ids(census.of_lost_sites());
+    if !lost.is_empty() {
+        let warning =
+            "a data centre is lost, so purges and `EachQuorum` wait until you start or forget";
+        status.warnings.push((warning.into(), Vec::from_iter(lost)));
+    }
     status
 }
 

@@ -41,7 +41,7 @@ impl Store {
     }
 
     /// Returns the sorted names of the keyspaces in which the local replica holds a document or a
-    /// tombstone.
+    /// tombstone. A new replica lacks some until it is [ready](Self::ready).
     pub fn keyspaces(&self) -> Vec<String> {
         self.shared.replica.documents.roots().into_keys().collect()
     }
@@ -159,14 +159,9 @@ impl Store {
     /// acknowledged at `Quorum` before its start, even if its storage was empty (PROTOCOL.md
     /// §6.3.10).
     ///
-    /// A replica that finds no other replica is also ready: at once if its node has no seeds,
-    /// otherwise after the [`timeout`](crate::StoreExtension::timeout). Set
-    /// [`replicas_at_least`](crate::StoreExtension::replicas_at_least) to make it wait for others.
-    ///
-    /// While a new replica makes its first copy from a voter, its local reads and watches miss
-    /// keys, and the first of them logs a warning. Calls that need `store` are refused meanwhile.
-    /// They do run before it has met another replica, unless it has
-    /// [`may_found(false)`](crate::StoreExtension::may_found).
+    /// With a [minimum](crate::StoreExtension::replicas_at_least) of 1, a replica that finds no
+    /// other is also ready: at once if its node has no seeds, otherwise after the
+    /// [`timeout`](crate::StoreExtension::timeout).
     ///
     /// A new replica takes writes before it is ready, once a voter knows of it. It also takes them
     /// while it has met no other replica. The others may not list the writer of such a write in

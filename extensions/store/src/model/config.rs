@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
+
 /// The timeouts, intervals and replica counts of a store. The methods of
 /// [`StoreExtension`](crate::StoreExtension) set and document them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,7 +12,8 @@ pub(crate) struct Config {
     pub(crate) exchange_interval: Duration,
     pub(crate) purge_interval: Duration,
     pub(crate) purge_after: Duration,
-    pub(crate) forget_after: Duration,
+    /// The time after which any absent replica is given up, if the user has set it.
+    pub(crate) forget_after: Option<Duration>,
     /// The minimum number of replicas that `Quorum` and `All` assume, this one included, if the
     /// user has set it.
     pub(crate) replicas_min: Option<usize>,
@@ -19,6 +22,11 @@ pub(crate) struct Config {
 }
 
 impl Config {
+    /// Returns the time after which an absent replica loses its vote, and may be released.
+    pub(crate) fn absence_max(&self) -> Duration {
+        self.forget_after.unwrap_or(WEEK)
+    }
+
     /// Returns the minimum number of replicas that a consistency level assumes, even if fewer are
     /// known.
     pub(crate) fn counted_min(&self) -> usize {
@@ -38,7 +46,7 @@ impl Default for Config {
             exchange_interval: Duration::from_secs(10),
             purge_interval: Duration::from_secs(60),
             purge_after: Duration::from_secs(3_600),
-            forget_after: Duration::from_secs(7 * 24 * 3_600),
+            forget_after: None,
             replicas_min: None,
             may_found: true,
             read_cache_len: 32 << 20,

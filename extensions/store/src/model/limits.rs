@@ -35,18 +35,15 @@ pub const SCANNED_LEN_MAX: usize = 2 << 20;
 /// The maximum length of a keyspace's name, in bytes.
 pub const KEYSPACE_LEN_MAX: usize = 255;
 
-/// The maximum number of keyspaces in a store. Each exchange (a comparison of two replicas) sends
-/// the digests of all keyspaces in one message.
+/// The number of keyspaces from which a user's write cannot create another one. Each exchange (a
+/// comparison of two replicas) sends the digests of all keyspaces in one message.
 ///
-/// If the replicas together have more keyspaces, the log names keyspaces that do not fit. Delete
-/// all keys of another keyspace that you no longer need. The store purges that keyspace after the
-/// time `purge_after`. Until then, do not add or wipe a replica, because a joining replica blocks
-/// purges.
-///
-/// If a wiped replica is already stuck joining, save the documents of the keyspace that it lacks.
-/// Read them with `scan` on each replica, because an export can fail or omit this keyspace. Then
-/// stop and `forget` the voter that has the keyspace. Writes that only this voter holds are lost.
+/// To make room, delete all keys of a keyspace, and wait until their tombstones are purged.
 pub const KEYSPACES_MAX: usize = 256;
+
+/// The maximum number of keyspaces that a replica takes from its peers or from a backup. Each
+/// replica checks [`KEYSPACES_MAX`] alone, so together they can create more.
+pub(crate) const KEYSPACES_HELD_MAX: usize = 16 * KEYSPACES_MAX;
 
 /// The maximum number of keys queued for sending to one replica in the background. Further keys are
 /// left to an exchange (a comparison of two replicas), which is cheaper than a longer queue.

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::__private::Grace;
 use chinwag::Node;
 
 use super::Replica;
@@ -34,7 +35,7 @@ impl Replica {
     /// the storage works.
     pub(crate) fn report_to(self: &Arc<Self>, node: &Node) {
         let condition = self.condition.get_or_init(|| node.condition(NAME));
-        self.report_first_copy();
+        condition.set_grace(Grace::Usual);
         self.disk.report_failures_to(condition);
         self.report();
 
@@ -118,8 +119,6 @@ impl Replica {
             condition.set_waiting("its disk is too slow");
         } else if self.standing.is_ready() {
             condition.set_ready();
-        } else if let Some(overflow) = self.describe_overflow() {
-            condition.set_waiting(overflow);
         } else {
             condition.set_waiting(self.standing.reason_to_wait());
         }

@@ -41,6 +41,15 @@ pub enum OpenError {
     /// The node's metadata has no room for the entry `store`.
     #[error("{0}")]
     Metadata(#[source] chinwag::error::MetadataError),
+    /// The node has seeds and the replica may found a store, but
+    /// [`replicas_at_least`](crate::StoreExtension::replicas_at_least) is not set. After a restart
+    /// with an empty storage, such a replica would be a quorum by itself.
+    #[error(
+        "the node has seeds, so the store needs its number of replicas: add, for example, \
+         `.replicas_at_least(3)` to the `StoreExtension`, or `.replicas_at_least(1)` if this is \
+         the only replica"
+    )]
+    NoReplicaCount,
 }
 
 /// The reason why an operation on the local replica failed.
@@ -87,7 +96,7 @@ pub enum LimitError {
     /// A keyspace name is empty or longer than [`KEYSPACE_LEN_MAX`]. Holds its length in bytes.
     #[error("the name of a keyspace has 1 to {KEYSPACE_LEN_MAX} bytes, not {0}")]
     Keyspace(usize),
-    /// The write needs a new keyspace, but there are already [`KEYSPACES_MAX`] keyspaces.
+    /// The write needs a new keyspace, but there are already [`KEYSPACES_MAX`] or more.
     #[error("there are {KEYSPACES_MAX} keyspaces")]
     Keyspaces,
 }
@@ -241,6 +250,10 @@ pub enum ReadError {
     /// Too few replicas answered.
     #[error(transparent)]
     Replicas(TooFew),
+    /// The replica is new, and has not copied the store within the
+    /// [`timeout`](crate::StoreExtension::timeout). A listing would lack keys.
+    #[error("this replica has not copied the store yet: await `Store::ready`, and try again")]
+    NotCopied,
 }
 
 /// Writes a [`SelectError`] with the advice that fits a store.

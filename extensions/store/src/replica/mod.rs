@@ -23,18 +23,16 @@
 //!    memory from the documents, and only then the standing's `saving` or the documents' `gate`.
 //! 2. No task holds both `gate` and `saving`. Either may be held while a mutex of any part is
 //!    taken.
-//! 3. No other lock is taken while `counters` or `overflow` is held.
+//! 3. No other lock is taken while `counters` is held.
 
 mod amending;
 pub(crate) mod condition;
 pub(crate) mod disk;
 pub(crate) mod documents;
 pub(crate) mod error;
-mod first_copy;
 #[cfg(test)]
 mod golden;
 pub(crate) mod members;
-mod overflow;
 mod purging;
 mod reading;
 pub(crate) mod repair;
@@ -57,8 +55,6 @@ use crate::storage::any::AnyStorage;
 use disk::Disk;
 use documents::Documents;
 pub(crate) use error::{Failure, OpenError};
-use first_copy::FirstCopy;
-use overflow::Overflow;
 use standing::GroupStanding;
 
 /// The local copy of the store. Tasks and handlers share it. It does not keep its node alive.
@@ -72,8 +68,6 @@ pub(crate) struct Replica {
     counters: Arc<Mutex<Stats>>,
     /// The condition in the node's readiness, once the store is added.
     condition: OnceLock<Condition>,
-    first_copy: FirstCopy,
-    overflow: Mutex<Overflow>,
 }
 
 impl Replica {
@@ -106,8 +100,6 @@ impl Replica {
             standing,
             counters,
             condition: OnceLock::new(),
-            first_copy: FirstCopy::default(),
-            overflow: Mutex::default(),
         })
     }
 

@@ -21,6 +21,7 @@ use super::wire::{Freshness, FreshnessClaim, ReplicateReply};
 use super::{Failure, Replica, tasks};
 use crate::model::document::Document;
 use crate::model::key::Key;
+use crate::model::limits::KEYSPACES_HELD_MAX;
 use crate::roster::badge::Badge;
 use crate::roster::keepers::Record;
 use crate::roster::state::State;
@@ -115,7 +116,7 @@ impl Replica {
         if self.standing.is_clock_wrong()? {
             return Ok(Attempt::WrongClock(batch));
         }
-        if !storing.ensure_keyspace() {
+        if !storing.ensure_keyspace(batch.keyspaces_max) {
             return Err(LimitError::Keyspaces.into());
         }
 
@@ -185,7 +186,7 @@ impl Replica {
             self.counters().stale += 1;
             return Ok(ReplicateReply::Stale { ticket });
         }
-        if !storing.ensure_keyspace() {
+        if !storing.ensure_keyspace(KEYSPACES_HELD_MAX) {
             return Ok(ReplicateReply::Full);
         }
 

@@ -240,24 +240,6 @@ impl<'a> Census<'a> {
         sees_voter || !self.absent_members().is_empty()
     }
 
-    /// Returns whether this replica has never voted, and knows of a store whose documents it must
-    /// copy (PROTOCOL.md §6.4.7).
-    pub(crate) fn needs_first_copy(&self) -> bool {
-        if !self.state.join.is_joining || self.state.own_record().has_voted() {
-            return false;
-        }
-        if self.roster().exists() {
-            return true;
-        }
-        // Until it meets a replica, only the user's setting can tell that a store exists.
-        if self.peers.is_empty() {
-            return !self.config.may_found;
-        }
-
-        // A founder can see another one vote before their roster arrives, but it has begun a term.
-        self.state.is_new() && self.peers.iter().any(|peer| !peer.is_joining())
-    }
-
     /// Returns the state of every other replica that is known.
     pub(crate) fn states(&self) -> BTreeMap<NodeId, ReplicaState> {
         let recorded = self.state.ledger.members.keys().copied();

@@ -274,8 +274,8 @@ impl Census<'_> {
     }
 
     /// Returns a new roster if the local replica should create one now without a ballot. That
-    /// requires a report from every live replica, no existing voter that could still vote, and a
-    /// majority of the configured minimum. The origin is `drawn`. An old store, which has no
+    /// requires a report from every live replica, no existing voter that could still vote, and
+    /// [enough founders](Self::founders_min). The origin is `drawn`. An old store, which has no
     /// roster, gets the result of `upgrade` instead.
     pub(crate) fn founding(&self, drawn: Origin) -> Option<Roster> {
         // A replica that has not reported yet may hold a newer roster.
@@ -291,13 +291,20 @@ impl Census<'_> {
         }
 
         let voters = self.founding_voters();
-        if !is_majority(voters.len(), self.config.counted_min()) {
+        if voters.len() < self.founders_min() {
             return None;
         }
 
         // The size adds to the number, so that the larger of two such stores wins a merge.
         let number = self.roster().id().number + voters.len() as u64;
         Some(Roster::new(number, drawn, voters))
+    }
+
+    /// Returns the number of live replicas that founding needs. A new store needs the whole
+    /// configured minimum, because any missing replica may be the one that has the data.
+    pub(super) fn founders_min(&self) -> usize {
+        let count = self.config.counted_min();
+        if self.has_forgotten_voter() || self.continues_store() { count / 2 + 1 } else { count }
     }
 
     /// Returns the voters of a new store: the live peers and then the local replica, as far as they
@@ -322,29 +329,36 @@ impl Census<'_> {
     /// Usually only one replica is, because each founder begins a chain of its own. If several do,
     /// their stores merge (PROTOCOL.md §6.8.7).
     fn is_founder(&self) -> bool {
-        let gone = self.gone();
-        // A gone voter that is not live was forgotten here. The replica with the lowest id may not
-        // have been told so, and still wait for that voter. So neither the ids nor `may_found`
-        // matter.
-        if gone.iter().any(|id| !self.is_live(*id)) {
+        // The replica with the lowest id may not have been told of the forgotten voter, and still
+        // wait for it. So neither the ids nor `may_found` matter.
+        if self.has_forgotten_voter() {
             return true;
         }
 
-        // Otherwise the lowest id founds, among the replicas that are able and allowed to. A store
-        // goes on if some voter still has its storage, or if it is an old one without a roster.
-        let continues_store = if self.roster().exists() {
-            gone.len() < self.roster().size()
-        } else {
-            self.knows_of_store()
-        };
+        // Otherwise the lowest id founds, among the replicas that are able and allowed to.
         let mut lower_peers = self.peers.iter().filter(|peer| peer.id < self.state.me);
-        if continues_store {
+        if self.continues_store() {
             // `may_found` does not keep the holders of a store's documents from going on with it. A
             // lower peer needs no documents for that: it learns of the store from the reports of
             // the others.
             lower_peers.next().is_none()
         } else {
             self.config.may_found && !lower_peers.any(Peer::may_found)
+        }
+    }
+
+    /// Returns whether an operator has forgotten a voter on this replica.
+    fn has_forgotten_voter(&self) -> bool {
+        self.gone().iter().any(|id| !self.is_live(*id))
+    }
+
+    /// Returns whether a roster founded now would go on with an existing store: some voter still
+    /// has its storage, or the store is an old one without a roster.
+    fn continues_store(&self) -> bool {
+        if self.roster().exists() {
+            self.gone().len() < self.roster().size()
+        } else {
+            self.knows_of_store()
         }
     }
 

@@ -43,6 +43,16 @@ impl Clocks {
         self.0.retain(|peer, _| peers.contains(peer));
     }
 
+    /// Returns whether a reading that has arrived at or after `since` is far from `wall`.
+    pub(crate) fn has_contradicted_since(
+        &self,
+        since: Instant,
+        now: Instant,
+        wall: WallTime,
+    ) -> bool {
+        self.0.values().any(|reading| reading.arrived >= since && reading.is_far_from(now, wall))
+    }
+
     /// Returns the peers whose clocks differ from `wall` by more than [`CLOCK_APART_MAX`], if they
     /// are a majority of the peers with a reading. Otherwise returns an empty list.
     pub(crate) fn contradicting(&self, now: Instant, wall: WallTime) -> Vec<NodeId> {

@@ -81,6 +81,22 @@ impl Census<'_> {
         }
     }
 
+    /// Returns the live replicas in other data centres, of which one should confirm a write at
+    /// `level` (PROTOCOL.md §6.3.14). They are voters, if there are any.
+    pub(crate) fn remote_copies(&self, level: Consistency) -> Vec<NodeId> {
+        use Consistency::{One, Quorum, Three, Two};
+        if !matches!(level, One | Two | Three | Quorum) {
+            return Vec::new();
+        }
+
+        let remote = || self.peers.iter().filter(|peer| peer.data_center != self.data_center);
+        let voters = Vec::from_iter(remote().filter(|peer| self.votes(peer)).map(|peer| peer.id));
+        if voters.is_empty() && level != Quorum {
+            return remote().map(|peer| peer.id).collect();
+        }
+        voters
+    }
+
     /// Returns the group that needs the answers of `needed` peers, voters or not.
     fn any_peers(&self, needed: usize) -> Group {
         Group::new(needed, self.peers.iter().map(|peer| peer.id).collect())

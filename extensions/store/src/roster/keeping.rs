@@ -158,6 +158,14 @@ impl State {
         !self.is_voting() && self.records_of_own_disk().any(|(_, record)| record.is_intact())
     }
 
+    /// Returns whether the local storage has ever belonged to a voter, under whichever node id.
+    pub(crate) fn has_ever_voted(&self) -> bool {
+        let mut records = self.keepers().records();
+        !self.join.is_joining
+            || records
+                .any(|(keeper, record)| keeper.shares_disk(self.own_id()) && record.has_voted())
+    }
+
     /// Returns the open records of the local storage, which may have run under several node ids.
     fn records_of_own_disk(&self) -> impl Iterator<Item = (KeeperId, Record)> {
         self.keepers().open().filter(|(keeper, _)| keeper.shares_disk(self.own_id()))

@@ -43,21 +43,46 @@ impl Census<'_> {
             return true;
         }
 
-        // Purges cannot wait for ever, even though this may lose writes.
-        self.is_away_for(keeper.id, self.config.forget_after, wall)
+        // Each killed pod would otherwise stop purges for ever, so this may lose writes.
+        self.may_expire(record) && self.is_away_for(keeper.id, self.config.absence_max(), wall)
     }
 
-    /// Starts the time of absence for the keepers outside the roster that are not live. Drops that
-    /// time for the replicas that are neither voters nor keepers any more.
+    /// Returns whether time may release the keeper with `record`. By default it does not give up
+    /// the writes of a whole data centre, which may merely be cut off.
+    fn may_expire(&self, record: Record) -> bool {
+        if self.config.forget_after.is_some() || record.has_handed_over() {
+            return true;
+        }
+
+        // The data centre is unknown if the keeper has never voted in a roster.
+        let site = record.admission.site;
+        let voters = self.roster().voters();
+        site == Site::UNKNOWN || self.voting().iter().any(|id| voters[id].site() == site)
+    }
+
+    /// Returns the absent keepers outside the roster for which purges and `EachQuorum` wait without
+    /// a limit, because their data centre has no voter.
+    pub(crate) fn of_lost_sites(&self) -> BTreeSet<NodeId> {
+        let unseated = self.state.unseated_keepers();
+        let lost = unseated
+            .filter(|(_, record)| self.state.stands_for_site(*record) && !self.may_expire(*record));
+        lost.map(|(keeper, _)| keeper.id).filter(|id| !self.is_live(*id)).collect()
+    }
+
+    /// Starts the time of absence for the keepers outside the roster that are not live and may
+    /// expire. Drops that time for all others but the voters. So when one replica of a lost data
+    /// centre returns, the rest of them have the whole time to follow.
     fn review_absences_of_keepers(&self, state: &mut State, wall: WallTime) {
-        for (keeper, _) in self.state.unseated_keepers() {
-            if !self.is_live(keeper.id) {
-                state.note_away(keeper.id, wall);
-            }
+        let unseated = self.state.unseated_keepers();
+        let expiring = unseated.filter(|(_, record)| self.may_expire(*record));
+        let expiring: BTreeSet<NodeId> = expiring.map(|(keeper, _)| keeper.id).collect();
+        for id in expiring.iter().filter(|id| !self.is_live(**id)) {
+            state.note_away(*id, wall);
         }
 
         let keepers = &state.keeping.keepers;
-        state.agreement.away.retain(|id, _| self.roster().lists(*id) || keepers.contains(*id));
+        let is_timed = |id: &NodeId| expiring.contains(id) && keepers.contains(*id);
+        state.agreement.away.retain(|id, _| self.roster().lists(*id) || is_timed(id));
     }
 
     /// Begins a new term if the local replica was given up, and otherwise records its admission.

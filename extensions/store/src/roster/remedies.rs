@@ -3,7 +3,6 @@
 //! The [glossary](crate::glossary) defines the terms.
 
 use super::census::Census;
-use super::is_majority;
 
 impl Census<'_> {
     /// Returns the remedy for each lack of replicas that keeps the local one from getting ready.
@@ -17,7 +16,14 @@ impl Census<'_> {
                  `Store::forget` or `chinwag store forget`",
             );
         }
-        if !is_majority(self.peers.len() + 1, self.config.counted_min()) {
+
+        let live = self.peers.len() + 1;
+        if !self.roster().exists() && !self.has_met_store() && live < self.founders_min() {
+            remedies.push(
+                "it has found no store, and a new one needs all of `replicas_at_least`: start the \
+                 other replicas, or let it reach them",
+            );
+        } else if live < self.founders_min() {
             remedies.push("too few replicas are live: start more, or lower `replicas_at_least`");
         }
         remedies

@@ -53,7 +53,7 @@ impl Census<'_> {
         if is_lost || is_unkept_leaver || is_dispensable {
             Duration::ZERO
         } else {
-            self.config.forget_after
+            self.config.absence_max()
         }
     }
 

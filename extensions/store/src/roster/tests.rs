@@ -290,8 +290,11 @@ fn a_store_is_founded_only_where_none_can_be() {
         let roster = with(state, others, least, |census| census.founding(DRAWN))?;
         Some((roster.id().number, roster.id().origin, roster.voters().len()))
     };
-    assert_eq!(founded(&empty(), &[Joins(2)], 3), Some((2, DRAWN, 2)));
-    assert_eq!(founded(&empty(), &[Joins(2)], 4), None);
+    assert_eq!(founded(&empty(), &[Joins(2), Joins(3)], 3), Some((3, DRAWN, 3)));
+    assert_eq!(founded(&empty(), &[Joins(2)], 3), None, "a new store needs the whole count");
+    assert_eq!(founded(&holding(&[2]), &[Emptied(2)], 3), None, "so does an emptied one");
+    assert_eq!(founded(&holding(&[2, 3]), &[Joins(2), Forgotten(3)], 3), Some((9, DRAWN, 2)));
+    assert_eq!(founded(&holding(&[2, 3]), &[Joins(2), Forgotten(3)], 4), None);
     assert_eq!(founded(&empty(), &[Joins(0)], 1), None, "the lowest id founds");
     assert_eq!(founded(&holding(&[2, 3]), &[Emptied(2)], 1), None);
     assert_eq!(founded(&holding(&[2, 3]), &[Emptied(2), Forgotten(3)], 1), Some((9, DRAWN, 2)));

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use chinwag::NodeId;
+use chinwag::protocol::time::Instant;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
-use super::peers;
+use super::{nearest, peers};
 use crate::replica::error::WriteError;
 use crate::replica::{Failure, Replica};
 
@@ -60,15 +61,25 @@ impl ClockRefresh {
 
     /// Asks the live peers whose readings contradict the local clock. Returns when all have
     /// answered or failed, or as soon as the readings no longer outvote that clock.
+    ///
+    /// Once one peer has confirmed the refusal, the others get only the time that a healthy peer
+    /// needs. A silent one would otherwise delay each refusal.
     async fn ask_witnesses(&self) -> Result<(), Failure> {
         let standing = &self.replica.standing;
         let live = standing.peers();
         let mut witnesses = standing.clock_witnesses()?;
         witnesses.retain(|peer| live.contains(peer));
 
+        let runtime = self.replica.runtime();
+        let begun = runtime.now().mono;
+        let times = witnesses.iter().map(|peer| nearest::answer_time_max(&self.replica, *peer));
+        let answers_due = begun + times.max().unwrap_or_default();
+
         let mut asking = FuturesUnordered::from_iter(witnesses.iter().map(|peer| self.ask(*peer)));
         while standing.is_clock_wrong()? {
-            let Some(asked) = asking.next().await else { break };
+            let is_confirmed = standing.was_clock_contradicted(begun)?;
+            let until = if is_confirmed { answers_due } else { Instant::FAR_FUTURE };
+            let Ok(Some(asked)) = runtime.timeout_at(until, asking.next()).await else { break };
             asked?;
         }
         Ok(())

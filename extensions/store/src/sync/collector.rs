@@ -30,7 +30,7 @@ type Source = (KeeperId, NodeId);
 /// Asks each source as soon as it appears, and then periodically, until the store is closed.
 pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
     let replica = &*shared.replica;
-    let period = (shared.config.forget_after / ROUNDS).max(UPKEEP_EVERY);
+    let period = (shared.config.absence_max() / ROUNDS).max(UPKEEP_EVERY);
     let mut not_before = BTreeMap::<Source, Instant>::new();
     loop {
         let stirred = replica.standing.stirred();

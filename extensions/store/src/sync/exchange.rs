@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 
 use crate::model::document::{Entry, Version};
 use crate::model::key::Key;
-use crate::model::limits::{BATCH_MAX, COMPARE_MAX, KEYSPACES_MAX, LISTED_MAX, RANGES_MAX};
+use crate::model::limits::{BATCH_MAX, COMPARE_MAX, KEYSPACES_HELD_MAX, LISTED_MAX, RANGES_MAX};
 use crate::model::lock;
 use crate::model::range::{CHILDREN, DEPTH_MAX, Range, hash_of};
 use crate::replica::documents::index::Listed;
@@ -30,7 +30,7 @@ use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
 
 pub(crate) use transfer::is_unfinished;
-use transfer::{EMPTIED, NO_ROOM, Transfer};
+use transfer::{EMPTIED, Transfer};
 
 /// The number of `Compare` requests after which pending differences are transferred even if they do
 /// not fill a message. An interrupted exchange resumes from the last such checkpoint.
@@ -117,8 +117,6 @@ pub(crate) struct Walk {
     last: u64,
     /// The first error for which an earlier keyspace was skipped. It is returned at the end.
     refusal: Option<Status>,
-    /// The skipped keyspaces for which one side had no room.
-    overflow: BTreeSet<String>,
 }
 
 /// The pending work of an exchange in one keyspace: ranges to compare, and differences to transfer.
@@ -193,7 +191,7 @@ impl<'a> Exchange<'a> {
         // A hand-over fetches nothing, so it does not show that this replica has caught up.
         if is_voter && !is_handing_over {
             shared.readiness.evidence().note_compared(state.roster().id(), peer, begun);
-            replica.note_copied();
+            shared.readiness.note_copied();
             replica.standing.stir();
         }
         Ok(begun)
@@ -273,9 +271,6 @@ impl<'a> Exchange<'a> {
 
                 // A refusal of one keyspace must not keep the others from being compared.
                 Err(status) if status.code == Code::AppError && !is_unfinished(&status) => {
-                    if status.message == NO_ROOM {
-                        walk.overflow.insert(name.clone());
-                    }
                     walk.refusal.get_or_insert(status);
                 }
 
@@ -289,7 +284,6 @@ impl<'a> Exchange<'a> {
             }
         }
 
-        self.replica.note_overflow(self.peer, walk.overflow);
         walk.refusal.map_or(Ok(walk.begun), Err)
     }
 
@@ -305,7 +299,6 @@ impl<'a> Exchange<'a> {
                 keyspace: String::new(),
                 last: u64::MAX,
                 refusal: None,
-                overflow: BTreeSet::new(),
             },
         }
     }
@@ -546,7 +539,7 @@ impl<'a> Exchange<'a> {
 
 /// Validates a `Roots` reply, and returns the peer's root hash for each keyspace.
 fn roots_of(reply: &ArchivedRootsReply) -> Result<BTreeMap<String, u64>, Invalid> {
-    if reply.roots.len() > KEYSPACES_MAX {
+    if reply.roots.len() > KEYSPACES_HELD_MAX {
         return Err(Invalid("the number of its keyspaces"));
     }
     let roots = reply.roots.iter();

@@ -1,5 +1,5 @@
 //! [`gather`]: asks replicas until a consistency level is met, and asks additional ones when some
-//! fail or are slow (PROTOCOL.md §6.3.9).
+//! fail or are slow (PROTOCOL.md §6.3.9, §6.3.14).
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -8,6 +8,7 @@ use std::sync::Mutex;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use chinwag::protocol::time::Instant;
 use chinwag::{Node, NodeId, Status};
 
 use crate::model::lock;
@@ -29,6 +30,21 @@ impl Quota {
     }
 }
 
+/// The times for which [`gather`] waits for answers.
+pub(crate) struct Waits {
+    /// The delay before a backup request.
+    pub(crate) backup: Duration,
+    /// The replicas in other data centres, of which one should be among the answers. Each has the
+    /// time for which its answer is awaited although the level is met.
+    pub(crate) remote: Vec<(NodeId, Duration)>,
+}
+
+impl Waits {
+    fn for_remote(&self, node: NodeId) -> Option<Duration> {
+        self.remote.iter().find(|(id, _)| *id == node).map(|(_, wait)| *wait)
+    }
+}
+
 /// The outcome of asking replicas: their successful answers, their errors, and the shortfall.
 pub(crate) struct Gathered<T> {
     pub(crate) answers: Vec<(NodeId, T)>,
@@ -45,11 +61,15 @@ type Asking<'a, T> = Pin<Box<dyn Future<Output = Result<T, Status>> + Send + 'a>
 struct Open<'a, T> {
     node: NodeId,
     group: usize,
+    /// The end of the wait for a remote replica.
+    awaited_until: Option<Instant>,
     asking: Asking<'a, T>,
 }
 
 struct Gathering<'a, T, F> {
+    local: &'a Node,
     quota: &'a Quota,
+    waits: &'a Waits,
     ask: F,
     /// The replicas not asked yet, in the quota's order, each with its group's index.
     left: Vec<(NodeId, usize)>,
@@ -69,7 +89,9 @@ where
         for _ in 0..count {
             let Some(at) = self.left.iter().position(|(_, of)| *of == group) else { return };
             let (node, _) = self.left.remove(at);
-            self.open.push(Open { node, group, asking: Box::pin((self.ask)(node)) });
+            let awaited_until =
+                self.waits.for_remote(node).map(|wait| self.local.now().mono + wait);
+            self.open.push(Open { node, group, awaited_until, asking: Box::pin((self.ask)(node)) });
         }
     }
 
@@ -115,15 +137,40 @@ where
             self.begin(group, self.missing(group).saturating_sub(open));
         }
     }
+
+    /// Returns the time until which to wait for a remote answer, unless one has come or all
+    /// requests to remote replicas have failed.
+    fn remote_wait_end(&self) -> Option<Instant> {
+        if self.answers.iter().any(|(node, _)| self.waits.for_remote(*node).is_some()) {
+            return None;
+        }
+        self.open.iter().filter_map(|request| request.awaited_until).max()
+    }
+
+    /// Waits until a remote replica has answered, or all that were asked have failed or are late.
+    async fn wait_for_remote(&mut self) {
+        let runtime = self.local.runtime();
+        while let Some(until) = self.remote_wait_end() {
+            let open = self.open.len();
+            let one_has_ended = poll_fn(|cx| {
+                self.poll(cx);
+                if self.open.len() < open { Poll::Ready(()) } else { Poll::Pending }
+            });
+            if runtime.timeout_at(until, one_has_ended).await.is_err() {
+                return;
+            }
+        }
+    }
 }
 
 /// Calls `ask` for as many replicas of `quota` as are needed, and for further ones when a request
-/// fails or `patience` elapses. Returns once enough have answered, no request is in flight, or
-/// `is_void` reports that further answers are useless.
+/// fails or is slow. Returns once enough have answered, no request is in flight, or `is_void`
+/// reports that further answers are useless. If only local replicas have answered, it first waits
+/// for a remote one as long as `waits` allows.
 pub(crate) async fn gather<'a, T, F, A>(
-    node: &Node,
+    node: &'a Node,
     quota: &'a Quota,
-    patience: Duration,
+    waits: &'a Waits,
     is_void: impl Fn() -> bool,
     ask: F,
 ) -> Gathered<T>
@@ -133,7 +180,9 @@ where
     A: Future<Output = Result<T, Status>> + Send + 'a,
 {
     let mut gathering = Gathering {
+        local: node,
         quota,
+        waits,
         ask,
         left: quota.order.clone(),
         open: Vec::new(),
@@ -155,7 +204,7 @@ where
             if gathering.left.is_empty() {
                 return Poll::Pending;
             }
-            let sleep = time.get_or_insert_with(|| Box::pin(node.sleep(patience)));
+            let sleep = time.get_or_insert_with(|| Box::pin(node.sleep(waits.backup)));
             if sleep.as_mut().poll(cx).is_pending() {
                 return Poll::Pending;
             }
@@ -164,6 +213,11 @@ where
         }
     })
     .await;
+
+    if gathering.missing_in_all() == 0 && gathering.remote_wait_end().is_some() {
+        // The future is boxed, because it would enlarge that of every read and write.
+        Box::pin(gathering.wait_for_remote()).await;
+    }
 
     let met = gathering.have.iter().zip(&quota.needs).map(|(have, need)| have.min(need)).sum();
     let lacking = gathering.missing_in_all();

@@ -1,10 +1,28 @@
-//! The order in which a replica asks those in several data centres, unless its node was given a
-//! selector (PROTOCOL.md §6.3.1).
+//! The distances of replicas: the order in which they are asked, and the time that an answer takes
+//! (PROTOCOL.md §6.3.1, §6.3.14).
 
 use std::time::Duration;
 
 use chinwag::NodeId;
 use chinwag::select::Topology;
+
+use crate::replica::Replica;
+
+/// The round trips that an answer may take. They cover a round trip that has grown since it was
+/// measured, or a new connection.
+const ROUND_TRIPS_MAX: u32 = 4;
+
+/// The round trip that is assumed until one is measured: that between two continents.
+const RTT_UNKNOWN: Duration = Duration::from_millis(250);
+
+/// The time that an answer may take however near its sender is, because a busy host delays it too.
+const ANSWER_TIME_MIN: Duration = Duration::from_millis(50);
+
+/// Returns the time within which a healthy `peer` answers a small request that needs no disk.
+pub(super) fn answer_time_max(replica: &Replica, peer: NodeId) -> Duration {
+    let rtt = replica.standing.round_trip(peer).unwrap_or(RTT_UNKNOWN);
+    rtt.saturating_mul(ROUND_TRIPS_MAX).max(ANSWER_TIME_MIN)
+}
 
 /// Returns the members of `topology`: the local ones, and then each other data centre by its round
 /// trip. `turn` rotates the members of each data centre, to spread the load.
@@ -25,10 +43,15 @@ pub(super) fn by_distance(topology: &Topology, turn: usize) -> Vec<NodeId> {
     order
 }
 
-/// Changes an order by distance so that at most `local_max` local replicas precede the remote ones.
-/// A write that needs more answers then waits for another data centre.
-pub(super) fn limit_local<T>(order: &mut [T], local_max: usize, is_local: impl Fn(&T) -> bool) {
-    let local = order.iter().take_while(|candidate| is_local(candidate)).count();
-    let first = local.min(local_max);
-    order[first..].rotate_left(local - first);
+/// Moves all local replicas but the first `local_max` to the end of `order`. A write that needs
+/// more answers then asks each remote replica before it does without them.
+pub(super) fn limit_local<T>(order: &mut Vec<T>, local_max: usize, is_local: impl Fn(&T) -> bool) {
+    let mut local_count = 0;
+    let is_surplus = |candidate: &mut T| {
+        local_count += usize::from(is_local(candidate));
+        is_local(candidate) && local_count > local_max
+    };
+
+    let surplus = Vec::from_iter(order.extract_if(.., is_surplus));
+    order.extend(surplus);
 }

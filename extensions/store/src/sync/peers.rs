@@ -101,7 +101,11 @@ pub(crate) async fn ask_roots(
     let roots = Roots { roster };
     let request =
         client.request::<Roots>(&roots).header(ledger::HEADER, &header).map_err(unsent)?;
-    let reply = request.header(badge::HEADER, &badge).map_err(unsent)?.send().await?;
+    let request = request.header(badge::HEADER, &badge).map_err(unsent)?;
+
+    let begun = replica.runtime().now().mono;
+    let reply = request.send().await?;
+    replica.standing.note_round_trip(client.peer(), replica.runtime().now().mono.since(begun));
 
     let (statement, badge) =
         replica.handle_ledger(client.peer(), &reply.body.roster, &reply.headers).await?;

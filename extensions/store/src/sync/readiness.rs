@@ -1,7 +1,8 @@
 //! [`Readiness`]: tracks the voters with which a replica has synchronized, to decide when it may
-//! vote and when it is ready (PROTOCOL.md §6.3.10, §6.8.3, §6.8.5).
+//! vote and when it is ready (PROTOCOL.md §6.3.10, §6.4.7, §6.8.3, §6.8.5).
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use chinwag::{Bytes, NodeId};
@@ -21,11 +22,19 @@ pub(crate) struct Readiness {
     /// The roster under which the replica has dropped the documents that were purged in its
     /// absence.
     cleansed: Mutex<Option<RosterId>>,
+    /// Whether the replica is known to have copied the store.
+    has_copied: AtomicBool,
 }
 
 impl Readiness {
     pub(crate) fn new(replica: Arc<Replica>, survey: Arc<Survey>) -> Self {
-        Self { replica, survey, evidence: Mutex::default(), cleansed: Mutex::default() }
+        Self {
+            replica,
+            survey,
+            evidence: Mutex::default(),
+            cleansed: Mutex::default(),
+            has_copied: AtomicBool::new(false),
+        }
     }
 
     /// Locks the record of comparisons. No other lock is taken while this one is held.
@@ -38,6 +47,29 @@ impl Readiness {
     pub(crate) fn note_cleansed(&self, roster: RosterId) {
         self.evidence().discard_comparisons();
         *lock(&self.cleansed) = Some(roster);
+    }
+
+    /// Records that the replica has copied the documents of a voter.
+    pub(crate) fn note_copied(&self) {
+        self.has_copied.store(true, Ordering::Release);
+    }
+
+    /// Returns whether the replica has its first copy of the store, or is known to be the only
+    /// replica. Until then, a key that it lacks may well exist.
+    pub(crate) fn has_first_copy(&self) -> bool {
+        if self.has_copied.load(Ordering::Acquire) {
+            return true;
+        }
+
+        let standing = &self.replica.standing;
+        if standing.state().has_ever_voted() {
+            self.note_copied();
+            return true;
+        }
+
+        // This answer is not kept, because a replica that is alone may yet find a store.
+        self.check();
+        standing.is_ready() && standing.census(|census| census.is_alone()).unwrap_or(false)
     }
 
     /// Returns the voters with which a full exchange has completed under the roster of `state`.

@@ -1,5 +1,5 @@
 //! [`Selection`]: which replicas a read or write asks, and whose answers count (PROTOCOL.md
-//! §6.3.1, §6.3.8).
+//! §6.3.1, §6.3.8, §6.3.14).
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -13,7 +13,7 @@ use chinwag::{Code, Consistency, Node, NodeId, Status};
 use futures_lite::future::or;
 
 use super::cuts::CUT_WAIT;
-use super::gather::{Gathered, Quota, gather};
+use super::gather::{Gathered, Quota, Waits, gather};
 use super::shared::Shared;
 use super::{nearest, peers};
 use crate::model::lock;
@@ -50,16 +50,36 @@ pub(crate) struct Plan {
     /// The replicas at the end of the order that are asked only once they vote. Their seats have
     /// raised the quorum, so they are needed if a voter is sick.
     joining: BTreeSet<NodeId>,
+    /// The replicas in other data centres, of which one should confirm a write.
+    remote: Vec<NodeId>,
 }
 
 impl Plan {
+    /// Returns the waits of a write whose local copy has taken `local_time`.
+    ///
+    /// The wait for a remote replica does not follow the recent answers. A request that is given up
+    /// has no response time, so that wait would shrink to the time of the local answers.
+    pub(crate) fn write_waits(&self, shared: &Shared, node: &Node, local_time: Duration) -> Waits {
+        let timeout = shared.config.timeout;
+        let mut remote = Vec::new();
+        for &peer in &self.remote {
+            if !lock(&shared.cuts).has(node.now().mono, peer) {
+                // The peer's disk may have to finish another write first.
+                let wait = nearest::answer_time_max(&shared.replica, peer) + 2 * local_time;
+                remote.push((peer, wait.min(timeout / 2)));
+            }
+        }
+
+        Waits { backup: shared.write_patience.wait(timeout), remote }
+    }
+
     /// Runs [`gather`] by this plan. It ends early if a new plan would do better, because the only
     /// request that remains may be one to a sick voter.
     pub(crate) async fn gather<T: Send, A: Future<Output = Result<T, Status>> + Send>(
         &self,
         shared: &Shared,
         node: &Node,
-        patience: Duration,
+        waits: &Waits,
         until: Instant,
         ask: impl Fn(NodeId) -> A + Sync,
     ) -> Gathered<T> {
@@ -84,7 +104,7 @@ impl Plan {
         };
 
         let is_void = || has_news.load(Ordering::Relaxed) || self.is_void(&shared.replica);
-        gather(node, &self.quota, patience, is_void, ask_voter).await
+        gather(node, &self.quota, waits, is_void, ask_voter).await
     }
 
     async fn wait_for_vote(
@@ -211,6 +231,7 @@ impl Selection {
                 merging: BTreeSet::new(),
                 view,
                 joining: BTreeSet::new(),
+                remote: Vec::new(),
             })
         };
 
@@ -221,14 +242,17 @@ impl Selection {
 
         let counted = Counted::of(level);
         let is_counted_read = access == Access::Read && counted != Counted::Copies;
-        let (groups, merging, is_alone) = replica.standing.census_of(node, &state, |census| {
-            let mut groups = census.groups(level);
-            let merging = if is_counted_read { census.merging() } else { BTreeSet::new() };
-            if counted == Counted::Voters && !merging.is_empty() {
-                groups.push(census.merge_group(level, &merging));
-            }
-            (groups, merging, census.is_alone())
-        });
+        let (groups, merging, mut remote, is_alone) =
+            replica.standing.census_of(node, &state, |census| {
+                let mut groups = census.groups(level);
+                let merging = if is_counted_read { census.merging() } else { BTreeSet::new() };
+                if counted == Counted::Voters && !merging.is_empty() {
+                    groups.push(census.merge_group(level, &merging));
+                }
+                let remote =
+                    if access == Access::Write { census.remote_copies(level) } else { Vec::new() };
+                (groups, merging, remote, census.is_alone())
+            });
 
         if is_alone && is_counted_read {
             return local(state);
@@ -239,12 +263,23 @@ impl Selection {
             return Err(SelectError::NotEnoughNodes { live, required });
         }
 
-        let mut order = self.order(node, (level, access), &groups);
         let members = node.members();
+        let is_alive = |id: &NodeId| {
+            members.get(*id).is_some_and(|member| member.state == chinwag::cluster::State::Alive)
+        };
+        let mut order = self.order(node, level, &groups);
+
+        remote.retain(is_alive);
+        if !remote.is_empty() {
+            // One remote copy is enough. But without a selector, the levels that ask for a number
+            // of copies spread them as the default selector does.
+            let spreads = counted == Counted::Copies && !node.has_selector();
+            let local_max = if spreads { 0 } else { groups[0].needed.saturating_sub(1) };
+            nearest::limit_local(&mut order, local_max, |(id, _)| !remote.contains(id));
+        }
+
         // The sort is stable, so it only moves the replicas that are not alive to the end.
-        order.sort_by_key(|(id, _)| {
-            members.get(*id).is_none_or(|member| member.state != chinwag::cluster::State::Alive)
-        });
+        order.sort_by_key(|(id, _)| !is_alive(id));
 
         // Joining replicas come last, because they are asked only once they vote.
         let mut joining = BTreeSet::new();
@@ -256,42 +291,29 @@ impl Selection {
         }
 
         let needs = groups.iter().map(|group| group.needed).collect();
-        Ok(Plan { quota: Quota { needs, order }, counted, state, merging, view, joining })
+        Ok(Plan { quota: Quota { needs, order }, counted, state, merging, view, joining, remote })
     }
 
     /// Returns the replicas of `groups` in the order in which they are asked, each with the index
     /// of its group.
-    fn order(
-        &self,
-        node: &Node,
-        (level, access): (Consistency, Access),
-        groups: &[Group],
-    ) -> Vec<(NodeId, usize)> {
+    fn order(&self, node: &Node, level: Consistency, groups: &[Group]) -> Vec<(NodeId, usize)> {
         let seat_of = |id| {
             let group = groups.iter().position(|group| group.live.contains(&id))?;
             Some((id, group))
         };
         let topology = self.topology(node);
-        if node.has_selector() || topology.data_centers().len() == 1 {
-            return picked_first(&topology, node, level).filter_map(seat_of).collect();
+        if topology.data_centers().len() == 1 {
+            return picked_first(&topology, node, level, topology.iter())
+                .filter_map(seat_of)
+                .collect();
         }
 
-        let nearest = nearest::by_distance(&topology, self.turn.fetch_add(1, Ordering::Relaxed));
-        let mut order: Vec<_> = nearest.into_iter().filter_map(seat_of).collect();
-
-        let is_local =
-            |id: &NodeId| topology.data_center(*id) == Some(topology.local_data_center());
-        let stays_local =
-            || node.select_on(&topology, level).is_ok_and(|picks| picks.iter().all(is_local));
-        if access == Access::Write && !stays_local() {
-            // `Spread` would have made this write outlast the local data centre.
-            let local_max = match (level, groups) {
-                (Consistency::Quorum, [group]) => group.needed.saturating_sub(1),
-                _ => 0,
-            };
-            nearest::limit_local(&mut order, local_max, |(id, _)| is_local(id));
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        let nearest = nearest::by_distance(&topology, turn).into_iter();
+        if node.has_selector() {
+            return picked_first(&topology, node, level, nearest).filter_map(seat_of).collect();
         }
-        order
+        nearest.filter_map(seat_of).collect()
     }
 
     /// Logs the absent replicas after an operation found too few replicas, unless the same list was
@@ -346,15 +368,15 @@ impl Selection {
     }
 }
 
-/// Returns the other live replicas, beginning with those that the node's selector picks for
-/// `level`.
+/// Returns the replicas that the node's selector picks for `level`, and then the rest of `all`.
 fn picked_first(
     topology: &Topology,
     node: &Node,
     level: Consistency,
+    all: impl Iterator<Item = NodeId>,
 ) -> impl Iterator<Item = NodeId> {
     let picks: Vec<NodeId> =
         node.select_on(topology, level).unwrap_or_default().iter().copied().collect();
     let picked: BTreeSet<NodeId> = picks.iter().copied().collect();
-    picks.into_iter().chain(topology.iter().filter(move |id| !picked.contains(id)))
+    picks.into_iter().chain(all.filter(move |id| !picked.contains(id)))
 }

@@ -27,7 +27,6 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
     loop {
         let stirred = replica.standing.stirred();
         replica.standing.keep_advertised();
-        replica.report_first_copy();
         if must_warn && replica.standing.state().roster().ids().any(|id| id != replica.me) {
             must_warn = false;
             warn_of_missing_minimum(replica);

@@ -98,14 +98,13 @@ impl Keyspace {
         }
 
         let timeout = self.shared.config.timeout;
-        if level != Consistency::None {
+        if level != Consistency::None || !self.shared.readiness.has_first_copy() {
             let mut documents = self.read_boxed(vec![key], level, timeout).await?;
             return Ok(documents.pop().flatten());
         }
 
         // A local read needs no plan, and boxes no future if the cache has the key.
         let _node = self.shared.replica.node_for_user().await?;
-        self.shared.replica.note_local_read();
         let mut documents = self.read_local(vec![key], timeout).await?;
         Ok(documents.pop().flatten())
     }
@@ -138,7 +137,8 @@ impl Keyspace {
         level: Consistency,
     ) -> Vec<Result<Written, WriteError>> {
         let (values, callers) = all.into_iter().unzip();
-        let batch = Batch { values, callers: Callers::Each(callers) };
+        let callers = Callers::Each(callers);
+        let batch = Batch { values, callers, keyspaces_max: self.keyspaces_max };
         self.write_each(batch, level).await.unwrap_or_default()
     }
 

@@ -22,15 +22,39 @@ pub struct Page<T> {
 }
 
 impl Keyspace {
-    /// Returns the number of keys that have a document in the local replica.
-    pub fn len(&self) -> usize {
-        self.shared.replica.note_local_read();
-        self.shared.replica.documents.index(&self.name, |index| index.documents())
+    /// Returns the number of keys that have a value in the local replica.
+    ///
+    /// # Errors
+    /// As [`Keyspace::keys`].
+    pub async fn len(&self) -> Result<usize, ReadError> {
+        self.first_copy().await?;
+        drop(self.shared.replica.node_for_user().await?);
+        Ok(self.shared.replica.documents.index(&self.name, |index| index.documents()))
     }
 
-    /// Returns whether no key has a document in the local replica.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
+    /// Returns whether no key has a value in the local replica.
+    ///
+    /// # Errors
+    /// As [`Keyspace::keys`].
+    pub async fn is_empty(&self) -> Result<bool, ReadError> {
+        Ok(self.len().await? == 0)
+    }
+
+    /// Waits at most `timeout` until the replica has its first copy of the store.
+    pub(super) async fn first_copy(&self) -> Result<(), ReadError> {
+        let shared = &self.shared;
+        let until = shared.replica.runtime().now().mono + shared.config.timeout;
+
+        loop {
+            let stirred = shared.replica.standing.stirred();
+            if shared.readiness.has_first_copy() {
+                return Ok(());
+            }
+            if shared.replica.node_for_user().await?.now().mono >= until {
+                return Err(ReadError::NotCopied);
+            }
+            shared.pause(stirred, until).await?;
+        }
     }
 
     /// Returns the keys in `range` that have a value in the local replica, in ascending order. A
@@ -53,6 +77,8 @@ impl Keyspace {
     /// ```
     ///
     /// # Errors
+    /// A new replica first waits until it has copied the store, and fails with
+    /// [`ReadError::NotCopied`] after the [`timeout`](crate::StoreExtension::timeout).
     /// [`ReadError::Storage`] if the local storage failed, [`ReadError::Closed`] if the store was
     /// closed or its node has ended.
     pub async fn keys(
@@ -79,8 +105,7 @@ impl Keyspace {
     /// [`Keyspace::keys`].
     ///
     /// # Errors
-    /// [`ReadError::Storage`] if the local storage failed, [`ReadError::Closed`] if the store was
-    /// closed or its node has ended.
+    /// As [`Keyspace::keys`].
     pub async fn scan(
         &self,
         range: impl RangeBounds<Key>,
@@ -133,7 +158,7 @@ impl Keyspace {
         end: &Bound<Key>,
         max: usize,
     ) -> Result<Page<Key>, ReadError> {
-        self.shared.replica.note_local_read();
+        self.first_copy().await?;
         let max = max.clamp(1, BATCH_MAX);
 
         let mut keys = Vec::new();

@@ -18,6 +18,7 @@ use crate::replica::writing::Sender;
 use crate::roster::badge::Badge;
 use crate::roster::count::Counted;
 use crate::storage::any::StorageError;
+use crate::sync::gather::Waits;
 use crate::sync::peers;
 use crate::sync::selection::{Access, Plan};
 
@@ -50,25 +51,58 @@ struct Answer {
 }
 
 impl Keyspace {
-    /// Waits up to `timeout` for enough live replicas, and as long again for their answers.
+    /// Reads `keys` at `level`. A replica without its first copy asks a quorum for the keys that
+    /// it would miss (PROTOCOL.md §6.4.7).
     pub(super) async fn read(
         &self,
         keys: Vec<Key>,
         level: Consistency,
         timeout: Duration,
     ) -> Result<Vec<Option<Document>>, ReadError> {
+        // This is checked before the read, because the copy may end in between.
+        let may_miss =
+            Counted::of(level) == Counted::Copies && !self.shared.readiness.has_first_copy();
+
+        let mut documents = self.read_at(&keys, level, timeout).await?;
+        if may_miss && documents.contains(&None) {
+            Box::pin(self.read_misses(keys, &mut documents, timeout)).await?;
+        }
+        Ok(documents)
+    }
+
+    /// Reads those of `keys` at `Quorum` that have no entry in `documents`, and fills them in.
+    async fn read_misses(
+        &self,
+        keys: Vec<Key>,
+        documents: &mut [Option<Document>],
+        timeout: Duration,
+    ) -> Result<(), ReadError> {
+        let misses = keys.into_iter().zip(documents).filter(|(_, document)| document.is_none());
+        let (keys, places): (Vec<_>, Vec<_>) = misses.unzip();
+
+        let found = self.read_at(&keys, Consistency::Quorum, timeout).await?;
+        for (place, document) in places.into_iter().zip(found) {
+            *place = document;
+        }
+        Ok(())
+    }
+
+    /// Waits up to `timeout` for enough live replicas, and as long again for their answers.
+    async fn read_at(
+        &self,
+        keys: &[Key],
+        level: Consistency,
+        timeout: Duration,
+    ) -> Result<Vec<Option<Document>>, ReadError> {
         let shared = &self.shared;
         let node = shared.replica.node_for_user().await?;
-        if level == Consistency::None {
-            shared.replica.note_local_read();
-        }
 
         let plan_by = |until| shared.plan(&node, (level, Access::Read), until);
         let mut plan = plan_by(node.now().mono + timeout).await.map_err(ReadError::Select)?;
         let until = node.now().mono + timeout;
 
         loop {
-            let few = match self.read_by(&node, &plan, &keys, until, timeout).await? {
+            let few = match self.read_by(&node, &plan, keys, until, timeout).await? {
                 Ok(documents) => return Ok(documents),
                 Err(few) => few,
             };
@@ -125,9 +159,10 @@ impl Keyspace {
         let repair_failure = OnceLock::new();
         let reading =
             Reading { keyspace: self, node, plan, until, asked: &asked, is_remote, repair_failure };
-        let patience = self.shared.read_patience.wait(config.timeout);
+        let backup = self.shared.read_patience.wait(config.timeout);
+        let waits = Waits { backup, remote: Vec::new() };
         let ask = |peer| reading.ask(peer);
-        let gathered = plan.gather(&self.shared, node, patience, until, ask).await;
+        let gathered = plan.gather(&self.shared, node, &waits, until, ask).await;
 
         if gathered.lacking > 0 {
             // An answer also fails if the local storage cannot take its documents. The peer is not

@@ -1,5 +1,6 @@
 //! Watches the local replica for changes (PROTOCOL.md §6.3.11).
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -12,7 +13,7 @@ use futures_lite::Stream;
 
 use super::Keyspace;
 use crate::model::key::Key;
-use crate::replica::documents::watchers::{Delivery, Interest};
+use crate::replica::documents::watchers::Interest;
 use crate::replica::error::ReadError;
 
 /// The current value or the deletion of one key, returned by [`Watcher::next`].
@@ -31,10 +32,11 @@ pub struct Update {
 /// It is a [`Stream`] too, which ends where [`Watcher::next`] returns [`ReadError::Closed`].
 pub struct Watcher {
     keyspace: Keyspace,
+    prefix: Vec<u8>,
     interest: Arc<Interest>,
     /// The key whose value `next` is reading. It stays set if that read fails or is cancelled, so
     /// that the next call retries the key.
-    delivery: Option<Delivery>,
+    delivery: Option<Key>,
     /// The step that is under way. The mutex is never locked, and makes the watcher `Sync`.
     step: Mutex<Option<Step>>,
 }
@@ -46,37 +48,57 @@ impl Keyspace {
     /// Watches the keys that begin with `prefix`, which may be empty.
     ///
     /// The watcher first yields the documents that the local replica has now, in key order. It then
-    /// yields each change that this replica stores, whichever replica wrote it. Call
-    /// [`Store::ready`](crate::Store::ready) first, so that the documents are not stale.
+    /// yields each change that this replica stores, whichever replica wrote it.
+    /// [`Watcher::load`] returns the present documents all at once.
     ///
     /// A slow watcher delays no write and never fails. It skips to the newest value of each key,
     /// and never goes back to an older one. Changes of different keys come in any order, and a
     /// value may come twice.
     ///
     /// ```
-    /// # use std::collections::BTreeMap;
     /// # use chinwag_store::{Keyspace, ReadError};
     /// # async fn mirror(flags: &Keyspace) -> Result<(), ReadError> {
     /// let mut watcher = flags.watch("shop/");
-    /// let mut mirror = BTreeMap::new();
-    /// while !watcher.is_loaded() {
+    /// let mut mirror = watcher.load().await?;
+    /// loop {
     ///     let update = watcher.next().await?;
     ///     match update.value {
     ///         Some(value) => mirror.insert(update.key, value),
     ///         None => mirror.remove(&update.key),
     ///     };
     /// }
-    /// # Ok(())
     /// # }
     /// ```
     pub fn watch(&self, prefix: impl AsRef<[u8]>) -> Watcher {
-        self.shared.replica.note_local_read();
-        let interest = self.shared.replica.documents.watch(self.name.clone(), prefix.as_ref());
-        Watcher { keyspace: self.clone(), interest, delivery: None, step: Mutex::default() }
+        let prefix = prefix.as_ref().to_vec();
+        let interest = self.shared.replica.documents.watch(self.name.clone(), &prefix);
+        Watcher { keyspace: self.clone(), prefix, interest, delivery: None, step: Mutex::default() }
     }
 }
 
 impl Watcher {
+    /// Returns all values that the local replica has under the prefix. [`Watcher::next`] then
+    /// yields the changes since. If it fails or is dropped, the watcher stays as it was.
+    ///
+    /// # Errors
+    /// As [`Keyspace::keys`]. So a new replica first waits until it has copied the store.
+    pub async fn load(&mut self) -> Result<BTreeMap<Key, Bytes>, ReadError> {
+        self.keyspace.first_copy().await?;
+        drop(self.keyspace.shared.replica.node_for_user().await?);
+
+        let mut fresh = self.keyspace.watch(&self.prefix);
+        let mut values = BTreeMap::new();
+        while !fresh.interest.has_passed_initial() {
+            // A key has no value if it was deleted meanwhile.
+            if let Update { key, value: Some(value) } = fresh.next().await? {
+                values.insert(key, value);
+            }
+        }
+
+        *self = fresh;
+        Ok(values)
+    }
+
     /// Returns the next document or change, and waits if there is none. It is cancel-safe: dropping
     /// the future loses no update.
     ///
@@ -88,7 +110,7 @@ impl Watcher {
     }
 
     fn poll_update(&mut self, cx: &mut Context<'_>) -> Poll<Result<Update, ReadError>> {
-        let Self { keyspace, interest, delivery, step } = self;
+        let Self { keyspace, interest, delivery, step, .. } = self;
         let replica = &keyspace.shared.replica;
         let step = step.get_mut().unwrap_or_else(PoisonError::into_inner);
 
@@ -102,8 +124,7 @@ impl Watcher {
                 if delivery.is_none() {
                     *delivery = replica.documents.next_delivery(interest);
                 }
-                let key = delivery.as_ref().map(|delivery| delivery.key.clone());
-                Box::pin(take_step(keyspace.clone(), interest.clone(), key))
+                Box::pin(take_step(keyspace.clone(), interest.clone(), delivery.clone()))
             });
             let read = ready!(running.as_mut().poll(cx));
             *step = None;
@@ -116,13 +137,6 @@ impl Watcher {
                 return Poll::Ready(read);
             }
         }
-    }
-
-    /// Returns whether [`Watcher::next`] has yielded every key that had a document when the watch
-    /// began. Until then, `next` does not wait for changes.
-    pub fn is_loaded(&self) -> bool {
-        self.interest.has_passed_initial()
-            && self.delivery.as_ref().is_none_or(|delivery| !delivery.is_initial)
     }
 }
 

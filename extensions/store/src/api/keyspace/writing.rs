@@ -8,6 +8,7 @@
 //! writes that a replica has missed.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 use chinwag::select::SelectError;
@@ -102,7 +103,8 @@ impl Keyspace {
 
         let mut caller = shared.replica.disk.queue.caller();
         let waiting = Arc::new(());
-        let batch = Batch { values, callers: Callers::One(Arc::downgrade(&waiting)) };
+        let callers = Callers::One(Arc::downgrade(&waiting));
+        let batch = Batch { values, callers, keyspaces_max: self.keyspaces_max };
         let written = match self.store(node, batch, &mut caller).await {
             Ok((stored, mut rest)) => {
                 stored.sending(self, &stored.documents).finish(level, plan, &mut rest).await
@@ -217,6 +219,7 @@ impl Keyspace {
         mut batch: Batch,
         caller: &mut Caller<'_>,
     ) -> Result<(Stored, Rest), WriteError> {
+        let begun = node.now().mono;
         let (Kept { origin, documents, cancelled }, rest) = loop {
             let keyspace = self.clone();
             let kept = move |documents: &[_]| Rest::new(keyspace, documents);
@@ -227,14 +230,17 @@ impl Keyspace {
             Box::pin(self.shared.clock_refresh.check()).await?;
         };
 
-        let until = node.now().mono + self.shared.config.timeout;
-        Ok((Stored { node, until, origin, documents, cancelled }, rest))
+        let now = node.now().mono;
+        let local_time = now.since(begun);
+        let until = now + self.shared.config.timeout;
+        Ok((Stored { node, local_time, until, origin, documents, cancelled }, rest))
     }
 }
 
 /// The documents of a local write, and the other fields that a [`Sending`] needs for them.
 struct Stored {
     node: Node,
+    local_time: Duration,
     until: Instant,
     origin: (FreshnessClaim, Badge),
     documents: Vec<(Key, Document)>,
@@ -248,7 +254,14 @@ impl Stored {
         keyspace: &'a Keyspace,
         documents: &'a [(Key, Document)],
     ) -> Sending<'a> {
-        Sending { keyspace, node: &self.node, until: self.until, origin: self.origin, documents }
+        Sending {
+            keyspace,
+            node: &self.node,
+            local_time: self.local_time,
+            until: self.until,
+            origin: self.origin,
+            documents,
+        }
     }
 }
 
@@ -257,6 +270,8 @@ impl Stored {
 struct Sending<'a> {
     keyspace: &'a Keyspace,
     node: &'a Node,
+    /// The time that the local copy has taken.
+    local_time: Duration,
     /// The deadline for the replicas' acknowledgements.
     until: Instant,
     /// This replica's sequence number and roster status, captured before the write's versions were
@@ -372,9 +387,9 @@ impl Sending<'_> {
             return Err(TooFew { answered: 1, needed, failures: Vec::new() });
         }
 
-        let patience = shared.write_patience.wait(shared.config.timeout);
+        let waits = plan.write_waits(shared, self.node, self.local_time);
         let send = |peer| self.send(plan, peer);
-        let gathered = plan.gather(shared, self.node, patience, self.until, send).await;
+        let gathered = plan.gather(shared, self.node, &waits, self.until, send).await;
         replica.counters().replicated += (rest.keys.len() * gathered.answers.len()) as u64;
 
         let mut replicas = vec![replica.me];

@@ -14,6 +14,8 @@ pub(crate) struct Batch {
     /// The keys and their new values. `None` deletes its key.
     pub(crate) values: Vec<(Key, Option<Bytes>)>,
     pub(crate) callers: Callers,
+    /// The number of keyspaces from which this write may not create its own.
+    pub(crate) keyspaces_max: usize,
 }
 
 /// Handles that live while the callers of a batch wait.

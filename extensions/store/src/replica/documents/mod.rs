@@ -59,7 +59,7 @@ use changing::Changing;
 use gate::Gate;
 use index::{Contents, Index};
 use shelf::Shelf;
-use watchers::{Delivery, Interest, Watchers, Watching};
+use watchers::{Interest, Watchers, Watching};
 
 /// The indexes of all keyspaces, and everything that must change together with them.
 pub(crate) struct Documents {
@@ -351,7 +351,7 @@ impl Documents {
     }
 
     /// Removes and returns the next key to deliver to a watcher, or `None` if no key is pending.
-    pub(crate) fn next_delivery(&self, interest: &Interest) -> Option<Delivery> {
+    pub(crate) fn next_delivery(&self, interest: &Interest) -> Option<Key> {
         self.index(&interest.keyspace, |index| interest.next_delivery(index))
     }
 

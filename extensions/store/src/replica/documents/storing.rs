@@ -9,10 +9,9 @@ use tokio::sync::{OwnedSemaphorePermit, RwLockReadGuard};
 use super::Documents;
 use super::batch::Batch;
 use super::gate::Gate;
-use super::shelf::Shelf;
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
-use crate::model::limits::{CLOCK_APART_MAX, DOCUMENT_LEN_MIN, KEYSPACES_MAX, TAKEN_LEN_MAX};
+use crate::model::limits::{CLOCK_APART_MAX, DOCUMENT_LEN_MIN, TAKEN_LEN_MAX};
 use crate::model::lock;
 use crate::replica::error::Failure;
 use crate::replica::wire::{Freshness, Ticket};
@@ -92,22 +91,22 @@ impl Storing<'_> {
         Some(Ticket { epoch, purges: self.gate.purges() })
     }
 
-    /// Creates the keyspace's shelf if it is missing. At `KEYSPACES_MAX`, evicts the empty
-    /// keyspaces first, and returns `false` if none was empty.
-    pub(crate) fn ensure_keyspace(&self) -> bool {
+    /// Returns whether the keyspace is in use, or fewer than `max` others are. Creates its shelf if
+    /// so, and evicts the empty ones to make room.
+    pub(crate) fn ensure_keyspace(&self, max: usize) -> bool {
         let mut shelves = lock(&self.documents.shelves);
-        if shelves.contains_key(self.keyspace) {
+        if shelves.get(self.keyspace).is_some_and(|shelf| !shelf.is_empty()) {
             return true;
         }
 
-        if shelves.len() >= KEYSPACES_MAX {
+        if shelves.len() >= max {
             shelves.retain(|_, shelf| !shelf.is_empty());
         }
-        if shelves.len() >= KEYSPACES_MAX {
+        if shelves.len() >= max {
             return false;
         }
 
-        shelves.insert(self.keyspace.to_owned(), Shelf::default());
+        shelves.entry(self.keyspace.to_owned()).or_default();
         true
     }
 

@@ -52,13 +52,6 @@ struct Pending {
     last: Option<Key>,
 }
 
-/// The next key to deliver to a watcher, and whether it belongs to the initial listing.
-#[derive(Clone, Debug)]
-pub(crate) struct Delivery {
-    pub(crate) key: Key,
-    pub(crate) is_initial: bool,
-}
-
 /// The subscriptions to one keyspace, in which changes to its index are recorded.
 pub(super) struct Watching<'a> {
     by_prefix: &'a ByPrefix,
@@ -177,18 +170,18 @@ impl Interest {
 
     /// Removes and returns the next key to deliver: initial keys first, then changed keys. Returns
     /// `None` if no key is pending.
-    pub(super) fn next_delivery(&self, index: &Index) -> Option<Delivery> {
+    pub(super) fn next_delivery(&self, index: &Index) -> Option<Key> {
         let mut pending = lock(&self.pending);
-        let delivery = match pending.initial.pop_first() {
-            Some(key) => Delivery { key, is_initial: true },
-            None => Delivery { key: pending.pop_changed()?, is_initial: false },
+        let key = match pending.initial.pop_first() {
+            Some(key) => key,
+            None => pending.pop_changed()?,
         };
 
         // The watcher may still read a document from the storage, and must then see it deleted.
-        if index.document(&delivery.key).is_none() {
-            pending.ahead.insert(delivery.key.clone());
+        if index.document(&key).is_none() {
+            pending.ahead.insert(key.clone());
         }
-        Some(delivery)
+        Some(key)
     }
 
     /// Records that the watcher found no document for `key` in the storage, so it needs no later
@@ -198,7 +191,7 @@ impl Interest {
     }
 
     /// Returns whether every key that existed at the start of the watch has been taken for
-    /// delivery. The watcher may still be reading the value of the last one.
+    /// delivery.
     pub(crate) fn has_passed_initial(&self) -> bool {
         lock(&self.pending).initial.is_empty()
     }

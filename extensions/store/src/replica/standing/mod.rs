@@ -16,8 +16,8 @@
 //!
 //! 1. `saving`, which is held across `await`s, unlike all others.
 //! 2. `is_advertised`, or `heard`.
-//! 3. `state`, `clocks`, `receipts`, `awaited`, or a lock of the disk. No other lock is taken while
-//!    one of these is held.
+//! 3. `state`, `clocks`, `round_trips`, `receipts`, `awaited`, or a lock of the disk. No other lock
+//!    is taken while one of these is held.
 
 mod amendment;
 mod loading;
@@ -66,6 +66,8 @@ pub(crate) struct GroupStanding {
     /// The latest status that each other replica has reported about itself.
     heard: Mutex<BTreeMap<NodeId, Heard>>,
     clocks: Mutex<Clocks>,
+    /// The shortest time in which each other replica has answered a request for its roots.
+    round_trips: Mutex<BTreeMap<NodeId, Duration>>,
     receipts: Mutex<Receipts>,
     /// The count of the latest turn.
     turns: AtomicU64,
@@ -99,6 +101,7 @@ impl GroupStanding {
             saving: tokio::sync::Mutex::new(false),
             heard: Mutex::default(),
             clocks: Mutex::default(),
+            round_trips: Mutex::default(),
             receipts: Mutex::default(),
             turns: AtomicU64::new(turns),
             is_ready: AtomicBool::new(false),
@@ -383,6 +386,23 @@ impl GroupStanding {
         lock(&self.receipts)
     }
 
+    /// Records that `peer` has answered a request within `time`.
+    pub(crate) fn note_round_trip(&self, peer: NodeId, time: Duration) {
+        let peers = self.peers();
+        let mut round_trips = lock(&self.round_trips);
+        round_trips.retain(|id, _| peers.contains(id));
+
+        let shortest = round_trips.entry(peer).or_insert(time);
+        *shortest = time.min(*shortest);
+    }
+
+    /// Returns the round trip to `peer` that gossip has measured. Just after a start it has none,
+    /// and the replica's own requests stand in.
+    pub(crate) fn round_trip(&self, peer: NodeId) -> Option<Duration> {
+        let probed = self.node.upgrade()?.members().get(peer)?.rtt;
+        probed.or_else(|| lock(&self.round_trips).get(&peer).copied())
+    }
+
     /// Records that the wall clock of `peer` read `wall` at the local time `now`.
     pub(super) fn note_clock(&self, peer: NodeId, now: Instant, wall: WallTime) {
         lock(&self.clocks).hear(peer, now, wall);
@@ -398,6 +418,12 @@ impl GroupStanding {
     pub(crate) fn clock_witnesses(&self) -> Result<Vec<NodeId>, Failure> {
         let now = self.disk.node()?.now();
         Ok(lock(&self.clocks).contradicting(now.mono, now.wall))
+    }
+
+    /// Returns whether a peer has contradicted the local wall clock at or after the time `since`.
+    pub(crate) fn was_clock_contradicted(&self, since: Instant) -> Result<bool, Failure> {
+        let now = self.disk.node()?.now();
+        Ok(lock(&self.clocks).has_contradicted_since(since, now.mono, now.wall))
     }
 
     /// Returns whether the local wall clock is wrong: past `CLOCK_LAST`, or far from the readings

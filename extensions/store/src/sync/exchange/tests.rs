@@ -74,9 +74,15 @@ impl Service for Liar {
 impl Handler<Roots> for Liar {
     async fn handle(&self, cx: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
         show_badge(cx, &self.1, Phase::Ready);
-        let count = if matches!(self.0, Lie::Keyspaces) { 1_000 } else { 1 };
+        let count = if matches!(self.0, Lie::Keyspaces) { KEYSPACES_HELD_MAX + 1 } else { 1 };
         let name = |at: usize| {
-            if matches!(self.0, Lie::Name) { String::new() } else { "k".repeat(at + 1) }
+            if matches!(self.0, Lie::Name) {
+                String::new()
+            } else if at == 0 {
+                "k".to_owned()
+            } else {
+                at.to_string()
+            }
         };
         Ok(RootsReply {
             roster: Ledger::default().to_claim(WallTime::from_nanos(0)),
@@ -141,7 +147,7 @@ fn a_peer_that_answers_nonsense_is_given_up() {
         check(0..1, |world| async move {
             let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
             let store = nodes[0]
-                .add_extension(StoreExtension::new(MemoryStorage::new()))
+                .add_extension(StoreExtension::new(MemoryStorage::new()).replicas_at_least(1))
                 .await
                 .expect("it starts");
             nodes[1].add_service(Liar(lie, store.clone())).expect("added");
@@ -188,7 +194,9 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
         nodes[2].add_service(Refusing).expect("added");
         nodes[2].set_metadata_entry(crate::replica::members::KEY, "2").expect("room");
         let open = async |node: &Node| {
-            let extension = StoreExtension::new(MemoryStorage::new()).exchange_interval(secs(1));
+            let extension = StoreExtension::new(MemoryStorage::new())
+                .replicas_at_least(1)
+                .exchange_interval(secs(1));
             node.add_extension(extension).await.expect("it starts")
         };
         let one = open(&nodes[0]).await;
@@ -216,7 +224,9 @@ fn a_document_of_tomorrow_waits_alone() {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), AddServiceError>(())).await;
         nodes[2].set_metadata_entry(crate::replica::members::KEY, "2").expect("room");
         let open = async |node: &Node| {
-            let extension = StoreExtension::new(MemoryStorage::new()).exchange_interval(secs(1));
+            let extension = StoreExtension::new(MemoryStorage::new())
+                .replicas_at_least(1)
+                .exchange_interval(secs(1));
             node.add_extension(extension).await.expect("it starts")
         };
         let one = open(&nodes[0]).await;
@@ -293,7 +303,8 @@ impl Handler<Fetch> for Dripping {
 fn a_peer_that_always_has_more_holds_no_exchange_for_ever() {
     check(0..1, |world| async move {
         let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
-        let extension = StoreExtension::new(MemoryStorage::new()).timeout(secs(1));
+        let extension =
+            StoreExtension::new(MemoryStorage::new()).replicas_at_least(1).timeout(secs(1));
         let store = nodes[0].add_extension(extension).await.expect("it starts");
         nodes[1].add_service(Dripping(nodes[1].clone(), store.clone())).expect("added");
         let begun = world.now();
@@ -325,7 +336,8 @@ async fn forgotten_and_other(world: &World, storages: [MemoryStorage; 2]) -> [St
             ledger.raise_floor(Timestamp::from_raw(5), |_| false);
         }
         storages[at].save_mark(ledger::MARK, ledger.to_mark()).await.expect("infallible");
-        let extension = StoreExtension::new(storages[at].clone()).timeout(millis(100));
+        let extension =
+            StoreExtension::new(storages[at].clone()).replicas_at_least(1).timeout(millis(100));
         let store = nodes[at].add_extension(extension.exchange_interval(secs(3_600))).await;
         store.expect("it starts")
     };
@@ -373,7 +385,7 @@ fn an_exchange_goes_on_where_the_last_one_has_stopped() {
 fn a_peer_that_is_emptied_meanwhile_ends_the_exchange() {
     check(0..1, |world| async move {
         let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
-        let extension = StoreExtension::new(filled(0..10, 1).await);
+        let extension = StoreExtension::new(filled(0..10, 1).await).replicas_at_least(1);
         let store = nodes[0].add_extension(extension).await.expect("it starts");
         nodes[1].add_service(Emptied(store.clone())).expect("added");
         let error = Exchange::run(&store.shared, nodes[1].id(), Purpose::Equalise)

@@ -36,7 +36,7 @@ const IDLE: &str = "not allowed: an exchange that moves nothing";
 pub(super) const EMPTIED: &str = "the peer has lost its storage or its vote during the exchange";
 
 /// The error message for a keyspace that one side has no room for.
-pub(super) const NO_ROOM: &str = "a replica has no room for another keyspace";
+const NO_ROOM: &str = "a replica has no room for another keyspace";
 
 /// Returns whether an exchange that failed with `status` should be retried without waiting for the
 /// regular interval.

@@ -4,7 +4,7 @@ use std::time::Duration;
 use chinwag::{Code, Node, NodeId, Status};
 use chinwag_sim::{World, check, millis};
 
-use super::{ANSWERS_SINCE_MAX, Gathered, PATIENCE_LEAST, Patience, Quota, gather};
+use super::{ANSWERS_SINCE_MAX, Gathered, PATIENCE_LEAST, Patience, Quota, Waits, gather};
 use crate::model::lock;
 
 const PATIENCE: Duration = Duration::from_millis(10);
@@ -36,13 +36,14 @@ impl Asked {
 async fn ask(world: &World, node: &Node, needs: &[usize], does: &[(usize, Does)]) -> Asked {
     let order = does.iter().zip(1..).map(|((group, _), id)| (NodeId::new(id), *group)).collect();
     let plan = Quota { needs: needs.to_vec(), order };
+    let waits = Waits { backup: PATIENCE, remote: Vec::new() };
     let asked = Mutex::new(Vec::new());
     let begun = world.now();
     let since = || u64::try_from((world.now() - begun).as_millis()).expect("short");
     let gathered = gather(
         node,
         &plan,
-        PATIENCE,
+        &waits,
         || false,
         |id: NodeId| {
             lock(&asked).push((id.get(), since()));

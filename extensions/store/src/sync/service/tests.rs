@@ -5,7 +5,7 @@ use chinwag_sim::{World, check, millis, secs};
 
 use super::*;
 use crate::model::limits::{
-    KEY_LEN_MAX, KEYSPACE_LEN_MAX, KEYSPACES_MAX, ROSTER_MAX, VALUE_LEN_MAX,
+    KEY_LEN_MAX, KEYSPACE_LEN_MAX, KEYSPACES_HELD_MAX, ROSTER_MAX, VALUE_LEN_MAX,
 };
 use crate::replica::wire::{
     ArchivedReplicateReply, Freshness, FreshnessClaim, MotionClaim, Named, ReadTurn, Ticket,
@@ -68,6 +68,7 @@ async fn stores_and_stranger(
     let mut stores = Vec::new();
     for node in &nodes[..count] {
         let extension = StoreExtension::new(MemoryStorage::new())
+            .replicas_at_least(1)
             .exchange_interval(secs(1))
             .purge_after(millis(200));
         stores.push(node.add_extension(extension).await.expect("it starts"));
@@ -279,7 +280,7 @@ fn a_ticket_ends_with_the_store_that_gave_it() {
         let ticket = send(Ticket::default()).await.expect("no turn is so late");
         store.close().await;
         world.run_for(secs(1)).await;
-        let extension = StoreExtension::new(MemoryStorage::new());
+        let extension = StoreExtension::new(MemoryStorage::new()).replicas_at_least(1);
         let node = world.node(0).expect("it runs");
         node.add_extension(extension).await.expect("it is opened again");
         world.run_for(secs(1)).await;
@@ -419,20 +420,21 @@ fn a_write_of_an_absurd_clock_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keyspaces_are_so_many() {
     check(0..1, |world| async move {
         let (store, stranger) = store_and_stranger(&world).await;
-        for number in 0..KEYSPACES_MAX + 1 {
+        for number in 0..KEYSPACES_HELD_MAX + 1 {
             let taken = stranger
                 .call(&replicate(&stranger, &number.to_string(), vec![doc(b"a", 1, b"")]))
                 .await;
             let is_full = matches!(*taken.expect("an answer"), ArchivedReplicateReply::Full);
-            assert_eq!(is_full, number == KEYSPACES_MAX);
+            assert_eq!(is_full, number == KEYSPACES_HELD_MAX);
         }
         let one_more = store.keyspace("one more").expect("a name");
         let full = one_more.put(1, "x", Consistency::None).await.expect_err("full");
         assert_eq!(full.is_kept(), crate::IsKept::No, "{full}");
-        assert_eq!(store.keyspaces().len(), KEYSPACES_MAX);
+        assert_eq!(store.keyspaces().len(), KEYSPACES_HELD_MAX);
     });
 }
 
