@@ -4,6 +4,7 @@ mod chat;
 mod cluster;
 mod connections;
 mod drains;
+mod joining;
 mod outages;
 mod registry;
 mod runtimes;

@@ -60,14 +60,10 @@ pub enum SetError {
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SyncError {
-    /// Some members have not answered in time.
-    #[error(
-        "after {timeout:?} this node still waits for the members {}: they are stalled, cannot be \
-         reached, or have another limit such as `member_len_max`; the logs of both ends say more",
-        .missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
-    )]
+    /// Some members have not answered in time, or the node has not joined.
+    #[error("after {timeout:?} this node {}", describe_wait(.missing))]
     TimedOut {
-        /// The members that have not answered, sorted by id.
+        /// The members that have not answered, sorted by id. Empty if the node has not joined.
         missing: Vec<NodeId>,
         /// The time limit that was exceeded.
         timeout: Duration,
@@ -75,6 +71,18 @@ pub enum SyncError {
     /// The node has left or ended.
     #[error("{CLOSED}")]
     Closed,
+}
+
+fn describe_wait(missing: &[NodeId]) -> String {
+    if missing.is_empty() {
+        return "has not joined its cluster: none of its seeds has answered".into();
+    }
+
+    let ids = Vec::from_iter(missing.iter().map(ToString::to_string)).join(", ");
+    format!(
+        "still waits for the members {ids}: they are stalled, cannot be reached, or have another \
+         limit such as `member_len_max`; the logs of both ends say more"
+    )
 }
 
 /// The reason why subscribing to a topic has failed.

@@ -47,9 +47,7 @@ impl<P: Protocol> Mesh<P> {
         is_done: fn(&State<P>, Run) -> bool,
     ) {
         condition.set_waiting("it has not heard from every member yet");
-        while self.node.upgrade().is_some_and(|node| node.health() == Health::Joining) {
-            self.runtime.sleep(JOINING_INTERVAL).await;
-        }
+        self.until_joined().await;
 
         let late = loop {
             let Some(late) = self.wait(probing, TIMEOUT_DEFAULT, is_done).await else { return };
@@ -70,6 +68,31 @@ impl<P: Protocol> Mesh<P> {
         condition.set_ready();
     }
 
+    /// Waits until the node has joined, and then like [`Mesh::sync`]. `timeout` covers both.
+    pub(crate) async fn ready(
+        &self,
+        timeout: Duration,
+        is_done: impl Fn(&State<P>, Run) -> bool,
+    ) -> Result<(), SyncError> {
+        let deadline = self.runtime.now().mono + timeout;
+        if self.runtime.timeout_at(deadline, self.until_joined()).await.is_err() {
+            self.runtime.cooperate().await;
+            let has_ended = self.runtime.has_ended();
+            return Err(if has_ended { SyncError::Closed } else { timed_out(&[], timeout) });
+        }
+
+        let remaining = deadline.since(self.runtime.now().mono);
+        let missing = self.wait(Probing::Always, remaining, is_done).await;
+        synced(missing, timeout)
+    }
+
+    /// Waits until the node no longer looks for its cluster.
+    async fn until_joined(&self) {
+        while self.node.upgrade().is_some_and(|node| node.health() == Health::Joining) {
+            self.runtime.sleep(JOINING_INTERVAL).await;
+        }
+    }
+
     /// Waits like [`Mesh::wait`], and converts a failure into the public `SyncError`.
     pub(crate) async fn sync(
         &self,
@@ -77,8 +100,7 @@ impl<P: Protocol> Mesh<P> {
         timeout: Duration,
         is_done: impl Fn(&State<P>, Run) -> bool,
     ) -> Result<(), SyncError> {
-        let missing = self.wait(probing, timeout, is_done).await.ok_or(SyncError::Closed)?;
-        if missing.is_empty() { Ok(()) } else { Err(timed_out(&missing, timeout)) }
+        synced(self.wait(probing, timeout, is_done).await, timeout)
     }
 
     /// Waits up to `timeout` until `is_done` holds for each member that runs the extension and
@@ -151,6 +173,12 @@ impl<P: Protocol> Mesh<P> {
         });
         join_all(answers).await.into_iter().flatten().collect()
     }
+}
+
+/// Converts the result of [`Mesh::wait`].
+fn synced(missing: Option<Vec<Run>>, timeout: Duration) -> Result<(), SyncError> {
+    let missing = missing.ok_or(SyncError::Closed)?;
+    if missing.is_empty() { Ok(()) } else { Err(timed_out(&missing, timeout)) }
 }
 
 fn timed_out(missing: &[Run], timeout: Duration) -> SyncError {

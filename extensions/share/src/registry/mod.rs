@@ -259,8 +259,8 @@ impl Registry {
         Changes::new(self.mesh.clone(), prefix.as_ref())
     }
 
-    /// Waits until this node has the entries of every known member that runs the registry. A node
-    /// that is still joining knows no members, so call [`Node::wait_for`] first.
+    /// Waits until this node has joined, and has the entries of every known member that runs the
+    /// registry. A node that reaches none of its seeds times out.
     ///
     /// # Errors
     /// See [`SyncError`].
@@ -270,7 +270,7 @@ impl Registry {
 
     #[inline(never)]
     fn ready_boxed(&self) -> BoxFuture<'_, Result<(), SyncError>> {
-        Box::pin(self.mesh.sync(Probing::Always, self.timeout, is_ready))
+        Box::pin(self.mesh.ready(self.timeout, is_ready))
     }
 
     /// Waits until every known member that announces the registry has applied this node's changes

@@ -303,9 +303,8 @@ impl Topics {
         })
     }
 
-    /// Waits until this node and every known member that runs the extension know each other's
-    /// subscriptions. A node that is still joining knows no members, so call [`Node::wait_for`]
-    /// first.
+    /// Waits until this node has joined, and it and every known member that runs the extension know
+    /// each other's subscriptions. A node that reaches none of its seeds times out.
     ///
     /// # Errors
     /// See [`SyncError`].
@@ -315,7 +314,7 @@ impl Topics {
 
     #[inline(never)]
     fn ready_boxed(&self) -> BoxFuture<'_, Result<(), SyncError>> {
-        Box::pin(self.mesh.sync(Probing::Always, self.timeout, is_ready))
+        Box::pin(self.mesh.ready(self.timeout, is_ready))
     }
 }
 
