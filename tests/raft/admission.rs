@@ -3,7 +3,7 @@
 use chinwag::Node;
 use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_sim::{check, millis, secs};
-use chinwag_tests::cases::{case, check_cases};
+use chinwag_tests::cases::{case, check_cases, in_turn};
 
 use crate::group::{Group, VOTERS, drop_entries, restart_empty};
 use crate::machine::{Map, put};
@@ -74,19 +74,26 @@ fn an_admitted_replica_elects_no_leader_below_its_floor() {
 
 #[test]
 #[ignore = "slow"]
-fn a_majority_founds_the_group_and_a_late_voter_joins_it() {
-    check(0..2, |world| async move {
-        world.spare_hosts(2);
-        let group = Group::start(&world, 1, Settings::default()).await;
-        let alone = group.on(0).timeout(secs(3)).write(put("a", "1")).await.expect_err("alone");
-        assert!(!alone.may_have_run() && alone.message.contains("to start; 1 did"), "{alone}");
-        world.start(1).await;
-        group.on(0).write(put("a", "1")).await.expect("two of three");
-        world.start(2).await;
-        world.run_for(secs(2)).await;
-        world.now_goes_wrong().kill(0);
-        world.run_for(millis(100)).await;
-        assert_eq!(group.on(2).read("a".into()).await.expect("read").as_deref(), Some("1"));
+fn the_voters_found_the_group_in_any_order_once_all_have_started() {
+    let cases =
+        in_turn("order", [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]]);
+    check_cases(0..6, &cases, |world, [first, second, last]| async move {
+        let nodes = world.cluster(3, |_: &Node| Ok::<(), String>(())).await;
+        let start = async |host: usize| {
+            let log = RedbLog::in_memory();
+            Replicated::start(&nodes[host], VOTERS, log, Map::default()).await.expect("it starts")
+        };
+        let handle = start(first).await;
+        start(second).await;
+
+        let early = handle.timeout(secs(5)).write(put("a", "1")).await.expect_err("two of three");
+        let missing = format!("the voters {{{}}} to start", last + 1);
+        assert!(!early.may_have_run() && early.message.contains(&missing), "{early}");
+        let reason = nodes[second].ready(millis(1)).await.expect_err("no group").to_string();
+        assert!(reason.contains(&missing), "{reason}");
+
+        start(last).await;
+        handle.timeout(secs(2)).write(put("a", "1")).await.expect("all have started");
     });
 }
 
@@ -128,7 +135,7 @@ fn replicas_that_may_not_found_a_group_wait_for_the_existing_one() {
         let handle = start(1, Settings::default()).await.expect("starts");
         let refused = handle.timeout(secs(4)).report().await.expect_err("no group");
         assert!(refused.message.contains("`may_found` is off"), "{refused}");
-        assert!(refused.message.contains("to start; 1 did"), "{refused}");
+        assert!(refused.message.contains("node 1 may not found one"), "{refused}");
     });
 }
 

@@ -11,7 +11,7 @@ use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::cases::{case, check_cases, combine, in_turn};
 
-use crate::group::{FILE, Group, Refuse, VOTERS, load_slowly};
+use crate::group::{FILE, Group, Refuse, VOTERS, load_slowly, restart_empty};
 use crate::machine::{Map, put};
 
 /// Starts `count` nodes without replicas, so that a test can give each replica its own voters.
@@ -71,6 +71,73 @@ fn an_emptied_replica_founds_no_group_with_one_that_is_loading() {
     });
 }
 
+#[test]
+fn two_emptied_voters_found_no_group_while_the_third_is_late() {
+    check(0..1, |world| async move {
+        let (group, _) = Group::formed(&world).await;
+        group.on(0).write(put("a", "900")).await.expect("written");
+        group.on(0).write(put("b", "saves the commit of the first")).await.expect("written");
+        world.run_for(secs(1)).await;
+        world.now_goes_wrong().kill(2);
+        world.now_goes_wrong().kill(1);
+        for host in [0, 1] {
+            restart_empty(&world, host).await;
+        }
+        world.run_for(secs(1)).await;
+
+        let early = group.on(0).timeout(secs(5)).read("a".into()).await.expect_err("no group");
+        assert!(early.message.contains("the voters {3} to start"), "{early}");
+
+        world.start(2).await;
+        world.run_for(secs(1)).await;
+        group.on(0).timeout(secs(3)).read("a".into()).await.expect_err("most files are lost");
+        assert_eq!(group.on(2).read_stale("a".into()).await, Ok(Some("900".into())));
+    });
+}
+
+#[test]
+fn a_longer_list_of_voters_founds_no_group_while_the_first_voter_is_late() {
+    check(0..1, |world| async move {
+        nodes(&world, 3).await;
+        let (first, _) = start(&world, 0, open(&world, 0), &[1]).await;
+        first.timeout(millis(500)).write(put("a", "900")).await.expect("it is all its voters");
+        first.stop().await;
+
+        start(&world, 1, open(&world, 1), &VOTERS).await;
+        let (added, _) = start(&world, 2, open(&world, 2), &VOTERS).await;
+        added.timeout(secs(5)).read("a".into()).await.expect_err("no group");
+
+        start(&world, 0, open(&world, 0), &VOTERS).await;
+        added.set_voters(VOTERS).await.expect("changed");
+        assert_eq!(added.read("a".into()).await, Ok(Some("900".into())));
+    });
+}
+
+/// The founders write entry 0, but elect no leader before they stop. Two then lose their files.
+#[test]
+fn a_log_with_only_the_first_entry_counts_as_empty() {
+    check(0..1, |world| async move {
+        nodes(&world, 3).await;
+        let may_vote = Arc::new(AtomicBool::new(false));
+        let mut replicas = Vec::new();
+        for host in 0..3 {
+            allow_votes(&world, host, &may_vote, |_| true);
+            replicas.push(start(&world, host, open(&world, host), &VOTERS).await.0);
+        }
+        world.run_for(secs(1)).await;
+        for replica in replicas {
+            replica.stop().await;
+        }
+        may_vote.store(true, SeqCst);
+
+        let (kept, _) = start(&world, 0, open(&world, 0), &VOTERS).await;
+        start(&world, 1, RedbLog::in_memory(), &VOTERS).await;
+        kept.timeout(secs(4)).write(put("a", "1")).await.expect_err("the third may have a log");
+        start(&world, 2, RedbLog::in_memory(), &VOTERS).await;
+        kept.write(put("a", "1")).await.expect("all are empty");
+    });
+}
+
 /// The seeds differ in which of the two groups has the higher terms.
 #[test]
 #[ignore = "slow"]
@@ -81,13 +148,17 @@ fn a_replica_that_meets_a_second_group_ends_and_keeps_its_file() {
         world.run_for(secs(1)).await;
         (0..3).for_each(|host| world.now_goes_wrong().kill(host));
         world.run_for(millis(10)).await;
-        for host in [0, 1] {
+        let first_file = world.disk(2).read(FILE).expect("read");
+        for host in 0..3 {
             world.disk(host).remove_file(FILE).expect("it was there");
             world.start(host).await;
         }
         world.run_for(millis(100)).await;
         write_keys(&group.on(0), "second").await;
 
+        world.now_goes_wrong().kill(2);
+        world.run_for(millis(10)).await;
+        world.disk(2).write(FILE, first_file).expect("written");
         world.start(2).await;
         world.run_for(millis(100)).await;
         let end = group.on(2).stopped().await;
@@ -154,9 +225,9 @@ fn a_silent_member_delays_the_founding_by_two_seconds() {
     });
 }
 
-/// Three of five replicas lose their files, found the group again, and elect a survivor that lacks
-/// a write. The group keeps its id, so the other survivor can detect the diverged history only by
-/// its committed entry.
+/// Five replicas start without their files, and found the group again. Two get their files back,
+/// and one that lacks a write is elected. The group keeps its id, so the other can detect the
+/// diverged history only by its committed entry.
 #[test]
 #[ignore = "slow"]
 fn a_replica_ends_rather_than_give_up_a_committed_entry() {
@@ -175,11 +246,16 @@ fn a_replica_ends_rather_than_give_up_a_committed_entry() {
         for replica in replicas.iter().rev() {
             replica.stop().await;
         }
-        for host in 0..3 {
-            refuse_votes_except_for(&world, host, 5);
-            start(&world, host, RedbLog::in_memory(), &FIVE).await;
+        let may_vote = Arc::new(AtomicBool::new(false));
+        let mut emptied = Vec::new();
+        for host in 0..5 {
+            allow_votes(&world, host, &may_vote, |candidate| candidate == 5);
+            emptied.push(start(&world, host, RedbLog::in_memory(), &FIVE).await.0);
         }
         world.run_for(secs(3)).await;
+        emptied[3].stop().await;
+        emptied[4].stop().await;
+        may_vote.store(true, SeqCst);
         let (stale, _) = start(&world, 4, open(&world, 4), &FIVE).await;
         let stale = stale.timeout(secs(30));
         assert_eq!(stale.write(put("a", "new")).await.expect("written").as_deref(), Some("on all"));
@@ -191,9 +267,12 @@ fn a_replica_ends_rather_than_give_up_a_committed_entry() {
     });
 }
 
-fn refuse_votes_except_for(world: &World, host: u32, candidate: u64) {
+/// Lets `host` vote only while `may_vote` is set, and only for the candidates that `is_allowed`.
+fn allow_votes(world: &World, host: u32, may_vote: &Arc<AtomicBool>, is_allowed: fn(u64) -> bool) {
+    let may_vote = may_vote.clone();
     let refuse = Refuse(move |call: &CallInfo| {
-        call.method().ends_with("vote") && call.peer().get() != candidate
+        let is_allowed = may_vote.load(SeqCst) && is_allowed(call.peer().get());
+        call.method().ends_with("vote") && !is_allowed
     });
     world.node(host).expect("it runs").add_interceptor(Role::Inbound, refuse);
 }
@@ -264,7 +343,7 @@ fn replicas_that_start_together_and_name_only_themselves_share_no_write() {
 /// The seeds differ in which of the two groups has the lower id.
 #[test]
 #[ignore = "slow"]
-fn a_late_voter_keeps_to_its_own_of_two_groups() {
+fn an_emptied_voter_keeps_to_its_own_of_two_groups() {
     check(0..4, |world| async move {
         nodes(&world, 4).await;
         let is_hidden = Arc::new(AtomicBool::new(true));
@@ -274,7 +353,9 @@ fn a_late_voter_keeps_to_its_own_of_two_groups() {
         start(&world, 0, RedbLog::in_memory(), &[1]).await;
         let member = async |host| start(&world, host, RedbLog::in_memory(), &[2, 3, 4]).await.0;
         let founders = [member(1).await, member(2).await];
+        let emptied = member(3).await;
         founders[0].write(put("a", "own")).await.expect("written");
+        emptied.stop().await;
         is_hidden.store(false, SeqCst);
 
         let late = member(3).await.timeout(secs(3));

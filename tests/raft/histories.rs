@@ -189,15 +189,20 @@ impl Story {
         self.start(last).await;
     }
 
-    /// Two of the three voters lose their files, and may found a second group before the third
-    /// returns.
+    /// Two of the three voters lose their files. If the third starts without its file too, they
+    /// found a second group, which meets that file later.
     async fn lose_two_files(&mut self) {
         let voters = self.settle().await;
         self.write().await;
         self.world.note(&format!("only host {} keeps its file", voters[0]));
         self.fleet.kill(0..HOSTS).await;
-        self.fleet.oracle.facts().may_have_split = true;
-        for &host in &voters[1..] {
+        let file = self.world.disk(voters[0]).read(FILE).expect("read");
+        let on_file =
+            self.fleet.oracle.facts().on_file.get(&voters[0]).cloned().unwrap_or_default();
+
+        let splits = self.world.choose(4) > 0;
+        self.fleet.oracle.facts().may_have_split = splits;
+        for &host in &voters[usize::from(!splits)..] {
             self.fleet.wipe(host);
             self.world.start(host).await;
         }
@@ -205,6 +210,10 @@ impl Story {
         for _ in 0..self.world.choose(5) {
             self.write().await;
         }
+
+        self.fleet.kill([voters[0]]).await;
+        self.world.disk(voters[0]).write(FILE, file).expect("written");
+        self.fleet.oracle.facts().on_file.insert(voters[0], on_file);
         self.start(voters[0]).await;
         self.world.run_for(secs(3)).await;
         self.write().await;

@@ -177,11 +177,10 @@ impl<S: StateMachine> Replicated<S> {
     /// end of the node.
     ///
     /// Every node makes this call, at every start, with the ids of the present voters. A replica
-    /// with an empty log founds the group with them when all have started, or a majority after 2 s:
-    /// see [`Settings::may_found`] for the risk. Otherwise the log knows the voters. A node that is
-    /// no voter can write and read, and holds no copy until [`set_voters`](Self::set_voters) names
-    /// it, unless it is a [learner](Settings::learner). With `may_found(false)`, `voters` may be
-    /// empty.
+    /// with an empty log founds the group with them once all have started with empty logs.
+    /// Otherwise the log knows the voters. A node that is no voter can write and read, and holds no
+    /// copy until [`set_voters`](Self::set_voters) names it, unless it is a
+    /// [learner](Settings::learner). With `may_found(false)`, `voters` may be empty.
     ///
     /// A voter with an empty log may have lost its disk. It takes part in an existing group only
     /// after half of the voters, not counting itself, have answered it, and then catches up.

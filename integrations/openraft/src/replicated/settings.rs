@@ -78,10 +78,10 @@ impl Settings {
 
     /// Sets whether a replica with an empty log may found the group. Default `true`.
     ///
-    /// Turn it off once the group exists. Otherwise a majority of the named voters that have lost
-    /// their logs, and reach no replica that has one, found a second group of the same name. Its
-    /// writes do not reach the first group. When the two meet, replicas end with
-    /// [`ReplicaError::OtherGroup`].
+    /// A group is founded only when all the named voters have empty logs. Turn this off once the
+    /// group exists. Otherwise voters that have all lost their logs, or a new list of voters that
+    /// reaches no replica of the group, found a second group of the same name. When the two meet,
+    /// replicas end with [`ReplicaError::OtherGroup`].
     #[must_use]
     pub fn may_found(self, may_found: bool) -> Self {
         Self { may_found, ..self }

@@ -127,7 +127,7 @@ pub(crate) struct ProbeAnswer {
     pub(crate) run: u64,
     /// The runs that had an empty log when this run founded the group. Empty if it founded none.
     pub(crate) founded_with: Vec<u64>,
-    /// Whether the replica counts towards the majority that founds a new group.
+    /// Whether the replica has no history, and would found a new group.
     pub(crate) may_found: bool,
     /// Whether the replica is the leader and accepts writes.
     pub(crate) leads: bool,

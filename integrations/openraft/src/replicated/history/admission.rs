@@ -4,8 +4,8 @@
 //! and the entries that it acknowledged, so it could follow a deposed leader or elect one that
 //! lacks committed entries. So it first asks the other replicas:
 //!
-//! - If none has any history or is still loading its log, and a majority of the voters agree, they
-//!   found the group.
+//! - If none has any history or is still loading its log, and all the voters agree, they found the
+//!   group. A majority is not enough, because the missing voter may hold the group.
 //! - Otherwise it waits for answers from enough voters to intersect every majority. It cannot
 //!   have promised more than their highest vote and their longest log, so it adopts these as its
 //!   own vote and as its [floor](crate::member::Member::floor).
@@ -35,8 +35,6 @@ pub(crate) struct Applicant<'a> {
     /// The voters that the program passed to `Replicated::start`.
     pub(crate) voters: &'a Ids,
     pub(crate) may_found: bool,
-    /// Whether the time that a majority must wait for the remaining voters has passed.
-    pub(crate) has_waited: bool,
 }
 
 impl Applicant<'_> {
@@ -108,28 +106,37 @@ impl Applicant<'_> {
             return Err(format!("node {id} to read its log, which may hold an existing group"));
         }
 
-        // Founders must name the same voters, because they all write the same entry 0.
-        let (agreeing, others): (Vec<_>, Vec<_>) = answers
-            .iter()
-            .filter(|(id, _)| voters.contains(id))
-            .filter(|(_, answer)| answer.may_found)
-            .partition(|(_, answer)| answer.voters == std::slice::from_ref(voters));
-
-        // This replica agrees too, and is not among the answers.
-        let count = agreeing.len() + 1;
-        let is_majority = count > voters.len() / 2;
-        if count == voters.len() || (is_majority && self.has_waited) {
-            let with = agreeing.iter().map(|(_, answer)| answer.run).chain([self.run]).collect();
-            return Ok(Admission::Found { with, is_first: self.is_first(answers) });
+        let mut with = Vec::new();
+        let mut missing = Ids::new();
+        for id in voters.iter().filter(|id| **id != self.id) {
+            match answers.get(id) {
+                Some(answer) => with.push(self.agreeing_run(*id, answer)?),
+                None => _ = missing.insert(*id),
+            }
+        }
+        if !missing.is_empty() {
+            return Err(format!(
+                "the voters {missing:?} to start, since a new group needs all of {voters:?}"
+            ));
         }
 
-        Err(match others.first() {
-            Some((id, answer)) => {
-                let theirs = answer.all_voters();
-                format!("node {id} to name the voters {voters:?}, and not {theirs:?}")
-            }
-            None => format!("more of the voters {voters:?} to start; {count} did"),
-        })
+        with.push(self.run);
+        Ok(Admission::Found { with, is_first: self.is_first(answers) })
+    }
+
+    /// Returns the run of the voter `id`, if its `answer` shows that it would found the same group.
+    fn agreeing_run(&self, id: u64, answer: &ProbeAnswer) -> Result<u64, String> {
+        if !answer.may_found {
+            return Err(format!("an existing group to answer, since node {id} may not found one"));
+        }
+
+        // Founders must name the same voters, because they all write the same entry 0.
+        let voters = self.voters;
+        if answer.voters != std::slice::from_ref(voters) {
+            let theirs = answer.all_voters();
+            return Err(format!("node {id} to name the voters {voters:?}, and not {theirs:?}"));
+        }
+        Ok(answer.run)
     }
 }
 

@@ -35,8 +35,8 @@ use crate::replicated::state::{AnyMachine, AnyTypes};
 use crate::replicated::wire::{Ids, LOADING, Position, ProbeAnswer};
 use crate::{RedbLog, ReplicaError, handover};
 
-/// The time that founders wait for missing voters and for silent members.
-const FOUNDING_WAIT: Duration = Duration::from_secs(2);
+/// The time that founders wait for a silent member which is no voter.
+const SILENCE_WAIT: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The bounds of the pause between two rounds of probes, which is an eighth of the time waited so
 /// far.
@@ -359,14 +359,8 @@ impl Life {
             let (mut answers, silent) = probe_all(&peers, &asked).await;
             shared.founders.prefer_own_group(&mut answers);
 
-            let applicant = Applicant {
-                id,
-                run,
-                shard,
-                voters: &self.voters,
-                may_found: self.may_found,
-                has_waited: waited >= FOUNDING_WAIT,
-            };
+            let applicant =
+                Applicant { id, run, shard, voters: &self.voters, may_found: self.may_found };
             let decision = applicant.decide(&answers);
             let is_moved = shard.is_some() && !shared.is_learner && is_left_out(id, &answers);
             self.record_round(id, &answers, &decision, is_moved);
@@ -383,7 +377,7 @@ impl Life {
                     continue;
                 }
                 // A silent member may hold the group too, but delays a founding only for a while.
-                Ok(_) if !silent.is_empty() && runtime.now().mono.since(began) < FOUNDING_WAIT => {
+                Ok(_) if !silent.is_empty() && runtime.now().mono.since(began) < SILENCE_WAIT => {
                     format!("the nodes {silent:?} to say whether they hold an existing group")
                 }
                 Ok(admission) => return admission,
