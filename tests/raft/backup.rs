@@ -37,7 +37,8 @@ fn a_replica_that_refills_after_a_lost_file_gives_no_backup() {
             world.run_for(millis(1)).await;
         }
         let why = refusal(&group, emptied).await;
-        assert!(why.contains("still catching up") && why.contains("of at least 4"), "{why}");
+        let expected = if others_die { "no leader with a majority" } else { "of at least 4" };
+        assert!(why.contains(expected), "{why}");
         assert!(!world.disk(emptied).exists("data/backup").expect("it works"));
     });
 }
@@ -51,6 +52,24 @@ fn a_follower_gives_a_backup_only_with_the_latest_write() {
         assert_eq!(group.on(other).backup("data/backup").await.expect("taken"), 2);
         let why = refusal(&group, late).await;
         assert!(why.contains("catching up"), "{why}");
+    });
+}
+
+#[test]
+fn a_voter_that_is_cut_off_gives_no_backup() {
+    let cases = [case("a follower", [0], 1), case("the leader", [1], 0)];
+    check_cases(0..2, &cases, |world, rank| async move {
+        let (group, hosts) = Group::formed(&world).await;
+        let (cut_off, other) = (hosts[rank], hosts[2]);
+        group.on(other).write(put("a", "1")).await.expect("written");
+        world.now_goes_wrong().partition([cut_off], hosts.into_iter().filter(|it| *it != cut_off));
+        world.run_for(secs(3)).await;
+        group.on(other).write(put("a", "2")).await.expect("two of three");
+
+        let why = refusal(&group, cut_off).await;
+        assert!(why.contains("recover the group from its file"), "{why}");
+        assert!(!world.disk(cut_off).exists("data/backup").expect("it works"));
+        group.on(other).backup("data/backup").await.expect("two of three");
     });
 }
 
@@ -84,7 +103,8 @@ fn a_removed_voter_gives_no_backup() {
 
         (0..3).filter(|&it| it != removed).for_each(|it| world.now_goes_wrong().kill(it));
         world.run_for(millis(10)).await;
-        assert_eq!(refusal(&group, removed).await, why);
+        let why = refusal(&group, removed).await;
+        assert!(why.contains("no leader with a majority"), "{why}");
     });
 }
 

@@ -11,7 +11,6 @@ use std::collections::BTreeSet;
 use chinwag_openraft::{BackupError, Once, Replicated, Settings};
 use chinwag_sim::{World, millis, secs};
 use chinwag_tests::cases::{Case, case, check_cases, combine, in_turn};
-use chinwag_tests::log::Log;
 use chinwag_tests::seeds;
 
 use self::fleet::{Fleet, HOSTS, Handle, either};
@@ -222,20 +221,20 @@ impl Story {
     async fn take_backup(&mut self, host: u32, number: u32) {
         let Some(handle) = self.fleet.on(host) else { return };
         let applied = self.fleet.oracle.facts().applied.get(&host).cloned().unwrap_or_default();
-        let (path, log) = (format!("data/backup.{number}"), Log::warnings());
+        let path = format!("data/backup.{number}");
         let acknowledged = self.fleet.oracle.facts().acknowledged.clone();
         match either!(handle, group => group.backup(&path).await) {
             Ok(_) => {
                 let history = self.recover_file(host, &path).await.expect("it is recovered");
                 self.world.disk(host).remove_file(RECOVERED).expect("removed");
                 let is_whole = acknowledged.keys().all(|id| history.contains(id));
-                let has_warned = !log.take("the backup may lack").is_empty();
-                assert!(is_whole || has_warned, "the backup of host {host} has only {history:?}");
+                assert!(is_whole, "the backup of host {host} has only {history:?}");
                 self.backup = Some(Source { host, path, applied });
             }
             Err(BackupError::Empty | BackupError::NoReplica) if applied.is_empty() => {}
             // Faults can cause these refusals. `mistakes` checks them in a group without faults.
             Err(BackupError::Behind { .. } | BackupError::NotAVoter { .. }) => {}
+            Err(BackupError::NoMajority) => {}
             Err(error) => panic!("no backup on host {host}: {error}"),
         }
     }

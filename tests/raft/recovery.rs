@@ -24,7 +24,7 @@ fn one_file_revives_a_group_and_a_forgotten_replica_ends() {
         world.run_for(millis(1)).await;
         let alone = group.on(survivor).timeout(secs(1));
         alone.write(put("d", "only saved")).await.expect_err("no majority");
-        assert_eq!(alone.backup("data/backup").await.expect("it needs no majority"), 4);
+        alone.backup("data/backup").await.expect_err("it needs a majority");
         world.now_goes_wrong().kill(survivor);
         world.run_for(millis(1)).await;
 

@@ -62,7 +62,8 @@ impl Streaming for TakeBackup {
 pub struct BackupTaken {
     /// The index of the last entry in the backup.
     pub index: u64,
-    /// Whether a majority has confirmed that the backup holds every earlier write.
+    /// Whether a majority has confirmed that the backup holds every earlier write. This release
+    /// takes no other backup, but a node of the last one does.
     pub is_confirmed: bool,
 }
 
@@ -100,6 +101,6 @@ impl StreamHandler<TakeBackup> for Administration {
         for chunk in backup.file.chunks(CHUNK_LEN) {
             chunks.send(&Raw(backup.file.slice_ref(chunk))).await?;
         }
-        Ok(BackupTaken { index: backup.index, is_confirmed: backup.is_confirmed })
+        Ok(BackupTaken { index: backup.index, is_confirmed: true })
     }
 }

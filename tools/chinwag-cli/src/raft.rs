@@ -31,8 +31,7 @@ pub(crate) enum Raft {
     },
     /// Save the state of a group in a new file on this host, for `Replicated::recover`
     ///
-    /// A voter builds the backup in memory. The file gets mode 600. Without a majority, the tool
-    /// warns that the backup may lack the latest writes.
+    /// A voter builds the backup in memory. It needs a majority. The file gets mode 600.
     Backup {
         #[command(flatten)]
         group: Group,
@@ -183,23 +182,19 @@ async fn backup(session: &Session, group: &Group, path: &Path) -> Result<(), Fai
     let names = session.names();
     let mut refusals = Vec::new();
     for id in recipients(&part) {
-        let BackupTaken { index, is_confirmed, .. } =
-            match download(session, id, &part, group.wait, path).await {
-                Ok(taken) => taken,
-                Err(Failure::Refused(why)) => {
-                    refusals.push(why);
-                    continue;
-                }
-                Err(local) => return Err(local),
-            };
-        if !is_confirmed {
-            output::warn("no majority has answered, so the backup may lack the latest writes");
-        }
+        let index = match download(session, id, &part, group.wait, path).await {
+            Ok(taken) => taken.index,
+            Err(Failure::Refused(why)) => {
+                refusals.push(why);
+                continue;
+            }
+            Err(local) => return Err(local),
+        };
         let name = &part.name;
         let file = path.display().to_string();
         if session.json {
             let line = json!({
-                "part": name, "file": file, "from": id, "index": index, "confirmed": is_confirmed,
+                "part": name, "file": file, "from": id, "index": index, "confirmed": true,
             });
             return output::json(&names.annotate(line, &["from"]));
         }
@@ -225,7 +220,14 @@ async fn download(
     while let Some(chunk) = call.next().await {
         file.write_all(&chunk.map_err(remote)?).map_err(local)?;
     }
-    let taken = call.reply().await.and_then(|reply| taken_out(&reply.body)).map_err(remote)?;
+    let taken: BackupTaken =
+        call.reply().await.and_then(|reply| taken_out(&reply.body)).map_err(remote)?;
+    if !taken.is_confirmed {
+        let node = session.names().label(id);
+        let remedy = "restore the majority, or recover the group from a replica's file";
+        return Err(Failure::Refused(format!("node {node} reaches no majority; {remedy}")));
+    }
+
     file.as_file().sync_all().map_err(local)?;
     file.persist_noclobber(path).map_err(|failed| local(failed.error))?;
     sync_folder_of(path).map_err(local)?;

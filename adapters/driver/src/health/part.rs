@@ -70,8 +70,6 @@ pub struct Backup {
     pub file: Bytes,
     /// The index of the last entry in it.
     pub index: u64,
-    /// Whether a majority has confirmed that it holds every earlier write.
-    pub is_confirmed: bool,
 }
 
 /// The parts of one node, by name.

@@ -23,9 +23,8 @@ use crate::replicated::handle::Router;
 use crate::replicated::leadership::applied;
 use crate::replicated::peers::Peers;
 use crate::replicated::replica::{RaftMember, Replica};
-use crate::replicated::wire::{Ids, Position, ProbeAnswer};
-use crate::replicated::{Replicated, TARGET};
-use crate::{StateMachine, lock};
+use crate::replicated::wire::{Ids, ProbeAnswer};
+use crate::{Replicated, StateMachine};
 
 /// The time that a backup waits for the node's earlier ones, whose disk or reader may hang.
 const TURN_TIMEOUT: Duration = Duration::from_secs(600);
@@ -35,9 +34,8 @@ impl<S: StateMachine> Replicated<S> {
     /// last entry in it. Only [`recover`](Self::recover) accepts the file. On Unix it has the mode
     /// of the log, less the umask.
     ///
-    /// If the replica reaches a leader and its majority, the backup has every write that ended
-    /// before this call. Otherwise it has all that the answering replicas know as committed, which
-    /// may be less, and a warning is logged. So it needs no majority.
+    /// The backup has every write that ended before this call. So the replica must reach a leader
+    /// and its majority.
     ///
     /// A backup copies the state in memory. So the backups of one node take turns, also those of
     /// different groups.
@@ -62,33 +60,24 @@ pub(crate) fn backup(
         let runtime = member.node.runtime();
 
         let survey = Survey::until_leader(&replica, member).await;
-        if !survey.has_leader()
-            && let Some(leader) = survey.foreign_leader
-        {
-            return Err(BackupError::OtherGroup { leader });
-        }
-        check(&replica, member, &survey.answers).await?;
+        let Some(leader) = survey.leader() else {
+            return Err(match survey.foreign_leader {
+                Some(leader) => BackupError::OtherGroup { leader },
+                None => BackupError::NoMajority,
+            });
+        };
+        check(&replica, member, leader).await?;
 
         let turn = take_turn(member, &runtime).await?;
         // Work on a blocking thread cannot be cancelled, so a task holds the turn until it ends.
         let written = runtime.spawn(write(replica.clone(), path, turn));
-        let mut backup = match written.await {
-            Ok(backup) => backup?,
+        match written.await {
+            Ok(backup) => backup,
             Err(JoinError::Panicked) => {
-                return Err(io::Error::other("the snapshot's serde code has panicked").into());
+                Err(io::Error::other("the snapshot's serde code has panicked").into())
             }
-            Err(_) => return Err(BackupError::NoReplica),
-        };
-
-        backup.is_confirmed = survey.has_leader();
-        if !backup.is_confirmed {
-            tracing::warn!(
-                target: TARGET, group = replica.shared.name.machine, shard = member.shard,
-                index = backup.index,
-                "no leader with a majority has answered, so the backup may lack the latest writes"
-            );
+            Err(_) => Err(BackupError::NoReplica),
         }
-        Ok(backup)
     })
 }
 
@@ -175,7 +164,7 @@ impl Survey {
         loop {
             let is_last = runtime.now().mono >= deadline;
             let survey = Self::take(replica, member).await;
-            if is_last || survey.has_leader() {
+            if is_last || survey.leader().is_some() {
                 return survey;
             }
             runtime.sleep(replica.shared.timing.silence_max / 20).await;
@@ -195,7 +184,7 @@ impl Survey {
         for ids in [voters, others] {
             let probe = |id| async move { (id, peers.probe(id, shared.timing.silence_max).await) };
             let mut probes: FuturesUnordered<_> = ids.into_iter().map(probe).collect();
-            while !survey.has_leader()
+            while survey.leader().is_none()
                 && let Some((id, answer)) = probes.next().await
             {
                 match answer {
@@ -210,41 +199,36 @@ impl Survey {
         survey
     }
 
-    /// Returns whether a leader has answered, and a majority with its vote. Its own word is not
-    /// enough, because it may have been replaced while it was paused or cut off.
-    fn has_leader(&self) -> bool {
+    /// Returns the answer of a leader, if a majority has answered with its vote. Its own word is
+    /// not enough, because it may have been replaced while it was paused or cut off.
+    fn leader(&self) -> Option<&ProbeAnswer> {
         let vote = |id: &u64| Some(self.answers.get(id)?.progress?.vote);
-        self.answers.iter().any(|(leader, answer)| {
+        let found = self.answers.iter().find(|(leader, answer)| {
             answer.leads && answer.is_majority(|id| vote(id) == vote(leader))
-        })
+        });
+        found.map(|(_, answer)| answer)
     }
 }
 
-/// Fails unless, by these `answers`, the replica is a voter and has applied all committed entries.
+/// Fails unless, by the answer of its `leader`, the replica is a voter and has applied all
+/// committed entries.
 async fn check(
     replica: &Replica,
     member: &RaftMember,
-    answers: &BTreeMap<u64, ProbeAnswer>,
+    leader: &ProbeAnswer,
 ) -> Result<(), BackupError> {
     let runtime = member.node.runtime();
     let progress = member.raft.watch_apply_progress();
-    let longest = update_longest_seen(replica, answers);
 
     // The log of a removed voter can end in the middle of the change, so only the new set counts.
-    let voters = longest.voters.last().cloned().unwrap_or_default();
+    let voters = leader.voters.last().cloned().unwrap_or_default();
     let is_voter = voters.contains(&runtime.id().get());
     if !is_voter {
         let is_empty = progress.get().index() <= Some(0);
         return Err(if is_empty { BackupError::Empty } else { BackupError::NotAVoter { voters } });
     }
 
-    // A replica that has lost its file knows by its floor how long the log was, also when alone.
-    let floor = member.floor.map(Position::from);
-    let committed = answers.values().chain([&longest]).filter_map(ProbeAnswer::committed);
-    let Some(needed) = committed.chain(floor).max() else {
-        return Ok(());
-    };
-
+    let needed = leader.committed().ok_or(BackupError::Empty)?;
     let caught_up = runtime.timeout(replica.shared.timing.silence_max, applied(member, needed));
     if caught_up.await.is_ok() {
         return Ok(());
@@ -253,14 +237,4 @@ async fn check(
         None | Some(0) => Err(BackupError::Empty),
         Some(applied) => Err(BackupError::Behind { applied, needed: needed.index }),
     }
-}
-
-/// Returns the answer with the longest log, among `answers` and those of earlier backups. The
-/// replica keeps it for the next backup.
-fn update_longest_seen(replica: &Replica, answers: &BTreeMap<u64, ProbeAnswer>) -> ProbeAnswer {
-    let mut seen = lock(&replica.longest_seen);
-    let candidates = [&*seen].into_iter().chain(answers.values());
-    let longest = candidates.max_by_key(|answer| answer.progress.map(|progress| progress.last));
-    *seen = longest.cloned().unwrap_or_default();
-    seen.clone()
 }

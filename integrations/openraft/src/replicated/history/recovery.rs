@@ -73,8 +73,7 @@ pub enum BackupError {
     /// The replica lacks entries of its group: it has lost its file, or was down or cut off.
     #[error(
         "this replica is still catching up: it has applied entry {applied} of at least {needed}; \
-         try again later, or take the backup on a ready voter; if none is left, stop this \
-         replica and recover from its log"
+         try again later, or take the backup on a ready voter"
     )]
     #[non_exhaustive]
     Behind {
@@ -87,12 +86,11 @@ pub enum BackupError {
     /// current.
     #[error(
         "this replica was removed or is no voter yet, so its state is not kept current; take the \
-         backup on one of the voters {voters:?}; if none is left, stop this replica and recover \
-         from its log"
+         backup on one of the voters {voters:?}"
     )]
     #[non_exhaustive]
     NotAVoter {
-        /// The ids of the voters, as far as this replica could learn them.
+        /// The ids of the voters.
         voters: BTreeSet<u64>,
     },
     /// The replica's group has no leader, and another group of its name has one, as after a
@@ -106,6 +104,13 @@ pub enum BackupError {
         /// The id of the other group's leader.
         leader: u64,
     },
+    /// No leader with a majority has answered, so the replica may lack writes.
+    #[error(
+        "no leader with a majority has answered, so a backup could lack writes; restore the \
+         majority, or stop this replica and recover the group from its file with \
+         `Replicated::recover`"
+    )]
+    NoMajority,
     /// The backup has waited ten minutes for the node's earlier backups.
     #[error("another backup of this node is still being written or sent; try again later")]
     Busy,

@@ -39,9 +39,6 @@ pub(crate) struct Replica {
     pub(crate) shared: Arc<Shared>,
     /// The id of a leader whose log contradicts a committed entry. Setting it ends the replica.
     pub(crate) foreign_leader: SetOnce<u64>,
-    /// The answer with the longest log that a backup has seen. It still counts when its replica is
-    /// down.
-    pub(crate) longest_seen: Mutex<ProbeAnswer>,
     /// This replica's answer to a probe, without the fields that come from openraft.
     base_answer: Mutex<ProbeAnswer>,
     /// The lock that the leader holds during a change of the voters or the learners.
@@ -59,7 +56,6 @@ impl Replica {
             shared: Arc::new(shared),
             foreign_leader: SetOnce::new(),
             base_answer: Mutex::new(answer),
-            longest_seen: Mutex::default(),
             change: Arc::default(),
             received_len: AtomicU64::new(0),
         }
