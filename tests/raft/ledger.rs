@@ -24,6 +24,9 @@ pub(crate) trait Version:
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Old {
     id: u64,
+    /// The old program reads this field and drops it. So only the saved bytes preserve it.
+    #[serde(default, rename = "is_flagged", skip_serializing)]
+    _dropped: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -31,11 +34,14 @@ pub(crate) struct New {
     id: u64,
     #[serde(default)]
     is_flagged: bool,
+    /// A field that the old program ignores. It always has its default, and so is harmless.
+    #[serde(default)]
+    fee: u8,
 }
 
 impl Version for Old {
     fn new(id: u64) -> Self {
-        Self { id }
+        Self { id, _dropped: false }
     }
 
     fn fields(&self) -> (u64, Option<bool>) {
@@ -45,7 +51,7 @@ impl Version for Old {
 
 impl Version for New {
     fn new(id: u64) -> Self {
-        Self { id, is_flagged: true }
+        Self { id, is_flagged: true, fee: 0 }
     }
 
     fn fields(&self) -> (u64, Option<bool>) {

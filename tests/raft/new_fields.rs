@@ -1,18 +1,30 @@
 //! A command or query with a field that some replicas do not know yet.
 
+use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::marker::PhantomData;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-use chinwag::{Code, Node};
+use chinwag::server::{CallInfo, Interceptor, Role};
+use chinwag::{Code, Node, Status};
 use chinwag_openraft::{RedbLog, Replicated, StateMachine};
-use chinwag_sim::{World, check, secs};
+use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::log::Log;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::founding::nodes;
 use crate::group::{FILE, VOTERS, id};
 
-#[derive(Serialize, Deserialize)]
+/// A set whose order is the same in each run of a seed.
+type HashSet<T> = std::collections::HashSet<T, BuildHasherDefault<DefaultHasher>>;
+
+/// A command, and its effect on a balance.
+trait Deposit: Serialize + DeserializeOwned + Send + Sync + 'static {
+    fn value(&self) -> u64;
+}
+
+#[derive(PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Old {
     amount: u64,
 }
@@ -23,21 +35,72 @@ struct StrictOld {
     amount: u64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct New {
     amount: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     bonus: Option<u64>,
 }
 
+/// A version whose new field travels also with its default.
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct WithTip {
+    amount: u64,
+    #[serde(default)]
+    tip: u64,
+}
+
+/// A batch that has another order each time that it is encoded.
+#[derive(Deserialize)]
+#[serde(from = "Vec<WithTip>")]
+struct Shuffled(Vec<WithTip>, AtomicUsize);
+
+impl From<Vec<WithTip>> for Shuffled {
+    fn from(batch: Vec<WithTip>) -> Self {
+        Self(batch, AtomicUsize::new(0))
+    }
+}
+
+impl Serialize for Shuffled {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let skipped = self.1.fetch_add(1, SeqCst);
+        to.collect_seq(self.0.iter().cycle().skip(skipped).take(self.0.len()))
+    }
+}
+
+macro_rules! deposits {
+    ($($type:ty: $value:expr;)*) => {$(
+        impl Deposit for $type {
+            fn value(&self) -> u64 {
+                let value: fn(&Self) -> u64 = $value;
+                value(self)
+            }
+        }
+    )*};
+}
+
+deposits! {
+    Old: |it| it.amount;
+    StrictOld: |it| it.amount;
+    New: |it| it.amount + it.bonus.unwrap_or(0);
+    WithTip: |it| it.amount + it.tip;
+    HashSet<Old>: |it| it.iter().map(Deposit::value).sum();
+    HashSet<WithTip>: |it| it.iter().map(Deposit::value).sum();
+    Shuffled: |it| it.0.iter().map(Deposit::value).sum();
+}
+
 const fn with_bonus(bonus: Option<u64>) -> New {
     New { amount: 1, bonus }
 }
 
-/// Counts its commands. Both they and its queries have the type `T`.
+const fn with_tip(tip: u64) -> WithTip {
+    WithTip { amount: 1, tip }
+}
+
+/// A balance. Both its commands and its queries have the type `T`.
 struct Counter<T>(u64, PhantomData<T>);
 
-impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> StateMachine for Counter<T> {
+impl<T: Deposit> StateMachine for Counter<T> {
     const NAME: &'static str = "counter";
     type Command = T;
     type Output = ();
@@ -45,8 +108,8 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> StateMachine for C
     type Answer = u64;
     type Snapshot = u64;
 
-    fn apply(&mut self, _: T) {
-        self.0 += 1;
+    fn apply(&mut self, deposit: T) {
+        self.0 += deposit.value();
     }
 
     fn query(&self, _: T) -> u64 {
@@ -57,8 +120,8 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> StateMachine for C
         self.0
     }
 
-    fn restore(&mut self, count: u64) {
-        self.0 = count;
+    fn restore(&mut self, balance: u64) {
+        self.0 = balance;
     }
 }
 
@@ -66,59 +129,153 @@ fn node(world: &World, host: u32) -> Node {
     world.node(host).expect("it runs")
 }
 
-async fn start<T>(world: &World, host: u32, voters: &[u64]) -> Replicated<Counter<T>>
-where
-    Counter<T>: StateMachine,
-{
+async fn start<T: Deposit>(world: &World, host: u32, voters: &[u64]) -> Replicated<Counter<T>> {
     let log = RedbLog::open_simulated(&world.disk(host), FILE).expect("it opens");
     let state = Counter(0, PhantomData);
     Replicated::start(&node(world, host), voters.to_vec(), log, state).await.expect("it starts")
 }
 
-/// Returns the value of `chinwag_raft_ignored_fields_total` on `host`.
-fn ignored(world: &World, host: u32) -> Option<u64> {
-    let mut page = String::new();
-    node(world, host).stats().to_openmetrics(&mut page);
-    page.lines().find_map(|it| it.strip_prefix("chinwag_raft_ignored_fields_total ")?.parse().ok())
+#[track_caller]
+fn assert_refused<T: std::fmt::Debug>(result: Result<T, Status>, field: &str) {
+    let refusal = result.expect_err("the field is unknown");
+    assert!(refusal.message.contains(&format!("`{field}`")), "{refusal}");
+    assert!(!refusal.may_have_run(), "{refusal}");
 }
 
 #[test]
-fn an_old_leader_counts_each_ignored_field_that_has_a_value_and_warns_once_a_minute() {
+fn an_old_leader_refuses_a_new_field_unless_it_is_harmless() {
     check(0..1, |world| async move {
-        let log = Log::warnings();
         nodes(&world, 2).await;
         start::<Old>(&world, 0, &[1]).await;
+
         let client = Replicated::<Counter<New>>::client(&node(&world, 1), [1]);
-
         client.write(with_bonus(None)).await.expect("written");
-        client.write(with_bonus(Some(0))).await.expect("written");
-        assert_eq!((ignored(&world, 0), log.take("ignores").len()), (Some(0), 0));
+        assert_refused(client.write(with_bonus(Some(45))).await, "bonus");
+        assert_refused(client.write(with_bonus(Some(0))).await, "bonus");
+        assert_refused(client.read(with_bonus(Some(45))).await, "bonus");
 
-        client.write(with_bonus(Some(5))).await.expect("it is not refused");
-        client.write(with_bonus(Some(5))).await.expect("it is not refused");
-        assert_eq!((ignored(&world, 0), log.take("`bonus` of a command").len()), (Some(2), 1));
+        let client = Replicated::<Counter<WithTip>>::client(&node(&world, 1), [1]);
+        client.write(with_tip(0)).await.expect("it has its default");
+        assert_refused(client.write(with_tip(1)).await, "tip");
+        assert_eq!(client.read(with_tip(0)).await, Ok(2));
+    });
+}
 
-        world.run_for(secs(60)).await;
-        assert_eq!(client.read(with_bonus(Some(5))).await, Ok(4));
-        assert_eq!((ignored(&world, 0), log.take("`bonus` of a query").len()), (Some(3), 1));
+#[test]
+fn the_order_of_a_set_makes_no_field_harmful() {
+    check(0..1, |world| async move {
+        nodes(&world, 2).await;
+        start::<HashSet<Old>>(&world, 0, &[1]).await;
+        let batch = |last| (1..=40).map(move |amount| WithTip { amount, tip: amount / 40 * last });
+
+        let client = Replicated::<Counter<HashSet<WithTip>>>::client(&node(&world, 1), [1]);
+        client.write(batch(0).collect()).await.expect("all have their defaults");
+        assert_refused(client.write(batch(1).collect()).await, "tip");
+
+        let client = Replicated::<Counter<Shuffled>>::client(&node(&world, 1), [1]);
+        client.write(Vec::from_iter(batch(0)).into()).await.expect("all have their defaults");
+        assert_refused(client.write(Vec::from_iter(batch(1)).into()).await, "tip");
+        assert_eq!(client.read(Vec::new().into()).await, Ok(2 * 820));
     });
 }
 
 #[test]
 #[ignore = "slow"]
-fn an_old_follower_reports_the_field_that_it_ignores() {
+fn old_followers_take_harmless_fields_and_stop_at_others_until_they_are_upgraded() {
     check(0..1, |world| async move {
         let log = Log::warnings();
         nodes(&world, 3).await;
-        let new = start::<New>(&world, 0, &VOTERS).await;
-        start::<New>(&world, 1, &VOTERS).await;
-        start::<Old>(&world, 2, &VOTERS).await;
-        assert_ne!(new.report().await.expect("it has a leader").leader, id(2));
+        let new = start::<WithTip>(&world, 0, &VOTERS).await;
+        start::<Old>(&world, 1, &VOTERS).await;
+        let old = start::<Old>(&world, 2, &VOTERS).await;
+        assert_eq!(new.report().await.expect("it has a leader").leader, id(0));
 
-        new.write(with_bonus(Some(5))).await.expect("written");
-        world.run_for(secs(1)).await;
-        assert_eq!([0, 1, 2].map(|host| ignored(&world, host)), [Some(0), Some(0), Some(1)]);
-        assert_eq!(log.of(id(2), "`bonus` of a command").len(), 1);
+        let writes = (0..50).map(|_| new.write(with_tip(0)));
+        futures_util::future::try_join_all(writes).await.expect("they have their defaults");
+        assert_eq!(log.take("`tip`"), [""; 0]);
+
+        new.timeout(secs(3)).write(with_tip(45)).await.expect_err("no majority takes it");
+        assert_eq!(old.read_stale(Old { amount: 0 }).await, Ok(50));
+        assert_eq!(log.of(id(2), "stops at a command with the unknown field `tip`").len(), 1);
+
+        for host in [1, 2] {
+            world.restart(host).await;
+            start::<WithTip>(&world, host, &VOTERS).await;
+        }
+        new.write(with_tip(45)).await.expect("all are upgraded");
+    });
+}
+
+/// The second version has removed the field, and so takes it as harmless.
+#[test]
+#[ignore = "slow"]
+fn a_removed_field_stays_in_the_log_for_a_rollback() {
+    check(0..1, |world| async move {
+        nodes(&world, 2).await;
+        let first = start::<WithTip>(&world, 0, &[1]).await;
+        first.write(with_tip(45)).await.expect("written");
+
+        world.restart(0).await;
+        let second = start::<Old>(&world, 0, &[1]).await;
+        start::<Old>(&world, 1, &[1]).await;
+        second.set_voters([1, 2]).await.expect("the follower takes the entry");
+        second.write(Old { amount: 1 }).await.expect("written");
+
+        world.restart(1).await;
+        let rolled_back = start::<WithTip>(&world, 1, &[1]).await;
+        world.run_for(secs(3)).await;
+        assert_eq!(rolled_back.read_stale(with_tip(0)).await, Ok(47));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_follower_that_is_rolled_back_goes_on_behind_a_new_field_in_its_own_log() {
+    check(0..2, |world| async move {
+        nodes(&world, 2).await;
+        let new = start::<WithTip>(&world, 0, &[1]).await;
+        start::<WithTip>(&world, 1, &[1]).await;
+        new.set_voters([1, 2]).await.expect("changed");
+        new.write(with_tip(45)).await.expect("written");
+        world.run_for(millis(world.choose(20).into())).await;
+
+        world.restart(1).await;
+        start::<Old>(&world, 1, &[1]).await;
+        world.restart(0).await;
+        let new = start::<WithTip>(&world, 0, &[1]).await;
+        new.write(with_tip(0)).await.expect("both take it");
+    });
+}
+
+/// Removes the header by which a sender offers to check fields, as the last release lacks it.
+struct ChecksNoField;
+
+impl Interceptor for ChecksNoField {
+    fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
+        call.headers_mut().remove("raft harmless");
+        Ok(())
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_sender_that_checks_no_field_is_refused_even_a_default() {
+    let cases = [case("a handle", [0], false), case("a leader", [1], true)];
+    check_cases(0..2, &cases, |world, leads| async move {
+        let log = Log::warnings();
+        nodes(&world, 2).await;
+        node(&world, 0).add_interceptor(Role::Outbound, ChecksNoField);
+
+        if leads {
+            let new = start::<WithTip>(&world, 0, &[1, 2]).await;
+            start::<Old>(&world, 1, &[1, 2]).await;
+            new.timeout(secs(3)).write(with_tip(0)).await.expect_err("the follower refuses it");
+            assert_eq!(log.of(id(1), "stops at a command with the unknown field `tip`").len(), 1);
+        } else {
+            start::<Old>(&world, 1, &[2]).await;
+            let client = Replicated::<Counter<WithTip>>::client(&node(&world, 0), [2]);
+            assert_refused(client.write(with_tip(0)).await, "tip");
+        }
     });
 }
 

@@ -43,3 +43,32 @@ fn a_replica_that_is_no_voter_yet_names_the_remedy() {
         added.ready(secs(3)).await.expect("it votes");
     });
 }
+
+#[test]
+fn too_many_voters_are_refused_at_once() {
+    check(0..1, |world| async move {
+        let (group, [_, follower, _]) = Group::formed(&world).await;
+        let handle = group.on(follower).timeout(secs(2));
+        for count in [65, 9_999] {
+            let began = world.now();
+            let refused = handle.set_voters(1..=count).await.expect_err("too many");
+            assert!(refused.message.contains("at most 64 voters"), "{refused}");
+            assert!(!refused.may_have_run() && world.now() - began < millis(10), "{refused}");
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn as_many_absent_voters_as_allowed_disturb_no_write() {
+    check(0..1, |world| async move {
+        let (group, [_, follower, _]) = Group::formed(&world).await;
+        let writer = group.writer(follower, millis(50));
+        let handle = group.on(follower).timeout(secs(2));
+
+        let refused = handle.set_voters(1..=64).await.expect_err("they do not exist");
+        assert!(refused.message.contains("have not caught up"), "{refused}");
+        writer.assert_undisturbed(&world).await;
+        assert!(handle.report().await.expect("a leader").learners.is_empty());
+    });
+}

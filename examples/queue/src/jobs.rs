@@ -17,7 +17,7 @@ struct Job {
 
 /// A change of the jobs. Each can be repeated without harm.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)] // an old replica must not ignore a later field
+#[serde(deny_unknown_fields)] // a rollback must not replay a later field as absent
 pub(crate) enum Command {
     /// Adds the job with this id for a tenant, unless the tenant has this many open jobs.
     Add(u64, String, u64),

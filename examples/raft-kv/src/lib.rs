@@ -16,7 +16,7 @@ pub struct Kv(BTreeMap<String, String>);
 
 /// A write. Its output is the key's earlier value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)] // an old replica must not ignore a later field
+#[serde(deny_unknown_fields)] // a rollback must not replay a later field as absent
 pub struct Command {
     /// The key that is written.
     pub key: String,

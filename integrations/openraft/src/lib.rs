@@ -20,6 +20,7 @@ struct Guide;
 mod failover;
 mod group;
 mod handover;
+mod harmless;
 #[cfg(feature = "redb")]
 mod log;
 mod member;

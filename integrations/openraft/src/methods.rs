@@ -1,8 +1,10 @@
 //! The methods by which the members of a group call each other. Their bodies are openraft's own
 //! types, as CBOR.
 
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
+use chinwag::__private::IgnoredFields;
 use chinwag::codec::{CborCodec, CodecError};
 use chinwag::messages::{Cbor, Codec, Encoded, Method, Never, Streaming};
 use chinwag::{Bytes, Raw};
@@ -11,6 +13,7 @@ use openraft::raft::{
     VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotMetaOf, VoteOf};
+use serde::{Deserialize, Serialize};
 
 use crate::group::RaftGroup;
 
@@ -31,7 +34,7 @@ methods! {
     /// A request of [`Append`] that is too large for one message, streamed in chunks.
     AppendLarge "append large": () => AppendEntriesResponse<C>;
     /// A request of [`AppendVerbatim`] that is too large for one message, streamed in chunks.
-    AppendVerbatimLarge "append verbatim large": () => AppendEntriesResponse<C>;
+    AppendVerbatimLarge "append verbatim large": () => Appended<C>;
     Vote "vote": VoteRequest<C> => VoteResponse<C>;
     PreVote "pre-vote": VoteRequest<C> => VoteResponse<C>;
     Transfer "transfer leader": TransferLeaderRequest<C> => TransferLeaderResponse<C>;
@@ -72,8 +75,28 @@ pub(crate) struct AppendVerbatim<C>(PhantomData<C>);
 
 impl<C: RaftGroup> Method for AppendVerbatim<C> {
     type Request = Raw;
-    type Reply = Cbor<AppendEntriesResponse<C>>;
+    type Reply = Cbor<Appended<C>>;
     const NAME: &'static str = "append verbatim";
+}
+
+/// The reply to [`AppendVerbatim`].
+#[derive(Serialize, Deserialize)]
+#[serde(bound = "")]
+pub(crate) enum Appended<C: RaftGroup> {
+    /// The follower has taken no entry, because it ignores fields: see [`crate::harmless`].
+    Ignores(IgnoredInBatch),
+    #[serde(untagged)]
+    Answer(AppendEntriesResponse<C>),
+}
+
+/// The fields that a follower ignores, by the position of their entry in its batch.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct IgnoredInBatch(pub(crate) BTreeMap<usize, IgnoredFields>);
+
+impl IgnoredInBatch {
+    pub(crate) fn checksum(&self) -> u64 {
+        self.0.values().map(IgnoredFields::checksum).fold(0, u64::wrapping_add)
+    }
 }
 
 /// Asks a voter whether it would take the leadership over.

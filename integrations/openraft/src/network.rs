@@ -15,6 +15,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::__private::IgnoredFields;
 use chinwag::cluster::WeakNode;
 use chinwag::codec::CborCodec;
 use chinwag::messages::{Cbor, Codec, Method, Streaming};
@@ -44,12 +45,13 @@ pub(crate) use self::window::Borrowed;
 use crate::group::RaftGroup;
 use crate::member::Machine;
 use crate::methods::{
-    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, PreVote, Transfer, Vote,
+    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Appended, IgnoredInBatch, Install,
+    PreVote, Transfer, Vote,
 };
 use crate::service::{check_commit, owned};
 use crate::shards::{Callee, ServiceNames};
 use crate::transfer::SnapshotData;
-use crate::verbatim;
+use crate::{harmless, verbatim};
 
 /// The size in bytes up to which a member of [`start`](crate::start) sends a batch of entries with
 /// the node's default call timeout.
@@ -101,6 +103,10 @@ pub(crate) trait Sender<C: RaftGroup>: Send + Sync {
 
     /// Returns the entries with these indices as the log has saved them, without those it lacks.
     fn saved_entries(&self, indices: Range<u64>) -> BoxFuture<'_, io::Result<Vec<Bytes>>>;
+
+    /// Returns a field among `ignored` without which this program reads the `saved` entry as
+    /// another.
+    fn needed_field<'a>(&self, ignored: &'a IgnoredFields, saved: &[u8]) -> Option<&'a str>;
 
     /// Waits until the log reaches the entry with this index.
     fn appended(&self, index: u64) -> BoxFuture<'_, ()>;
@@ -351,8 +357,16 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     }
 
     /// Returns a client for a batch that is sent behind `len_ahead` bytes of earlier ones.
-    async fn batch_client(&self, urgency: Urgency, len_ahead: usize) -> Result<Callee, Status> {
-        let client = self.client(urgency).await?;
+    async fn batch_client(
+        &self,
+        urgency: Urgency,
+        len_ahead: usize,
+        header: Option<&Header>,
+    ) -> Result<Callee, Status> {
+        let mut client = self.client(urgency).await?;
+        if let Some((key, value)) = header {
+            client = client.header(key, value)?;
+        }
         if len_ahead > 0 { client.header(FOLLOWS, &[]) } else { Ok(client) }
     }
 
@@ -393,34 +407,66 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             return Err(Status::unsent(Code::Unavailable, "this leader steps aside"));
         }
 
-        let len = encoded.iter().map(Bytes::len).sum();
-        if self.sender.is_some() && !encoded.is_empty() {
-            let body = verbatim::pack(&batch, encoded).map_err(unsent)?;
-            let sent = self.send::<AppendVerbatim<C>, AppendVerbatimLarge<C>>(body, len, len_ahead);
-            return sent.await;
+        if let Some(sender) = &self.sender
+            && !encoded.is_empty()
+        {
+            return self.append_verbatim(&**sender, &batch, encoded, len_ahead).await;
         }
 
-        let body = CborCodec::encode(&batch).map_err(unsent)?;
-        self.send::<Append<C>, AppendLarge<C>>(body.into(), len, len_ahead).await
+        let body = CborCodec::encode(&batch).map_err(unsent)?.into();
+        let len = encoded.iter().map(Bytes::len).sum();
+        self.send::<Append<C>, AppendLarge<C>, _>(body, len, len_ahead, None).await
+    }
+
+    /// Sends the `saved` entries of `batch`, and again if the follower ignores harmless fields.
+    async fn append_verbatim(
+        &self,
+        sender: &dyn Sender<C>,
+        batch: &AppendEntriesRequest<C>,
+        saved: &[Bytes],
+        len_ahead: usize,
+    ) -> Result<AppendEntriesResponse<C>, Status> {
+        let body = verbatim::pack(batch, saved).map_err(unsent)?;
+        let len = saved.iter().map(Bytes::len).sum();
+        let send = |checksum| {
+            let header = Some(harmless::header(checksum));
+            let body = body.clone();
+            self.send::<AppendVerbatim<C>, AppendVerbatimLarge<C>, _>(body, len, len_ahead, header)
+        };
+
+        let ignored = match send(None).await? {
+            Appended::Answer(answer) => return Ok(answer),
+            Appended::Ignores(ignored) => ignored,
+        };
+        if let Some(field) = needed_field(sender, &ignored, saved) {
+            return Err(Status::new(Code::SchemaMismatch, harmless::refusal(self.id, field)));
+        }
+
+        match send(Some(ignored.checksum())).await? {
+            Appended::Answer(answer) => Ok(answer),
+            Appended::Ignores(_) => Err(Status::new(Code::Unavailable, "its program has changed")),
+        }
     }
 
     /// Sends the `body` of a batch whose entries have `len` bytes: as a message of the method `K`
     /// if it fits, and otherwise by streaming it to the method `L`.
-    async fn send<K, L>(
+    async fn send<K, L, R>(
         &self,
         body: Bytes,
         len: usize,
         len_ahead: usize,
-    ) -> Result<AppendEntriesResponse<C>, Status>
+        header: Option<Header>,
+    ) -> Result<R, Status>
     where
-        K: Method<Request: From<Bytes>, Reply = Cbor<AppendEntriesResponse<C>>>,
-        L: Streaming<Request = Cbor<()>, In = Raw, Reply = Cbor<AppendEntriesResponse<C>>>,
+        K: Method<Request: From<Bytes>, Reply = Cbor<R>>,
+        L: Streaming<Request = Cbor<()>, In = Raw, Reply = Cbor<R>>,
+        R: Serialize + DeserializeOwned + Send + Sync + 'static,
     {
         if len <= C::BATCH_LEN_MAX {
             let total = len_ahead + len;
             // A request without entries is urgent, unless it must stay behind earlier entries.
             let urgency = if total == 0 { Urgency::Urgent } else { Urgency::Ordinary };
-            let client = self.batch_client(urgency, len_ahead).await?;
+            let client = self.batch_client(urgency, len_ahead, header.as_ref()).await?;
             let client = match self.batch_timeout(total) {
                 Some(timeout) => client.timeout(timeout),
                 None => client,
@@ -433,7 +479,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             }
         }
 
-        let client = self.batch_client(Urgency::Ordinary, len_ahead).await?;
+        let client = self.batch_client(Urgency::Ordinary, len_ahead, header.as_ref()).await?;
         Self::stream::<L, _>(client, &Cbor::new(()), body).await
     }
 
@@ -474,6 +520,18 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             call.send(&Raw(chunk)).await?;
         }
     }
+}
+
+/// Returns a field of the `saved` entries that a follower has `ignored`, and that is not harmless.
+fn needed_field<'a, C: RaftGroup>(
+    sender: &dyn Sender<C>,
+    ignored: &'a IgnoredInBatch,
+    saved: &[Bytes],
+) -> Option<&'a str> {
+    ignored.0.iter().find_map(|(position, fields)| match saved.get(*position) {
+        Some(entry) => sender.needed_field(fields, entry),
+        None => Some(fields.name()),
+    })
 }
 
 /// Wraps `status` as `Unreachable`, the only error after which openraft waits before it retries.

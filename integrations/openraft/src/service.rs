@@ -20,8 +20,8 @@ use openraft::{RaftState, Snapshot};
 use crate::group::RaftGroup;
 use crate::member::{Machine, Member};
 use crate::methods::{
-    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, CborBytes, Install, MayStand,
-    PreVote, Transfer, Vote,
+    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Appended, CborBytes, Install,
+    MayStand, PreVote, Transfer, Vote,
 };
 use crate::transfer::{Chunks, SnapshotData};
 use crate::verbatim;
@@ -166,10 +166,10 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<AppendLarge<C>> for Member<C, M>
 
 /// The log of a plain member may be of any kind, so it gets only the decoded entries.
 impl<C: RaftGroup, M: Machine<C>> Handler<AppendVerbatim<C>> for Member<C, M> {
-    async fn handle(&self, cx: &Context, body: Received<Raw>) -> AppendReply<C> {
+    async fn handle(&self, cx: &Context, body: Received<Raw>) -> Result<Cbor<Appended<C>>, Status> {
         let (request, _) = verbatim::unpack::<C>(&body, CborCodec::decode).map_err(failed)?;
         admit(cx)?;
-        self.append(request).await.map(Cbor::new)
+        self.append(request).await.map(Appended::Answer).map(Cbor::new)
     }
 }
 
@@ -182,7 +182,7 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<AppendVerbatimLarge<C>> for Memb
         _: Cbor<()>,
         incoming: Incoming<Raw>,
         _: Outgoing<Never>,
-    ) -> AppendReply<C> {
+    ) -> Result<Cbor<Appended<C>>, Status> {
         let body = collect::<C>(cx, incoming).await?;
         Handler::<AppendVerbatim<C>>::handle(self, cx, body).await
     }

@@ -40,7 +40,7 @@ pub(crate) fn pack<C: RaftGroup>(
 /// decode.
 pub(crate) fn unpack<C: RaftGroup>(
     mut body: &[u8],
-    decode: impl Fn(Bytes) -> Result<C::Entry, CodecError>,
+    mut decode: impl FnMut(Bytes) -> Result<C::Entry, CodecError>,
 ) -> Result<(AppendEntriesRequest<C>, Vec<Bytes>), CodecError> {
     let (vote, prev_log_id, last, leader_commit): Head<C> =
         CborCodec::decode(take_part(&mut body)?)?;

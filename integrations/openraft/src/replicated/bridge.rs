@@ -239,7 +239,17 @@ impl<S: StateMachine> RaftSnapshotBuilder<Types<S>> for SnapshotBuilder<S> {
     type SnapshotData = Bytes;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types<S>, Bytes>> {
-        let data = self.encode().await?;
+        let data = match (self.encode().await, &self.replica) {
+            (Err(why), Some(replica)) if why.kind() == io::ErrorKind::InvalidData => {
+                replica.metrics.snapshots_failed.add(1);
+                let index = self.meta.last_log_id.index().unwrap_or(0);
+                replica.snapshots.failed(replica.name, index, &why);
+
+                // An error would end openraft. It ignores a snapshot that covers no new entry.
+                return Ok(Snapshot { meta: Default::default(), snapshot: Bytes::new() });
+            }
+            (encoded, _) => encoded?,
+        };
         save(&self.log, self.replica.as_deref(), &self.meta, data.clone()).await?;
         Ok(Snapshot { meta: self.meta.clone(), snapshot: data })
     }

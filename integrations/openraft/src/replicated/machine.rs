@@ -15,19 +15,21 @@ use serde::de::DeserializeOwned;
 /// replica](crate::Replicated::stopped), and in `apply` it does so again at each start, until the
 /// program is corrected.
 ///
-/// A snapshot that CBOR cannot carry stops the replica too. Examples are a snapshot that is nested
-/// over 256 deep, and one with a large `u128` inside a tagged enum or a flattened struct.
+/// CBOR cannot carry a snapshot that is nested too deeply, such as a tree of 130 levels, or one
+/// with a large `u128` inside a tagged enum or a flattened struct. The replica then keeps its log,
+/// and tries again when the next snapshot is due. Until one encodes, the log grows, and backups and
+/// recoveries fail.
 ///
 /// All five types travel as CBOR, and commands and snapshots are saved that way. A later version of
 /// your program must still decode them, and must apply a saved command as before. Upgrade all
-/// replicas before you write a new kind of command. An old leader refuses such a command. An
-/// upgraded leader accepts it, but old followers stop there until you upgrade them. If they are the
-/// majority, all writes fail meanwhile.
+/// replicas before you use a new variant or field of a command or query. An old leader refuses it.
+/// An upgraded leader accepts a command, but old followers stop there until you upgrade them. If
+/// they are the majority, all writes fail meanwhile.
 ///
-/// A replica of an older program ignores a new field of a command or query, unless the type has
-/// `#[serde(deny_unknown_fields)]`. If the field is not empty, zero or false, the replica warns,
-/// and counts it in `chinwag_raft_ignored_fields_total`. An old leader drops the field for good. An
-/// old follower applies it after its upgrade, unless it has taken a snapshot meanwhile.
+/// An unknown field is accepted if it is `None`, or if its sender's own type reads the same value
+/// without it. So a new field may travel with its default, at the cost of a second round trip. A
+/// replica does not check its own log or a snapshot. To keep an old program from replaying a newer
+/// log after a rollback, mark the types with `#[serde(deny_unknown_fields)]`.
 ///
 /// Mark a `Vec<u8>` with `#[serde(with = "serde_bytes")]`. Otherwise serde handles it byte by byte,
 /// which is several times slower.

@@ -152,7 +152,8 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 ///
 /// The metrics `chinwag_raft_group_*` describe each running replica, with the labels `group` and
 /// `shard`. The other `chinwag_raft_*` metrics are sums for the node. Alert on
-/// `replicas_leaderless`, `replicas_differing`, `entries_behind` and `failures_total`.
+/// `replicas_leaderless`, `replicas_differing`, `entries_behind`, `failures_total` and
+/// `snapshots_failed_total`.
 ///
 /// A replica whose snapshot differs from the leader's logs an error and keeps running. The
 /// difference can be harmless: a snapshot may hold local data, or a field that only some replicas
@@ -270,8 +271,9 @@ impl<S: StateMachine> Replicated<S> {
     /// future. A write for which a busy leader has found no time fails as `Overloaded`.
     ///
     /// The loss of a leader fails the writes that are under way. [`Sessions`] repeats them safely.
+    /// On a node that leaves, requests fail once most voters have left.
     pub async fn write(&self, command: S::Command) -> Result<S::Output, Status> {
-        self.router.ask::<Write<S>, _>(&Cbor::new(command), self.timeout).await
+        self.router.ask::<Write<S>, _, _>(&Cbor::new(command), self.timeout).await
     }
 
     /// Answers `query` from a state that has every write which ended before this call. It writes
@@ -280,12 +282,14 @@ impl<S: StateMachine> Replicated<S> {
     /// # Errors
     /// No leader with a majority has answered in time, or the query has failed there.
     pub async fn read(&self, query: S::Query) -> Result<S::Answer, Status> {
-        self.router.ask::<Read<S>, _>(&Cbor::new(query), self.timeout).await
+        self.router.ask::<Read<S>, _, _>(&Cbor::new(query), self.timeout).await
     }
 
-    /// Makes exactly these nodes the voters, while writes go on. Start the replicas of new voters
-    /// first. They copy the state before they count, so allow a [timeout](Self::timeout) for that,
-    /// or repeat the call. The copy goes on between calls, and then stays current for a minute.
+    /// Makes exactly these nodes the voters, at most 64, while writes go on.
+    ///
+    /// Start the replicas of new voters first. They copy the state before they count, so allow a
+    /// [timeout](Self::timeout) for that, or repeat the call. The copy goes on between calls, and
+    /// then stays current for a minute.
     ///
     /// # Errors
     /// The voters are unchanged unless [`Status::may_have_run`]. Then the change can be half done,

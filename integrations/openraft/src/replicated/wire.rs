@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 use std::time::Duration;
 
+use chinwag::__private::IgnoredFields;
 use chinwag::messages::{Cbor, Method};
 use openraft::impls::leader_id_adv::LeaderId;
 use serde::{Deserialize, Serialize};
 
 use super::state::AnyMachine;
 use crate::StateMachine;
+use crate::methods::CborBytes;
 
 /// Node ids.
 pub(crate) type Ids = BTreeSet<u64>;
@@ -22,6 +24,8 @@ pub(crate) enum Outcome<T> {
     NotNow(String),
     /// The request was not run, for this reason. Repeating it would not help.
     Refused(String),
+    /// The request was not run, because the replica ignores fields: see [`crate::harmless`].
+    Ignores(IgnoredFields),
 }
 
 impl<T> Outcome<T> {
@@ -30,6 +34,7 @@ impl<T> Outcome<T> {
             Self::Done(value) => Outcome::Done(map(value)),
             Self::NotNow(why) => Outcome::NotNow(why),
             Self::Refused(why) => Outcome::Refused(why),
+            Self::Ignores(fields) => Outcome::Ignores(fields),
         }
     }
 }
@@ -61,6 +66,16 @@ methods! {
     AddLearner "add learner" if true: () => Outcome<()>;
     Describe "report" if true: () => Outcome<Report>;
     Probe "probe" if true: () => ProbeAnswer;
+}
+
+/// The method `K`, with a request that is encoded already.
+pub(crate) struct Verbatim<K>(PhantomData<K>);
+
+impl<K: Method> Method for Verbatim<K> {
+    type Request = CborBytes;
+    type Reply = K::Reply;
+    const NAME: &'static str = K::NAME;
+    const IDEMPOTENT: bool = K::IDEMPOTENT;
 }
 
 /// The kinds of requests to a leader, which wait in different places.

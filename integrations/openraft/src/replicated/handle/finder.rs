@@ -43,6 +43,8 @@ pub(crate) struct Finder {
     pub(crate) founders: Arc<Founders>,
     /// The id of the local replica's group, once it is saved. It outlives the replica.
     group: Arc<OnceCell<u64>>,
+    /// Set when the local replica leaves, and most voters have left.
+    abandoned: Arc<SetOnce<()>>,
     known: Mutex<Known>,
     running: Mutex<Weak<Search>>,
 }
@@ -102,6 +104,7 @@ impl Finder {
     pub(crate) fn new(peers: Arc<Peers>, named: Ids, local: Weak<Replica>) -> Self {
         let shared = local.upgrade().map(|replica| replica.shared.clone());
         let founders = shared.as_ref().map(|shared| shared.founders.clone()).unwrap_or_default();
+        let abandoned = shared.as_ref().map(|shared| shared.abandoned.clone()).unwrap_or_default();
         let group = shared.map(|shared| shared.identity.saved.clone()).unwrap_or_default();
         Self {
             peers,
@@ -109,6 +112,7 @@ impl Finder {
             local,
             founders,
             group,
+            abandoned,
             known: Mutex::default(),
             running: Mutex::default(),
         }
@@ -119,8 +123,21 @@ impl Finder {
         self.local.upgrade()
     }
 
-    /// Waits until the leader is known. Returns `None` if this node has ended.
+    /// Returns whether this node leaves, and most voters have left.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.abandoned.initialized()
+    }
+
+    /// Waits until the leader is known. Returns `None` if this node has ended or is abandoned.
     pub(crate) async fn leader(self: &Arc<Self>) -> Option<Found> {
+        let abandoned = async {
+            self.abandoned.wait().await;
+            None
+        };
+        if self.is_abandoned() { None } else { or(self.find(), abandoned).await }
+    }
+
+    async fn find(self: &Arc<Self>) -> Option<Found> {
         if let Some(leader) = self.trusted() {
             return Some(Found { leader, is_foreign: false });
         }

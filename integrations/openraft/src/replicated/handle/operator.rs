@@ -33,6 +33,10 @@ impl Part for Operator {
             status.missing.insert(id);
         }
 
+        if shared.snapshots.is_failing() {
+            status.warnings.push(("the snapshot does not encode on".into(), vec![id]));
+        }
+
         let Some(member) = replica.member.get() else { return Some(status) };
         let metrics = member.raft.metrics().borrow_watched().clone();
         if let Some(voters_entry) = metrics.membership_config.log_id() {

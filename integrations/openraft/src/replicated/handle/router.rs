@@ -8,26 +8,31 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use chinwag::messages::{Cbor, Method};
+use chinwag::__private::IgnoredFields;
+use chinwag::codec::{CborCodec, CodecError};
+use chinwag::messages::{Cbor, Codec, Method};
 use chinwag::protocol::time::Instant;
-use chinwag::{Code, Status};
+use chinwag::{Bytes, Code, Status};
 use futures_lite::future::or;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
 use super::finder::{Finder, Found, ROUND_TIME, Reasons, pause_after};
-use crate::lock;
 use crate::network::BoxFuture;
 use crate::replicated::gate::{Gate, Limit};
 use crate::replicated::name::GroupName;
 use crate::replicated::once::Slots;
 use crate::replicated::peers::{Peers, ended};
-use crate::replicated::replica::Replica;
+use crate::replicated::replica::{Replica, check_voter_count};
 use crate::replicated::state::AnyValue;
-use crate::replicated::wire::{Describe, Ids, Kind, OVERLOADED, Outcome, Report, SetVoters};
+use crate::replicated::state::shell::NeededField;
+use crate::replicated::wire::{
+    Describe, Ids, Kind, OVERLOADED, Outcome, Report, SetVoters, Verbatim,
+};
 use crate::service::owned;
 use crate::shards::Callee;
+use crate::{harmless, lock};
 
 /// The time that a replaced leader gets to answer the requests that it has accepted.
 const GRACE_TIME: Duration = Duration::from_millis(250);
@@ -82,7 +87,17 @@ pub(crate) struct Router {
 struct Request<'a> {
     kind: Kind,
     is_idempotent: bool,
-    send: &'a (dyn Fn(Callee) -> Attempt<'a> + Sync),
+    /// Sends the request, or these bytes in its place.
+    send: &'a (dyn Fn(Callee, Option<Bytes>) -> Attempt<'a> + Sync),
+    encode: &'a (dyn Fn() -> Result<Vec<u8>, CodecError> + Sync),
+    needed_field: NeededField,
+}
+
+/// The form in which a call carries its request.
+enum Form {
+    Value,
+    /// These very bytes, with the checksum of their fields that are harmless.
+    Bytes(Bytes, Option<u64>),
 }
 
 /// One call of a request, to the node that seems to lead.
@@ -112,36 +127,47 @@ impl Router {
 
     /// Sends `request` to the leader and returns the answer, retrying until `timeout`. A request
     /// that is not idempotent is retried only if it has certainly not run.
-    pub(crate) async fn ask<K, T>(
+    pub(crate) async fn ask<K, Q, T>(
         &self,
-        request: &K::Request,
+        request: &Cbor<Q>,
         timeout: Duration,
     ) -> Result<T, Status>
     where
-        K: Method<Reply = Cbor<Outcome<T>>>,
+        K: Method<Request = Cbor<Q>, Reply = Cbor<Outcome<T>>>,
+        Q: Serialize + DeserializeOwned + Send + Sync + 'static,
         T: Serialize + DeserializeOwned + Send + Sync + 'static,
     {
-        self.ask_since::<K, T>(request, self.now(), timeout).await
+        self.ask_since::<K, Q, T>(request, self.now(), timeout).await
     }
 
     /// [`Router::ask`] as one step of an operation whose `timeout` runs from `began`.
-    pub(crate) async fn ask_since<K, T>(
+    pub(crate) async fn ask_since<K, Q, T>(
         &self,
-        request: &K::Request,
+        request: &Cbor<Q>,
         began: Instant,
         timeout: Duration,
     ) -> Result<T, Status>
     where
-        K: Method<Reply = Cbor<Outcome<T>>>,
+        K: Method<Request = Cbor<Q>, Reply = Cbor<Outcome<T>>>,
+        Q: Serialize + DeserializeOwned + Send + Sync + 'static,
         T: Serialize + DeserializeOwned + Send + Sync + 'static,
     {
-        let send = |leader: Callee| -> Attempt<'_> {
+        let send = |leader: Callee, bytes: Option<Bytes>| -> Attempt<'_> {
             Box::pin(async move {
-                let reply = leader.call_method::<K>(request).await?;
+                let reply = match bytes {
+                    Some(bytes) => leader.call_method::<Verbatim<K>>(&bytes.into()).await?,
+                    None => leader.call_method::<K>(request).await?,
+                };
                 Ok(owned(reply).map(AnyValue::new))
             })
         };
-        let request = Request { kind: Kind::of::<K>(), is_idempotent: K::IDEMPOTENT, send: &send };
+        let request = Request {
+            kind: Kind::of::<K>(),
+            is_idempotent: K::IDEMPOTENT,
+            send: &send,
+            encode: &|| CborCodec::encode(&**request),
+            needed_field: IgnoredFields::needed_by::<Q>,
+        };
         Ok(self.route_boxed(request, began, timeout).await?.downcast())
     }
 
@@ -151,12 +177,16 @@ impl Router {
         voters: Ids,
         timeout: Duration,
     ) -> BoxFuture<'_, Result<(), Status>> {
-        Box::pin(async move { self.ask::<SetVoters, _>(&Cbor::new(voters), timeout).await })
+        Box::pin(async move {
+            self.peers.runtime.cooperate().await;
+            check_voter_count(&voters).map_err(|why| Status::never_ran(Code::AppError, why))?;
+            self.ask::<SetVoters, _, _>(&Cbor::new(voters), timeout).await
+        })
     }
 
     #[inline(never)]
     pub(crate) fn report(&self, timeout: Duration) -> BoxFuture<'_, Result<Report, Status>> {
-        Box::pin(async move { self.ask::<Describe, _>(&Cbor::new(()), timeout).await })
+        Box::pin(async move { self.ask::<Describe, _, _>(&Cbor::new(()), timeout).await })
     }
 
     #[inline(never)]
@@ -199,6 +229,7 @@ impl Router {
             let Found { leader, is_foreign } = match found {
                 Ok(Some(found)) if self.now() < deadline => found,
                 _ if self.peers.runtime.has_ended() => break ended(),
+                _ if self.finder.is_abandoned() => break abandoned(self.name()),
                 _ => break self.timed_out(began, timeout, &mut refusals),
             };
             // This leader's group has had none of the handle's founders, so its state is not the
@@ -225,6 +256,7 @@ impl Router {
                     break Status::never_ran(Code::Overloaded, why);
                 }
                 Ok(Outcome::NotNow(why)) => why,
+                Ok(Outcome::Ignores(_)) => "its program has changed".into(),
                 Err(status) if !is_passing(status.code) => break explained(status, leader),
                 // A leader that answers other requests is only busy, so no search is needed.
                 Err(status) if self.is_busy(leader, &status, began) => {
@@ -271,28 +303,63 @@ impl Router {
         }
     }
 
-    /// Calls `leader` once.
-    ///
-    /// Writes that wait at the leader can use all of a connection's short calls. So a read travels
-    /// as a long call, and is cancelled at its deadline. As urgent calls, slow reads would use up
-    /// the room of heartbeats and leases.
+    /// Sends `request` to `leader`, and again if the leader ignores only harmless fields.
     async fn attempt(
         &self,
         request: &Request<'_>,
         leader: u64,
         deadline: Instant,
     ) -> Result<Outcome<AnyValue>, Status> {
-        let client = self.peers.client(leader)?;
+        let call = |form| self.call(request, form, leader, deadline);
+        let mut ignored = match call(Form::Value).await? {
+            Outcome::Ignores(ignored) => ignored,
+            outcome => return Ok(outcome),
+        };
+
+        let unsent = |why: CodecError| Status::unsent(Code::Internal, why.to_string());
+        let bytes = Bytes::from((request.encode)().map_err(unsent)?);
+        // A type that serializes a new `HashSet` gives other bytes each time.
+        if !ignored.are_in(&bytes) {
+            ignored = match call(Form::Bytes(bytes.clone(), None)).await? {
+                Outcome::Ignores(ignored) => ignored,
+                outcome => return Ok(outcome),
+            };
+        }
+
+        if let Some(field) = (request.needed_field)(&ignored, &bytes) {
+            return Err(Status::never_ran(Code::SchemaMismatch, harmless::refusal(leader, field)));
+        }
+        call(Form::Bytes(bytes, Some(ignored.checksum()))).await
+    }
+
+    /// Calls `leader` once.
+    ///
+    /// Writes that wait at the leader can use all of a connection's short calls. So a read travels
+    /// as a long call, and is cancelled at its deadline. As urgent calls, slow reads would use up
+    /// the room of heartbeats and leases.
+    async fn call(
+        &self,
+        request: &Request<'_>,
+        form: Form,
+        leader: u64,
+        deadline: Instant,
+    ) -> Result<Outcome<AnyValue>, Status> {
+        let (bytes, checksum) = match form {
+            Form::Value => (None, None),
+            Form::Bytes(bytes, checksum) => (Some(bytes), checksum),
+        };
+        let (key, value) = harmless::header(checksum);
+        let client = self.peers.client(leader)?.header(key, &value)?;
         let remaining = deadline.since(self.now());
 
         if matches!(request.kind, Kind::Read | Kind::Report)
             && let Ok(_permit) = self.passing_reads.try_acquire()
         {
-            let call = (request.send)(client.timeout(remaining.max(LONG_TIMEOUT)));
+            let call = (request.send)(client.timeout(remaining.max(LONG_TIMEOUT)), bytes);
             let late = |_| Status::new(Code::DeadlineExceeded, "it has not answered").having_run();
             return self.peers.runtime.timeout_at(deadline, call).await.map_err(late)?;
         }
-        (request.send)(client.timeout(remaining)).await
+        (request.send)(client.timeout(remaining), bytes).await
     }
 
     /// Returns whether a call has run out of time or room while `leader` has answered others.
@@ -393,6 +460,11 @@ fn explained(mut status: Status, leader: u64) -> Status {
         _ => {}
     }
     status
+}
+
+fn abandoned(group: GroupName) -> Status {
+    let why = format!("this node leaves, and most voters of {group:?} have left");
+    Status::never_ran(Code::Unavailable, why)
 }
 
 fn overloaded(leader: u64, waited: Duration) -> Status {

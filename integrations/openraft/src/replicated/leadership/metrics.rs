@@ -17,7 +17,7 @@ pub(crate) struct Metrics {
     pub(crate) leader_changes: Counter,
     pub(crate) snapshots: Counter,
     pub(crate) failures: Counter,
-    pub(crate) ignored_fields: Counter,
+    pub(crate) snapshots_failed: Counter,
     /// In the order of [`Sample::values`].
     gauges: [Gauge; 5],
 }
@@ -56,9 +56,9 @@ impl Metrics {
                 "chinwag_raft_failures_total",
                 "Raft replicas on this node that have ended with an error.",
             )?,
-            ignored_fields: node.counter(
-                "chinwag_raft_ignored_fields_total",
-                "Commands and queries with a field that a Raft replica on this node has ignored.",
+            snapshots_failed: node.counter(
+                "chinwag_raft_snapshots_failed_total",
+                "Snapshots of Raft replicas on this node that did not encode.",
             )?,
             gauges: [
                 node.gauge("chinwag_raft_replicas", "Raft replicas that run on this node.")?,

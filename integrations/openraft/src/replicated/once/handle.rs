@@ -243,7 +243,7 @@ impl<S: StateMachine> Sessions<S> {
         let mut may_have_run = false;
 
         loop {
-            let attempt = router.ask_since::<Write<Once<S>>, _>(request, began, *timeout);
+            let attempt = router.ask_since::<Write<Once<S>>, _, _>(request, began, *timeout);
             let failure = match attempt.await {
                 // The group may have applied an earlier attempt before it forgot the session.
                 Ok(SessionReply::UnknownSession) if may_have_run => return Err(unknown(FORGOTTEN)),

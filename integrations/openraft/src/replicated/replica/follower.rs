@@ -16,10 +16,11 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::VoteOf;
 
+use super::ignored_fields::refuse_entries;
 use super::service::{RaftMember, Replica};
 use crate::methods::{
-    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, CborBytes, Install, MayStand,
-    PreVote, Transfer, Vote,
+    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Appended, CborBytes, Install,
+    MayStand, PreVote, Transfer, Vote,
 };
 use crate::network::FOLLOWS;
 use crate::replicated::history::Claim;
@@ -30,6 +31,7 @@ use crate::transfer::Chunks;
 use crate::{RaftGroup, verbatim};
 
 type AppendReply = Result<Cbor<AppendEntriesResponse<AnyTypes>>, Status>;
+type VerbatimReply = Result<Cbor<Appended<AnyTypes>>, Status>;
 
 impl Replica {
     /// Appends the entries of `request`. The log saves them as `originals`, if there are any.
@@ -38,14 +40,14 @@ impl Replica {
         cx: &Context,
         request: AppendEntriesRequest<AnyTypes>,
         originals: Vec<Bytes>,
-    ) -> AppendReply {
+    ) -> Result<AppendEntriesResponse<AnyTypes>, Status> {
         let member = self.member()?;
         let runtime = member.node.runtime();
         if let Some(prev) = request.prev_log_id
             && !self.await_overtaken(cx, prev.index).await?
         {
             // openraft would take the old call for a sign of the leader, and delay an election.
-            return Ok(Cbor::new(AppendEntriesResponse::Conflict));
+            return Ok(AppendEntriesResponse::Conflict);
         }
 
         let vote = request.vote;
@@ -62,7 +64,7 @@ impl Replica {
             }
             self.shared.snapshots.compare(cx, self.shared.name);
         }
-        Ok(Cbor::new(reply))
+        Ok(reply)
     }
 
     /// Passes `request` to openraft. The log can use the `originals` until openraft has answered.
@@ -108,10 +110,22 @@ impl Replica {
         Ok(runtime.timeout(self.shared.timing.silence_max, appended).await.is_ok())
     }
 
-    async fn append_verbatim(&self, cx: &Context, body: &[u8]) -> AppendReply {
-        let decode = |bytes| (self.shared.shell.receive_entry)(&bytes, &self.shared.ignored_fields);
+    async fn append_verbatim(&self, cx: &Context, body: &[u8]) -> VerbatimReply {
+        let mut found = Vec::new();
+        let decode = |bytes| {
+            let (entry, ignored) = (self.shared.shell.receive_entry)(&bytes)?;
+            found.push(ignored);
+            Ok(entry)
+        };
         let (request, originals) = verbatim::unpack::<AnyTypes>(body, decode).map_err(failed)?;
-        self.append(cx, request, originals).await
+
+        self.member()?;
+        let refusal = refuse_entries(&self.shared, cx, &request.entries, &originals, found);
+        let reply = match refusal.await? {
+            Some(ignored) => Appended::Ignores(ignored),
+            None => Appended::Answer(self.append(cx, request, originals).await?),
+        };
+        Ok(Cbor::new(reply))
     }
 
     /// Reads a whole stream into memory, and shows its progress to the leader's probes.
@@ -201,7 +215,7 @@ impl Replica {
 impl Handler<Append<AnyTypes>> for Replica {
     async fn handle(&self, cx: &Context, body: CborBytes) -> AppendReply {
         let request = self.shared.shell.decode_append(body.into_inner()).map_err(undecodable)?;
-        self.append(cx, request, Vec::new()).await
+        self.append(cx, request, Vec::new()).await.map(Cbor::new)
     }
 }
 
@@ -218,12 +232,12 @@ impl StreamHandler<AppendLarge<AnyTypes>> for Replica {
         self.member()?;
         let bytes = self.collect(cx, incoming).await?;
         let request = self.shared.shell.decode_append(bytes).map_err(failed)?;
-        self.append(cx, request, Vec::new()).await
+        self.append(cx, request, Vec::new()).await.map(Cbor::new)
     }
 }
 
 impl Handler<AppendVerbatim<AnyTypes>> for Replica {
-    async fn handle(&self, cx: &Context, body: Received<Raw>) -> AppendReply {
+    async fn handle(&self, cx: &Context, body: Received<Raw>) -> VerbatimReply {
         self.append_verbatim(cx, &body).await
     }
 }
@@ -237,7 +251,7 @@ impl StreamHandler<AppendVerbatimLarge<AnyTypes>> for Replica {
         _: Cbor<()>,
         incoming: Incoming<Raw>,
         _: Outgoing<Never>,
-    ) -> AppendReply {
+    ) -> VerbatimReply {
         self.member()?;
         let bytes = self.collect(cx, incoming).await?;
         self.append_verbatim(cx, &bytes).await

@@ -1,70 +1,136 @@
-//! [`IgnoredFields`]: reports commands and queries with a field that this program does not know.
-//!
-//! They are not refused, because a program may add a field that older replicas can do without.
+//! Refuses commands, queries and entries with a field that this program ignores, unless their
+//! sender has found the field [harmless](crate::harmless).
 
 use std::sync::Mutex;
 use std::time::Duration;
 
-use chinwag::NodeRuntime;
-use chinwag::monitoring::Counter;
+use chinwag::__private::IgnoredFields;
 use chinwag::protocol::time::Instant;
+use chinwag::{Bytes, Code, Context, Status};
+use openraft::type_config::alias::EntryOf;
 
-use crate::lock;
+use super::shared::Shared;
+use crate::methods::IgnoredInBatch;
+use crate::network::FOLLOWS;
 use crate::replicated::TARGET;
 use crate::replicated::name::GroupName;
+use crate::replicated::state::AnyTypes;
+use crate::replicated::wire::Outcome;
+use crate::service::failed;
+use crate::{harmless, lock};
 
 /// The least time between two warnings of one replica.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
-/// The kind of value that has an unknown field.
-#[derive(Clone, Copy)]
-pub(crate) enum Carrier {
-    Command,
-    Query,
+/// The position of a call's sender on the fields that this replica ignores.
+enum Consent {
+    /// It has found them harmless.
+    Given,
+    /// It checks them if it is told their places.
+    Possible,
+    /// It cannot check them.
+    Impossible,
 }
 
-/// The reporter of one replica.
-pub(crate) struct IgnoredFields {
-    name: GroupName,
-    runtime: NodeRuntime,
-    count: Counter,
-    warned_at: Mutex<Option<Instant>>,
+impl Consent {
+    fn of(cx: &Context, checksum: u64) -> Self {
+        match cx.headers().get(harmless::KEY) {
+            Some(value) if *value == checksum.to_le_bytes() => Self::Given,
+            Some(_) => Self::Possible,
+            None => Self::Impossible,
+        }
+    }
 }
 
-impl IgnoredFields {
-    pub(crate) fn new(name: GroupName, runtime: NodeRuntime, count: Counter) -> Self {
-        Self { name, runtime, count, warned_at: Mutex::default() }
+/// Returns the answer to a command or query with `ignored` fields, or `None` if it may run.
+pub(crate) fn refuse_request<T>(cx: &Context, ignored: IgnoredFields) -> Option<Outcome<T>> {
+    match Consent::of(cx, ignored.checksum()) {
+        Consent::Given => None,
+        Consent::Possible => Some(Outcome::Ignores(ignored)),
+        Consent::Impossible => {
+            Some(Outcome::Refused(harmless::refusal(cx.runtime().id().get(), ignored.name())))
+        }
+    }
+}
+
+/// Returns the fields for which a follower refuses `entries`, or `None` if it may append them.
+/// `found` has the ignored fields of each entry, and `sent` its bytes.
+pub(super) async fn refuse_entries(
+    shared: &Shared,
+    cx: &Context,
+    entries: &[EntryOf<AnyTypes>],
+    sent: &[Bytes],
+    found: Vec<Option<IgnoredFields>>,
+) -> Result<Option<IgnoredInBatch>, Status> {
+    let mut ignored = IgnoredInBatch::default();
+    for (position, fields) in found.into_iter().enumerate() {
+        if let Some(fields) = fields
+            && !is_in_log(shared, entries[position].log_id.index, &sent[position]).await?
+        {
+            ignored.0.insert(position, fields);
+        }
     }
 
-    /// Counts a value whose `field` this replica ignores, and warns unless it has just done so.
-    pub(crate) fn report(&self, carrier: Carrier, field: &str) {
-        self.count.add(1);
-        if !self.take_warning() {
+    let Some((position, first)) = ignored.0.first_key_value() else { return Ok(None) };
+    let index = entries[*position].log_id.index;
+    match Consent::of(cx, ignored.checksum()) {
+        Consent::Given => Ok(None),
+        Consent::Possible => {
+            shared.refusals.record(shared.name, cx, index, first.name());
+            Ok(Some(ignored))
+        }
+        Consent::Impossible => {
+            shared.refusals.record(shared.name, cx, index, first.name());
+            let why = harmless::refusal(cx.runtime().id().get(), first.name());
+            Err(Status::new(Code::SchemaMismatch, why))
+        }
+    }
+}
+
+/// Returns whether the replica has the entry at `index` already. A new leader sends some entries
+/// again, and the replica may have taken them with a later version of its program.
+async fn is_in_log(shared: &Shared, index: u64, sent: &Bytes) -> Result<bool, Status> {
+    if shared.committed().is_some_and(|committed| index <= committed.index) {
+        return Ok(true);
+    }
+    let saved = shared.log.saved_entries(index..index + 1).await.map_err(failed)?;
+    Ok(saved.first() == Some(sent))
+}
+
+/// The entries that one follower has refused, for its warnings.
+#[derive(Default)]
+pub(crate) struct Refusals(Mutex<Latest>);
+
+#[derive(Default)]
+struct Latest {
+    index: Option<u64>,
+    warned_at: Option<Instant>,
+}
+
+impl Refusals {
+    /// Records that the entry at `index` was refused for `field`. Warns when that happens again,
+    /// because an entry with harmless fields is refused only once.
+    fn record(&self, name: GroupName, cx: &Context, index: u64, field: &str) {
+        // The replica stops at the first batch in flight, if at any.
+        if cx.headers().get(FOLLOWS).is_some() {
             return;
         }
 
-        let GroupName { machine: group, shard } = self.name;
-        let local = self.runtime.id();
-        let field = field.escape_debug();
-        let (kind, effect) = match carrier {
-            Carrier::Command => ("command", "its state can differ from an upgraded replica's"),
-            Carrier::Query => ("query", "its answer can be wrong"),
-        };
-        tracing::warn!(
-            target: TARGET, %local, group, shard,
-            "the replica ignores the field `{field}` of a {kind}, so {effect}: upgrade all \
-             replicas before you use a new field"
-        );
-    }
-
-    /// Returns whether a warning is due, and if so, records it.
-    fn take_warning(&self) -> bool {
-        let now = self.runtime.now().mono;
-        let mut warned_at = lock(&self.warned_at);
-        let is_due = warned_at.is_none_or(|at| now.since(at) >= WARN_EVERY);
-        if is_due {
-            *warned_at = Some(now);
+        let now = cx.runtime().now().mono;
+        let mut latest = lock(&self.0);
+        let is_repeated = latest.index.replace(index) == Some(index);
+        if !is_repeated || latest.warned_at.is_some_and(|at| now.since(at) < WARN_EVERY) {
+            return;
         }
-        is_due
+        latest.warned_at = Some(now);
+        drop(latest);
+
+        let GroupName { machine: group, shard } = name;
+        let local = cx.runtime().id();
+        let field = field.escape_debug();
+        tracing::warn!(
+            target: TARGET, %local, group, shard, index,
+            "the replica stops at a command with the unknown field `{field}`: upgrade its program"
+        );
     }
 }

@@ -24,6 +24,10 @@ use crate::replicated::peers::Peers;
 use crate::replicated::state::{AnyTypes, AnyValue};
 use crate::replicated::wire::{Ids, LogId, Outcome, Report};
 
+/// The most voters of a group. The leader starts to call each new one, even if no node has its id,
+/// and thousands of those would keep it from its heartbeats.
+const VOTERS_MAX: usize = 64;
+
 /// A replica that was the leader when this value was made. It may lose the leadership at any time.
 pub(crate) struct Leader(pub(crate) Arc<RaftMember>);
 
@@ -123,8 +127,8 @@ impl Leader {
         remaining: Option<Duration>,
         turn: Arc<Mutex<()>>,
     ) -> Result<Outcome<()>, Status> {
-        if wanted.is_empty() {
-            return Ok(Outcome::Refused("a group needs at least one voter".into()));
+        if let Err(why) = check_voter_count(&wanted) {
+            return Ok(Outcome::Refused(why));
         }
 
         let runtime = self.0.node.runtime();
@@ -222,6 +226,15 @@ impl Leader {
 
     fn metrics(&self) -> RaftMetrics<AnyTypes> {
         self.0.raft.metrics().borrow_watched().clone()
+    }
+}
+
+/// Returns the reason why a group cannot have so many `voters`, if there is one.
+pub(crate) fn check_voter_count(voters: &Ids) -> Result<(), String> {
+    match voters.len() {
+        0 => Err("a group needs at least one voter".into()),
+        1..=VOTERS_MAX => Ok(()),
+        count => Err(format!("a group has at most {VOTERS_MAX} voters, not {count}")),
     }
 }
 

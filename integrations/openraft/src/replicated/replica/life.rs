@@ -19,6 +19,7 @@ use openraft::type_config::alias::{EntryOf, VoteOf};
 use openraft::{Config, Membership, Vote};
 use tokio::sync::SetOnce;
 
+use super::departures;
 use super::service::{RaftMember, Replica};
 use super::ticks::pause_ticks;
 use crate::log::Mark;
@@ -193,6 +194,7 @@ impl Life {
 
         let end = or(self.until_other_group(&member), self.until_failure(&member, elects_at));
         let guards = or(shared.rivals.search(&member, shared), pause_ticks(&member));
+        let guards = or(guards, departures::watch(&self.replica, &member));
         let endless = or(drive(&self.replica, &member, &mut monitor), guards);
         Err(or(end, async { match endless.await {} }).await)
     }

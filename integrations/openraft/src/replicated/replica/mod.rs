@@ -1,6 +1,7 @@
 //! A replica's side: its [`life`] from start to end, and its [`service`], which answers handles as
 //! a [`leader`] and openraft's calls as a [`follower`].
 
+mod departures;
 mod follower;
 mod ignored_fields;
 mod leader;
@@ -11,8 +12,10 @@ mod shared;
 mod ticks;
 mod write;
 
-pub(super) use self::ignored_fields::{Carrier, IgnoredFields};
-pub(super) use self::leader::{Leader, behind, can_serve, query_state, unheard_for};
+pub(super) use self::ignored_fields::refuse_request;
+pub(super) use self::leader::{
+    Leader, behind, can_serve, check_voter_count, query_state, unheard_for,
+};
 pub(super) use self::life::{Life, Signals};
 pub(super) use self::service::{RaftMember, Replica};
 pub(super) use self::shards::Shards;

@@ -7,10 +7,11 @@ use std::time::Duration;
 use chinwag::messages::Cbor;
 use chinwag::server::{Handler, Methods};
 use chinwag::{Code, Context, Service, Status};
+use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::SetOnce;
 
-use super::leader::Leader;
+use super::leader::{Leader, unknown};
 use super::shards::Shards;
 use super::shared::Shared;
 use super::write::write;
@@ -127,6 +128,9 @@ impl Replica {
         if self.shared.leadership().pause().is_some() {
             return None;
         }
+        if self.shared.abandoned.initialized() {
+            return None;
+        }
         Leader::of(self.member.get()?, self.shared.timing.silence_max)
     }
 
@@ -150,8 +154,12 @@ impl Replica {
     where
         F: Future<Output = Result<Outcome<T>, Status>>,
     {
+        let abandoned = async {
+            self.shared.abandoned.wait().await;
+            Err(unknown("it leaves, and most voters have left"))
+        };
         match self.leader() {
-            Some(leader) => work(leader).await,
+            Some(leader) => or(work(leader), abandoned).await,
             None => Ok(Outcome::NotNow("it is no leader with a majority".into())),
         }
     }

@@ -6,11 +6,12 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
+use chinwag::__private::IgnoredFields;
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, NodeRuntime};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, SetOnce};
 
-use super::ignored_fields::IgnoredFields;
+use super::ignored_fields::Refusals;
 use crate::log::{EntryLog, Mark};
 use crate::network::{Borrowed, BoxFuture, Header, Sender};
 use crate::replicated::gate::{Gate, Limit};
@@ -31,7 +32,9 @@ pub(crate) struct Shared {
     pub(crate) founders: Arc<Founders>,
     pub(crate) snapshots: Snapshots,
     pub(crate) metrics: Metrics,
-    pub(crate) ignored_fields: IgnoredFields,
+    pub(crate) refusals: Refusals,
+    /// Set when the node leaves, and no majority remains: see [`departures`](super::departures).
+    pub(crate) abandoned: Arc<SetOnce<()>>,
     pub(crate) rivals: Rivals,
     /// The queue in which writes wait for room in the backlog.
     pub(crate) gate: Arc<Gate>,
@@ -57,7 +60,6 @@ impl Shared {
         founders: Founders,
     ) -> Self {
         let name = GroupName { machine: shell.names.unnumbered, shard: settings.shard };
-        let ignored_count = metrics.ignored_fields.clone();
         Self {
             shell,
             name,
@@ -67,7 +69,8 @@ impl Shared {
             log,
             snapshots: Snapshots::new(settings.snapshot_every),
             metrics,
-            ignored_fields: IgnoredFields::new(name, runtime.clone(), ignored_count),
+            refusals: Refusals::default(),
+            abandoned: Arc::default(),
             rivals: Rivals::default(),
             gate: Gate::new(runtime, Limit::Measured),
             borrowed: OnceLock::new(),
@@ -147,6 +150,10 @@ impl Sender<AnyTypes> for Shared {
 
     fn saved_entries(&self, indices: Range<u64>) -> BoxFuture<'_, io::Result<Vec<Bytes>>> {
         Box::pin(self.log.saved_entries(indices))
+    }
+
+    fn needed_field<'a>(&self, ignored: &'a IgnoredFields, saved: &[u8]) -> Option<&'a str> {
+        (self.shell.needed_field)(ignored, saved)
     }
 
     fn appended(&self, index: u64) -> BoxFuture<'_, ()> {

@@ -45,7 +45,7 @@ pub(crate) async fn write(
     let leader = || replica.leader().and(Leader::of(&member, silence_max));
     let loses_leadership = async {
         while leader().is_some() {
-            runtime.sleep(CHECK_EVERY).await;
+            let _is_checked = runtime.timeout(CHECK_EVERY, replica.shared.abandoned.wait()).await;
         }
         None
     };

@@ -13,7 +13,7 @@ pub(crate) mod services;
 use std::io;
 use std::sync::Arc;
 
-use chinwag::__private::ignored_field;
+use chinwag::__private::IgnoredFields;
 use chinwag::codec::{CborCodec, CodecError};
 use chinwag::messages::Codec;
 use chinwag::{Bytes, Node};
@@ -24,12 +24,16 @@ use openraft::{Entry, EntryPayload};
 use super::erased::{AnyMachine, AnyTypes, AnyValue};
 use crate::log::{CodecFns, decode, encode};
 use crate::replicated::bridge::{Proposal, Types};
-use crate::replicated::replica::{Carrier, IgnoredFields, Replica};
+use crate::replicated::replica::Replica;
 use crate::shards::ServiceNames;
 use crate::{ReplicaError, StateMachine};
 
 type AnyAppend = AppendEntriesRequest<AnyTypes>;
 type AnyEntry = EntryOf<AnyTypes>;
+type ReceivedEntry = (AnyEntry, Option<IgnoredFields>);
+
+/// [`IgnoredFields::needed_by`] for some type.
+pub(crate) type NeededField = for<'a> fn(&'a IgnoredFields, &[u8]) -> Option<&'a str>;
 
 /// The constants and the functions of one type of state machine.
 pub(crate) struct Shell {
@@ -41,7 +45,9 @@ pub(crate) struct Shell {
     /// See [`decode_commands`].
     decode_commands: fn(Bytes) -> Result<AnyAppend, CodecError>,
     /// See [`receive_entry`].
-    pub(crate) receive_entry: fn(&Bytes, &IgnoredFields) -> Result<AnyEntry, CodecError>,
+    pub(crate) receive_entry: fn(&Bytes) -> Result<ReceivedEntry, CodecError>,
+    /// [`IgnoredFields::needed_by`] the type of the entries.
+    pub(crate) needed_field: NeededField,
     /// See [`check_command`].
     pub(crate) check_command: fn(AnyValue) -> io::Result<(AnyValue, usize)>,
     /// See [`services::add`].
@@ -69,6 +75,7 @@ impl Shell {
                 },
                 decode_commands: decode_commands::<S>,
                 receive_entry: receive_entry::<S>,
+                needed_field: IgnoredFields::needed_by::<EntryOf<Types<S>>>,
                 check_command: check_command::<S>,
                 add_service: services::add::<S>,
                 remove_service: services::remove::<S>,
@@ -91,16 +98,11 @@ fn decode_commands<S: StateMachine>(bytes: Bytes) -> Result<AnyAppend, CodecErro
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-/// Decodes an entry that the leader has sent, and reports a field that this program ignores.
-fn receive_entry<S: StateMachine>(
-    bytes: &Bytes,
-    ignored: &IgnoredFields,
-) -> Result<AnyEntry, CodecError> {
+/// Decodes an entry that the leader has sent, and finds the fields that this program ignores.
+fn receive_entry<S: StateMachine>(bytes: &Bytes) -> Result<ReceivedEntry, CodecError> {
     let entry = CborCodec::decode(bytes.clone())?;
-    if let Some(field) = ignored_field(bytes, &entry) {
-        ignored.report(Carrier::Command, &field);
-    }
-    Ok(erased::<S>(entry))
+    let ignored = IgnoredFields::find(bytes, &entry);
+    Ok((erased::<S>(entry), ignored))
 }
 
 /// Returns `command` and the length of its CBOR, if the followers can decode it. An entry that they

@@ -62,6 +62,8 @@ struct State {
     copied: u64,
     /// The index and the summary of the latest saved snapshot.
     latest: Option<(u64, Summary)>,
+    /// The index of the latest copy that did not encode.
+    failed: Option<u64>,
     /// Whether the last comparison with a leader's snapshot has shown a difference.
     differs: bool,
     /// The index up to which entries must go, even if a follower lacks them.
@@ -71,7 +73,14 @@ struct State {
 impl Snapshots {
     pub(crate) fn new(every: Option<u64>) -> Self {
         let schedule = Schedule::new(every);
-        let state = State { schedule, copied: 0, latest: None, differs: false, overdue: None };
+        let state = State {
+            schedule,
+            copied: 0,
+            latest: None,
+            failed: None,
+            differs: false,
+            overdue: None,
+        };
         Self { state: Mutex::new(state), has_copy: Notify::new(), has_overdue: Notify::new() }
     }
 
@@ -101,6 +110,23 @@ impl Snapshots {
         if state.latest.is_none_or(|(latest, _)| latest < index) {
             state.latest = Some((index, summary));
         }
+    }
+
+    /// Records and logs that the copy at `index` does not encode.
+    pub(crate) fn failed(&self, name: GroupName, index: u64, why: &io::Error) {
+        lock(&self.state).failed = Some(index);
+
+        let GroupName { machine: group, shard } = name;
+        tracing::error!(
+            target: TARGET, group, shard, index,
+            "the replica's snapshot does not encode, so its log grows until one does: {why}"
+        );
+    }
+
+    /// Returns whether a copy has failed to encode since the latest saved snapshot.
+    pub(crate) fn is_failing(&self) -> bool {
+        let state = lock(&self.state);
+        state.failed > state.latest.map(|(index, _)| index)
     }
 
     /// Returns the header that describes the latest snapshot, if there is one.
@@ -181,9 +207,13 @@ impl Snapshots {
             loop {
                 raft.trigger().snapshot().await.map_err(io::Error::other)?;
                 let saved = metrics.wait_until(|metrics| metrics.snapshot.index() >= Some(copied));
-                if runtime.timeout(REQUEST_EVERY, saved).await.is_ok() {
+                let is_saved = runtime.timeout(REQUEST_EVERY, saved).await.is_ok();
+                if is_saved || lock(&self.state).failed >= Some(copied) {
                     break;
                 }
+            }
+            if self.is_failing() {
+                continue;
             }
 
             // Both the number and the bytes of the entries that stay must reach their minimum.

@@ -1,178 +1,170 @@
-//! [`ignored_field`]: finds a field of received CBOR that the receiver's type does not know.
+//! [`IgnoredFields`]: the fields of received CBOR that the receiver's type does not know.
 //!
 //! serde drops such a field without a sign, and inside tagged enums and flattened structs not even
-//! the deserializer can tell. So the decoded value is encoded again, and the *copy* is compared
-//! with the received bytes.
-//!
-//! An *item* is the encoding of one CBOR value, with all that it contains.
+//! the deserializer can tell. So the decoded value is encoded again, and this *copy* shows which
+//! fields are [suspect](suspects). A known field can be missing from the copy too, for example if
+//! it has an alias. So each suspect is checked: a field is ignored only if the type reads the same
+//! value with nonsense in that field.
 
-use std::collections::BTreeMap;
+mod item;
+mod suspects;
 
-use cbor4ii::core::dec::{Decode as _, IgnoredAny, Read as _};
-use cbor4ii::core::utils::SliceReader;
-use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+use chinwag_core::id::{fnv1a, fnv1a_from};
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
-use super::exact::{END, NONE, Style, UNIT};
+use self::item::Item;
+use self::suspects::Field;
+use super::exact::Style;
 use super::{decode, write};
 
-/// The most names that are checked in one value. Each check decodes the whole value.
-const CHECKS_MAX: usize = 8;
-
 /// The item `[{true: true}]`, which stands for a value that no known field accepts.
-const UNFIT: &[u8] = b"\x81\xa1\xf5\xf5";
+const NONSENSE: &[u8] = b"\x81\xa1\xf5\xf5";
 
-const FALSE: u8 = 0xf4;
+/// Decodes bytes as some type, and returns the digest of the copy. Returns `None` if that fails.
+type Reading = fn(&[u8]) -> Option<u64>;
 
-/// Returns the name of a field that `value` has ignored when it was decoded from `received`. A
-/// field that is empty, zero or false does not count.
-pub fn ignored_field<T: Serialize + DeserializeOwned>(
-    received: &[u8],
-    value: &T,
-) -> Option<String> {
-    // A value from the same node was never encoded.
-    if received.is_empty() {
-        return None;
-    }
-
-    let copy = match Style::strip(received) {
-        Some((style, _)) => write::to_vec(value, style).ok()?,
-        None => cbor4ii::serde::to_vec(Vec::new(), value).ok()?,
-    };
-    find_ignored(received, &copy, |bytes| decode::<T>(bytes).is_ok())
+/// The fields of one encoded value that a receiver ignores, and that are not null.
+///
+/// The receiver sends this to the value's sender, whose type alone can tell whether they matter.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct IgnoredFields {
+    /// For each name, the offsets at which its fields begin.
+    offsets: BTreeMap<String, BTreeSet<usize>>,
+    checksum: u64,
 }
 
-/// Returns the name of a field that is in `received` and not in `copy`, and that decodes with any
-/// value. The last check excludes a known field that is encoded under another name, or not at all.
-fn find_ignored(received: &[u8], copy: &[u8], decodes: fn(&[u8]) -> bool) -> Option<String> {
-    let mut missing = BTreeMap::new();
-    collect_missing(Item(received), Item(copy), &mut missing);
-
-    let mut candidates = missing.into_iter().take(CHECKS_MAX);
-    let (name, _) = candidates.find(|(_, value)| decodes(&replace(received, *value, UNFIT)))?;
-    Some(String::from_utf8_lossy(name).into_owned())
-}
-
-/// Adds the fields of `received` that `copy` lacks to `missing`, by name, unless they are blank.
-/// The recursion is bounded, because the decoder has limited the depth of both items.
-fn collect_missing<'a>(
-    received: Item<'a>,
-    copy: Item<'_>,
-    missing: &mut BTreeMap<&'a [u8], Item<'a>>,
-) {
-    if received == copy {
-        return;
+impl IgnoredFields {
+    /// Returns the fields that `value` has ignored when it was decoded from `received`, if any.
+    pub fn find<T: Serialize + DeserializeOwned>(received: &[u8], value: &T) -> Option<Self> {
+        // A value from the same node was never encoded.
+        if received.is_empty() {
+            return None;
+        }
+        Self::find_in(Item(received), Item(&copy_of(value, received)?), reading::<T>)
     }
 
-    let received = received.untagged();
-    let copy = copy.untagged();
-    match (received.kind(), copy.kind()) {
-        (Kind::List, Kind::List) => {
-            for (received, copy) in received.items().zip(copy.items()) {
-                collect_missing(received, copy, missing);
+    fn find_in(received: Item<'_>, copy: Item<'_>, read: Reading) -> Option<Self> {
+        if received == copy {
+            return None;
+        }
+        let digest = copy.digest();
+        if received.digest() == digest {
+            return None;
+        }
+
+        let mut found = Outermost::default();
+        for mut group in suspects::groups(received, copy) {
+            group.retain(|field| !found.covers(field));
+            if !group.is_empty() && read(&with_nonsense(received.0, &group)) == Some(digest) {
+                group.into_iter().for_each(|field| found.insert(field));
             }
         }
-        (Kind::Map, Kind::Map) => {
-            let copied = BTreeMap::from_iter(copy.entries());
-            for (key, value) in received.entries() {
-                if let Some(copy) = copied.get(&key) {
-                    collect_missing(value, *copy, missing);
-                } else if key.kind() == Kind::Text && !value.is_blank() {
-                    missing.insert(key.content(), value);
-                }
-            }
+        if found.0.is_empty() {
+            return None;
         }
-        _ => {}
-    }
-}
 
-/// Returns `whole` with `new` in the place of `old`, which must be a part of it.
-fn replace(whole: &[u8], old: Item<'_>, new: &[u8]) -> Vec<u8> {
-    let start = old.0.as_ptr().addr() - whole.as_ptr().addr();
-    [&whole[..start], new, &whole[start + old.0.len()..]].concat()
-}
-
-/// The major type of an item (RFC 8949, §3.1).
-#[derive(Clone, Copy, PartialEq)]
-enum Kind {
-    Unsigned,
-    Negative,
-    Bytes,
-    Text,
-    List,
-    Map,
-    Tag,
-    /// A float, a boolean, `null` or `undefined`.
-    Simple,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Item<'a>(&'a [u8]);
-
-impl<'a> Item<'a> {
-    fn first_byte(self) -> u8 {
-        self.0.first().copied().unwrap_or(NONE)
-    }
-
-    fn kind(self) -> Kind {
-        match self.first_byte() >> 5 {
-            0 => Kind::Unsigned,
-            1 => Kind::Negative,
-            2 => Kind::Bytes,
-            3 => Kind::Text,
-            4 => Kind::List,
-            5 => Kind::Map,
-            6 => Kind::Tag,
-            _ => Kind::Simple,
+        let mut offsets = BTreeMap::<_, BTreeSet<_>>::new();
+        for Field { name, start, .. } in found.0.into_values() {
+            offsets.entry(String::from_utf8_lossy(name).into_owned()).or_default().insert(start);
         }
+        Some(Self { checksum: checksum(received.0, &offsets), offsets })
     }
 
-    /// Returns the bytes after the head, without the byte that ends an indefinite length.
-    fn content(self) -> &'a [u8] {
-        let range = match self.first_byte() & 0x1f {
-            24 => 2..self.0.len(),
-            25 => 3..self.0.len(),
-            26 => 5..self.0.len(),
-            27 => 9..self.0.len(),
-            31 if self.0.ends_with(&[END]) => 1..self.0.len() - 1,
-            _ => 1..self.0.len(),
+    /// Returns the name of one of the fields.
+    pub fn name(&self) -> &str {
+        self.offsets.keys().next().map_or("", String::as_str)
+    }
+
+    /// Returns a hash of the encoded value and of the places of these fields in it.
+    pub fn checksum(&self) -> u64 {
+        self.checksum
+    }
+
+    /// Returns whether the fields were found in these very bytes.
+    pub fn are_in(&self, sent: &[u8]) -> bool {
+        checksum(sent, &self.offsets) == self.checksum
+    }
+
+    /// Returns the name of a field without which the sender's type `T` reads another value from
+    /// `sent`. Returns `None` if the fields are harmless: they have their defaults, or `T` ignores
+    /// them too.
+    pub fn needed_by<T: Serialize + DeserializeOwned>(&self, sent: &[u8]) -> Option<&str> {
+        self.needed(sent, reading::<T>)
+    }
+
+    fn needed(&self, sent: &[u8], read: Reading) -> Option<&str> {
+        let Some(whole) = read(sent).filter(|_| self.are_in(sent)) else {
+            return Some(self.name());
         };
-        self.0.get(range).unwrap_or_default()
-    }
+        let matter = |offsets: &BTreeSet<usize>| read(&Item(sent).without(offsets)) != Some(whole);
 
-    fn untagged(mut self) -> Self {
-        while self.kind() == Kind::Tag {
-            self = Self(self.content());
+        if !matter(&self.offsets.values().flatten().copied().collect()) {
+            return None;
         }
-        self
+        let needed = self.offsets.iter().find(|(_, offsets)| matter(offsets));
+        Some(needed.map_or(self.name(), |(name, _)| name))
     }
+}
 
-    /// Returns the elements of a list, or the keys and values of a map in turn.
-    fn items(self) -> impl Iterator<Item = Self> {
-        let mut rest = self.content();
-        std::iter::from_fn(move || {
-            let mut reader = SliceReader::new(rest);
-            IgnoredAny::decode(&mut reader).ok()?;
-            let unread_len = reader.fill(rest.len()).ok()?.as_ref().len();
-            rest.split_off(..rest.len() - unread_len).map(Self)
-        })
+/// The [`Reading`] of the type `T`.
+fn reading<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<u64> {
+    let copy = copy_of(&decode::<T>(bytes).ok()?, bytes)?;
+    Some(Item(&copy).digest())
+}
+
+/// Encodes `value` in the same form of CBOR as `received`.
+fn copy_of<T: Serialize>(value: &T, received: &[u8]) -> Option<Vec<u8>> {
+    match Style::strip(received) {
+        Some((style, _)) => write::to_vec(value, style).ok(),
+        None => cbor4ii::serde::to_vec(Vec::new(), value).ok(),
     }
+}
 
-    fn entries(self) -> impl Iterator<Item = (Self, Self)> {
-        let mut items = self.items();
-        std::iter::from_fn(move || items.next().zip(items.next()))
-    }
-
-    /// Returns whether the value is empty, zero or false, or a struct of such values.
-    fn is_blank(self) -> bool {
-        match (self.kind(), self.0) {
-            (Kind::Unsigned | Kind::Negative, number) => number == [0],
-            (Kind::Bytes | Kind::Text | Kind::List, _) => self.content().is_empty(),
-            (Kind::Map, _) => self.entries().all(|(_, value)| value.is_blank()),
-            (Kind::Tag, _) => self.untagged().is_blank(),
-            (Kind::Simple, [simple]) => matches!(*simple, FALSE | NONE | UNIT),
-            (Kind::Simple, float) => float.iter().skip(1).all(|byte| *byte == 0),
+/// Returns `whole` with [`NONSENSE`] as the value of each of the `fields`, which are in order.
+fn with_nonsense(whole: &[u8], fields: &[Field<'_>]) -> Vec<u8> {
+    let mut changed = Vec::with_capacity(whole.len());
+    let mut written = 0;
+    for Field { value, .. } in fields {
+        let is_inside_previous = value.start < written;
+        if !is_inside_previous {
+            changed.extend_from_slice(&whole[written..value.start]);
+            changed.extend_from_slice(NONSENSE);
+            written = value.end;
         }
+    }
+
+    changed.extend_from_slice(&whole[written..]);
+    changed
+}
+
+fn checksum(bytes: &[u8], offsets: &BTreeMap<String, BTreeSet<usize>>) -> u64 {
+    let add = |hash, offset: &usize| fnv1a_from(hash, &(*offset as u64).to_le_bytes());
+    offsets.values().flatten().fold(fnv1a(bytes), add)
+}
+
+/// Fields by their offsets, of which none is inside another.
+#[derive(Default)]
+struct Outermost<'a>(BTreeMap<usize, Field<'a>>);
+
+impl<'a> Outermost<'a> {
+    /// Returns whether `field` is one of these, or inside one.
+    fn covers(&self, field: &Field<'_>) -> bool {
+        let before = self.0.range(..=field.start).next_back();
+        before.is_some_and(|(_, outer)| field.start < outer.value.end)
+    }
+
+    fn insert(&mut self, field: Field<'a>) {
+        if self.covers(&field) {
+            return;
+        }
+
+        while let Some((&inner, _)) = self.0.range(field.value.clone()).next() {
+            self.0.remove(&inner);
+        }
+        self.0.insert(field.start, field);
     }
 }
 

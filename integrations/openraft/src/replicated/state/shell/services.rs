@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use chinwag::__private::ignored_field;
+use chinwag::__private::IgnoredFields;
 use chinwag::error::AddServiceError;
 use chinwag::messages::Cbor;
 use chinwag::server::{Handler, Methods};
@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::replicated::bridge::Types;
-use crate::replicated::replica::{Carrier, Replica, Shards};
+use crate::replicated::replica::{Replica, Shards, refuse_request};
 use crate::replicated::state::erased::AnyValue;
 use crate::replicated::wire::{Outcome, Read, Write};
 use crate::service::owned;
@@ -66,8 +66,10 @@ impl<S: StateMachine, R: Replicas> Handler<Write<S>> for Named<S, R> {
         command: Cbor<S::Command>,
     ) -> Result<Cbor<Outcome<S::Output>>, Status> {
         let replica = self.0.called(cx)?;
-        let command = receive(&replica, Carrier::Command, command);
-        let outcome = replica.write(cx, command).await?;
+        let outcome = match receive(cx, command) {
+            Ok(command) => replica.write(cx, command).await?,
+            Err(refusal) => refusal,
+        };
         Ok(Cbor::new(outcome.map(AnyValue::downcast)))
     }
 }
@@ -79,21 +81,24 @@ impl<S: StateMachine, R: Replicas> Handler<Read<S>> for Named<S, R> {
         query: Cbor<S::Query>,
     ) -> Result<Cbor<Outcome<S::Answer>>, Status> {
         let replica = self.0.called(cx)?;
-        let query = receive(&replica, Carrier::Query, query);
-        let outcome = replica.read(query).await?;
+        let outcome = match receive(cx, query) {
+            Ok(query) => replica.read(query).await?,
+            Err(refusal) => refusal,
+        };
         Ok(Cbor::new(outcome.map(AnyValue::downcast)))
     }
 }
 
-/// Returns the command or query in `body`, and reports a field that this program ignores.
-fn receive<T>(replica: &Replica, carrier: Carrier, body: Cbor<T>) -> AnyValue
+/// Returns the command or query in `body`, or its refusal for a field that this program ignores.
+fn receive<T>(cx: &Context, body: Cbor<T>) -> Result<AnyValue, Outcome<AnyValue>>
 where
     T: Serialize + DeserializeOwned + Send + 'static,
 {
-    if let Some(field) = ignored_field::<T>(body.__received(), &body) {
-        replica.shared.ignored_fields.report(carrier, &field);
+    let ignored = IgnoredFields::find::<T>(body.__received(), &body);
+    match ignored.and_then(|ignored| refuse_request(cx, ignored)) {
+        Some(refusal) => Err(refusal),
+        None => Ok(AnyValue::new(owned(body))),
     }
-    AnyValue::new(owned(body))
 }
 
 /// The replicas behind one service: that of the unnumbered group, or those of all shards.

@@ -1,21 +1,24 @@
 #![expect(clippy::disallowed_types, reason = "the copy of a `HashMap` has another order")]
 
-use std::collections::HashMap;
-use std::time::Duration;
+mod versions;
 
-use serde::Deserialize;
+use std::cell::Cell;
+use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
 use super::*;
 use crate::message::codec::{CborCodec, Codec};
 
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Old {
     amount: u64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct New<T> {
     amount: u64,
+    #[serde(default)]
     extra: T,
 }
 
@@ -29,31 +32,37 @@ fn ignored_by<R: Serialize + DeserializeOwned>(
     sent: impl Serialize + DeserializeOwned,
 ) -> Option<String> {
     let bytes = CborCodec::encode(&sent).expect("it encodes");
-    ignored_field(&bytes, &decode::<R>(&bytes).expect("it decodes"))
+    Some(find::<R>(&bytes)?.name().to_owned())
+}
+
+fn find<R: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<IgnoredFields> {
+    IgnoredFields::find(bytes, &decode::<R>(bytes).expect("it decodes"))
+}
+
+/// Returns the field of `sent` that a receiver of the type `R` ignores, and that the sender needs.
+fn needed<R, S>(sent: &S) -> Option<String>
+where
+    R: Serialize + DeserializeOwned,
+    S: Serialize + DeserializeOwned,
+{
+    let bytes = CborCodec::encode(sent).expect("it encodes");
+    let ignored = find::<R>(&bytes).expect("a field is ignored");
+    ignored.needed_by::<S>(&bytes).map(str::to_owned)
 }
 
 #[test]
-fn a_field_counts_unless_it_is_empty_zero_or_false() {
-    let blank = [
-        ignored_by::<Old>(new(0_u64)),
-        ignored_by::<Old>(new(0.0_f64)),
-        ignored_by::<Old>(new(false)),
-        ignored_by::<Old>(new(())),
-        ignored_by::<Old>(new(None::<u8>)),
-        ignored_by::<Old>(new(String::new())),
-        ignored_by::<Old>(new(Vec::<u8>::new())),
-        ignored_by::<Old>(new(Duration::ZERO)),
-    ];
-    assert_eq!(blank, [const { None }; 8]);
+fn a_field_counts_unless_it_is_null() {
+    assert_eq!(ignored_by::<Old>(new(None::<u8>)), None);
 
     let set = [
-        ignored_by::<Old>(new(1_u64 << 40)),
-        ignored_by::<Old>(new(-1_i8)),
+        ignored_by::<Old>(new(Some(0))),
+        ignored_by::<Old>(new(Some(false))),
+        ignored_by::<Old>(new(Some(String::new()))),
+        ignored_by::<Old>(new(Some(None::<u8>))),
+        ignored_by::<Old>(new(Vec::<u8>::new())),
         ignored_by::<Old>(new(0.5_f32)),
-        ignored_by::<Old>(new(true)),
         ignored_by::<Old>(new("x".repeat(300))),
-        ignored_by::<Old>(new(vec![0_u8])),
-        ignored_by::<Old>(new(Duration::from_nanos(1))),
+        ignored_by::<Old>(new(Duration::ZERO)),
     ];
     assert!(set.iter().all(|name| name.as_deref() == Some("extra")), "{set:?}");
 }
@@ -106,4 +115,60 @@ fn a_known_field_is_not_reported_although_its_copy_differs() {
 
     let unordered = HashMap::<_, _>::from_iter((0..30).map(|key| (key.to_string(), key)));
     assert_eq!(ignored_by::<HashMap<String, u8>>(unordered), None);
+}
+
+#[test]
+fn a_field_is_harmless_if_its_sender_reads_the_same_without_it() {
+    assert_eq!(needed::<Old, _>(&new(0)), None);
+    assert_eq!(needed::<Old, _>(&new(Duration::ZERO)), None);
+    assert_eq!(needed::<Old, _>(&new(Some(0))).as_deref(), Some("extra"));
+    assert_eq!(needed::<(Option<Option<u8>>, Old), _>(&(Some(None::<u8>), new(0))), None);
+
+    let set = |last| HashSet::<_>::from_iter((0..50).map(|amount| New { amount, extra: last }));
+    assert_eq!(needed::<HashSet<Old>, _>(&set(0)), None);
+    assert_eq!(needed::<HashSet<Old>, _>(&set(1)).as_deref(), Some("extra"));
+
+    // A leader's log can hold a field that its own program has removed.
+    let saved = CborCodec::encode(&new(5)).expect("it encodes");
+    let ignored = find::<Old>(&saved).expect("it is ignored");
+    assert_eq!(ignored.needed_by::<Old>(&saved), None);
+
+    let other = CborCodec::encode(&new(0)).expect("it encodes");
+    assert_eq!(ignored.needed_by::<Old>(&other), Some("extra"), "they are of other bytes");
+}
+
+#[test]
+fn the_keys_of_a_large_flattened_map_are_fields() {
+    #[derive(Serialize, Deserialize)]
+    struct Open {
+        amount: u64,
+        #[serde(flatten)]
+        more: BTreeMap<String, u32>,
+    }
+
+    let more = (0..1_000).map(|key| (key.to_string(), key)).collect();
+    assert_eq!(needed::<Old, _>(&Open { amount: 1, more }).as_deref(), Some("0"));
+}
+
+#[test]
+fn a_batch_with_a_renamed_field_takes_few_checks() {
+    #[derive(Serialize, Deserialize)]
+    struct Renamed {
+        amount: u64,
+        #[serde(alias = "extra")]
+        note: String,
+    }
+
+    thread_local!(static CHECKS: Cell<u32> = const { Cell::new(0) });
+    let counted = |bytes: &[u8]| {
+        CHECKS.set(CHECKS.get() + 1);
+        reading::<Vec<Renamed>>(bytes)
+    };
+
+    let batch = Vec::from_iter((0..2_000).map(|number| new(number.to_string())));
+    let sent = CborCodec::encode(&batch).expect("it encodes");
+    let value = decode::<Vec<Renamed>>(&sent).expect("it decodes");
+    let copy = copy_of(&value, &sent).expect("it encodes");
+    assert!(IgnoredFields::find_in(Item(&sent), Item(&copy), counted).is_none());
+    assert_eq!(CHECKS.get(), 1);
 }

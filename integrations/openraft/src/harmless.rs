@@ -1,0 +1,29 @@
+//! The exchange about fields of a command that its receiver ignores.
+//!
+//! ```text
+//!   sender                                      receiver
+//!   bytes, "raft harmless": empty        ~~~>   ignores some fields, and runs nothing
+//!   checks them with its own type        <~~~   their places, and a checksum
+//!   the same bytes, with that checksum   ~~~>   accepts them
+//! ```
+//!
+//! The sender is a handle that calls the leader, or the leader that calls a follower. A caller
+//! without the header cannot check fields, and gets a plain refusal.
+
+use crate::network::Header;
+
+pub(crate) const KEY: &str = "raft harmless";
+
+/// Returns the header of a call whose sender has found the fields with this `checksum` harmless.
+pub(crate) fn header(checksum: Option<u64>) -> Header {
+    (KEY, checksum.map(|checksum| checksum.to_le_bytes().to_vec()).unwrap_or_default())
+}
+
+/// Returns the reason for refusing a value with `field`, which the replica on `node` ignores.
+pub(crate) fn refusal(node: u64, field: &str) -> String {
+    let field = field.escape_debug();
+    format!(
+        "node {node} does not know the field `{field}`; upgrade all replicas before you use a new \
+         field"
+    )
+}

@@ -1,0 +1,138 @@
+//! Requests of a replica that leaves after the other voters.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use chinwag::Status;
+use chinwag_openraft::Settings;
+use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
+
+use crate::group::{Group, id};
+use crate::machine::put;
+
+type Results = Arc<Mutex<Vec<(String, Result<(), Status>)>>>;
+
+/// Starts a task on `host` that writes a new key every 20 ms, each in a task of its own.
+fn keep_writing(world: &World, group: &Group, host: u32) -> Results {
+    let results = Results::default();
+    let (handle, runtime) = (group.on(host), world.node(host).expect("it runs").runtime());
+    let shared = results.clone();
+    runtime.clone().spawn(async move {
+        for number in 0_u32.. {
+            let (handle, results) = (handle.clone(), shared.clone());
+            runtime.spawn(async move {
+                let key = format!("{host} {number}");
+                let written = handle.write(put(&key, "")).await.map(drop);
+                results.lock().expect("whole").push((key, written));
+            });
+            runtime.sleep(millis(20)).await;
+        }
+    });
+    results
+}
+
+/// Returns the time that the leave of `host` takes.
+async fn leave(world: &World, host: u32) -> Duration {
+    let began = world.now();
+    world.node(host).expect("it runs").leave().await.expect("it leaves");
+    world.now() - began
+}
+
+#[test]
+fn the_last_voter_fails_its_writes_and_leaves_without_their_timeouts() {
+    let cases = [case("the leader is last", [0], 0), case("a follower is last", [1], 1)];
+    check_cases(0..2, &cases, |world, rank| async move {
+        let (group, hosts) = Group::formed(&world).await;
+        let last = hosts[rank];
+        let results = keep_writing(&world, &group, last);
+        for host in hosts.into_iter().filter(|host| *host != last) {
+            world.run_for(millis(300)).await;
+            leave(&world, host).await;
+        }
+        world.run_for(millis(300)).await;
+
+        // It takes 1 s to ask the other two whether they would lead.
+        let time = leave(&world, last).await;
+        assert!(time < millis(1_500), "{time:?}");
+
+        // The last voter has the longest log, so the group now commits all that it has proposed.
+        world.start(last).await;
+        world.start(hosts[2]).await;
+        world.run_for(secs(1)).await;
+        group.on(last).write(put("a", "1")).await.expect("two of three");
+
+        let results = results.lock().expect("whole");
+        assert!(results.iter().any(|(_, written)| written.is_err()));
+        for (key, written) in &*results {
+            let is_applied = group.map(last).get(key).is_some();
+            match written {
+                Ok(()) => assert!(is_applied, "{key} is lost"),
+                Err(status) => assert!(status.may_have_run() || !is_applied, "{key}: {status}"),
+            }
+        }
+    });
+}
+
+#[test]
+fn voters_that_leave_together_wait_for_no_write() {
+    check(0..2, |world| async move {
+        let (group, hosts) = Group::formed(&world).await;
+        for host in hosts {
+            keep_writing(&world, &group, host);
+        }
+        world.run_for(millis(300)).await;
+
+        let times = futures_util::future::join_all(hosts.map(|host| leave(&world, host))).await;
+        assert!(times.iter().all(|time| *time < secs(3)), "{times:?}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_leaving_replica_still_writes_unless_most_voters_have_left() {
+    #[derive(Clone, Copy)]
+    enum Others {
+        AreSilent,
+        Elect,
+        DoNotVote,
+        WereReplaced,
+    }
+
+    let cases = [
+        case("the others are silent", [0], Others::AreSilent),
+        case("the others elect a leader", [1], Others::Elect),
+        case("it is the only voter", [2], Others::DoNotVote),
+        case("the old voters have left", [3], Others::WereReplaced),
+    ];
+    check_cases(0..4, &cases, |world, others| async move {
+        let group = Group::start(&world, 4, Settings::default()).await;
+        let [leader, leaver, other] = group.hosts().await;
+        let handle = group.on(leaver);
+        match others {
+            Others::AreSilent => {
+                for host in [leader, other] {
+                    world.now_goes_wrong().lasting(secs(3)).pause(host);
+                }
+            }
+            Others::Elect => world.now_goes_wrong().kill(leader),
+            Others::DoNotVote | Others::WereReplaced => {
+                let voter = if matches!(others, Others::DoNotVote) { leaver } else { 3 };
+                handle.set_voters([id(voter)]).await.expect("changed");
+                leave(&world, leader).await;
+                leave(&world, other).await;
+            }
+        }
+
+        let node = world.node(leaver).expect("it runs");
+        let guard = node.work_guard("a last write").expect("it does not leave yet");
+        let runtime = node.runtime();
+        let last_write = runtime.clone().spawn(async move {
+            guard.leaving().await;
+            runtime.sleep(millis(1)).await;
+            handle.write(put("a", "1")).await
+        });
+        leave(&world, leaver).await;
+        last_write.await.expect("it has ended").expect("written");
+    });
+}
