@@ -136,3 +136,28 @@ fn a_leaving_replica_still_writes_unless_most_voters_have_left() {
         last_write.await.expect("it has ended").expect("written");
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_leaving_replica_writes_again_when_the_voters_return() {
+    check(0..2, |world| async move {
+        let (group, [leader, leaver, other]) = Group::formed(&world).await;
+        let handle = group.on(leaver);
+        let node = world.node(leaver).expect("it runs");
+        let guard = node.work_guard("a last write").expect("it does not leave yet");
+
+        let last_writes = async {
+            leave(&world, leader).await;
+            leave(&world, other).await;
+            let refusal = handle.write(put("a", "1")).await.expect_err("no majority remains");
+            assert!(refusal.message.contains("most voters"), "{refusal}");
+
+            world.start(leader).await;
+            world.start(other).await;
+            world.run_for(secs(2)).await;
+            handle.write(put("a", "2")).await.expect("the group works");
+            drop(guard);
+        };
+        futures_util::future::join(leave(&world, leaver), last_writes).await;
+    });
+}

@@ -17,6 +17,7 @@ use crate::founding::nodes;
 use crate::group::{FILE, VOTERS, id};
 
 /// A set whose order is the same in each run of a seed.
+#[expect(clippy::disallowed_types, reason = "it has a fixed hasher")]
 type HashSet<T> = std::collections::HashSet<T, BuildHasherDefault<DefaultHasher>>;
 
 /// A command, and its effect on a balance.
@@ -48,6 +49,14 @@ struct WithTip {
     amount: u64,
     #[serde(default)]
     tip: u64,
+}
+
+/// The version between [`WithTip`] and its successor without the field.
+#[derive(Serialize, Deserialize)]
+struct WithUnsentTip {
+    amount: u64,
+    #[serde(default, skip_serializing, rename = "tip")]
+    _tip: u64,
 }
 
 /// A batch that has another order each time that it is encoded.
@@ -84,6 +93,7 @@ deposits! {
     StrictOld: |it| it.amount;
     New: |it| it.amount + it.bonus.unwrap_or(0);
     WithTip: |it| it.amount + it.tip;
+    WithUnsentTip: |it| it.amount;
     HashSet<Old>: |it| it.iter().map(Deposit::value).sum();
     HashSet<WithTip>: |it| it.iter().map(Deposit::value).sum();
     Shuffled: |it| it.0.iter().map(Deposit::value).sum();
@@ -225,6 +235,40 @@ fn a_removed_field_stays_in_the_log_for_a_rollback() {
         let rolled_back = start::<WithTip>(&world, 1, &[1]).await;
         world.run_for(secs(3)).await;
         assert_eq!(rolled_back.read_stale(with_tip(0)).await, Ok(47));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_field_is_removed_in_two_rollouts() {
+    check(0..1, |world| async move {
+        nodes(&world, 2).await;
+        let first = start::<WithTip>(&world, 0, &[1]).await;
+        start::<WithUnsentTip>(&world, 1, &[1]).await;
+        first.set_voters([1, 2]).await.expect("changed");
+        first.write(with_tip(45)).await.expect("the follower still knows the field");
+
+        world.restart(0).await;
+        let second = start::<WithUnsentTip>(&world, 0, &[1]).await;
+        world.restart(1).await;
+        start::<Old>(&world, 1, &[1]).await;
+        second.write(WithUnsentTip { amount: 1, _tip: 45 }).await.expect("the field is not sent");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_new_follower_takes_a_removed_field_that_a_leader_without_checks_has_committed() {
+    check(0..1, |world| async move {
+        nodes(&world, 2).await;
+        let first = start::<WithTip>(&world, 0, &[1]).await;
+        first.write(with_tip(45)).await.expect("written");
+
+        world.restart(0).await;
+        node(&world, 0).add_interceptor(Role::Outbound, ChecksNoField);
+        let second = start::<Old>(&world, 0, &[1]).await;
+        start::<Old>(&world, 1, &[1]).await;
+        second.set_voters([1, 2]).await.expect("the follower takes the entry");
     });
 }
 

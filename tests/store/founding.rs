@@ -78,8 +78,14 @@ fn after_a_full_stop_only_a_store_in_memory_needs_all_three() {
 
             deployment.up([1, 2]).await;
             world.run_for(secs(20)).await;
+            let began = world.now();
             let written = deployment.keyspace(1).put(2, "y", Quorum).await;
             assert_eq!(written.is_err(), is_in_memory, "{written:?}");
+            assert!(world.now() - began < secs(1));
+            if let Err(error) = written {
+                let numbers = "2 needed besides this node, 1 there";
+                assert!(error.to_string().contains(numbers), "{error}");
+            }
 
             deployment.up([0]).await;
             deployment.ready(0..3).await;

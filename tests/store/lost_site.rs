@@ -139,3 +139,30 @@ fn killed_pods_stop_purges_for_a_week_at_most() {
         assert!(deployment.keyspace(5).get("kept", Quorum).await.expect("all run").is_some());
     });
 }
+
+/// The only pod of `us` is killed once, and its successor is restarted every three days.
+#[test]
+#[ignore = "slow"]
+fn restarts_of_the_only_voter_of_a_site_do_not_prolong_the_week() {
+    check(0..2, |world| async move {
+        let site = |host| if US.contains(&host) { "us" } else { "eu" };
+        let shape = Shape { site, configure: purging_soon, ..Shape::new(4, 5) };
+        let deployment = Deployment::start(&world, shape).await;
+        deployment.keyspace(3).put("kept", "x", Quorum).await.expect("all run");
+        deployment.down([3], End::Crash).await;
+
+        for _ in 0..3 {
+            assert!(!purges(&deployment, 0).await);
+            deployment.up([4]).await;
+            deployment.ready([4]).await;
+            pass(&deployment, 3 * DAY).await;
+
+            deployment.down([4], End::Leave).await;
+            world.run_for(secs(15)).await;
+        }
+
+        deployment.up([4]).await;
+        deployment.ready([4]).await;
+        assert!(purges(&deployment, 0).await);
+    });
+}

@@ -8,8 +8,10 @@ use chinwag::select::Nearest;
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::ReplicaState;
+use chinwag_tests::cases::{case, check_cases};
 
 use crate::deployment::{Deployment, End, Shape, id_of};
+use crate::switched::DiskState;
 
 /// The hosts 0 and 1 are in `us`, and the others in `eu`.
 fn site(host: u32) -> &'static str {
@@ -156,6 +158,30 @@ fn a_cut_or_overloaded_far_link_costs_a_few_round_trips() {
             assert!(!is_cut || slow < 50, "{slow} writes wait for a site that is cut off");
         });
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn writes_stop_waiting_for_a_far_disk_until_it_is_quick_again() {
+    let cases = [case("it is slow", [0], DiskState::Slow), case("it hangs", [1], DiskState::Hung)];
+    check_cases(0..2, &cases, |world, state| async move {
+        let sites = Sites::start(&world, 1, 2, millis(60)).await;
+        let switch = sites.deployment.disks.switch(id_of(0));
+        switch.set(state);
+        sites.write(30, Quorum).await;
+
+        let results = sites.write(200, Quorum).await;
+        let slow = results.iter().filter(|(time, _)| *time > 2 * sites.rtt).count();
+        assert!(slow < 20, "{slow} writes wait in vain");
+
+        // The writer never pauses, so the queue for `us` does not run empty by itself.
+        switch.set(DiskState::Working);
+        let until = world.now() + secs(3);
+        while world.now() < until {
+            sites.write(1, Quorum).await;
+        }
+        sites.assert_all_remote(Quorum, "after the repair").await;
+    });
 }
 
 #[test]

@@ -3,6 +3,8 @@
 use std::io;
 use std::sync::{Arc, Mutex};
 
+use chinwag::NodeRuntime;
+use chinwag_sim::secs;
 use chinwag_tests::hooked::{Call, Hooks};
 use tokio::sync::Notify;
 
@@ -17,6 +19,8 @@ pub(crate) enum DiskState {
     Hung,
     /// Writes wait.
     HungInWrites,
+    /// Each write takes a second.
+    Slow,
     /// Reads and writes fail.
     Failed,
     /// Writes fail.
@@ -41,7 +45,8 @@ impl Switch {
     }
 
     async fn allows_read(&self) -> io::Result<()> {
-        self.allows(&[DiskState::Working, DiskState::HungInWrites, DiskState::Full]).await
+        use DiskState::{Full, HungInWrites, Slow, Working};
+        self.allows(&[Working, HungInWrites, Slow, Full]).await
     }
 
     async fn allows_write(&self) -> io::Result<()> {
@@ -54,6 +59,10 @@ impl Switch {
             let state = *self.state.lock().expect("whole");
             match state {
                 _ if harmless.contains(&state) => return Ok(()),
+                DiskState::Slow => {
+                    NodeRuntime::current().sleep(secs(1)).await;
+                    return Ok(());
+                }
                 DiskState::Failed | DiskState::Full => return Err(io::Error::other("a bad disk")),
                 _ => changed.await,
             }

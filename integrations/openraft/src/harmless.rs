@@ -23,7 +23,7 @@ pub(crate) fn header(checksum: Option<u64>) -> Header {
 pub(crate) fn refusal(node: u64, field: &str) -> String {
     let field = field.escape_debug();
     format!(
-        "node {node} does not know the field `{field}`; upgrade all replicas before you use a new \
-         field"
+        "node {node} does not know the field `{field}`; send a field only while the programs of \
+         all replicas have it"
     )
 }

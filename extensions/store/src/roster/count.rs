@@ -108,8 +108,9 @@ impl Census<'_> {
         let known = 1 + self.peers.len() + self.missing().len();
         let total = known.max(self.config.counted_min());
 
-        let needed = if level == Consistency::All { total - 1 } else { total / 2 };
-        Group::unreachable(needed.max(1))
+        let counted = if level == Consistency::All { total - 1 } else { total / 2 };
+        let needed = counted.max(self.founders_min().saturating_sub(1)).max(1);
+        if self.peers.len() < needed { self.any_peers(needed) } else { Group::unreachable(needed) }
     }
 
     /// Returns the group for `All`: every peer, every voter that has not left, and at least one
@@ -199,9 +200,12 @@ impl Census<'_> {
         let configured_min = self.config.counted_min();
         let live = self.peers.len() + 1;
 
-        // The live replicas will create a roster if they are a majority of all that are expected.
+        // The live replicas will create a roster if they are a majority of all that are expected,
+        // and enough to found a store. One that has not reported yet may bring a roster.
         if !self.roster().exists() {
-            return is_majority(live, configured_min.max(live + self.missing().len()));
+            let expected = configured_min.max(live + self.missing().len());
+            let may_find_store = self.peers.iter().any(|peer| peer.statement().is_none());
+            return is_majority(live, expected) && (live >= self.founders_min() || may_find_store);
         }
         // No roster would give so few replicas a quorum.
         if !is_majority(live, configured_min) {

@@ -70,18 +70,22 @@ impl Census<'_> {
     }
 
     /// Starts the time of absence for the keepers outside the roster that are not live and may
-    /// expire. Drops that time for all others but the voters. So when one replica of a lost data
-    /// centre returns, the rest of them have the whole time to follow.
+    /// expire. Drops it for the released ones, and if it runs out while the keeper may not expire.
+    /// So when one replica of a lost data centre returns, the rest have the whole time to follow.
     fn review_absences_of_keepers(&self, state: &mut State, wall: WallTime) {
-        let unseated = self.state.unseated_keepers();
-        let expiring = unseated.filter(|(_, record)| self.may_expire(*record));
-        let expiring: BTreeSet<NodeId> = expiring.map(|(keeper, _)| keeper.id).collect();
-        for id in expiring.iter().filter(|id| !self.is_live(**id)) {
-            state.note_away(*id, wall);
+        let mut timed = BTreeSet::new();
+        for (keeper, record) in self.state.unseated_keepers() {
+            let may_expire = self.may_expire(record);
+            if may_expire && !self.is_live(keeper.id) {
+                state.note_away(keeper.id, wall);
+            }
+            if may_expire || !self.is_away_for(keeper.id, self.config.absence_max(), wall) {
+                timed.insert(keeper.id);
+            }
         }
 
         let keepers = &state.keeping.keepers;
-        let is_timed = |id: &NodeId| expiring.contains(id) && keepers.contains(*id);
+        let is_timed = |id: &NodeId| timed.contains(id) && keepers.contains(*id);
         state.agreement.away.retain(|id, _| self.roster().lists(*id) || is_timed(id));
     }
 

@@ -15,6 +15,7 @@ pub(crate) mod gather;
 mod greetings;
 pub(crate) mod janitor;
 pub(crate) mod metrics;
+mod misses;
 mod nearest;
 pub(crate) mod peers;
 pub(crate) mod proposer;

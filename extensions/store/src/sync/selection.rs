@@ -63,7 +63,9 @@ impl Plan {
         let timeout = shared.config.timeout;
         let mut remote = Vec::new();
         for &peer in &self.remote {
-            if !lock(&shared.cuts).has(node.now().mono, peer) {
+            let now = node.now().mono;
+            let is_cut = lock(&shared.cuts).has(now, peer);
+            if !is_cut && !shared.spread.is_lagging(peer, now) {
                 // The peer's disk may have to finish another write first.
                 let wait = nearest::answer_time_max(&shared.replica, peer) + 2 * local_time;
                 remote.push((peer, wait.min(timeout / 2)));
@@ -71,6 +73,24 @@ impl Plan {
         }
 
         Waits { backup: shared.write_patience.wait(timeout), remote }
+    }
+
+    /// Records which remote replica has confirmed a write, or that none has done so within `waits`.
+    pub(crate) fn note_remote_copy(&self, shared: &Shared, waits: &Waits, confirmed: &[NodeId]) {
+        if self.remote.is_empty() {
+            return;
+        }
+
+        let now = shared.replica.runtime().now().mono;
+        let mut misses = shared.spread.misses();
+        if let Some(peer) = self.remote.iter().find(|peer| confirmed.contains(peer)) {
+            return misses.clear(*peer);
+        }
+
+        misses.retain(&self.remote);
+        for &(peer, wait) in &waits.remote {
+            misses.note_miss(peer, now, wait);
+        }
     }
 
     /// Runs [`gather`] by this plan. It ends early if a new plan would do better, because the only

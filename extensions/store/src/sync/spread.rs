@@ -2,10 +2,11 @@
 //! (PROTOCOL.md §6.3.3).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_channel::{Receiver, Sender};
+use chinwag::protocol::time::Instant;
 use chinwag::{Code, NodeId, Status};
 
 use crate::model::key::Key;
@@ -14,6 +15,7 @@ use crate::model::lock;
 use crate::replica::disk::queue::Background;
 use crate::replica::wire::{ArchivedReplicateReply, Replicate};
 use crate::replica::{Failure, Replica};
+use crate::sync::misses::Misses;
 use crate::sync::peers;
 use crate::sync::service::StoreService;
 
@@ -28,6 +30,8 @@ const BATCH_MIN: usize = 128;
 /// an exchange (a full comparison) is requested.
 pub(crate) struct Spread {
     queues: Mutex<BTreeMap<NodeId, Queue>>,
+    /// No other lock is taken while this one is held.
+    misses: Mutex<Misses>,
     timeout: Duration,
     /// Wakes the task that starts exchanges. The channel holds one signal, so wake-ups coalesce.
     task_waker: Sender<()>,
@@ -49,7 +53,26 @@ type Queue = BTreeSet<(Arc<str>, Key)>;
 impl Spread {
     pub(crate) fn new(timeout: Duration) -> (Self, Receiver<()>) {
         let (task_waker, wakeups) = async_channel::bounded(1);
-        (Self { queues: Mutex::default(), timeout, task_waker, due: Mutex::default() }, wakeups)
+        let spread = Self {
+            queues: Mutex::default(),
+            misses: Mutex::default(),
+            timeout,
+            task_waker,
+            due: Mutex::default(),
+        };
+        (spread, wakeups)
+    }
+
+    /// Locks the record of the writes that remote replicas have not confirmed in time.
+    pub(crate) fn misses(&self) -> MutexGuard<'_, Misses> {
+        lock(&self.misses)
+    }
+
+    /// Returns whether `peer` has been too late for a whole `timeout`, and earlier writes are still
+    /// on their way to it. Their answers show when it is quick again.
+    pub(super) fn is_lagging(&self, peer: NodeId, now: Instant) -> bool {
+        let is_late = self.misses().streak(peer, now).is_some_and(|time| time >= self.timeout);
+        is_late && lock(&self.queues).contains_key(&peer)
     }
 
     /// Queues `keys` for background replication to `peer`, and starts a sending task if none runs.
@@ -150,12 +173,16 @@ impl Spread {
                     return;
                 }
             }
+            self.misses().note_answer(peer, replica.runtime().now().mono.since(begun));
 
             let waiting = lock(&self.queues).get(&peer).map_or(0, Queue::len);
             if is_last && count.max(waiting) < BATCH_MIN {
                 replica.runtime().sleep_until(begun + PACE).await;
             }
         }
+
+        // The peer has all writes, so earlier misses say nothing about the next one.
+        self.misses().clear(peer);
     }
 
     /// Takes up to `BATCH_MAX` keys of one keyspace from the queue of `peer`. If the queue is

@@ -27,9 +27,13 @@ use serde::de::DeserializeOwned;
 /// they are the majority, all writes fail meanwhile.
 ///
 /// An unknown field is accepted if it is `None`, or if its sender's own type reads the same value
-/// without it. So a new field may travel with its default, at the cost of a second round trip. A
-/// replica does not check its own log or a snapshot. To keep an old program from replaying a newer
-/// log after a rollback, mark the types with `#[serde(deny_unknown_fields)]`.
+/// without it. So give a new `Option` no other default than `None`. Any other new field may travel
+/// with its `#[serde(default)]`, at the cost of a second round trip. A replica cannot tell a field
+/// that it has lost from a new one, so remove a field only after a release that has stopped sending
+/// it, with `#[serde(default, skip_serializing)]`.
+///
+/// A replica does not check its own log or a snapshot. To keep an old program from replaying a
+/// newer log after a rollback, mark the types with `#[serde(deny_unknown_fields)]`.
 ///
 /// Mark a `Vec<u8>` with `#[serde(with = "serde_bytes")]`. Otherwise serde handles it byte by byte,
 /// which is several times slower.

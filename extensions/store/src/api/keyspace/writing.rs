@@ -399,6 +399,8 @@ impl Sending<'_> {
         if gathered.lacking > 0 {
             return Err(plan.too_few(gathered));
         }
+        plan.note_remote_copy(shared, &waits, &replicas);
+
         let superseded = gathered.answers.iter().map(|(_, newer)| *newer).max().unwrap_or(0);
         Ok(Written { version, replicas, superseded })
     }

@@ -16,7 +16,7 @@ use tokio::sync::{OnceCell, SetOnce};
 use crate::lock;
 use crate::replicated::history::Founders;
 use crate::replicated::peers::Peers;
-use crate::replicated::replica::Replica;
+use crate::replicated::replica::{Abandoned, Replica};
 use crate::replicated::wire::{Ids, ProbeAnswer};
 
 /// The time after its last answer for which a leader gets requests without being probed first. A
@@ -44,7 +44,7 @@ pub(crate) struct Finder {
     /// The id of the local replica's group, once it is saved. It outlives the replica.
     group: Arc<OnceCell<u64>>,
     /// Set when the local replica leaves, and most voters have left.
-    abandoned: Arc<SetOnce<()>>,
+    abandoned: Abandoned,
     known: Mutex<Known>,
     running: Mutex<Weak<Search>>,
 }
@@ -125,7 +125,7 @@ impl Finder {
 
     /// Returns whether this node leaves, and most voters have left.
     pub(crate) fn is_abandoned(&self) -> bool {
-        self.abandoned.initialized()
+        self.abandoned.is_so()
     }
 
     /// Waits until the leader is known. Returns `None` if this node has ended or is abandoned.

@@ -7,27 +7,42 @@ use std::convert::Infallible;
 use std::future::pending;
 
 use chinwag::cluster::{Snapshot, State};
+use tokio::sync::watch;
 
 use super::service::{RaftMember, Replica};
 
-/// Sets [`Shared::abandoned`](super::Shared::abandoned) once the replica is abandoned.
-pub(super) async fn watch(replica: &Replica, member: &RaftMember) -> Infallible {
-    if until_abandoned(replica, member).await.is_some() {
-        let _is_the_first = replica.shared.abandoned.set(());
+/// Whether a replica is abandoned. That ends when enough voters return. Clones share the value.
+#[derive(Clone, Default)]
+pub(crate) struct Abandoned(watch::Sender<bool>);
+
+impl Abandoned {
+    pub(crate) fn is_so(&self) -> bool {
+        *self.0.borrow()
     }
+
+    /// Waits until the replica is abandoned.
+    pub(crate) async fn wait(&self) {
+        let _has_a_sender = self.0.subscribe().wait_for(|is_so| *is_so).await.is_ok();
+    }
+}
+
+/// Keeps the replica's [`Abandoned`] up to date.
+pub(super) async fn watch(replica: &Replica, member: &RaftMember) -> Infallible {
+    follow_members(replica, member).await;
     pending().await
 }
 
-/// Returns `None` if the node ends first.
-async fn until_abandoned(replica: &Replica, member: &RaftMember) -> Option<()> {
+/// Returns when the node has ended.
+async fn follow_members(replica: &Replica, member: &RaftMember) -> Option<Infallible> {
     let leaving = member.node.upgrade()?.leaving();
     leaving.await;
 
     let mut events = member.node.upgrade()?.watch();
-    while !has_lost_majority(replica, &member.node.upgrade()?.members()) {
+    loop {
+        let is_abandoned = has_lost_majority(replica, &member.node.upgrade()?.members());
+        replica.shared.abandoned.0.send_replace(is_abandoned);
         events.next().await?;
     }
-    Some(())
 }
 
 /// Returns whether so many other voters have left that no majority remains. This node still counts,

@@ -120,7 +120,7 @@ impl Replica {
         let (request, originals) = verbatim::unpack::<AnyTypes>(body, decode).map_err(failed)?;
 
         self.member()?;
-        let refusal = refuse_entries(&self.shared, cx, &request.entries, &originals, found);
+        let refusal = refuse_entries(&self.shared, cx, &request, &originals, found);
         let reply = match refusal.await? {
             Some(ignored) => Appended::Ignores(ignored),
             None => Appended::Answer(self.append(cx, request, originals).await?),

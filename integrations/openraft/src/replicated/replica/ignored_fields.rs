@@ -7,7 +7,7 @@ use std::time::Duration;
 use chinwag::__private::IgnoredFields;
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, Code, Context, Status};
-use openraft::type_config::alias::EntryOf;
+use openraft::raft::AppendEntriesRequest;
 
 use super::shared::Shared;
 use crate::methods::IgnoredInBatch;
@@ -53,19 +53,28 @@ pub(crate) fn refuse_request<T>(cx: &Context, ignored: IgnoredFields) -> Option<
     }
 }
 
-/// Returns the fields for which a follower refuses `entries`, or `None` if it may append them.
-/// `found` has the ignored fields of each entry, and `sent` its bytes.
+/// Returns the fields for which a follower refuses `request`, or `None` if it may append the
+/// entries. `found` has the ignored fields of each entry, and `sent` its bytes.
 pub(super) async fn refuse_entries(
     shared: &Shared,
     cx: &Context,
-    entries: &[EntryOf<AnyTypes>],
+    request: &AppendEntriesRequest<AnyTypes>,
     sent: &[Bytes],
     found: Vec<Option<IgnoredFields>>,
 ) -> Result<Option<IgnoredInBatch>, Status> {
+    // A leader that cannot check fields may hold some that its program has long removed. Refusing
+    // an entry that it has committed would keep a new replica out, and undo no answer.
+    let can_check = cx.headers().get(harmless::KEY).is_some();
+    let committed = request.leader_commit.as_ref().map(|committed| committed.index);
+    let is_exempt = |index| !can_check && Some(index) <= committed;
+
+    let entries = &request.entries;
     let mut ignored = IgnoredInBatch::default();
     for (position, fields) in found.into_iter().enumerate() {
+        let index = entries[position].log_id.index;
         if let Some(fields) = fields
-            && !is_in_log(shared, entries[position].log_id.index, &sent[position]).await?
+            && !is_exempt(index)
+            && !is_in_log(shared, index, &sent[position]).await?
         {
             ignored.0.insert(position, fields);
         }
@@ -130,7 +139,8 @@ impl Refusals {
         let field = field.escape_debug();
         tracing::warn!(
             target: TARGET, %local, group, shard, index,
-            "the replica stops at a command with the unknown field `{field}`: upgrade its program"
+            "the replica stops at a command with the unknown field `{field}`, until it runs the \
+             same program as its leader"
         );
     }
 }

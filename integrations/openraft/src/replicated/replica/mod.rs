@@ -12,6 +12,7 @@ mod shared;
 mod ticks;
 mod write;
 
+pub(super) use self::departures::Abandoned;
 pub(super) use self::ignored_fields::refuse_request;
 pub(super) use self::leader::{
     Leader, behind, can_serve, check_voter_count, query_state, unheard_for,

@@ -128,7 +128,7 @@ impl Replica {
         if self.shared.leadership().pause().is_some() {
             return None;
         }
-        if self.shared.abandoned.initialized() {
+        if self.shared.abandoned.is_so() {
             return None;
         }
         Leader::of(self.member.get()?, self.shared.timing.silence_max)

@@ -9,8 +9,9 @@ use std::time::Duration;
 use chinwag::__private::IgnoredFields;
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, NodeRuntime};
-use tokio::sync::{Notify, SetOnce};
+use tokio::sync::Notify;
 
+use super::departures::Abandoned;
 use super::ignored_fields::Refusals;
 use crate::log::{EntryLog, Mark};
 use crate::network::{Borrowed, BoxFuture, Header, Sender};
@@ -33,8 +34,7 @@ pub(crate) struct Shared {
     pub(crate) snapshots: Snapshots,
     pub(crate) metrics: Metrics,
     pub(crate) refusals: Refusals,
-    /// Set when the node leaves, and no majority remains: see [`departures`](super::departures).
-    pub(crate) abandoned: Arc<SetOnce<()>>,
+    pub(crate) abandoned: Abandoned,
     pub(crate) rivals: Rivals,
     /// The queue in which writes wait for room in the backlog.
     pub(crate) gate: Arc<Gate>,
@@ -70,7 +70,7 @@ impl Shared {
             snapshots: Snapshots::new(settings.snapshot_every),
             metrics,
             refusals: Refusals::default(),
-            abandoned: Arc::default(),
+            abandoned: Abandoned::default(),
             rivals: Rivals::default(),
             gate: Gate::new(runtime, Limit::Measured),
             borrowed: OnceLock::new(),

@@ -15,7 +15,7 @@ use chinwag_core::id::{fnv1a, fnv1a_from};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use self::item::Item;
+use self::item::{Item, Order};
 use self::suspects::Field;
 use super::exact::Style;
 use super::{decode, write};
@@ -24,7 +24,7 @@ use super::{decode, write};
 const NONSENSE: &[u8] = b"\x81\xa1\xf5\xf5";
 
 /// Decodes bytes as some type, and returns the digest of the copy. Returns `None` if that fails.
-type Reading = fn(&[u8]) -> Option<u64>;
+type Reading = fn(&[u8], Order<'_>) -> Option<u64>;
 
 /// The fields of one encoded value that a receiver ignores, and that are not null.
 ///
@@ -58,7 +58,11 @@ impl IgnoredFields {
         let mut found = Outermost::default();
         for mut group in suspects::groups(received, copy) {
             group.retain(|field| !found.covers(field));
-            if !group.is_empty() && read(&with_nonsense(received.0, &group)) == Some(digest) {
+            if group.is_empty() {
+                continue;
+            }
+
+            if read(&with_nonsense(received.0, &group), Order::InFields(&[])) == Some(digest) {
                 group.into_iter().for_each(|field| found.insert(field));
             }
         }
@@ -96,6 +100,11 @@ impl IgnoredFields {
     }
 
     fn needed(&self, sent: &[u8], read: Reading) -> Option<&str> {
+        // The pair `(480, 640)` is not the default `(640, 480)`. But a set around the field may have
+        // any order.
+        let names = Vec::from_iter(self.offsets.keys().map(String::as_bytes));
+        let read = |bytes: &[u8]| read(bytes, Order::InFields(&names));
+
         let Some(whole) = read(sent).filter(|_| self.are_in(sent)) else {
             return Some(self.name());
         };
@@ -110,9 +119,9 @@ impl IgnoredFields {
 }
 
 /// The [`Reading`] of the type `T`.
-fn reading<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<u64> {
+fn reading<T: Serialize + DeserializeOwned>(bytes: &[u8], order: Order<'_>) -> Option<u64> {
     let copy = copy_of(&decode::<T>(bytes).ok()?, bytes)?;
-    Some(Item(&copy).digest())
+    Some(Item(&copy).digest_in(order))
 }
 
 /// Encodes `value` in the same form of CBOR as `received`.

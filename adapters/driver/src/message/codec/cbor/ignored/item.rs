@@ -27,6 +27,24 @@ pub(super) enum Kind {
     Simple,
 }
 
+/// The lists whose order changes a digest.
+#[derive(Clone, Copy)]
+pub(super) enum Order<'a> {
+    /// Those inside the fields with these names.
+    InFields(&'a [&'a [u8]]),
+    Everywhere,
+}
+
+impl Order<'_> {
+    /// Returns the order for the value that a map has under `key`.
+    fn under(self, key: Item<'_>) -> Self {
+        match self {
+            Self::InFields(names) if names.contains(&key.content()) => Self::Everywhere,
+            _ => self,
+        }
+    }
+}
+
 /// The encoding of one value, with all that it contains.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Item<'a>(pub(super) &'a [u8]);
@@ -100,12 +118,21 @@ impl<'a> Item<'a> {
     /// Returns a hash that ignores the order within lists and maps, because each `HashSet` and
     /// `HashMap` has an order of its own.
     pub(super) fn digest(self) -> u64 {
-        let sum = match self.kind() {
-            Kind::Map => {
-                let entries = self.entries().map(|(key, value)| mix(key.digest()) ^ value.digest());
-                entries.map(mix).fold(0, u64::wrapping_add)
+        self.digest_in(Order::InFields(&[]))
+    }
+
+    /// Returns a hash that ignores the order within maps, and within lists as far as `order` allows.
+    pub(super) fn digest_in(self, order: Order<'_>) -> u64 {
+        let digests = self.items().map(|item| item.digest_in(order));
+        let sum = match (self.kind(), order) {
+            (Kind::Map, _) => {
+                let digest_of = |(key, value): (Self, Self)| {
+                    mix(mix(key.digest_in(order)) ^ value.digest_in(order.under(key)))
+                };
+                self.entries().map(digest_of).fold(0, u64::wrapping_add)
             }
-            Kind::List | Kind::Tag => self.items().map(Self::digest).fold(0, u64::wrapping_add),
+            (Kind::List, Order::Everywhere) => digests.fold(0, |sum, next| mix(sum) ^ next),
+            (Kind::List | Kind::Tag, _) => digests.fold(0, u64::wrapping_add),
             _ => fnv1a(self.0),
         };
         mix(mix(sum) ^ (self.kind() as u64 + 1))

@@ -138,6 +138,31 @@ fn a_field_is_harmless_if_its_sender_reads_the_same_without_it() {
 }
 
 #[test]
+fn a_default_in_another_order_is_not_harmless() {
+    #[derive(PartialEq, Eq, Hash, Serialize, Deserialize)]
+    struct Size(u32, u32);
+
+    impl Default for Size {
+        fn default() -> Self {
+            Self(640, 480)
+        }
+    }
+
+    #[derive(PartialEq, Eq, Hash, Serialize, Deserialize)]
+    struct Sized {
+        amount: u64,
+        #[serde(default)]
+        size: Size,
+    }
+
+    let set = |size: fn() -> Size| (0..50).map(move |amount| Sized { amount, size: size() });
+    assert_eq!(needed::<HashSet<Old>, HashSet<_>>(&set(Size::default).collect()), None);
+
+    let upright = set(|| Size(480, 640)).collect();
+    assert_eq!(needed::<HashSet<Old>, HashSet<_>>(&upright).as_deref(), Some("size"));
+}
+
+#[test]
 fn the_keys_of_a_large_flattened_map_are_fields() {
     #[derive(Serialize, Deserialize)]
     struct Open {
@@ -160,9 +185,9 @@ fn a_batch_with_a_renamed_field_takes_few_checks() {
     }
 
     thread_local!(static CHECKS: Cell<u32> = const { Cell::new(0) });
-    let counted = |bytes: &[u8]| {
+    let counted = |bytes: &[u8], order: Order<'_>| {
         CHECKS.set(CHECKS.get() + 1);
-        reading::<Vec<Renamed>>(bytes)
+        reading::<Vec<Renamed>>(bytes, order)
     };
 
     let batch = Vec::from_iter((0..2_000).map(|number| new(number.to_string())));

@@ -152,7 +152,7 @@ struct Renamed {
 }
 
 #[derive(PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(tag = "kind", deny_unknown_fields)]
+#[serde(tag = "kind")]
 enum Leaf {
     /// It was a unit variant.
     Clear {
