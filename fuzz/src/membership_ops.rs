@@ -30,6 +30,7 @@ use crate::model::{self, Model, ModelOutcome, Origin, Own};
 use crate::packet::{self, Head, Mark, Message, Run};
 use checks::Checks;
 use mutated::ClaimPayload;
+use silence::NextStep;
 
 /// The most steps that one input runs.
 const STEPS_MAX: usize = 250;
@@ -458,9 +459,10 @@ impl Story {
         });
         assert_eq!(is_awake, after.pauses == before.pauses, "§4.4.1: a pause is counted once");
         let step_due = step_due + pause.unwrap_or_default();
+        let next_step = NextStep { step, due: step_due, live: self.live_ids() };
         let is_step_first = probed.is_none_or(|(.., ends)| step_due < ends);
         if is_awake && is_step_first {
-            self.take_silence_step(step, step_due, &sent);
+            self.take_silence_step(&next_step, &sent);
         }
         if after.probes_failed > before.probes_failed
             && let Some((id, (epoch, incarnation), ends)) = probed
@@ -479,7 +481,7 @@ impl Story {
             }
         }
         if !is_awake || !is_step_first {
-            self.take_silence_step(step, step_due, &sent);
+            self.take_silence_step(&next_step, &sent);
         }
         if is_awake {
             self.decide_late(&sent, self.nanos());
