@@ -184,6 +184,40 @@ fn writes_stop_waiting_for_a_far_disk_until_it_is_quick_again() {
     });
 }
 
+/// Among so many members, gossip needs more than `timeout` to learn the new round trip.
+#[test]
+#[ignore = "slow"]
+fn a_steady_writer_has_remote_copies_again_on_a_longer_route() {
+    check(0..1, |world| async move {
+        let mut sites = Sites::start(&world, 1, 8, millis(10)).await;
+        sites.set_far_link(Quality { delay: millis(100), ..Quality::default() }, secs(600));
+        sites.rtt = millis(210);
+
+        let until = world.now() + secs(60);
+        while world.now() < until {
+            sites.write(1, Quorum).await;
+            world.run_for(millis(50)).await;
+        }
+        sites.assert_all_remote(Quorum, "on a longer route").await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_misses_of_a_past_cut_cost_no_remote_copy() {
+    check(0..2, |world| async move {
+        let sites = Sites::start(&world, 1, 2, millis(150)).await;
+        sites.write(300, LocalQuorum).await;
+        sites.deployment.split(&[0, 1], secs(8));
+        sites.write(3, Quorum).await;
+        world.run_for(secs(120)).await;
+
+        // This write is still on its way to `us` when the next one begins.
+        sites.write(1, LocalQuorum).await;
+        sites.assert_all_remote(Quorum, "long after a cut").await;
+    });
+}
+
 #[test]
 #[ignore = "slow"]
 fn another_remote_voter_replaces_one_that_is_paused() {

@@ -63,12 +63,14 @@ impl Plan {
         let timeout = shared.config.timeout;
         let mut remote = Vec::new();
         for &peer in &self.remote {
+            // The peer's disk may have to finish another write first.
+            let wait = nearest::answer_time_max(&shared.replica, peer) + 2 * local_time;
+            let wait = wait.min(timeout / 2);
+
             let now = node.now().mono;
             let is_cut = lock(&shared.cuts).has(now, peer);
-            if !is_cut && !shared.spread.is_lagging(peer, now) {
-                // The peer's disk may have to finish another write first.
-                let wait = nearest::answer_time_max(&shared.replica, peer) + 2 * local_time;
-                remote.push((peer, wait.min(timeout / 2)));
+            if !is_cut && !shared.spread.is_lagging(peer, now, wait) {
+                remote.push((peer, wait));
             }
         }
 

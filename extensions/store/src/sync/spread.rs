@@ -15,7 +15,7 @@ use crate::model::lock;
 use crate::replica::disk::queue::Background;
 use crate::replica::wire::{ArchivedReplicateReply, Replicate};
 use crate::replica::{Failure, Replica};
-use crate::sync::misses::Misses;
+use crate::sync::misses::{Misses, Sign};
 use crate::sync::peers;
 use crate::sync::service::StoreService;
 
@@ -69,9 +69,10 @@ impl Spread {
     }
 
     /// Returns whether `peer` has been too late for a whole `timeout`, and earlier writes are still
-    /// on their way to it. Their answers show when it is quick again.
-    pub(super) fn is_lagging(&self, peer: NodeId, now: Instant) -> bool {
-        let is_late = self.misses().streak(peer, now).is_some_and(|time| time >= self.timeout);
+    /// on their way to it. Their answers show when it is quick enough for `wait`.
+    pub(super) fn is_lagging(&self, peer: NodeId, now: Instant, wait: Duration) -> bool {
+        let late_since = self.misses().late_since(peer, wait);
+        let is_late = late_since.is_some_and(|since| now.since(since) >= self.timeout);
         is_late && lock(&self.queues).contains_key(&peer)
     }
 
@@ -168,12 +169,12 @@ impl Spread {
             match self.send(replica, peer, &keyspace, keys, &background).await {
                 Ok(()) => replica.counters().spread += count as u64,
                 Err(_) => {
+                    self.misses().note_batch(peer, Sign::Failed);
                     let left = lock(&self.queues).remove(&peer).map_or(0, |queue| queue.len());
                     self.shed(replica, peer, count + left);
                     return;
                 }
             }
-            self.misses().note_answer(peer, replica.runtime().now().mono.since(begun));
 
             let waiting = lock(&self.queues).get(&peer).map_or(0, Queue::len);
             if is_last && count.max(waiting) < BATCH_MIN {
@@ -225,9 +226,13 @@ impl Spread {
             // Drop the handle, so that waiting for the reply does not keep the node alive.
             drop(node);
 
+            let begun = replica.runtime().now().mono;
             let sent = background.timed(got.len(), peers::send(&client, &message, badge));
             match *sent.await?.body {
                 ArchivedReplicateReply::Kept { .. } => {
+                    let time = replica.runtime().now().mono.since(begun);
+                    self.misses().note_batch(peer, Sign::Answered(time));
+
                     keys.drain(..got.len());
                     is_again = false;
                 }
