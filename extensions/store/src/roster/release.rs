@@ -71,7 +71,7 @@ impl Census<'_> {
 
     /// Starts the time of absence for the keepers outside the roster that are not live and may
     /// expire. Drops it for the released ones, and if it runs out while the keeper may not expire.
-    /// So when one replica of a lost data centre returns, the rest have the whole time to follow.
+    /// So when one replica of a long-lost data centre returns, the rest have time to follow.
     fn review_absences_of_keepers(&self, state: &mut State, wall: WallTime) {
         let mut timed = BTreeSet::new();
         for (keeper, record) in self.state.unseated_keepers() {

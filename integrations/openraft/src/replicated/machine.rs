@@ -30,7 +30,7 @@ use serde::de::DeserializeOwned;
 /// without it. So give a new `Option` no other default than `None`. Any other new field may travel
 /// with its `#[serde(default)]`, at the cost of a second round trip. A replica cannot tell a field
 /// that it has lost from a new one, so remove a field only after a release that has stopped sending
-/// it, with `#[serde(default, skip_serializing)]`.
+/// it, with `#[serde(skip_serializing)]`. Before that, all replicas need its `#[serde(default)]`.
 ///
 /// A replica does not check its own log or a snapshot. To keep an old program from replaying a
 /// newer log after a rollback, mark the types with `#[serde(deny_unknown_fields)]`.
