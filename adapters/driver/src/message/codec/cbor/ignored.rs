@@ -100,8 +100,8 @@ impl IgnoredFields {
     }
 
     fn needed(&self, sent: &[u8], read: Reading) -> Option<&str> {
-        // The pair `(480, 640)` is not the default `(640, 480)`. But a set around the field may have
-        // any order.
+        // The pair `(480, 640)` is not the default `(640, 480)`. But a set around the field may
+        // have any order.
         let names = Vec::from_iter(self.offsets.keys().map(String::as_bytes));
         let read = |bytes: &[u8]| read(bytes, Order::InFields(&names));
 

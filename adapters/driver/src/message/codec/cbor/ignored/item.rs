@@ -121,7 +121,7 @@ impl<'a> Item<'a> {
         self.digest_in(Order::InFields(&[]))
     }
 
-    /// Returns a hash that ignores the order within maps, and within lists as far as `order` allows.
+    /// Returns a hash that ignores the order within maps, and within lists if `order` allows.
     pub(super) fn digest_in(self, order: Order<'_>) -> u64 {
         let digests = self.items().map(|item| item.digest_in(order));
         let sum = match (self.kind(), order) {
