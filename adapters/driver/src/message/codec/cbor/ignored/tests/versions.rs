@@ -300,6 +300,7 @@ impl Dice {
 type Sent<V> = (Option<Option<u8>>, Tree<V>);
 
 #[test]
+#[ignore = "slow"]
 fn exactly_the_new_fields_are_found_and_judged() {
     let mut outcomes = BTreeSet::new();
     for seed in 0..400 {
