@@ -105,9 +105,10 @@ impl IgnoredFields {
         let names = Vec::from_iter(self.offsets.keys().map(String::as_bytes));
         let read = |bytes: &[u8]| read(bytes, Order::InFields(&names));
 
-        let Some(whole) = read(sent).filter(|_| self.are_in(sent)) else {
+        if !self.are_in(sent) {
             return Some(self.name());
-        };
+        }
+        let Some(whole) = read(sent) else { return Some(self.name()) };
         let matter = |offsets: &BTreeSet<usize>| read(&Item(sent).without(offsets)) != Some(whole);
 
         if !matter(&self.offsets.values().flatten().copied().collect()) {
