@@ -56,7 +56,13 @@ impl Authority {
     }
 
     fn write(&self, name: &str, text: &str) {
-        std::fs::write(self.path(name), text).expect("written");
+        let path = self.path(name);
+        std::fs::write(&path, text).expect("written");
+
+        // A node refuses a private key that others can read.
+        #[cfg(unix)]
+        std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o600))
+            .expect("it is ours");
     }
 
     /// Certifies node `id` until `life` after the start of a simulated run.

@@ -20,7 +20,7 @@ use super::fault::{CertificateFault, malformed};
 use super::pem::PemFile;
 use super::refusal::RefusalReason;
 use super::revocation::{RevocationLists, Terms};
-use super::secret::mode_of;
+use super::secret::{is_private, mode_of};
 use super::verifier::{Verified, Verify};
 use super::words::{self, Flaw};
 
@@ -38,7 +38,9 @@ const INTERMEDIATES_MAX: usize = 4;
 /// The log warns 14 days before the certificate expires, or when a fifth of its life remains if
 /// that is later.
 ///
-/// The files are read by [`text::read`](crate::text::read), and have at most 16 MiB each.
+/// The files are read by [`text::read`](crate::text::read), and have at most 16 MiB each. On Unix,
+/// the start fails if everybody can read the private key, or if its group can write it. A reload
+/// only warns of that.
 ///
 /// | not supported | instead |
 /// |---|---|
@@ -111,15 +113,13 @@ impl Certificates {
         self
     }
 
-    /// Logs a warning if all users can read or write the private key's file. That is not an error,
-    /// because the tools that mount such files often choose their mode.
-    pub(super) fn warn_of_open_key(&self) {
-        if let Some(mode) = mode_of(&self.key).ok().filter(|mode| mode & 0o006 != 0) {
-            tracing::warn!(
-                target: "chinwag::security",
-                "the private key in {} is open to others (mode {mode:03o}): chmod 600 it",
-                self.key.display()
-            );
+    /// Checks that the private key's file is as private as that of a secret must be.
+    pub(super) fn check_key_mode(&self) -> Result<(), CertificateFault> {
+        let path = self.key.clone();
+        match mode_of(&path) {
+            Ok(mode) if is_private(mode) => Ok(()),
+            Ok(mode) => Err(CertificateFault::Permissions { path, mode }),
+            Err(error) => Err(CertificateFault::File { path, error }),
         }
     }
 

@@ -28,6 +28,18 @@ pub enum CertificateFault {
         /// A description of what is wrong with the file.
         why: String,
     },
+    /// Users outside the owner and group of the private key's file have access to it, or its group
+    /// can write it.
+    #[error(
+        "the private key in {path} is open to others (mode {mode:03o}): chmod 600 it, or set \
+         `defaultMode: 0440` in Kubernetes"
+    )]
+    Permissions {
+        /// The path of the file.
+        path: PathBuf,
+        /// The Unix permission bits of the file.
+        mode: u32,
+    },
     /// The private key belongs to another certificate. Perhaps only one of the files was replaced.
     #[error("the private key belongs to another certificate")]
     OtherKey,

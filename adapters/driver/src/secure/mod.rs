@@ -249,7 +249,7 @@ impl Security {
             Some(certificates) => {
                 let credentials = certificates.read(cluster, &time, &provider)?;
                 certificates.check_own(&credentials, id)?;
-                certificates.warn_of_open_key();
+                certificates.check_key_mode()?;
                 SetUp {
                     tls: Tls::of_certificates(&credentials, &provider, &time)?,
                     of_secret: certificates.is_transitional.then(of_secret).transpose()?,

@@ -80,8 +80,8 @@ impl Secret {
     }
 
     /// Reads a secret from a file, as [`Secret::write_new`] writes it. On Unix, a file that
-    /// everybody can read, or that its group can write, is refused. A file that its group can read
-    /// causes a warning. The file is read by [`text::read`], and may have at most 64 KiB.
+    /// everybody can read, or that its group can write, is refused. The file is read by
+    /// [`text::read`], and may have at most 64 KiB.
     ///
     /// # Errors
     /// [`SecretError`].
@@ -187,16 +187,16 @@ pub(super) fn mode_of(_: &Path) -> io::Result<u32> {
     Ok(0o600)
 }
 
+/// Returns whether a file of this `mode` may hold a key: others have no access, and its group
+/// cannot write. The group may read, because a pod reads its mounted secrets that way.
+pub(super) fn is_private(mode: u32) -> bool {
+    mode & 0o027 == 0
+}
+
 fn check_mode(path: &Path) -> Result<(), SecretError> {
     let mode = mode_of(path).map_err(|error| of_file(path, error))?;
-    if mode & 0o027 != 0 {
+    if !is_private(mode) {
         return Err(SecretError::Permissions { path: path.to_owned(), mode });
-    }
-    if mode & 0o040 != 0 {
-        tracing::warn!(
-            target: "chinwag::security",
-            "the secret in {} can be read by the group of the file", path.display()
-        );
     }
     Ok(())
 }

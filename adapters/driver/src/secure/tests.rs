@@ -366,7 +366,7 @@ fn a_secret_that_others_can_read_is_refused() {
         let read = Secret::from_file(&path);
         assert_eq!(read.is_ok(), is_taken, "{mode:o}");
         let warnings = logged(|| drop(Secret::from_file(&path)));
-        assert_eq!(warnings.len(), usize::from(mode == 0o440), "{mode:o}: {warnings:?}");
+        assert!(warnings.is_empty(), "{mode:o}: {warnings:?}");
         if let Err(error) = read {
             assert!(error.to_string().contains("chmod 600"), "{error}");
         }

@@ -65,7 +65,7 @@ impl Tls {
         let (provider, time) = system();
         let credentials = certificates.read(cluster, &time, &provider)?;
         certificates.check_own(&credentials, id)?;
-        certificates.warn_of_open_key();
+        certificates.check_key_mode()?;
         let tls = Self::of_certificates(&credentials, &provider, &time);
         tls.map_err(|error| CertificateFault::Refused(error.to_string()))
     }

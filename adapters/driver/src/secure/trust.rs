@@ -61,6 +61,11 @@ impl Security {
         before.is_revoked.store(credentials.checks.is_revoked(shown), Ordering::Relaxed);
         certificates.check_own(&credentials, self.id)?;
 
+        // An error would block the renewal, and the certificate in use would expire.
+        if let Err(fault) = certificates.check_key_mode() {
+            tracing::warn!(target: "chinwag::security", local = %self.id, "{fault}");
+        }
+
         let has_changed = before.credentials.files != credentials.files;
         if has_changed {
             let tls = Tls::of_certificates(&credentials, &self.provider, &self.time);

@@ -59,7 +59,13 @@ impl Authority {
         let key = KeyPair::generate().expect("a key");
         let certificate = params.signed_by(&key, &self.issuer).expect("signed");
         fs::write(self.path(&format!("{name}.pem")), certificate.pem()).expect("written");
-        fs::write(self.path(&format!("{name}.key")), key.serialize_pem()).expect("written");
+        self.write_key(name, &key);
+    }
+
+    /// Writes the private key of this name into a file that only its owner can read.
+    pub(super) fn write_key(&self, name: &str, key: &KeyPair) {
+        let path = self.path(&format!("{name}.key"));
+        crate::base::text::replace(&path, &key.serialize_pem(), 0o600).expect("written");
     }
 
     /// A good certificate of node `id`, whose serial number is its id.

@@ -35,7 +35,7 @@ fn issue(
     change(&mut params);
     let key = KeyPair::generate().expect("a key");
     write(&to.path("1.pem"), params.signed_by(&key, issuer).expect("signed").pem());
-    write(&to.path("1.key"), key.serialize_pem());
+    to.write_key("1", &key);
 }
 
 /// An authority below `root` that expires in `year`, and its certificate.

@@ -204,17 +204,37 @@ fn s2_10_4_a_connection_is_replaced_when_it_can_be_protected_better() {
 
 #[cfg(unix)]
 #[test]
-fn the_log_warns_of_a_private_key_that_is_open_to_others() {
+fn a_private_key_that_is_open_to_others_fails_a_start_but_no_renewal() {
     use std::os::unix::fs::PermissionsExt as _;
     let authority = Authority::new("one");
     authority.issue_in("test", 1);
-    authority.revoke(&[], 2_100);
-    for (mode, warns) in [(0o640, false), (0o644, true)] {
+    let set_mode = |mode| {
         let mode = std::fs::Permissions::from_mode(mode);
         std::fs::set_permissions(authority.path("1.key"), mode).expect("it is ours");
-        let lines = logged(|| drop(Change::Revoke.start(&Arc::default(), &authority, 1)));
-        assert_eq!(lines.iter().any(|line| line.contains("is open to others")), warns);
+    };
+    let start = || {
+        let runtime = Arc::<FakeRuntime>::default();
+        let start = Node::builder(1, ([10, 0, 0, 1], 1).into()).cluster("test").secret(secret(1));
+        runtime.block_on(start.certificates(authority.certificates("1")).start_on(runtime.clone()))
+    };
+
+    for mode in [0o644, 0o604, 0o660] {
+        set_mode(mode);
+        let error = start().expect_err("the key is open").to_string();
+        assert!(error.contains(&format!("1.key is open to others (mode {mode:o})")), "{error}");
     }
+
+    set_mode(0o440);
+    let lines = logged(|| drop(start().expect("its group may read it")));
+    assert!(!lines.iter().any(|line| line.starts_with("WARN")), "{lines:?}");
+
+    set_mode(0o600);
+    let node = start().expect("it starts");
+    let security = node.security().expect("it has a secret");
+    authority.issue_in("test", 1);
+    set_mode(0o644);
+    let lines = logged(|| assert!(security.reload_certificates().expect("it is renewed")));
+    assert!(lines.iter().any(|line| line.contains("is open to others")), "{lines:?}");
 }
 
 #[test]
