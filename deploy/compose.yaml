@@ -1,9 +1,16 @@
-# Three nodes of the example `shards` on one host: docker compose -f deploy/compose.yaml up
+# Three nodes of the example `shards` on one host:
+#   chinwag keys generate deploy/cluster.key
+#   docker compose -f deploy/compose.yaml up
 # Try it: curl -T README.md 127.0.0.1:8001/cache/readme; curl 127.0.0.1:8002/cache/readme
 x-node: &node
   image: chinwag-shards:latest
   # The image is built here, and is in no registry.
   pull_policy: never
+  secrets: [cluster.key]
+  # Compose mounts the secret with its owner on the host, so the image's user could not read it.
+  user: root
+  cap_drop: [ALL]
+  cap_add: [DAC_OVERRIDE]
   # leave_timeout and drain_timeout, with some seconds to spare.
   stop_grace_period: 45s
   restart: on-failure
@@ -16,15 +23,33 @@ services:
     <<: *node
     # One service builds it: three builds of one tag can collide.
     build: { context: .., dockerfile: deploy/Dockerfile }
-    environment: { SHARDS_ID: 1, SHARDS_LISTEN: "0.0.0.0:7001", SHARDS_HTTP: "0.0.0.0:8001", SHARDS_SEEDS: "two:7001,three:7001" }
+    environment:
+      SHARDS_ID: 1
+      SHARDS_LISTEN: "0.0.0.0:7001"
+      SHARDS_HTTP: "0.0.0.0:8001"
+      SHARDS_SEEDS: "two:7001,three:7001"
+      SHARDS_SECRET: /run/secrets/cluster.key
     ports: ["127.0.0.1:8001:8001"]
   two:
     <<: *node
     depends_on: [one]
-    environment: { SHARDS_ID: 2, SHARDS_LISTEN: "0.0.0.0:7001", SHARDS_HTTP: "0.0.0.0:8001", SHARDS_SEEDS: "one:7001,three:7001" }
+    environment:
+      SHARDS_ID: 2
+      SHARDS_LISTEN: "0.0.0.0:7001"
+      SHARDS_HTTP: "0.0.0.0:8001"
+      SHARDS_SEEDS: "one:7001,three:7001"
+      SHARDS_SECRET: /run/secrets/cluster.key
     ports: ["127.0.0.1:8002:8001"]
   three:
     <<: *node
     depends_on: [one]
-    environment: { SHARDS_ID: 3, SHARDS_LISTEN: "0.0.0.0:7001", SHARDS_HTTP: "0.0.0.0:8001", SHARDS_SEEDS: "one:7001,two:7001" }
+    environment:
+      SHARDS_ID: 3
+      SHARDS_LISTEN: "0.0.0.0:7001"
+      SHARDS_HTTP: "0.0.0.0:8001"
+      SHARDS_SEEDS: "one:7001,two:7001"
+      SHARDS_SECRET: /run/secrets/cluster.key
     ports: ["127.0.0.1:8003:8001"]
+
+secrets:
+  cluster.key: { file: cluster.key }

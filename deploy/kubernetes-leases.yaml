@@ -1,8 +1,9 @@
 # A program with leases: three voters in a StatefulSet, and any number of workers in a Deployment,
 # whose pods cannot vote because their ids change. Name your image twice below. Its program reads
-# NODE_ID (a worker has none, and takes its host's name), VOTERS and SEEDS, and answers /live,
-# /ready and /metrics as examples/queue does. See docs/leases.md, and kubernetes.yaml for adding
-# the secret.
+# NODE_ID (a worker has none, and takes its host's name), VOTERS, SEEDS and SECRET_FILE, and answers
+# /live, /ready and /metrics as examples/queue does. See docs/leases.md. Create the secret first:
+#   chinwag keys generate cluster.key
+#   kubectl create secret generic leases --from-file=cluster.key
 apiVersion: v1
 kind: Service
 metadata:
@@ -45,6 +46,12 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: { app: voters }
+      # The image's user reads the secret through its group.
+      securityContext: { fsGroup: 65534 }
+      volumes:
+        - name: secret
+          # 0440 in octal. A node refuses a secret that everybody can read.
+          secret: { secretName: leases, defaultMode: 288 }
       containers:
         - name: node
           image: your-program:latest
@@ -53,6 +60,9 @@ spec:
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
             - { name: VOTERS, value: "1,2,3" }
             - { name: SEEDS, value: "voters:7001" }
+            - { name: SECRET_FILE, value: /etc/chinwag/cluster.key }
+          volumeMounts:
+            - { name: secret, mountPath: /etc/chinwag, readOnly: true }
           livenessProbe:
             httpGet: { path: /live, port: 8001 }
             periodSeconds: 10
@@ -90,12 +100,21 @@ spec:
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "8001" }
     spec:
       terminationGracePeriodSeconds: 45
+      # The image's user reads the secret through its group.
+      securityContext: { fsGroup: 65534 }
+      volumes:
+        - name: secret
+          # 0440 in octal. A node refuses a secret that everybody can read.
+          secret: { secretName: leases, defaultMode: 288 }
       containers:
         - name: node
           image: your-program:latest
           env:
             - { name: VOTERS, value: "1,2,3" }
             - { name: SEEDS, value: "voters:7001" }
+            - { name: SECRET_FILE, value: /etc/chinwag/cluster.key }
+          volumeMounts:
+            - { name: secret, mountPath: /etc/chinwag, readOnly: true }
           livenessProbe:
             httpGet: { path: /live, port: 8001 }
             periodSeconds: 10

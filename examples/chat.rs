@@ -6,6 +6,8 @@
 //! ```
 //!
 //! Type a line to say it, `/who`, or `/join ROOM`. Ctrl-D leaves.
+//!
+//! The chat has no secret. To use it between hosts of a network that you trust, add `--insecure`.
 
 use std::error::Error;
 use std::process::ExitCode;
@@ -86,15 +88,20 @@ fn main() -> ExitCode {
 #[tokio::main]
 #[expect(clippy::print_stdout, reason = "the chat is shown there")]
 async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
-    let args: Vec<String> = std::env::args().skip(1).collect();
+    let mut args: Vec<String> = std::env::args().skip(1).collect();
+    let is_insecure = args.iter().any(|arg| arg == "--insecure");
+    args.retain(|arg| arg != "--insecure");
     let [name, listen, seeds @ ..] = &args[..] else {
-        return Err("usage: chat NAME LISTEN [SEED...]".into());
+        return Err("usage: chat NAME LISTEN [SEED...] [--insecure]".into());
     };
     let log = tracing_subscriber::fmt().with_writer(std::io::stderr).log_internal_errors(false);
     log.with_max_level(LevelFilter::WARN).init();
     let listen = listen.parse().map_err(|error| format!("cannot listen on {listen}: {error}"))?;
-    let node = Node::builder(name.as_str(), listen).cluster("chat");
-    let node = node.seeds(seeds.iter().cloned()).start().await?;
+    let mut builder = Node::builder(name.as_str(), listen).cluster("chat");
+    if is_insecure {
+        builder = builder.insecure();
+    }
+    let node = builder.seeds(seeds.iter().cloned()).start().await?;
     let (lines, typed) = channel(1);
     let read = move || {
         let mut all = std::io::stdin().lines().map_while(Result::ok);

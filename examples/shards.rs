@@ -43,7 +43,7 @@ struct Args {
 }
 
 const VARIABLES: &str = "Variables go over the file: SHARDS_ID, SHARDS_ID_FROM_HOST, \
-    SHARDS_LISTEN, SHARDS_IP, SHARDS_HTTP, SHARDS_SEEDS, SHARDS_SECRET, and \
+    SHARDS_LISTEN, SHARDS_IP, SHARDS_HTTP, SHARDS_SEEDS, SHARDS_SECRET, SHARDS_INSECURE, and \
     SHARDS_MEMBERSHIP__PRESET and the like.";
 
 #[derive(serde::Deserialize)]
@@ -55,7 +55,9 @@ struct Settings {
     listen: SocketAddr,
     ip: Option<IpAddr>, // takes the place of the one in `listen`
     http: SocketAddr,
-    secret: Option<PathBuf>, // a file; without one, nothing is encrypted
+    secret: Option<PathBuf>, // a file, which a node needs beyond loopback
+    #[serde(default)]
+    insecure: bool, // trusts the network, and so needs no secret
     seeds: Seeds,
     membership: chinwag::Config,
 }
@@ -326,7 +328,7 @@ pub(crate) fn main() -> ExitCode {
 async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
     let log = tracing_subscriber::fmt().with_writer(std::io::stderr).log_internal_errors(false);
     log.with_max_level(LevelFilter::WARN).init();
-    let Settings { id, id_from_host, listen, ip, mut http, secret, seeds, membership } =
+    let Settings { id, id_from_host, listen, ip, mut http, secret, insecure, seeds, membership } =
         settings(&Args::parse().file)?;
     let id = if id_from_host { Identity::of_host()? } else { id.into() };
     let listen = SocketAddr::new(ip.unwrap_or(listen.ip()), listen.port());
@@ -342,6 +344,9 @@ async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
     let mut node = chinwag_tokio::Node::builder(id, listen).config(membership).seeds(seeds);
     if let Some(file) = secret {
         node = node.secret(Secret::from_file(file)?);
+    }
+    if insecure {
+        node = node.insecure();
     }
     let node = node.start().await?;
     node.add_extension(Admin::default()).await?; // for the tool `chinwag`

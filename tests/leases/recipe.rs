@@ -46,6 +46,10 @@ fn the_voters_and_the_workers_of_the_recipe_are_updated_without_a_loss() {
         assert_eq!(own["labels"]["job"], pod["labels"]["job"]);
         assert_eq!(own["annotations"]["prometheus.io/scrape"], "true");
         assert_eq!(variable(workload, "VOTERS"), variable(set, "VOTERS"));
+        let pod = &workload["spec"]["template"]["spec"];
+        assert_eq!(variable(workload, "SECRET_FILE")["value"], "/etc/chinwag/cluster.key");
+        assert_eq!(pod["containers"][0]["volumeMounts"][0]["mountPath"], "/etc/chinwag");
+        assert_eq!(pod["volumes"][0]["secret"]["defaultMode"], 0o440);
         let seeds = variable(workload, "SEEDS")["value"].as_str().expect("text");
         assert_eq!(seeds.split(':').next(), service["metadata"]["name"].as_str());
     }

@@ -27,7 +27,7 @@ async fn a_node_takes_the_port_of_another(host: &dyn Host) -> io::Result<()> {
     let nodes = cluster_with(host, 2, Config::local()).await;
     let addr = nodes[1].0.local_addr();
     assert_eq!(echo(&nodes[0].0, 2).await, Ok((1, 2)));
-    let taken = Node::builder(3, addr).cluster("test").start_on(host.runtime()).await;
+    let taken = builder_at(host, 3, addr).cluster("test").start_on(host.runtime()).await;
     let taken = taken.expect_err("in use");
     assert!(
         matches!(&taken, StartError::Bind { addr: at, error }
@@ -233,7 +233,7 @@ pub async fn a_start_that_cannot_work_says_why(host: &dyn Host) {
     let portless = portless.start_on(host.runtime()).await;
     assert!(matches!(portless.expect_err("which port?"), StartError::Seed { .. }));
     let advertised = Node::builder(1, anywhere).advertise(host.addr()).cluster("named");
-    let advertised = advertised.seeds(["no-such-host.invalid:1"]);
+    let advertised = advertised.insecure().seeds(["no-such-host.invalid:1"]);
     let node = advertised
         .start_on(host.runtime())
         .await

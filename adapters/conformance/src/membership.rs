@@ -149,11 +149,11 @@ pub async fn an_event_comes_after_the_view_that_contains_it(host: &dyn Host) {
 /// Neither node joins the other's cluster. The case uses no secret, because encrypted nodes learn
 /// only that the other has a different key, not its cluster's name.
 pub async fn a_foreign_cluster_is_reported_by_name_on_both_sides(host: &dyn Host) {
-    let here = Node::builder(1, host.addr()).cluster("test").config(Config::local());
+    let here = Node::builder(1, host.addr()).insecure().cluster("test").config(Config::local());
     let here = here.start_on(host.runtime()).await.expect("starts");
     let mut watch_here = here.watch();
     let elsewhere = Node::builder(2, host.addr()).cluster("elsewhere").config(Config::local());
-    let elsewhere = elsewhere.seeds([here.advertised_addr().to_string()]);
+    let elsewhere = elsewhere.insecure().seeds([here.advertised_addr().to_string()]);
     let there = elsewhere.start_watched_on(host.runtime()).await;
     let (there, mut watch_there) = there.expect("a foreign seed does not fail the start");
     for (watch, wanted) in [(&mut watch_here, "elsewhere"), (&mut watch_there, "test")] {
@@ -252,7 +252,7 @@ pub async fn an_extension_uses_the_node_like_anybody(host: &dyn Host) {
 pub async fn members_have_names_and_a_seed_is_waited_for(host: &dyn Host) {
     let named = |name: &str| match host.secret() {
         Some(secret) => Node::builder(name, host.addr()).cluster("names").secret(secret),
-        None => Node::builder(name, host.addr()).cluster("names"),
+        None => Node::builder(name, host.addr()).cluster("names").insecure(),
     };
     let one = named("web-1").start_on(host.runtime()).await.expect("starts");
     let seed = one.advertised_addr().to_string();

@@ -134,7 +134,7 @@ pub fn builder_at(host: &dyn Host, id: u64, addr: SocketAddr) -> Builder<OnRunti
     let builder = Node::builder(id, addr);
     match host.secret() {
         Some(secret) => builder.secret(secret),
-        None => builder,
+        None => builder.insecure(),
     }
 }
 

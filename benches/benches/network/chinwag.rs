@@ -153,6 +153,7 @@ async fn join(ends: &Ends, unsent: Unsent) -> [Node; 2] {
             rpc.stream_pool_max = 64 << 20;
         }
         let builder = Node::builder(id, addr).cluster("bench").seeds([ends.far.to_string()]);
+        let builder = builder.insecure();
         builder.config(Config::wan()).rpc(rpc).limit_unsent_bytes(unsent == Unsent::Limited)
     };
     let far = builder(1, ends.far);

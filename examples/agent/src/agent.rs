@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! agent --id N --listen ADDR [--advertise ADDR] [--seed HOST:PORT]... [--cluster NAME]
-//!       [--data-center DC]
+//!       [--data-center DC] [--insecure]
 //!       [--secret FILE [--keyring FILE] [--transitional]
 //!        [--cert FILE --key FILE --ca FILE [--domain DOMAIN]]]
 //!       [--meta K=V]...

@@ -35,6 +35,9 @@ pub(crate) struct Serve {
     /// Never founds a group. Give it to every node once the groups exist.
     #[arg(long)]
     join: bool,
+    /// Allows an address beyond loopback. Anybody who can reach it can read and write all keys.
+    #[arg(long)]
+    insecure: bool,
 }
 
 impl Serve {
@@ -50,6 +53,9 @@ impl Serve {
         let mut builder = Node::builder(self.id, self.listen).cluster(CLUSTER).config(config);
         if let Some(count) = shards {
             builder = builder.metadata_entry(SHARDS_KEY, &count.to_string());
+        }
+        if self.insecure {
+            builder = builder.insecure();
         }
         let node = builder.seeds(&self.seed).start().await?;
         Ok(node.run(self.set_up(&node, files), stop).await?)

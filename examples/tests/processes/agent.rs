@@ -193,11 +193,12 @@ async fn mistakes_are_one_line_on_stderr_and_another_exit_code() {
     let well = ["--id", "1", "--listen", ANY_PORT];
     let long = format!("k={}", "v".repeat(600));
     let name = "n".repeat(300);
-    let table: [(&[&str], i32, &[&str]); 15] = [
+    let table: [(&[&str], i32, &[&str]); 16] = [
         (&["--id", "1", "--listen", &tcp_addr], 1, &[&tcp_addr, "TCP port is taken"]),
         (&["--id", "1", "--listen", &udp_addr], 1, &[&udp_addr, "UDP port is taken"]),
         (&["--id", "1", "--listen", "0.0.0.0:0"], 1, &["0.0.0.0"]),
-        (&["--id", "1", "--listen", "192.0.2.1:7000"], 1, &["192.0.2.1:7000"]),
+        (&["--id", "1", "--listen", "192.0.2.1:7000"], 1, &["192.0.2.1:7000", "needs a secret"]),
+        (&["--id", "1", "--listen", "192.0.2.1:7000", "--insecure"], 1, &["no such address"]),
         (&["--id", "1", "--listen", "localhost"], 2, &["localhost", "--listen"]),
         (&["--id", "1", "--listen", "127.0.0.1:99999"], 2, &["127.0.0.1:99999", "--listen"]),
         (&["--id", "one", "--listen", ANY_PORT], 2, &["one", "--id"]),

@@ -83,11 +83,14 @@ fn a_node_runs_with_the_settings_of_each_compose_service() {
     let compose: Value = serde_saphyr::from_str(&read("compose.yaml")).expect("YAML");
     let services = compose["services"].as_object().expect("services");
     assert_eq!(services.len(), 3);
+    assert_eq!(compose["secrets"]["cluster.key"]["file"], "cluster.key");
     assert_eq!(services.values().filter(|service| !service["build"].is_null()).count(), 1);
     for service in services.values() {
         let settings = service["environment"].as_object().expect("settings");
         run(settings.iter().map(|(name, value)| (name.clone(), text(value))));
         assert!(settings["SHARDS_LISTEN"] == "0.0.0.0:7001" && service["networks"].is_null());
+        assert_eq!(settings["SHARDS_SECRET"], "/run/secrets/cluster.key");
+        assert_eq!(service["secrets"][0], "cluster.key");
         // The grace period must cover the leave and the calls in flight.
         assert_eq!(service["stop_grace_period"], "45s");
     }

@@ -59,6 +59,10 @@ impl Scope {
 struct CurrentWorld;
 
 impl Observer for CurrentWorld {
+    fn is_running(&self) -> bool {
+        current().is_some()
+    }
+
     fn reach_point(&self, name: &'static str) -> Option<Stall> {
         let (world, host) = current()?;
         world.state().reach_point(host, name);

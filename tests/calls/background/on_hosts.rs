@@ -34,7 +34,7 @@ impl Member {
             let builder = chinwag_tokio::Node::builder(u64::from(host), (addr(host), 7_000).into());
             let builder = builder.cluster("files").seeds([format!("{}:7000", addr(1))]);
             let builder = match security {
-                Security::Plain => builder,
+                Security::Plain => builder.insecure(),
                 Security::Encrypted => builder.secret(secret(0)),
             };
             let node = builder.start().await.expect("it starts");

@@ -41,7 +41,7 @@ impl Replica {
         let serve = async move {
             let builder = Node::builder(u64::from(host), (addr(host), 7_000).into());
             let builder = builder.cluster("links").seeds([format!("{}:7000", addr(1))]);
-            let node = builder.start().await.expect("it starts");
+            let node = builder.insecure().start().await.expect("it starts");
             node.add_service(Sink).expect("it is new");
             let handle = Replicated::start(&node, VOTERS, RedbLog::in_memory(), Map::default());
             let handle = handle.await.expect("it starts").timeout(secs(60));

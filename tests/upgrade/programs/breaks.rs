@@ -11,4 +11,9 @@ pub struct Break {
     pub new: &'static str,
 }
 
-pub const BREAKS: &[Break] = &[];
+pub const BREAKS: &[Break] = &[Break {
+    program: "docs_porting_1",
+    step: "`Builder::insecure()`",
+    old: ".cluster(\"shop\")",
+    new: ".cluster(\"shop\").insecure()",
+}];

@@ -12,6 +12,9 @@ pub type Stall = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 /// The simulator, as the code of a program reaches it. Outside of a simulated run, each method does
 /// nothing.
 pub trait Observer: Sync {
+    /// Returns whether the calling thread is in a simulated run.
+    fn is_running(&self) -> bool;
+
     /// Reports an awaited point, and returns the task's stall there, if it has one.
     fn reach_point(&self, name: &'static str) -> Option<Stall>;
 

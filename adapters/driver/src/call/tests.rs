@@ -80,7 +80,7 @@ impl StreamHandler<Flood> for Water {
 
 fn node(runtime: &Arc<FakeRuntime>) -> Node {
     let listen: SocketAddr = ([10, 0, 0, 1], 1).into();
-    let start = Node::builder(1, listen).cluster("test").start_on(runtime.clone());
+    let start = Node::builder(1, listen).cluster("test").insecure().start_on(runtime.clone());
     let node = runtime.block_on(start).expect("it starts");
     node.add_service(Water).expect("added");
     node

@@ -81,6 +81,7 @@ pub struct Builder<R = OnRuntime> {
     pub(super) limits_unsent: bool,
     pub(super) interceptors: Vec<(Role, Arc<dyn Interceptor>)>,
     pub(super) encryption: secure::Wanted,
+    trusts_network: bool,
     pub(super) runtime: PhantomData<fn() -> R>,
 }
 
@@ -129,6 +130,7 @@ impl<R> Builder<R> {
             limits_unsent: true,
             interceptors: Vec::new(),
             encryption: secure::Wanted::default(),
+            trusts_network: false,
             runtime: PhantomData,
         }
     }
@@ -145,10 +147,24 @@ impl<R> Builder<R> {
     /// Sets the cluster's secret, which must be the same on every member. The node then encrypts
     /// all its traffic, and refuses peers without the secret. Any holder of the secret can join,
     /// and can impersonate any member.
+    ///
+    /// A node that listens on or advertises any address but loopback needs a secret, unless it is
+    /// [insecure](Builder::insecure).
     #[cfg(feature = "secure")]
     #[must_use]
     pub fn secret(mut self, secret: Secret) -> Self {
         self.encryption.secret = Some(secret);
+        self
+    }
+
+    /// Lets the node start beyond loopback without a secret. Any program that can reach the node
+    /// can then join, call its services and evict members. So use it only if you trust the network,
+    /// or if a sidecar authenticates all traffic.
+    ///
+    /// It has no effect on a node that has a secret. Guests and simulated nodes do not need it.
+    #[must_use]
+    pub fn insecure(mut self) -> Self {
+        self.trusts_network = true;
         self
     }
 
@@ -452,6 +468,7 @@ impl<R> Builder<R> {
             limits_unsent: self.limits_unsent,
             interceptors: self.interceptors,
             encryption: self.encryption,
+            trusts_network: self.trusts_network,
             runtime: PhantomData,
         }
     }
@@ -502,10 +519,9 @@ impl Builder {
             self.config.refusals = false;
         }
 
-        let is_exposed = !(addr.ip().is_loopback() && sockets.addr.ip().is_loopback());
         let drift_max = self.drift_max;
         let shared = self.assemble(runtime, Place::Member { addr, bound: sockets.addr })?;
-        announce(&shared, is_exposed);
+        announce(&shared);
 
         // The watch is created before the node's task, so that it misses no event.
         let watch = shared.view.watch();
@@ -537,8 +553,8 @@ impl Builder {
         self.advertise.is_none() && self.listen.ip().is_unspecified()
     }
 
-    /// Validates the seeds, RPC limits, metadata, addresses and cluster name before any socket is
-    /// bound.
+    /// Validates the seeds, RPC limits, metadata, addresses, cluster name and secret before any
+    /// socket is bound.
     fn check(&self) -> Result<(), StartError> {
         self.seed_list()?;
         self.rpc.validate().map_err(StartError::RpcConfig)?;
@@ -549,13 +565,27 @@ impl Builder {
             return Err(StartError::NoAddress(addr));
         }
 
-        // Beyond loopback, two clusters with the default name could merge by accident.
-        let has_name = self.cluster.is_some() || self.config.cluster != CLUSTER_DEFAULT;
-        let exposed = [addr, self.listen].into_iter().find(|addr| !addr.ip().is_loopback());
-        match exposed {
-            Some(addr) if !has_name => Err(StartError::NoClusterName(addr)),
-            _ => Ok(()),
+        let is_exposed = |addr: &SocketAddr| !addr.ip().to_canonical().is_loopback();
+        match [addr, self.listen].into_iter().find(is_exposed) {
+            Some(exposed) => self.check_exposed(exposed),
+            None => Ok(()),
         }
+    }
+
+    /// Validates the settings that a node needs if other hosts can reach it at `addr`.
+    fn check_exposed(&self, addr: SocketAddr) -> Result<(), StartError> {
+        // Two clusters with the default name could merge by accident.
+        let has_name = self.cluster.is_some() || self.config.cluster != CLUSTER_DEFAULT;
+        if !has_name {
+            return Err(StartError::NoClusterName(addr));
+        }
+
+        // No stranger can reach a simulated node.
+        let needs_secret = !self.trusts_network && !simulated::is_running();
+        if needs_secret && !self.encryption.has_secret() {
+            return Err(StartError::NoSecret(addr));
+        }
+        Ok(())
     }
 
     /// Returns whether `ip` names a single host, or the start will search for an address instead.

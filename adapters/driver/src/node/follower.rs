@@ -272,7 +272,7 @@ mod tests {
     fn a_guest_that_finds_no_member_pauses_before_it_tries_again() {
         let runtime = Arc::<FakeRuntime>::default();
         let listen: SocketAddr = ([10, 0, 0, 1], 1).into();
-        let start = Node::builder(1, listen).cluster("test").start_on(runtime.clone());
+        let start = Node::builder(1, listen).cluster("test").insecure().start_on(runtime.clone());
         let node = runtime.block_on(start).expect("it starts");
         assert!(node.remove_service::<Guests>(), "it does not serve the member list");
         let tries = Arc::new(AtomicUsize::new(0));

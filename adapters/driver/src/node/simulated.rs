@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use chinwag_core::drain::Phase;
 
+use crate::base::observer;
 use crate::base::runtime::{Ambient, BoxFuture, Runtime};
 use crate::life::watch::Watch;
 use crate::node::builder::Builder;
@@ -107,6 +108,11 @@ pub fn check_real_files_allowed(instead: &str) -> io::Result<()> {
          the host's disk"
     );
     Err(io::Error::new(io::ErrorKind::Unsupported, text))
+}
+
+/// Returns whether the caller runs in the simulator: in a story, or on one of its hosts.
+pub(super) fn is_running() -> bool {
+    observer::installed().is_some_and(Observer::is_running)
 }
 
 /// Returns the simulated process in which the caller runs.

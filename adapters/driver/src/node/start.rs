@@ -147,9 +147,8 @@ impl Builder {
     }
 }
 
-/// Logs the node's start and its encryption mode. Missing encryption causes a warning only if
-/// `is_exposed`, which means that the node is not confined to loopback.
-pub(super) fn announce(shared: &Shared, is_exposed: bool) {
+/// Logs the node's start and its encryption mode.
+pub(super) fn announce(shared: &Shared) {
     let NodeState { id, bound, cluster, .. } = &*shared.node;
     let addr = shared.node.addr();
     let epoch = shared.node.epoch();
@@ -176,12 +175,6 @@ pub(super) fn announce(shared: &Shared, is_exposed: bool) {
         Some(security) => tracing::info!(
             target: "chinwag::security", local = %id, key = %security.key_in_use(),
             "everything that the node sends and receives is encrypted"
-        ),
-        None if is_exposed => tracing::warn!(
-            target: "chinwag::node",
-            local = %id,
-            "nothing that this node sends or receives at {addr} is encrypted: give every node \
-             of the cluster the same `secret`, or run it on a network that you trust"
         ),
         None => {}
     }

@@ -52,6 +52,14 @@ pub enum StartError {
          `cluster`, the same on every node"
     )]
     NoClusterName(SocketAddr),
+    /// The node can be reached from other hosts at this address, has no secret, and is not
+    /// [insecure](crate::Builder::insecure). Secrets need the feature `secure`.
+    #[error(
+        "a node at {0}, which other hosts can reach, needs a secret: create one with `chinwag keys \
+         generate` and pass it to `Builder::secret`, or call `Builder::insecure()` if you trust \
+         the network"
+    )]
+    NoSecret(SocketAddr),
     /// The membership configuration is invalid.
     #[error("{0}")]
     Config(#[source] membership::ConfigError),

@@ -195,6 +195,11 @@ pub(crate) struct Wanted {
 }
 
 impl Wanted {
+    /// Returns whether the node will have a secret. A keyring file without one fails the start.
+    pub(crate) fn has_secret(&self) -> bool {
+        self.secret.is_some() || !self.also_accepted.is_empty() || self.keyring_file.is_some()
+    }
+
     /// Returns the node id that the configured certificate names in `cluster`, for the caller to
     /// use as its own. If there is none, the later error about the certificate's name asks for any
     /// node id, not for a particular one.

@@ -27,6 +27,10 @@ pub(crate) enum Fault {}
 pub(crate) struct Wanted;
 
 impl Wanted {
+    pub(crate) fn has_secret(&self) -> bool {
+        false
+    }
+
     pub(crate) fn certified_id(&self, _: &str) -> Option<NodeId> {
         None
     }

@@ -66,7 +66,7 @@ pub(crate) fn at_the_start(lines: &mut Lines) {
     let said = start_on(&whole, Node::builder(1, taken.1));
     lines.insert("The port is in use", plain(&said, &[(taken.1, "10.0.0.1:7000")]));
 
-    let elsewhere = Node::builder(1, addr("203.0.113.7:7000")).cluster("demo");
+    let elsewhere = Node::builder(1, addr("203.0.113.7:7000")).cluster("demo").insecure();
     lines.insert("The address is not this host's", plain(&start_on(&whole, elsewhere), &[]));
 
     let everywhere = Node::builder(1, addr("0.0.0.0:7000"));
@@ -74,6 +74,18 @@ pub(crate) fn at_the_start(lines: &mut Lines) {
 
     let nameless = builder(1).advertise(addr("10.0.0.1:7000"));
     lines.insert("No cluster name", start_on(&whole, nameless));
+
+    let exposed = builder(1).cluster("demo").advertise(addr("10.0.0.1:7000"));
+    lines.insert("The node has no secret", start_on(&whole, exposed));
+
+    #[cfg(unix)]
+    {
+        let authority = chinwag_tests::authority::Authority::new("demo", [1]);
+        let open = std::os::unix::fs::PermissionsExt::from_mode(0o644);
+        std::fs::set_permissions(authority.path("1.key"), open).expect("set");
+        let certified = builder(1).cluster("demo").certificates(authority.certificates(1));
+        lines.insert("Others can read the key", start_on(&whole, certified.secret(secret(1))));
+    }
 
     let malformed = builder(1).seeds(["db-2"]);
     lines.insert("A seed is not `host:port`", start_on(&whole, malformed));
@@ -134,12 +146,6 @@ pub(crate) async fn while_joining(lines: &mut Lines) {
     lines.insert("Others cannot reach the node", plain(&said, &[(nowhere, "10.0.0.1:7000")]));
     hidden.shutdown().await;
     seed.shutdown().await;
-
-    let exposed = builder(106).cluster("demo").advertise(addr("10.0.0.1:7000"));
-    let exposed = exposed.start().await.expect("it starts");
-    let said = logged(106, "chinwag::node", "encrypted").await;
-    lines.insert("The nodes have no secret", said);
-    exposed.shutdown().await;
 }
 
 pub(crate) fn with_secrets(lines: &mut Lines) {

@@ -41,6 +41,9 @@ pub struct Args {
     /// The file with the cluster's secret: everything is encrypted, and nobody without it is heard
     #[arg(long, value_name = "FILE")]
     pub(super) secret: Option<PathBuf>,
+    /// Start beyond loopback without a secret: anybody who can reach the node can join
+    #[arg(long)]
+    pub(super) insecure: bool,
     /// A file in which the node keeps its keys, so that a restart forgets no step of a rotation
     #[arg(long, value_name = "FILE", requires = "secret")]
     pub(super) keyring: Option<PathBuf>,
@@ -131,6 +134,9 @@ impl Args {
         builder = builder.config(self.preset.config());
         if let Some(addr) = self.advertise {
             builder = builder.advertise(addr);
+        }
+        if self.insecure {
+            builder = builder.insecure();
         }
         if let Some(file) = self.secret {
             builder = builder.secret(keys::read_secret(&file)?);

@@ -19,7 +19,7 @@ async fn advertising(network: &Network, listens: &str) -> Cluster {
         let advertised = listen(at);
         let seeds = [listen(1), listen(2)];
         let seeds: Vec<&str> = seeds.iter().map(String::as_str).collect();
-        let more = ["--advertise", &advertised, "--cluster", "hosts"];
+        let more = ["--advertise", &advertised, "--cluster", "hosts", "--insecure"];
         cluster.start_as(&program, at.into(), listens, &seeds, &more).await;
     }
     cluster.converges().await;
@@ -57,7 +57,7 @@ async fn nodes_on_all_interfaces_find_their_own_addresses() {
     let Some(network) = Network::of(3) else { return };
     let mut cluster = Cluster::empty();
     let seed = listen(1);
-    let named = ["--cluster", "hosts"];
+    let named = ["--cluster", "hosts", "--insecure"];
     // The second host gets two addresses. Its agent must advertise the one that it uses to reach
     // the seed.
     network.add_address(1, 102).expect("it has both");
@@ -78,6 +78,7 @@ async fn nodes_on_all_interfaces_find_their_own_addresses() {
     let mut lone = std::process::Command::new("nsenter");
     lone.arg(network.entry(1)).arg(env!("CARGO_BIN_EXE_chinwag-shards"));
     lone.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/shards.toml"));
+    lone.env("SHARDS_INSECURE", "true");
     let lone = lone.envs([("SHARDS_LISTEN", "0.0.0.0:0"), ("SHARDS_SEEDS", "")]).output();
     let error = String::from_utf8(lone.expect("it runs").stderr).expect("text");
     assert!(error.contains(&format!("{} or {}", addr(2), addr(102))), "{error}");
@@ -167,7 +168,15 @@ async fn islands_that_names_have_made_become_one() {
         let program = program().started_by("sh", &["-c", &mount, "sh"]);
         let program = program.started_by("unshare", &["--mount"]);
         let program = program.started_by("nsenter", &[&network.entry(place)]);
-        cluster.start_as(&program, at.into(), &listen(at), &[&seed], &["--cluster", "hosts"]).await;
+        cluster
+            .start_as(
+                &program,
+                at.into(),
+                &listen(at),
+                &[&seed],
+                &["--cluster", "hosts", "--insecure"],
+            )
+            .await;
     }
     let mut halves_of_it = [Cluster::empty(), Cluster::empty()];
     for place in (0..4).rev() {

@@ -58,7 +58,7 @@ impl Hosted {
             let rpc = rpc::Config { keepalive_timeout: PATIENCE, ..rpc::Config::default() };
             let node = Node::builder(u64::from(at), listen(at).parse().expect("an address"));
             let node = node.cluster("backoff").seeds([listen(1)]).config(Config::wan()).rpc(rpc);
-            let node = node.start().await.expect("it starts");
+            let node = node.insecure().start().await.expect("it starts");
             node.add_service(Sink).expect("it is new");
             let (stop, stopped) = oneshot::channel();
             _ = report.send(Self { node, runtime: Handle::current(), _stop: stop });

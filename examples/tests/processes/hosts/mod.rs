@@ -45,7 +45,7 @@ impl Network {
     /// Starts an agent that listens at `listen(at)` on the host at index `place`.
     async fn start(&self, cluster: &mut Cluster, place: usize, id: u64, at: u8, seeds: &[&str]) {
         let program = self.program(place);
-        cluster.start_as(&program, id, &listen(at), seeds, &[]).await;
+        cluster.start_as(&program, id, &listen(at), seeds, &["--insecure"]).await;
     }
 
     /// Starts agent `at` with the preset `wan` on host `at`. It joins the agent `seed`.
@@ -53,7 +53,8 @@ impl Network {
         let own = listen(at);
         let seed = listen(seed);
         let line = format!("--id {at} --listen {own} --seed {seed} --preset wan --json --tethered");
-        let args = Vec::from_iter(line.split(' ').chain(["--runtime", runtime.name()]));
+        let args =
+            Vec::from_iter(line.split(' ').chain(["--insecure", "--runtime", runtime.name()]));
         let program = self.program(usize::from(at - 1));
         within("it listens", Agent::start_like(&program, at.into(), &args)).await
     }

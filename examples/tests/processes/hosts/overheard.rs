@@ -10,11 +10,11 @@ const ID: u64 = 0x0123_4567_89ab_cdef;
 
 /// Captures all packets while two agents join, call, broadcast and leave. Returns `None` if network
 /// namespaces are not available.
-async fn whispers(secret: &[&str]) -> Option<Vec<u8>> {
+async fn whispers(protection: &[&str]) -> Option<Vec<u8>> {
     let network = Network::of(2)?;
     network.wire.listen();
     let said = ["--cluster", "whispers", "--meta", "password=hunter2"];
-    let more = [&said[..], secret].concat();
+    let more = [&said[..], protection].concat();
     let mut cluster = Cluster::empty();
     for (place, id, at) in [(0, ID, 1), (1, 2, 2)] {
         let program = network.program(place);
@@ -40,7 +40,7 @@ async fn who_captures_all_packets_finds_no_word_in_clear() {
         [b"whispers", b"password", b"hunter2", b"a word in a call", b"a word to all", b"echo", &id];
     let is_in = |packets: &[u8], word: &[u8]| packets.windows(word.len()).any(|it| it == word);
     // As a control, every word must appear in an unencrypted capture.
-    let Some(packets) = whispers(&[]).await else { return };
+    let Some(packets) = whispers(&["--insecure"]).await else { return };
     for word in words {
         assert!(is_in(&packets, word), "not found in clear: {}", word.escape_ascii());
     }

@@ -21,7 +21,7 @@ fn start(listen: &str, ips: &[&str], seeds: &[&str]) -> (String, u64) {
         let addrs = addrs.iter().map(|addr| addr.parse().expect("an address"));
         lock(&runtime.names).insert(name.into(), addrs.collect());
     }
-    let builder = Node::builder(1, listen.parse().expect("an address")).cluster("test");
+    let builder = Node::builder(1, listen.parse().expect("an address")).cluster("test").insecure();
     let mut start = pin!(builder.seeds(seeds.iter().copied()).start_on(runtime.clone()));
     for seconds in 0..60 {
         match runtime.poll(start.as_mut()) {

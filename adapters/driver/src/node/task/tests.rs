@@ -49,7 +49,7 @@ impl Pair {
         let runtime = Arc::<FakeRuntime>::default();
         let listen: SocketAddr = "10.0.0.1:1".parse().expect("an address");
         let config = Config { cluster: "test".into(), ..Config::lan() };
-        let start = set(Node::builder(1, listen).config(config.clone()));
+        let start = set(Node::builder(1, listen).insecure().config(config.clone()));
         let node = runtime.block_on(start.start_on(runtime.clone())).expect("it starts");
         let local = Local {
             id: 2.into(),
@@ -200,7 +200,7 @@ fn a_port_whose_udp_is_taken_is_tried_again() {
         let runtime = Arc::<FakeRuntime>::default();
         lock(&runtime.refusals).push(refusal);
         let listen: SocketAddr = listen.parse().expect("an address");
-        let start = Node::builder(1, listen).cluster("test").start_on(runtime.clone());
+        let start = Node::builder(1, listen).cluster("test").insecure().start_on(runtime.clone());
         let port = runtime.block_on(start).map(|node| node.local_addr().port());
         assert_eq!(port.is_ok(), starts, "{listen}, {refusal}");
         // Ports are reserved in blocks, so after a reserved port the node picks a port itself.
@@ -211,7 +211,7 @@ fn a_port_whose_udp_is_taken_is_tried_again() {
     let runtime = Arc::<FakeRuntime>::default();
     lock(&runtime.refusals).extend([AddrInUse; BIND_ATTEMPTS_MAX]);
     let listen: SocketAddr = "10.0.0.1:0".parse().expect("an address");
-    let start = Node::builder(1, listen).cluster("test").start_on(runtime.clone());
+    let start = Node::builder(1, listen).cluster("test").insecure().start_on(runtime.clone());
     let started = runtime.block_on(start);
     assert!(matches!(started, Err(StartError::Bind { .. })), "not without end: {started:?}");
 }
@@ -219,7 +219,7 @@ fn a_port_whose_udp_is_taken_is_tried_again() {
 /// A node on a fake runtime that was started with these seeds.
 fn node_with(runtime: &Arc<FakeRuntime>, seeds: &[&str]) -> Node {
     let listen: SocketAddr = "10.0.0.1:1".parse().expect("an address");
-    let start = Node::builder(1, listen).cluster("test").seeds(seeds.iter().copied());
+    let start = Node::builder(1, listen).cluster("test").insecure().seeds(seeds.iter().copied());
     let node = runtime.block_on(start.start_on(runtime.clone())).expect("it starts");
     runtime.run();
     node
@@ -375,7 +375,7 @@ fn s5_9_5_a_leave_waits_so_long_for_a_silent_peer() {
     let runtime = Arc::<FakeRuntime>::default();
     let rpc = rpc::Config { hello_timeout: Duration::from_secs(60), ..rpc::Config::default() };
     let listen: SocketAddr = "10.0.0.1:1".parse().expect("an address");
-    let start = Node::builder(1, listen).cluster("test").rpc(rpc);
+    let start = Node::builder(1, listen).cluster("test").insecure().rpc(rpc);
     let node = runtime.block_on(start.start_on(runtime.clone())).expect("it starts");
     let to = Destination::new(OTHER.parse().expect("an address"), None);
     node.shared().links.find_or_dial(runtime.now(), to).expect("a link");
@@ -398,7 +398,7 @@ fn refusals_count_only_at_an_address_of_the_own_host() {
     for is_own in [true, false] {
         let runtime = Arc::<FakeRuntime>::default();
         lock(&runtime.foreign).extend((!is_own).then_some(std::net::IpAddr::from([10, 0, 0, 9])));
-        let start = Node::builder(1, ([10, 0, 0, 1], 1).into()).cluster("test");
+        let start = Node::builder(1, ([10, 0, 0, 1], 1).into()).cluster("test").insecure();
         let start = start.advertise(([10, 0, 0, 9], 1).into()).start_on(runtime.clone());
         let node = runtime.block_on(start).expect("it starts");
         assert_eq!(node.shared().membership(|it| it.config().refusals), Some(is_own));

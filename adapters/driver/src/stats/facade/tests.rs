@@ -183,7 +183,7 @@ fn a_node_records_for_as_long_as_it_runs() {
     let kept = Kept::default();
     let runtime = Arc::<FakeRuntime>::default();
     let listen: SocketAddr = "10.0.0.1:1".parse().expect("an address");
-    let start = Node::builder(1, listen).cluster("test").start_on(runtime.clone());
+    let start = Node::builder(1, listen).cluster("test").insecure().start_on(runtime.clone());
     let node = runtime.block_on(start).expect("it starts");
     let take = || {
         let values: Vec<_> = lock(&kept.values).values().cloned().collect();

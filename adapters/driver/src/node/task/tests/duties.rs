@@ -14,8 +14,9 @@ use crate::node::drain;
 fn start(runtime: &Arc<FakeRuntime>, id: u16, seeds: &[&str]) -> Node {
     let builder =
         Node::builder(u64::from(id), ([10, 0, 0, 1], id).into()).seeds(seeds.iter().copied());
-    let node =
-        runtime.block_on(builder.cluster("test").start_on(runtime.clone())).expect("it starts");
+    let node = runtime
+        .block_on(builder.cluster("test").insecure().start_on(runtime.clone()))
+        .expect("it starts");
     runtime.run();
     node
 }

@@ -29,6 +29,58 @@ fn started_on(runtime: &Arc<FakeRuntime>, id: u16, seed: u8, mode: SecurityMode)
     runtime.block_on(start.start_on(runtime.clone())).expect("it starts")
 }
 
+#[test]
+fn a_node_beyond_loopback_needs_a_secret() {
+    for (listen, advertise, exposed) in [
+        ("127.0.0.1:1", None, None),
+        ("127.0.0.2:1", Some("127.0.0.3:1"), None),
+        ("[::1]:1", None, None),
+        ("[::ffff:127.0.0.1]:1", None, None),
+        ("10.0.0.1:1", None, Some("10.0.0.1:1")),
+        ("0.0.0.0:1", None, Some("0.0.0.0:1")),
+        ("[::]:1", Some("[::1]:1"), Some("[::]:1")),
+        ("127.0.0.1:1", Some("10.0.0.1:1"), Some("10.0.0.1:1")),
+    ] {
+        let runtime = Arc::<FakeRuntime>::default();
+        let mut start = Node::builder(1, listen.parse().expect("an address")).cluster("test");
+        if let Some(addr) = advertise {
+            start = start.advertise(addr.parse().expect("an address"));
+        }
+
+        let refused = match runtime.block_on(start.start_on(runtime.clone())) {
+            Ok(_) => None,
+            Err(crate::node::start_error::StartError::NoSecret(addr)) => Some(addr.to_string()),
+            Err(error) => panic!("{listen}: {error}"),
+        };
+        assert_eq!(refused.as_deref(), exposed, "{listen}");
+    }
+}
+
+#[test]
+fn every_source_of_a_secret_counts_and_insecure_disables_none() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let keyring = folder.path().join("keyring");
+    let builder = || Node::builder(1, ([10, 0, 0, 1], 1).into()).cluster("test");
+    let required = Some(SecurityMode::Required);
+
+    for (start, mode) in [
+        (builder().insecure(), None),
+        (builder().insecure().secret(secret(1)), required),
+        (builder().secret(secret(1)).insecure(), required),
+        (builder().also_accept(secret(1)), required),
+        (builder().secret(secret(1)).keyring_file(&keyring), required),
+        (builder().keyring_file(&keyring), required),
+    ] {
+        let runtime = Arc::<FakeRuntime>::default();
+        let node = runtime.block_on(start.start_on(runtime.clone())).expect("it starts");
+        assert_eq!(node.security().map(|security| security.mode()), mode);
+    }
+
+    let runtime = Arc::<FakeRuntime>::default();
+    let missing = builder().keyring_file(folder.path().join("missing")).start_on(runtime.clone());
+    runtime.block_on(missing).expect_err("the file gives no secret");
+}
+
 /// Only `require_anyway` and `remove_anyway` can lock out a member that does not encrypt, or that
 /// still uses a removed key (`docs/protocol.md` §2.10.5).
 #[test]
@@ -68,7 +120,7 @@ impl Change {
             authority.certificates(&id.to_string()).revocation_lists(authority.path("revoked.pem"));
         let start = Node::builder(u64::from(id), ([10, 0, 0, 1], id).into()).cluster("test");
         let start = match (self, id) {
-            (Self::RequireEncryption, 1) => start,
+            (Self::RequireEncryption, 1) => start.insecure(),
             (Self::RequireEncryption, _) => {
                 start.secret(secret(2)).security(SecurityMode::Transitional)
             }
