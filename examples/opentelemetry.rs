@@ -85,14 +85,11 @@ struct Carrier<'a>(&'a mut CallInfo);
 
 impl Injector for Carrier<'_> {
     fn set(&mut self, key: &str, value: String) {
-        // A reader takes the first header of a name, so an earlier one must go.
-        let headers = self.0.headers_mut();
-        let old = std::mem::take(headers);
-        for (key, value) in old.iter().filter(|it| it.0 != key) {
-            _ = headers.push(key, value);
-        }
         // If the headers are full, the call goes without this one. Use your nodes' limit here.
-        if let Ok(more) = headers.clone().with(key, value.as_bytes())
+        let headers = self.0.headers_mut();
+        headers.remove(key);
+        let mut more = headers.clone();
+        if more.set(key, value.as_bytes()).is_ok()
             && more.encoded_len() <= rpc::Config::default().headers_len_max as usize
         {
             *headers = more;

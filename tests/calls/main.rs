@@ -25,6 +25,7 @@ mod program;
 mod progress;
 mod quorum;
 mod reconnect;
+mod repeated_headers;
 mod send_all;
 mod sick_members;
 mod subscriptions;

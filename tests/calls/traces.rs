@@ -1,9 +1,11 @@
 //! A nested call carries the headers of its trace, as far as they fit.
 
 use chinwag::monitoring::TraceContext;
+use chinwag::server::{CallInfo, Interceptor, Role};
 use chinwag::{Context, service};
 
 use super::*;
+use crate::repeated_headers::as_received;
 
 const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
@@ -28,14 +30,24 @@ impl Relay {
     }
 }
 
-/// Sends a trace to the relay on node 2, and returns the part of it that reaches node 1.
-async fn relayed(nodes: &[Node], parent: &str, adjust: Adjust) -> String {
-    nodes.iter().for_each(|node| node.add_service(Relay(adjust)).expect("added"));
-    let mut client = nodes[1].client(2);
-    for (key, value) in [("traceparent", parent), ("tracestate", "a=1"), ("tracestate", "b=2")] {
-        client = client.header(key, value.as_bytes()).expect("it fits");
+/// Gives each call of `relay` this parent, and a state in two headers.
+struct SendTrace(&'static str);
+
+impl Interceptor for SendTrace {
+    fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
+        if call.method() == "relay" {
+            let trace = [("traceparent", self.0), ("tracestate", "a=1"), ("tracestate", "b=2")];
+            *call.headers_mut() = as_received(&trace);
+        }
+        Ok(())
     }
-    RelayClient(client).relay().await.expect("answered").to_string()
+}
+
+/// Sends a trace to the relay on node 2, and returns the part of it that reaches node 1.
+async fn relayed(nodes: &[Node], parent: &'static str, adjust: Adjust) -> String {
+    nodes.iter().for_each(|node| node.add_service(Relay(adjust)).expect("added"));
+    nodes[1].add_interceptor(Role::Outbound, SendTrace(parent));
+    RelayClient(nodes[1].client(2)).relay().await.expect("answered").to_string()
 }
 
 fn filled<const LEN: usize>(client: Client<Relay>) -> Client<Relay> {
@@ -45,11 +57,11 @@ fn filled<const LEN: usize>(client: Client<Relay>) -> Client<Relay> {
 #[test]
 fn the_state_follows_its_own_trace_and_never_makes_the_headers_too_large() {
     let cases: [(&str, Adjust, &str); 7] = [
-        (PARENT, |it| it, "parent a=1 b=2"),
+        (PARENT, |it| it, "parent a=1,b=2"),
         ("invalid", |it| it, ""),
         (PARENT, |it| it.header("tracestate", b"own=1").expect("it fits"), "parent own=1"),
         (PARENT, |it| it.traced(TraceContext::new(7, 7, true).expect("valid")), "parent"),
-        (PARENT, |it| it.with_options(chinwag::client::CallOptions::new()), "parent a=1 b=2"),
+        (PARENT, |it| it.with_options(chinwag::client::CallOptions::new()), "parent a=1,b=2"),
         (PARENT, filled::<8_100>, "parent"),
         (PARENT, filled::<8_180>, ""),
     ];

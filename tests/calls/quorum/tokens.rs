@@ -20,7 +20,7 @@ impl Interceptor for Authenticate {
         let Some(user) = call.headers().get("token").and_then(self.0) else {
             return Err(Status::new(Code::AppError, "the token is missing or unknown"));
         };
-        call.headers_mut().remove("token"); // so that no handler can log it
+        call.headers_mut().remove("token"); // no handler needs it
         Ok(call.headers_mut().set("user", user.as_bytes())?)
     }
 }

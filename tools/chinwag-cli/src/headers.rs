@@ -12,7 +12,7 @@ use crate::session::Failure;
 pub(crate) struct SendHeaders(Headers);
 
 impl SendHeaders {
-    /// Parses texts with one `NAME=VALUE` on each line. No error quotes them, because they may be
+    /// Parses texts with one `NAME=VALUE` on each line. No error quotes a value, because it may be
     /// secret.
     pub(crate) fn parse(texts: &[String]) -> Result<Self, Failure> {
         let mut headers = Headers::new();
@@ -26,6 +26,7 @@ impl SendHeaders {
             ))?;
             headers.push(name, value.as_bytes()).map_err(|error| match error {
                 HeadersError::Key => Failure::Usage("the name of a header has at most 255 bytes"),
+                HeadersError::Duplicate => Failure::RepeatedHeader(name.to_owned()),
                 _ => Failure::Usage("all headers together have at most 32 KiB"),
             })?;
         }

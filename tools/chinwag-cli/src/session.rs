@@ -276,6 +276,8 @@ pub(crate) enum Failure {
     Refused(String),
     /// The combination of options is invalid.
     Usage(&'static str),
+    /// The header of this name is given more than once.
+    RepeatedHeader(String),
     /// Writing the output or another local operation failed.
     System(io::Error),
 }
@@ -289,7 +291,9 @@ impl Failure {
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
             // A start error is a usage error, such as a seed that is not `host:port`.
-            Self::Connect(ConnectError::Start(_)) | Self::Usage(_) => ExitCode::from(2),
+            Self::Connect(ConnectError::Start(_)) | Self::Usage(_) | Self::RepeatedHeader(_) => {
+                ExitCode::from(2)
+            }
             Self::Connect(_) => ExitCode::from(3),
             Self::Refused(_) | Self::System(_) => ExitCode::FAILURE,
         }
@@ -302,6 +306,9 @@ impl fmt::Display for Failure {
             Self::Connect(error) => error.fmt(f),
             Self::Refused(why) => f.write_str(why),
             Self::Usage(why) => f.write_str(why),
+            Self::RepeatedHeader(name) => {
+                write!(f, "the header `{name}` is given twice: drop one value, or join them")
+            }
             Self::System(error) => error.fmt(f),
         }
     }

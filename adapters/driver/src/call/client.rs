@@ -396,6 +396,15 @@ impl<S: Handler<M>, M: Method> Request<'_, S, M> {
         Ok(self)
     }
 
+    /// Sets a header of this call, and replaces an earlier value of `key`, also the client's.
+    ///
+    /// # Errors
+    /// As [`Client::set_header`].
+    pub fn set_header(mut self, key: &str, value: &[u8]) -> Result<Self, HeadersError> {
+        self.headers.set(key, value)?;
+        Ok(self)
+    }
+
     /// Adds an attachment: raw bytes that travel with the request and are not copied into or out of
     /// its body. A request may have at most
     /// [`ATTACHMENTS_MAX`](chinwag_core::rpc::config::ATTACHMENTS_MAX) attachments. Their bytes

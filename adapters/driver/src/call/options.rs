@@ -99,9 +99,19 @@ impl CallOptions {
     /// Adds a header to each call.
     ///
     /// # Errors
-    /// The key is empty or too long, or all headers together have more than 32 KiB.
+    /// The key is empty, too long or has a value already, or all headers together have more than
+    /// 32 KiB.
     pub fn header(mut self, key: &str, value: &[u8]) -> Result<Self, HeadersError> {
         self.headers.push(key, value)?;
+        Ok(self)
+    }
+
+    /// Sets a header of each call, and replaces an earlier value of `key`.
+    ///
+    /// # Errors
+    /// The key is empty or too long, or all headers together have more than 32 KiB.
+    pub fn set_header(mut self, key: &str, value: &[u8]) -> Result<Self, HeadersError> {
+        self.headers.set(key, value)?;
         Ok(self)
     }
 
@@ -246,6 +256,19 @@ macro_rules! call_options {
                 value: &[u8],
             ) -> Result<Self, chinwag_core::rpc::HeadersError> {
                 self.target.options = self.target.options.header(key, value)?;
+                Ok(self)
+            }
+
+            /// Sets a header of each call, and replaces an earlier value of `key`.
+            ///
+            /// # Errors
+            /// As [`CallOptions::set_header`](crate::client::CallOptions::set_header).
+            pub fn set_header(
+                mut self,
+                key: &str,
+                value: &[u8],
+            ) -> Result<Self, chinwag_core::rpc::HeadersError> {
+                self.target.options = self.target.options.set_header(key, value)?;
                 Ok(self)
             }
         }

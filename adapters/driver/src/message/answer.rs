@@ -38,7 +38,8 @@ pub(crate) struct ReplyParts {
 impl<B> From<Status> for Response<B> {
     fn from(status: Status) -> Self {
         let mut headers = Headers::new();
-        status.add_errors_to(&mut headers).expect("they fitted into the headers of the status");
+        // Only a peer can have sent errors that do not fit. The status then goes without them.
+        _ = status.add_errors_to(&mut headers);
         Self { headers, attachments: Attachments::NONE, result: Err(status) }
     }
 }

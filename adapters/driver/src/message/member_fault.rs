@@ -29,7 +29,7 @@ pub(crate) fn mark(answer: &mut Answer, needs: &[&str]) {
         && needs.iter().any(|name| name.as_bytes() == part)
     {
         // If the handler has filled the headers, the error goes without the mark.
-        _ = answer.headers.push(SENT, &[]);
+        _ = answer.headers.set(SENT, &[]);
     }
 }
 

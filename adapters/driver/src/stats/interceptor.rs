@@ -48,7 +48,7 @@ use crate::stats::trace::{self, Parent, TraceContext, TraceIds};
 ///         let Some(user) = call.headers().get("token").and_then(self.0) else {
 ///             return Err(Status::new(Code::AppError, "the token is missing or unknown"));
 ///         };
-///         call.headers_mut().remove("token"); // so that no handler can log it
+///         call.headers_mut().remove("token"); // no handler needs it
 ///         Ok(call.headers_mut().set("user", user.as_bytes())?)
 ///     }
 /// }
@@ -79,8 +79,6 @@ use crate::stats::trace::{self, Parent, TraceContext, TraceIds};
 /// }
 /// ```
 ///
-/// - Write a header with [`Headers::set`]. A caller can send any header, and after
-///   [`Headers::push`] the handler would read the caller's value, which comes first.
 /// - Every caller needs a token, because interceptors also see the calls of extensions, and a
 ///   guest's call for the member list. So give `SendToken` to each node and guest before any node
 ///   checks tokens. A guest's builder takes it without a `Role`.
@@ -169,7 +167,7 @@ impl CallInfo {
     }
 
     /// Returns the request's headers for editing. Changes are sent (outbound), or seen by the
-    /// handler (inbound). Use [`Headers::set`] for a header that the caller must not forge.
+    /// handler (inbound).
     pub fn headers_mut(&mut self) -> &mut Headers {
         &mut self.headers
     }

@@ -121,7 +121,7 @@ fn hex(text: &str, digits: usize) -> Option<u128> {
     is_number.then(|| u128::from_str_radix(text, 16).ok())?
 }
 
-/// The parent span of a client's calls, and the `tracestate` headers of its trace.
+/// The parent span of a client's calls, and the `tracestate` header of its trace.
 #[derive(Clone, Debug)]
 pub(crate) struct Parent {
     context: TraceContext,
@@ -133,8 +133,11 @@ impl Parent {
     pub(crate) fn of_handler(context: TraceContext, received: &Headers) -> Self {
         let mut state = Headers::new();
         if TraceContext::of(received).is_some_and(|caller| caller.trace_id == context.trace_id) {
-            for (key, value) in received.iter().filter(|(key, _)| *key == TRACESTATE) {
-                let _fitted_in_received = state.push(key, value);
+            // A caller may split the list over several headers.
+            let parts = received.iter().filter(|(key, _)| *key == TRACESTATE);
+            let parts = Vec::from_iter(parts.map(|(_, value)| value));
+            if !parts.is_empty() {
+                let _fitted_in_received = state.push(TRACESTATE, &parts.join(&b','));
             }
         }
         Self { context, state }
@@ -157,7 +160,7 @@ impl Parent {
             && headers.get(TRACESTATE).is_none()
             && TraceContext::of(headers).is_some_and(|sent| sent.trace_id == self.context.trace_id)
         {
-            append_within(headers, &self.state, len_max);
+            set_within(headers, &self.state, len_max);
         }
     }
 }
@@ -224,20 +227,20 @@ pub(crate) fn call_span(
     (span, Some(context))
 }
 
-/// Adds the `traceparent` of `context` to `headers`, unless they have a valid one or would exceed
+/// Sets the `traceparent` of `context` in `headers`, unless they have a valid one or would exceed
 /// `len_max` bytes.
 pub(crate) fn forward(context: TraceContext, headers: &mut Headers, len_max: usize) {
     if TraceContext::of(headers).is_none()
         && let Ok(header) = Headers::new().with(TRACEPARENT, context.to_string().as_bytes())
     {
-        append_within(headers, &header, len_max);
+        set_within(headers, &header, len_max);
     }
 }
 
-fn append_within(headers: &mut Headers, more: &Headers, len_max: usize) {
+fn set_within(headers: &mut Headers, more: &Headers, len_max: usize) {
     if headers.encoded_len() + more.encoded_len() <= len_max {
         for (key, value) in more.iter() {
-            let _full = headers.push(key, value);
+            let _full = headers.set(key, value);
         }
     }
 }

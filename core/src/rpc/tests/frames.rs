@@ -222,7 +222,7 @@ fn s5_2_5_bad_definitions_end_the_connection() {
 
 #[test]
 fn s5_3_1_fields_may_be_missing_from_the_end_and_unknown_ones_are_skipped() {
-    let headers = Headers::new().with("k", b"v").expect("small").with("k", b"w").expect("small");
+    let headers = Headers::new().with("k", b"v").expect("small").with("l", b"w").expect("small");
     let mut all = extension(5, 6);
     all.extend_from_slice(&u16::try_from(headers.encoded_len()).expect("small").to_le_bytes());
     all.extend_from_slice(headers.as_bytes());

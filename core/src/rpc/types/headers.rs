@@ -10,7 +10,10 @@ use crate::wire::Reader;
 /// The bytes of the two lengths with which an encoded pair begins.
 const LENGTHS_LEN: usize = 3;
 
-/// Key/value metadata of a message, in insertion order. A key may occur more than once.
+/// Key/value metadata of a message, in insertion order.
+///
+/// A key has one value. Only headers that a peer has sent can repeat a key. `Debug` shows only the
+/// keys, because a value may be a token.
 ///
 /// The pairs are stored in their wire form: a key length (u8), a value length (u16), the key
 /// (UTF-8) and the value (any bytes). Empty headers allocate nothing.
@@ -29,6 +32,10 @@ pub enum HeadersError {
     /// The key is empty or longer than 255 bytes.
     #[error("a header's key has 1 to 255 bytes")]
     Key,
+    /// The key has a value already. It is not replaced silently, because then a gateway that copies
+    /// its caller's headers would let them replace its own.
+    #[error("this header has a value already: replace it with `set` or `set_header`")]
+    Duplicate,
     /// The headers would exceed 32 KiB with this pair.
     #[error("headers have at most 32 KiB")]
     TooLarge,
@@ -40,8 +47,7 @@ impl Headers {
         Self { block: None }
     }
 
-    /// Adds a pair at the end. [`Headers::get`] still returns an earlier value of this key, so use
-    /// [`Headers::set`] on headers that another node has sent.
+    /// Adds a pair at the end, unless the key has a value. [`Headers::set`] replaces one.
     ///
     /// # Errors
     /// See [`HeadersError`]; the peer's limit may be lower and is checked when the message is sent.
@@ -50,11 +56,16 @@ impl Headers {
         if key_len == 0 {
             return Err(HeadersError::Key);
         }
+        if self.get(key).is_some() {
+            return Err(HeadersError::Duplicate);
+        }
+
         let value_len = u16::try_from(value.len()).map_err(|_| HeadersError::TooLarge)?;
         let pair_len = LENGTHS_LEN + key.len() + value.len();
         if self.encoded_len() + pair_len > HEADERS_LEN_CEILING as usize {
             return Err(HeadersError::TooLarge);
         }
+
         let block = self.block.get_or_insert_default();
         block.push(key_len);
         block.extend_from_slice(&value_len.to_le_bytes());
@@ -74,7 +85,7 @@ impl Headers {
     /// ```
     ///
     /// # Errors
-    /// As [`Headers::push`]. The earlier pairs then stay.
+    /// [`HeadersError::Key`], [`HeadersError::TooLarge`]. The earlier pairs then stay.
     pub fn set(&mut self, key: &str, value: &[u8]) -> Result<(), HeadersError> {
         *self = self.without(key).with(key, value)?;
         Ok(())
@@ -155,6 +166,6 @@ fn pair<'a>(rest: &mut Reader<'a>) -> Option<(&'a str, &'a [u8])> {
 
 impl fmt::Debug for Headers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.iter()).finish()
+        f.debug_set().entries(self.iter().map(|(key, _)| key)).finish()
     }
 }

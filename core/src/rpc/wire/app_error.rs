@@ -150,13 +150,24 @@ impl Status {
     }
 
     /// Copies the headers that carry this status's application errors to `headers`, which will be
-    /// sent with it. The status's other headers are not forwarded.
+    /// sent with it. They replace those of the same name. The status's other headers are not
+    /// forwarded.
     ///
     /// # Errors
-    /// [`HeadersError`] if they do not fit.
+    /// [`HeadersError`] if they do not fit. `headers` is then unchanged.
     pub fn add_errors_to(&self, headers: &mut Headers) -> Result<(), HeadersError> {
-        let mut errors = self.headers().iter().filter(|(key, _)| key.starts_with(PREFIX));
-        errors.try_for_each(|(key, value)| headers.push(key, value))
+        let mut errors = Headers::new();
+        for (key, value) in self.headers().iter().filter(|(key, _)| key.starts_with(PREFIX)) {
+            // If a peer has repeated a key, `app_error` reads the first value.
+            if errors.get(key).is_none() {
+                errors.push(key, value)?;
+            }
+        }
+
+        let mut all = headers.clone();
+        errors.iter().try_for_each(|(key, value)| all.set(key, value))?;
+        *headers = all;
+        Ok(())
     }
 }
 

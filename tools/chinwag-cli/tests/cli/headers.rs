@@ -40,6 +40,11 @@ async fn headers_come_from_the_command_line_or_the_environment() {
 
 #[tokio::test]
 async fn neither_an_error_nor_the_help_shows_a_header() {
+    // If a check lets the command through, it must dial no port but the test's own.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let seed = listener.local_addr().expect("bound").to_string();
+    let members = |flags: &[&str]| tool(&[&["members", "--seed", &seed], flags].concat());
+
     let too_long = format!("token=hush{}", "h".repeat(32 << 10));
     for (header, part) in [
         ("hush", "NAME=VALUE"),
@@ -47,9 +52,13 @@ async fn neither_an_error_nor_the_help_shows_a_header() {
         ("token: Bearer hush==", "NAME=VALUE"),
         (&too_long, "32 KiB"),
     ] {
-        let (exit, line) = failure(tool(&["members", "--header", header])).await;
+        let (exit, line) = failure(members(&["--header", header])).await;
         assert_eq!((exit, line.contains(part), line.contains("hush")), (2, true, false), "{line}");
     }
+
+    let twice = ["--header", "token=hush", "--header", "token=hush2"];
+    let (exit, line) = failure(members(&twice)).await;
+    assert_eq!((exit, line.contains("`token`"), line.contains("hush")), (2, true, false), "{line}");
 
     let mut help = tool(&["--help"]);
     help.env("CHINWAG_HEADERS", "token=hush");
