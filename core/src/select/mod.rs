@@ -127,9 +127,9 @@ impl Consistency {
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SelectError {
-    /// There are fewer other members than the level needs. Only `One`, `Two` and `Three` can fail,
-    /// because a majority of the live members always exists. Nothing is selected, and the rotation
-    /// does not advance.
+    /// There are fewer other members than the level needs. Only `One`, `Two` and `Three` fail this
+    /// way, because a majority of the live members always exists. Nothing is selected, and the
+    /// rotation does not advance.
     #[error(
         "not enough live members: {required} needed besides this node, {live} there; \
          wait for them with `Node::wait_for`, or ask for fewer"
@@ -140,6 +140,15 @@ pub enum SelectError {
         /// The number of members that the level needs.
         required: usize,
     },
+    /// A quorum level has picked nobody, and the caller does not count either: it is a guest, or no
+    /// member of the group. A [`NodeSelector`] never returns this error.
+    #[error("no quorum: the cluster, group or local data centre has no live member")]
+    NoMembers,
+    /// A quorum level has picked nobody, but the node may only have lost touch with the others. It
+    /// is joining, is cut off, or has lost its last member by silence. A [`NodeSelector`] never
+    /// returns this error.
+    #[error("no quorum: no member answers this node, so it is no majority by itself")]
+    NoContact,
 }
 
 /// Writes the `Display` text, because a `main` that returns an error prints it with `Debug`.

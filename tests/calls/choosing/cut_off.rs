@@ -1,51 +1,142 @@
-//! The warning of `select` on a node that is cut off, and so is a quorum by itself.
+//! `select` with a quorum level that picks nobody: when the node is a quorum, and when it fails.
 
-use chinwag::Consistency;
+use std::net::SocketAddr;
+
+use chinwag::Consistency::{self, EachQuorum, LocalQuorum, Quorum};
 use chinwag::monitoring::Health;
-use chinwag_tests::log::Log;
+use chinwag::select::{Picks, SelectError, Spread};
 
 use super::*;
 
-const WARNING: &str = "is a quorum by itself";
+const QUORUMS: [Consistency; 3] = [Quorum, LocalQuorum, EachQuorum];
+
+const NO_CONTACT: &str = "no member answers";
+const NO_MEMBER: &str = "has no live member";
+
+#[track_caller]
+fn assert_fails(selected: Result<Picks, SelectError>, why: &str) {
+    let error = selected.expect_err(why).to_string();
+    assert!(error.contains(why), "{error}");
+}
+
+#[track_caller]
+fn assert_no_quorum(node: &Node) {
+    for level in QUORUMS {
+        assert_fails(node.select(level), NO_CONTACT);
+        assert_fails(node.select_by(&Spread, level), NO_CONTACT);
+        assert_fails(node.group(|_| true).select(level), NO_CONTACT);
+
+        let topology = node.group(|_| true).topology();
+        assert!(node.select_on(&topology, level).expect("it does not judge").is_empty());
+    }
+    for level in [Consistency::None, Consistency::All] {
+        assert!(node.select(level).expect("it is no quorum level").is_empty());
+    }
+}
+
+#[track_caller]
+fn assert_own_quorum(node: &Node) {
+    for level in QUORUMS {
+        assert!(node.select(level).expect("it is alone").is_empty());
+        assert!(node.group(|_| true).select(level).expect("it is alone").is_empty());
+    }
+}
 
 #[test]
-fn select_warns_once_each_time_that_the_node_is_cut_off() {
+fn a_node_is_no_quorum_from_the_silence_of_its_last_member_until_one_answers() {
+    for count in [2, 3] {
+        check(0..2, move |world| async move {
+            let nodes = bare(&world, count as usize).await;
+            let node = &nodes[0];
+            world.now_goes_wrong().lasting(secs(30)).partition([0], 1..count);
+
+            // Between two nodes, the view is empty before the node knows that it is cut off.
+            node.wait_for(|view| view.live() == 1, secs(25)).await.expect("the others die");
+            assert_no_quorum(node);
+
+            world.run_for(secs(5)).await;
+            assert_eq!(node.health(), Health::CutOff);
+            assert_no_quorum(node);
+
+            let rejoined = node.wait_for(|view| view.live() == count as usize, secs(90));
+            rejoined.await.expect("it rejoins");
+            assert_eq!(node.select(Quorum).expect("a majority").len(), 1);
+        });
+    }
+}
+
+#[test]
+fn the_survivor_of_a_leave_is_a_quorum() {
     check(0..1, |world| async move {
-        let log = Log::warnings();
-        let nodes = bare(&world, 3).await;
-        let node = &nodes[0];
-        let group = node.group(|_| true);
-        let selections: [&dyn Fn() -> _; 2] =
-            [&|| node.select(Consistency::Quorum), &|| group.select(Consistency::LocalQuorum)];
-
-        for (earlier, select) in selections.into_iter().enumerate() {
-            assert_eq!(select().expect("a majority").len(), 1);
-            world.now_goes_wrong().lasting(secs(20)).partition([0], [1, 2]);
-            world.run_for(secs(19)).await;
-            assert_eq!((node.health(), node.members().live()), (Health::CutOff, 1));
-
-            assert!(node.select(Consistency::All).expect("it never fails").is_empty());
-            assert_eq!(log.of(1, WARNING).len(), earlier);
-            for _ in 0..3 {
-                assert!(select().expect("the result stays").is_empty());
-            }
-            assert_eq!(log.of(1, WARNING).len(), earlier + 1);
-
-            node.wait_for(|view| view.live() == 3, secs(60)).await.expect("it rejoins");
-            world.run_for(secs(2)).await;
+        let nodes = bare(&world, 2).await;
+        leave_and_shut_down(&nodes[1]).await;
+        for wait in [secs(1), secs(20)] {
+            world.run_for(wait).await;
+            assert_own_quorum(&nodes[0]);
         }
     });
 }
 
 #[test]
-fn a_node_whose_peers_have_left_is_a_quorum_without_a_warning() {
-    check(0..1, |world| async move {
-        let log = Log::warnings();
+fn the_survivor_of_a_death_that_a_refusal_proves_is_a_quorum() {
+    check(0..2, |world| async move {
         let nodes = bare(&world, 2).await;
-        leave_and_shut_down(&nodes[1]).await;
-        world.run_for(secs(20)).await;
+        world.now_goes_wrong().kill(1);
+        nodes[0].wait_for(|view| view.live() == 1, secs(25)).await.expect("it dies");
+        assert_own_quorum(&nodes[0]);
 
-        assert!(nodes[0].select(Consistency::Quorum).expect("it is alone").is_empty());
-        assert_eq!(log.of(1, WARNING), [""; 0]);
+        world.run_for(secs(20)).await;
+        assert_own_quorum(&nodes[0]);
+    });
+}
+
+#[test]
+fn a_first_node_is_a_quorum_unless_it_waits_for_another_seed() {
+    check(0..1, |world| async move {
+        let ip = bare(&world, 1).await[0].local_addr().ip();
+        let start = async |port: u16, seed_ports: &[u16]| {
+            let seeds = seed_ports.iter().map(|port| SocketAddr::new(ip, *port));
+            let builder = Node::builder(u64::from(port), (ip, port).into()).cluster("other");
+            builder.seed_addrs(seeds).start_on(world.runtime(0)).await.expect("it starts")
+        };
+
+        assert_own_quorum(&start(9_001, &[]).await);
+        assert_own_quorum(&start(9_002, &[9_002]).await);
+        assert_no_quorum(&start(9_003, &[9_003, 9_004]).await);
+    });
+}
+
+#[test]
+fn a_site_of_one_node_is_its_own_quorum_until_it_is_cut_off() {
+    check(0..1, |world| async move {
+        let place =
+            |builder: Builder<OnRuntime>, host| builder.data_center(["eu", "us"][host as usize]);
+        let nodes = cluster_of(&world, 2, Config::lan(), place).await.0;
+        assert!(nodes[0].select(LocalQuorum).expect("it is in contact").is_empty());
+
+        world.now_goes_wrong().partition([0], [1]);
+        world.run_for(secs(20)).await;
+        assert_fails(nodes[0].select(LocalQuorum), NO_CONTACT);
+    });
+}
+
+#[test]
+fn a_caller_that_does_not_count_finds_no_quorum_without_members() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 2).await;
+        let own = nodes[0].id();
+        for level in QUORUMS {
+            assert_fails(nodes[0].group(|_| false).select(level), NO_MEMBER);
+
+            let only_itself = nodes[0].group(move |member| member.id == own);
+            assert!(only_itself.select(level).expect("it is the group").is_empty());
+        }
+
+        // The members are in a data centre, and the guest is in none.
+        let builder = Guest::builder([nodes[0].advertised_addr().to_string()]);
+        let builder = builder.cluster(Config::lan().cluster);
+        let guest = builder.connect_on(world.runtime(1)).await.expect("it connects");
+        assert_fails(guest.select(LocalQuorum), NO_MEMBER);
+        assert_eq!(guest.select(Quorum).expect("a majority").len(), 2);
     });
 }

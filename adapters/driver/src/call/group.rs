@@ -62,12 +62,10 @@ impl Group {
     /// means a majority of the group. This node counts towards it only if it is in the group.
     ///
     /// # Errors
-    /// [`SelectError`] if the group has too few members for `level`.
+    /// As [`Node::select`](crate::Node::select). A quorum of an empty group fails too.
     pub fn select(&self, level: Consistency) -> Result<Picks, SelectError> {
-        let mut picks = Picks::new();
-        self.shared.selector.load().select(&self.topology(), level, &mut picks)?;
-        self.shared.warn_of_lone_quorum(level, &picks);
-        Ok(picks)
+        let cluster = self.shared.view.topology();
+        self.shared.select(&***self.shared.selector.load(), &cluster, &self.topology(), level)
     }
 
     /// Returns the `count` members of the group that own `key`, the first owner first. This node

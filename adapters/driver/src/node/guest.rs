@@ -235,7 +235,8 @@ impl Guest {
     /// not count.
     ///
     /// # Errors
-    /// [`SelectError`] if there are too few members for `level`.
+    /// [`SelectError`] if there are too few members for `level`, or if a quorum level picks nobody.
+    /// `LocalQuorum` does so if no member is in the guest's data centre.
     pub fn select(&self, level: Consistency) -> Result<Picks, SelectError> {
         self.node.select(level)
     }
@@ -243,7 +244,7 @@ impl Guest {
     /// Chooses members by `selector`, as [`Node::select_by`].
     ///
     /// # Errors
-    /// [`SelectError`] if there are too few members for `level`.
+    /// As [`Guest::select`].
     pub fn select_by(
         &self,
         selector: &dyn NodeSelector,

@@ -168,11 +168,13 @@ impl Node {
 impl Node {
     /// Picks the members needed for the consistency `level`, using the node's selector.
     ///
-    /// A quorum is a majority of the current view. So a node that is cut off is soon a quorum by
-    /// itself, and picks no member. It logs a warning then, once each time that it is cut off.
+    /// A quorum is a majority of the current view. A lone node is a quorum by itself and picks
+    /// nobody, if it has no seeds, or if the others have left or their hosts refuse connections.
     ///
     /// # Errors
-    /// [`SelectError`] if there are too few members for `level`.
+    /// - [`SelectError::NotEnoughNodes`] if there are too few members for `level`.
+    /// - [`SelectError::NoContact`] if a quorum level picks nobody while the node is joining, is cut
+    ///   off, or has lost its last member by silence. That ends when a member answers.
     pub fn select(&self, level: Consistency) -> Result<Picks, SelectError> {
         self.select_by(&***self.shared().selector.load(), level)
     }
@@ -181,16 +183,14 @@ impl Node {
     /// of a key.
     ///
     /// # Errors
-    /// [`SelectError`] if there are too few members for `level`.
+    /// As [`Node::select`].
     pub fn select_by(
         &self,
         selector: &dyn NodeSelector,
         level: Consistency,
     ) -> Result<Picks, SelectError> {
-        let mut picks = Picks::new();
-        selector.select(&self.shared().view.topology(), level, &mut picks)?;
-        self.shared().warn_of_lone_quorum(level, &picks);
-        Ok(picks)
+        let cluster = self.shared().view.topology();
+        self.shared().select(selector, &cluster, &cluster, level)
     }
 
     /// Picks members of `topology` with the node's selector, for example among those that run an

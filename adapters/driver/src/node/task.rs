@@ -402,11 +402,6 @@ impl NodeTask {
             lock(&self.shared.node.seeds).has_joined = true;
         }
 
-        // A watcher may select members as soon as it has the event.
-        if self.events.contains(&Event::CutOff) {
-            self.shared.may_warn_of_lone_quorum.store(true, Ordering::Relaxed);
-        }
-
         self.shared.publish(snapshot, &self.events);
         for event in std::mem::take(&mut self.events) {
             self.act_on(&event);

@@ -1,31 +1,47 @@
-//! Warns when a node that is cut off selects a quorum that has no other member.
+//! Decides whether a node that has picked nobody is a quorum by itself.
 
-use std::sync::atomic::Ordering::Relaxed;
-
-use chinwag_core::select::{Consistency, Picks};
+use chinwag_core::membership::Membership;
+use chinwag_core::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
 
 use crate::serve::shared::Shared;
 
 impl Shared {
-    /// Warns if `picks` make this node a quorum by itself while it is cut off. Warns only once each
-    /// time that it is cut off.
+    /// Picks members of `among`, which is `cluster` or a part of it.
+    ///
+    /// # Errors
+    /// The selector's error. Also fails if a quorum level picks nobody, unless this node is known to
+    /// be a quorum by itself.
     #[inline]
-    pub(crate) fn warn_of_lone_quorum(&self, level: Consistency, picks: &Picks) {
+    pub(crate) fn select(
+        &self,
+        selector: &dyn NodeSelector,
+        cluster: &Topology,
+        among: &Topology,
+        level: Consistency,
+    ) -> Result<Picks, SelectError> {
         use Consistency::{EachQuorum, LocalQuorum, Quorum};
 
-        let may_warn = &self.may_warn_of_lone_quorum;
-        if picks.is_empty()
-            && matches!(level, Quorum | LocalQuorum | EachQuorum)
-            && may_warn.load(Relaxed)
-            && self.is_cut_off()
-            && may_warn.swap(false, Relaxed)
-        {
-            tracing::warn!(
-                target: "chinwag::node",
-                local = %self.node.id,
-                "this node is cut off, and is a quorum by itself: `select({level:?})` has picked \
-                 no other member. For writes, count the majority from your number of replicas"
-            );
+        let mut picks = Picks::new();
+        selector.select(among, level, &mut picks)?;
+        if !picks.is_empty() || !matches!(level, Quorum | LocalQuorum | EachQuorum) {
+            return Ok(picks);
         }
+
+        if self.node.is_guest || !among.has_local() {
+            return Err(SelectError::NoMembers);
+        }
+
+        let is_missing = |membership: &mut Membership| misses_members(membership, cluster);
+        if self.is_joining() || self.membership(is_missing) == Some(true) {
+            return Err(SelectError::NoContact);
+        }
+        Ok(picks)
     }
+}
+
+/// Returns whether members may exist that do not answer this node, or that `cluster` lacks.
+fn misses_members(membership: &Membership, cluster: &Topology) -> bool {
+    // The view may be older than membership, so either can be the empty one.
+    let sees_nobody = cluster.is_empty() || membership.live_count() == 0;
+    membership.is_cut_off() || (sees_nobody && !membership.is_alone())
 }

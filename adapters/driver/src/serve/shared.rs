@@ -65,8 +65,6 @@ pub(crate) struct Shared {
     pub(crate) selector: ArcSwap<Box<dyn NodeSelector>>,
     /// Whether the program has chosen `selector`.
     pub(crate) has_selector: AtomicBool,
-    /// Whether the node has been cut off since the log last warned that it is a quorum by itself.
-    pub(crate) may_warn_of_lone_quorum: AtomicBool,
     pub(crate) registry: Registry,
     /// The callers to tell when this node adds a service.
     pub(crate) refused_callers: Mutex<RefusedCallers>,
@@ -187,7 +185,6 @@ impl Shared {
                 links,
                 view: SharedView::new(view, seed),
                 has_selector: selector.is_some().into(),
-                may_warn_of_lone_quorum: false.into(),
                 selector: ArcSwap::from_pointee(selector.unwrap_or_else(|| Box::new(Spread))),
                 registry,
                 refused_callers: Mutex::default(),
@@ -350,7 +347,9 @@ impl Shared {
         let seeds = lock(&self.node.seeds);
         let names = seeds.iter().map(|(name, _)| name);
         let given = names.filter(|&name| Some(name) != seeds.member_file.as_ref());
-        let mut addrs_of_seeds = given.map(|name| seeds.addrs(name));
+        // A seed that spells out this node's address needs no look-up.
+        let others = given.filter(|name| !name.parse().is_ok_and(|addr| own.contains(&addr)));
+        let mut addrs_of_seeds = others.map(|name| seeds.addrs(name));
 
         !seeds.has_joined
             && addrs_of_seeds

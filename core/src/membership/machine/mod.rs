@@ -313,4 +313,11 @@ impl Membership {
     pub const fn is_cut_off(&self) -> bool {
         self.contact.is_cut_off()
     }
+
+    /// Returns whether the node expects an answer from no member: it has not joined, or the others
+    /// are known to have ended. Silence does not show that (`docs/protocol.md` §4.17.4).
+    #[doc(hidden)]
+    pub const fn is_alone(&self) -> bool {
+        self.contact.is_alone()
+    }
 }

@@ -90,6 +90,10 @@ impl Contact {
         matches!(self.stage, Stage::CutOff { .. })
     }
 
+    pub(crate) const fn is_alone(&self) -> bool {
+        matches!(self.stage, Stage::Alone)
+    }
+
     fn restart(&mut self, cx: &Context<'_>) {
         self.stage = match cx.table.live_count() {
             0 => Stage::Alone,
