@@ -268,11 +268,17 @@ pub(crate) enum Command {
     Evict {
         /// The name or id of the member
         member: Who,
+        /// Act even if the store, a Raft group or the leases then lose their majority
+        #[arg(long)]
+        force: bool,
     },
     /// Make a member leave gracefully; its process keeps running
     Leave {
         /// The name or id of the member
         member: Who,
+        /// Act even if the store, a Raft group or the leases then lose their majority
+        #[arg(long)]
+        force: bool,
     },
     /// Call a method whose request and reply are raw bytes, and print the reply as it came
     Call {

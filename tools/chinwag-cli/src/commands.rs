@@ -16,9 +16,9 @@ use crate::members::silent;
 use crate::names::{Names, title_of};
 use crate::output::{self, Table, moment};
 use crate::session::{Answered, Failure, Session, any_answered, is_answer};
-use crate::status::losses;
 use crate::status::part::Part;
 use crate::status::survey::Survey;
+use crate::status::{losses, objection};
 use crate::who::{Found, Who};
 
 /// How long a leave may take: a node waits for calls in flight for up to 30 s.
@@ -156,9 +156,13 @@ fn method_row(method: &MethodCounts) -> [String; 9] {
     ]
 }
 
-pub(crate) async fn evict(session: &Session, who: &Who) -> Result<(), Failure> {
+pub(crate) async fn evict(session: &Session, who: &Who, force: bool) -> Result<(), Failure> {
     let member = who.any(session).await?;
     let survey = Survey::take_briefly(session).await;
+    if !force {
+        keep_majorities(&survey, &member, Part::lose)?;
+    }
+
     let warnings = losses(&survey, &member, Part::lose);
     let view = session.guest.members();
     let silent = survey.silent();
@@ -181,10 +185,15 @@ pub(crate) async fn evict(session: &Session, who: &Who) -> Result<(), Failure> {
     who.live(session).and(Err(failure))
 }
 
-pub(crate) async fn leave(session: &Session, who: &Who) -> Result<(), Failure> {
+pub(crate) async fn leave(session: &Session, who: &Who, force: bool) -> Result<(), Failure> {
     let member = who.live(session)?;
     let member = Found { id: member.id, name: member.name().to_owned() };
-    let warnings = losses(&Survey::take_briefly(session).await, &member, Part::leave);
+    let survey = Survey::take_briefly(session).await;
+    if !force {
+        keep_majorities(&survey, &member, Part::leave)?;
+    }
+
+    let warnings = losses(&survey, &member, Part::leave);
     let asked = session.ask(member.id, &Leave).await;
     // A member that has not answered may still leave.
     if !asked.as_ref().is_err_and(is_answer) {
@@ -192,6 +201,18 @@ pub(crate) async fn leave(session: &Session, who: &Who) -> Result<(), Failure> {
     }
     asked.map_err(|status| Failure::of(&member.to_string(), &status))?;
     is_gone(session, &member, LEAVE_TIMEOUT, ["has", "left"]).await
+}
+
+/// Fails if a part needs `member` for its majority.
+fn keep_majorities(
+    survey: &Survey,
+    member: &Found,
+    depart: fn(&mut Part, u64),
+) -> Result<(), Failure> {
+    match objection(survey, member, depart) {
+        Some(why) => Err(Failure::Refused(format!("{why}; add `--force` to remove it anyway"))),
+        None => Ok(()),
+    }
 }
 
 /// Waits until the member is no longer live, and prints the result.

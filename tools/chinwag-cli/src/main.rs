@@ -76,8 +76,8 @@ async fn run(args: Args) -> Result<(), Failure> {
         Command::Why { member } => commands::why(&session, &member).await,
         Command::Ping { member, count } => commands::ping(&session, &member, count).await,
         Command::Stats { member } => commands::stats(&session, &member).await,
-        Command::Evict { member } => commands::evict(&session, &member).await,
-        Command::Leave { member } => commands::leave(&session, &member).await,
+        Command::Evict { member, force } => commands::evict(&session, &member, force).await,
+        Command::Leave { member, force } => commands::leave(&session, &member, force).await,
         Command::Call { member, service, method, body } => {
             commands::call(&session, &member, (service, method), body).await
         }

@@ -74,31 +74,67 @@ impl Verdict {
     }
 }
 
+/// Returns why `member` should stay, if it answers, and a part that has a majority certainly loses
+/// it when `depart` takes `member` out.
+pub(crate) fn objection(
+    survey: &Survey,
+    member: &Found,
+    depart: fn(&mut Part, u64),
+) -> Option<String> {
+    let id = member.id.get();
+    if survey.absent().contains(&id) {
+        return None;
+    }
+
+    let mut parts = survey.parts();
+    parts.retain(Part::may_have_majority);
+    let mut parts = weakened(parts, survey, id, depart);
+    parts.retain(|part| !part.may_have_majority());
+    (!parts.is_empty()).then(|| no_majority(member, "would be", &parts))
+}
+
 /// Returns warnings of the parts that lose their majority when `depart` takes `member` out of them.
 pub(crate) fn losses(survey: &Survey, member: &Found, depart: fn(&mut Part, u64)) -> Vec<String> {
-    let mut parts = survey.parts();
     let id = member.id.get();
-    let silent = survey.silent();
-    for part in &mut parts {
-        // A silent voter may only be slow.
-        let slow = &part.voters() & &silent;
-        part.unknown.extend(slow);
-    }
-    parts.retain(|part| part.may_have_majority() && part.may_count_on(id));
-    parts.iter_mut().for_each(|part| depart(part, id));
-    parts.retain(|part| part.spare().is_none());
-    let (unsure, lost): (Vec<_>, Vec<_>) = parts.iter().partition(|part| part.may_have_majority());
+    let parts = weakened(survey.parts(), survey, id, depart);
+    let (unsure, lost): (Vec<_>, Vec<_>) = parts.into_iter().partition(Part::may_have_majority);
+
     let mut warnings = Vec::new();
     for (parts, verb) in [(lost, "is"), (unsure, "may be")] {
         if !parts.is_empty() {
-            let parts = screen::titles(parts.iter().map(|part| &*part.name));
-            warnings.push(format!("without node {member}, there {verb} no majority for {parts}"));
+            warnings.push(no_majority(member, verb, &parts));
         }
     }
     if survey.unreported().contains(&id) {
         warnings.push(unknown_votes(&format!("node {member}")));
     }
     warnings
+}
+
+/// Takes the node `id` out of the `parts` that count on it. Returns those that then have no known
+/// majority.
+fn weakened(
+    mut parts: Vec<Part>,
+    survey: &Survey,
+    id: u64,
+    depart: fn(&mut Part, u64),
+) -> Vec<Part> {
+    let silent = survey.silent();
+    for part in &mut parts {
+        // A silent voter may only be slow.
+        let slow = &part.voters() & &silent;
+        part.unknown.extend(slow);
+    }
+
+    parts.retain(|part| part.may_have_majority() && part.may_count_on(id));
+    parts.iter_mut().for_each(|part| depart(part, id));
+    parts.retain(|part| part.spare().is_none());
+    parts
+}
+
+fn no_majority(member: &Found, verb: &str, parts: &[Part]) -> String {
+    let parts = screen::titles(parts.iter().map(|part| &*part.name));
+    format!("without node {member}, there {verb} no majority for {parts}")
 }
 
 fn unknown_votes(nodes: &str) -> String {

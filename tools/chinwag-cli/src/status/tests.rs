@@ -145,6 +145,32 @@ fn a_departure_causes_a_warning_beside_voters_that_do_not_report() {
 }
 
 #[test]
+fn a_departure_is_refused_only_if_it_certainly_ends_a_majority() {
+    let up = || reports([raft(&[&[1, 2, 3]])]);
+    let pair = || reports([raft(&[&[1, 2]])]);
+    let dead = || MemberState::Dead("refused".into());
+    let silent = || fails(Code::DeadlineExceeded);
+    for (case, members, id, is_refused) in [
+        ("a voter to spare", [up(), up(), up()], 2, false),
+        ("the last majority", [up(), up(), dead()], 2, true),
+        ("a voter that cannot report", [up(), fails(Code::UnknownMethod), dead()], 2, true),
+        ("two voters", [pair(), pair(), reports([])], 2, true),
+        ("no voter", [pair(), pair(), reports([])], 3, false),
+        ("a dead node", [up(), up(), dead()], 3, false),
+        ("a silent node", [up(), silent(), dead()], 2, false),
+        ("a silent voter may be slow", [up(), up(), silent()], 2, false),
+        ("no majority before", [up(), dead(), dead()], 1, false),
+        ("no known majority before", [up(), silent(), dead()], 1, false),
+    ] {
+        let survey = survey(members);
+        let member = Found { id: id.into(), name: String::new() };
+        for depart in [Part::leave, Part::lose] {
+            assert_eq!(objection(&survey, &member, depart).is_some(), is_refused, "{case}");
+        }
+    }
+}
+
+#[test]
 fn a_majority_must_reach_each_other() {
     let five = || raft(&[&[1, 2, 3, 4, 5]]);
     let leaderless = || with!(five(), { needs_leader: false, leader: None });

@@ -1,4 +1,4 @@
-//! `chinwag status`, and the warnings of `leave` and `evict`.
+//! `chinwag status`, and the refusals of `leave` and `evict`.
 
 use std::process::Stdio;
 
@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, GENEROUS, ended, texts};
 use crate::store::two_of_three;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_departure_that_costs_a_majority_can_be_foreseen_and_causes_a_warning() {
+async fn a_departure_that_costs_a_majority_can_be_foreseen_and_needs_force() {
     for command in ["leave", "evict"] {
         let cluster = Cluster::start(true, Some(Admin::default())).await;
         let _stores = two_of_three(&cluster).await;
@@ -25,7 +25,11 @@ async fn a_departure_that_costs_a_majority_can_be_foreseen_and_causes_a_warning(
 
         // The third node has no vote to lose, so this prints no warning.
         cluster.prints(&[command, "db-3"]).await;
-        let output = ended(cluster.command(&[command, "db-2"])).await;
+        let (code, why) = cluster.fails(&[command, "db-2"]).await;
+        assert!(code == 1 && why.contains("no majority for store") && why.contains("`--force`"));
+        assert!(!cluster.nodes[1].is_leaving(), "nothing was sent");
+
+        let output = ended(cluster.command(&[command, "db-2", "--force"])).await;
         let warning = "warning: without node db-2 (2), there is no majority for store\n";
         assert_eq!((output.status.code(), &*texts(&output).1), (Some(0), warning));
         assert_eq!(cluster.fails(&["status"]).await, (1, "store cannot serve".into()));

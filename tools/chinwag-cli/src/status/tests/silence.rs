@@ -42,7 +42,7 @@ fn evict_waits_neither_for_its_target_nor_for_another_member() {
         let session = &cluster.session;
         power_off(&cluster, 0).await;
         power_off(&cluster, 1).await;
-        promptly(session, commands::evict(session, &who(1))).await.expect("it is evicted");
+        promptly(session, commands::evict(session, &who(1), false)).await.expect("it is evicted");
     });
 }
 
@@ -53,7 +53,7 @@ fn leave_does_not_wait_for_another_member() {
         let cluster = Cluster::start(&world, 3, Settings::default()).await;
         let session = &cluster.session;
         power_off(&cluster, 0).await;
-        promptly(session, commands::leave(session, &who(3))).await.expect("it leaves");
+        promptly(session, commands::leave(session, &who(3), false)).await.expect("it leaves");
     });
 }
 
