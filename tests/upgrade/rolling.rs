@@ -1,12 +1,13 @@
 //! Upgrades a cluster of three processes (`process/node.rs`) one at a time, and takes it back.
 //!
-//! Arguments: `nodes|keepers|groups|views|late|stacks FOLDER`. All but the first run the module of
-//! that name. The folder has the programs `release-process`, `release-tool`, `tree-process` and
-//! `tree-tool`.
+//! Arguments: `nodes|keepers|groups|views|late|stacks|plaintext FOLDER`. All but the first run the
+//! module of that name. The folder has the programs `release-process`, `release-tool`,
+//! `tree-process` and `tree-tool`.
 
 mod groups;
 mod keepers;
 mod late;
+mod plaintext;
 mod stacks;
 mod views;
 
@@ -205,7 +206,7 @@ impl Cluster {
 }
 
 fn run() -> Outcome {
-    const USAGE: &str = "nodes|keepers|groups|views|late|stacks FOLDER";
+    const USAGE: &str = "nodes|keepers|groups|views|late|stacks|plaintext FOLDER";
     let args = Vec::from_iter(std::env::args().skip(1));
     let [story, folder] = &args[..] else { return Err(USAGE.into()) };
     let folder = Path::new(folder);
@@ -231,6 +232,10 @@ fn run() -> Outcome {
         "stacks" => {
             stacks::exchange(folder, &tree("sender"), &released("stack"))?;
             stacks::exchange(folder, &released("sender"), &tree("stack"))
+        }
+        "plaintext" => {
+            plaintext::roll(folder, &released("insecure-node"), &tree("insecure-node"))?;
+            plaintext::roll(folder, &released("insecure-node"), &tree("transitional-node"))
         }
         _ => Err(USAGE.into()),
     }

@@ -11,6 +11,8 @@ mod survivor;
 mod viewer;
 mod voter;
 
+use self::node::Protection;
+
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 fn main() {
@@ -24,7 +26,9 @@ fn run() -> Outcome {
     let args = Vec::from_iter(std::env::args().skip(1));
     let (role, args) = args.split_first().ok_or("ROLE ARGUMENT...")?;
     match role.as_str() {
-        "node" => node::run(args),
+        "node" => node::run(args, Protection::Secret),
+        "insecure-node" => node::run(args, Protection::Insecure),
+        "transitional-node" => node::run(args, Protection::Transitional),
         "files" => files::run(args),
         "replica" => replica::run(args),
         "sender" => stack::run_sender(args),

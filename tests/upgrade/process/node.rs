@@ -16,6 +16,7 @@ mod letters;
 mod parts;
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -25,10 +26,11 @@ use chinwag_admin::Admin;
 use chinwag_store::{Keyspace, RedbStorage, Storage, Store, StoreExtension};
 use chinwag_tokio::cluster::Cause;
 use chinwag_tokio::messages::{Message, Streaming};
+use chinwag_tokio::security::SecurityMode;
 use chinwag_tokio::server::{Handler, Methods, StreamHandler};
 use chinwag_tokio::{
-    Bytes, Client, Config, Consistency, Context, Event, Incoming, Node, NodeId, Outgoing, Secret,
-    Service, Status, View, Watch,
+    Builder, Bytes, Client, Config, Consistency, Context, Event, Incoming, Node, NodeId, Outgoing,
+    Secret, Service, Status, Tokio, View, Watch,
 };
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -330,7 +332,40 @@ async fn follow(mut watch: Watch, met: Met) {
     }
 }
 
-async fn start(args: &[String]) -> Outcome<Worker> {
+/// How a node protects its traffic.
+#[derive(Clone, Copy)]
+pub enum Protection {
+    /// It has a secret, and listens on loopback.
+    Secret,
+    /// It has no secret, and listens on all interfaces.
+    Insecure,
+    /// It has a secret but accepts plaintext, and listens on all interfaces.
+    Transitional,
+}
+
+/// Stands in for the method of the same name in a release that starts without it.
+#[allow(dead_code, reason = "the tree's builder has its own")]
+trait Insecure: Sized {
+    fn insecure(self) -> Self {
+        self
+    }
+}
+
+impl Insecure for Builder<Tokio> {}
+
+impl Protection {
+    fn builder(self, id: u64, port: u16, secret: Secret) -> Builder<Tokio> {
+        let loopback = SocketAddr::from(([127, 0, 0, 1], port));
+        let exposed = || Node::builder(id, ([0, 0, 0, 0], port).into()).advertise(loopback);
+        match self {
+            Self::Secret => Node::builder(id, loopback).secret(secret),
+            Self::Insecure => exposed().insecure(),
+            Self::Transitional => exposed().secret(secret).security(SecurityMode::Transitional),
+        }
+    }
+}
+
+async fn start(args: &[String], protection: Protection) -> Outcome<Worker> {
     let [id, port, folder, seeds @ ..] = args else { return Err("ID PORT FOLDER".into()) };
     let (folder, met) = (PathBuf::from(folder), Met::default());
     let secret = folder.join("secret");
@@ -339,10 +374,10 @@ async fn start(args: &[String]) -> Outcome<Worker> {
     }
     let storage = RedbStorage::open(folder.join(format!("{id}.redb"))).await?;
     println!("opened {}", storage.scan(KEYSPACE, None, 1_000_000).await?.len());
-    let (node, watch) = Node::builder(id.parse::<u64>()?, format!("127.0.0.1:{port}").parse()?)
+    let (node, watch) = protection
+        .builder(id.parse()?, port.parse()?, Secret::from_file(secret)?)
         .config(Config { pause_forgiven: PATIENCE / 3, ..Config::local() })
         .cluster("rolling")
-        .secret(Secret::from_file(secret)?)
         .seeds(seeds)
         .call_timeout(PATIENCE)
         .start_watched()
@@ -360,8 +395,8 @@ async fn start(args: &[String]) -> Outcome<Worker> {
 }
 
 #[tokio::main(worker_threads = 2)]
-pub async fn run(args: &[String]) -> Outcome {
-    let worker = start(args).await?;
+pub async fn run(args: &[String], protection: Protection) -> Outcome {
+    let worker = start(args, protection).await?;
     let mut tasks = JoinSet::new();
     // This blocks the main thread alone. The end of stdin ends the node.
     for line in std::io::stdin().lines() {
