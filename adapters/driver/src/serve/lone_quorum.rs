@@ -9,8 +9,8 @@ impl Shared {
     /// Picks members of `among`, which is `cluster` or a part of it.
     ///
     /// # Errors
-    /// The selector's error. Also fails if a quorum level picks nobody, unless this node is known to
-    /// be a quorum by itself.
+    /// The selector's error. Also fails if a quorum level picks nobody, unless this node is known
+    /// to be a quorum by itself.
     #[inline]
     pub(crate) fn select(
         &self,
