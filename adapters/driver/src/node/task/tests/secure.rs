@@ -285,7 +285,8 @@ fn a_private_key_that_is_open_to_others_fails_a_start_but_no_renewal() {
     let security = node.security().expect("it has a secret");
     authority.issue_in("test", 1);
     set_mode(0o644);
-    let lines = logged(|| assert!(security.reload_certificates().expect("it is renewed")));
+    assert!(security.reload_certificates().expect("it is renewed"));
+    let lines = logged(|| _ = security.reload_certificates());
     assert!(lines.iter().any(|line| line.contains("is open to others")), "{lines:?}");
 }
 
