@@ -3,6 +3,7 @@
 mod auto_traits;
 mod causality;
 mod cluster;
+mod cut_work;
 mod endings;
 mod golden;
 mod guards;

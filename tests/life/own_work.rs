@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
+use chinwag::monitoring::Health;
 use chinwag::{Code, Context, Incoming, Node, Outgoing, Raw, Status, message, service};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
@@ -251,13 +252,89 @@ fn s5_9_5_a_guard_is_drained_only_after_the_open_calls_to_the_node_itself() {
     });
 }
 
+/// Runs `node` for a second, with a worker whose last save takes 3 s. Returns the whole seconds
+/// after the start of the leave at which the save began, and at which the run ended.
+async fn run_with_last_save(world: &World, node: &Node) -> (u64, u64) {
+    let guard = node.work_guard("buffer").expect("in time");
+    let stop_at = world.now() + secs(1);
+    let save = async {
+        guard.drained().await;
+        let began_at = world.now();
+        world.run_for(secs(3)).await;
+        assert!(node.health() != Health::Ended, "the save is cut off");
+        drop(guard);
+        began_at
+    };
+
+    let (ended, began_at) = join(node.run(async { Ok(()) }, world.run_for(secs(1))), save).await;
+    ended.expect("it was stopped");
+    ((began_at - stop_at).as_secs(), (world.now() - stop_at).as_secs())
+}
+
+#[test]
+fn s5_9_5_a_long_call_to_the_node_itself_delays_the_drain_for_a_third_of_its_time() {
+    // The seconds of the call within the leave, of the wait for the drain, and of the leave.
+    for (call, drain, leave) in [(4, 4, 7), (20, 10, 20), (600, 10, 30)] {
+        for timeout in [Some(secs(3_600)), None] {
+            check(0..1, move |world| async move {
+                let (node, _) = leaver(&world).await;
+                let own = SourceClient(match timeout {
+                    Some(timeout) => node.client(node.id()).timeout(timeout),
+                    None => node.client(node.id()).without_timeout(),
+                });
+
+                let answer = own.wait(1_000 * (1 + call));
+                let (answer, times) = join(answer, run_with_last_save(&world, &node)).await;
+                assert_eq!((answer.is_ok(), times), (call < 30, (drain, leave)));
+            });
+        }
+    }
+}
+
+#[test]
+fn s5_9_5_a_long_poll_of_the_node_itself_does_not_let_its_messages_delay_the_drain_further() {
+    check(0..1, |world| async move {
+        let (node, _) = leaver(&world).await;
+        let own = SourceClient(node.client(node.id()).without_timeout());
+        let chores = node.client::<Source>(node.id());
+        let runtime = node.runtime();
+        node.spawn(async move { _ = own.wait(600_000).await });
+        node.spawn(async move {
+            while chores.send(&Chore).await.is_ok() {
+                runtime.sleep(millis(8)).await;
+            }
+        });
+
+        let guard = node.work_guard("buffer").expect("in time");
+        world.run_for(secs(1)).await;
+        let began = world.now();
+        let drained = async {
+            guard.drained().await;
+            drop(guard);
+            (world.now() - began).as_secs()
+        };
+        assert_eq!(join(drained, time_of_leave(&world, &node)).await.0, 10);
+    });
+}
+
+#[test]
+fn s5_9_5_a_stream_to_the_node_itself_with_a_deadline_delays_the_drain_to_its_end() {
+    check(0..1, |world| async move {
+        let (node, _) = leaver(&world).await;
+        let own = SourceClient(node.client(node.id()).timeout(secs(60)));
+        let download = async { own.download(16, 8, 1_000).await?.reply().await };
+
+        let (downloaded, times) = join(download, run_with_last_save(&world, &node)).await;
+        assert_eq!((downloaded.is_ok(), times), (true, (15, 18)));
+    });
+}
+
 #[test]
 fn s5_9_5_endless_streams_and_loops_of_calls_to_the_node_itself_do_not_hold_its_leave() {
     check(0..1, |world| async move {
         let (node, _) = leaver(&world).await;
         let unlimited = SourceClient(node.client(node.id()).without_timeout());
         let _ticks = unlimited.download(1_000, 8, 100).await.expect("it opens");
-        node.spawn(async move { _ = unlimited.wait(60_000).await });
         for _ in 0..5 {
             let own = SourceClient(node.client(node.id()));
             node.spawn(async move { while own.wait(100).await.is_ok() {} });

@@ -3,6 +3,7 @@
 
 mod archives;
 mod bodies;
+mod depths;
 mod errors;
 mod fields;
 mod golden;
@@ -11,6 +12,7 @@ mod names;
 mod signatures;
 mod tasks;
 mod values;
+mod variants;
 mod views;
 mod widths;
 

@@ -1,6 +1,7 @@
 //! A `usize` that does not fit in 32 bits: the error text, and cases that `archives` omits.
 
 use std::collections::BTreeMap;
+use std::marker::PhantomData;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Mutex;
@@ -9,8 +10,8 @@ use std::sync::atomic::AtomicUsize;
 use chinwag_tokio::messages::Body;
 use chinwag_tokio::rkyv::rancor::{Failure, Fallible};
 use chinwag_tokio::rkyv::with::{AsBox, AtomicLoad, Lock, Niche, Relaxed};
-use chinwag_tokio::with::{AsString, AsText, Identity, MapKV, Skip};
-use chinwag_tokio::{Incoming, Outgoing, Status, View, message, rkyv, service};
+use chinwag_tokio::with::{AsString, AsText, Identity, Map, MapKV, Skip};
+use chinwag_tokio::{Incoming, Layout, Outgoing, Status, View, message, rkyv, service};
 
 use crate::cluster;
 
@@ -135,6 +136,29 @@ fn the_check_adds_no_bound_and_changes_no_byte() {
     is_serialized_by_any::<rkyv::rancor::Strategy<(), Failure>>();
     assert_eq!(Point(7, 8).encode().expect("sent"), BarePoint(7, 8).encode().expect("sent"));
     assert!(<Pixel as rkyv::Archive>::COPY_OPTIMIZATION.is_enabled());
+}
+
+/// Without `#[message]`, a type can have a `usize` only where none is archived.
+#[derive(Default, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
+#[rkyv(crate = rkyv, derive(Layout))]
+struct Derived {
+    #[rkyv(with = Skip)]
+    skipped: usize,
+    #[rkyv(with = Map<AsText>)]
+    text: Option<usize>,
+    marker: PhantomData<usize>,
+    array: [u8; size_of::<usize>()],
+}
+
+#[derive(rkyv::Archive, rkyv::Serialize)]
+#[rkyv(crate = rkyv, derive(Layout))]
+struct DerivedAround(Vec<Point>);
+
+#[test]
+fn a_type_with_a_derived_layout_compiles_if_no_number_can_be_cut() {
+    let sent = Derived { text: Some(WIDE), ..Derived::default() }.encode().expect("sent");
+    assert_eq!(Derived::receive(sent).and_then(View::into_owned).expect("valid").text, Some(WIDE));
+    assert!(refusal(&DerivedAround(vec![Point(WIDE, 0)])).starts_with("in `Point.0`, "));
 }
 
 #[message(name = "relay", reply = String, incoming = (u8, usize), outgoing = Vec<Vec<usize>>)]
