@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use chinwag::messages::Method;
+use chinwag::messages::{Layouts, Method};
 use chinwag::protocol::id::fnv1a;
 use chinwag::protocol::rpc::Fingerprint;
 use chinwag::server::Handler;
@@ -146,6 +146,7 @@ impl<const IS_KNOWN: bool> Method for Check<IS_KNOWN> {
     type Request = Raw;
     type Reply = Raw;
     const NAME: &'static str = if IS_KNOWN { "write" } else { "read" };
+    const LAYOUTS: Layouts = Layouts::NONE;
     const FINGERPRINT: Fingerprint = Fingerprint::new(fnv1a(b"chinwag.method-check"));
 }
 

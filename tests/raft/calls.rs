@@ -1,6 +1,6 @@
 //! Calls between members that openraft makes only in rare races. The test plays the leader.
 
-use chinwag::messages::{Cbor, Method, Never, Streaming};
+use chinwag::messages::{Cbor, Layouts, Method, Never, Streaming};
 use chinwag::server::{Handler, Methods, StreamHandler};
 use chinwag::{Client, Context, Incoming, Node, Outgoing, Raw, Service, Status};
 use chinwag_openraft::RedbLog;
@@ -31,12 +31,14 @@ impl Method for Append {
     type Request = Cbor<AppendEntriesRequest<Types>>;
     type Reply = Cbor<AppendEntriesResponse<Types>>;
     const NAME: &'static str = "append";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Method for Install {
     type Request = Cbor<(VoteOf<Types>, SnapshotMetaOf<Types>)>;
     type Reply = Cbor<SnapshotResponse<Types>>;
     const NAME: &'static str = "install snapshot";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Streaming for Install {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chinwag_store::{MemoryStorage, StoreExtension};
 use chinwag_tokio::chinwag::Node;
-use chinwag_tokio::messages::Message;
+use chinwag_tokio::messages::{Layouts, Message};
 use chinwag_tokio::server::{Handler, Methods};
 use chinwag_tokio::{Config, Consistency, Context, Service, Status, View, rkyv};
 
@@ -19,6 +19,7 @@ struct Hello {
 impl Message for Hello {
     type Reply = String;
     const NAME: &'static str = "hello";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 struct Greeter;

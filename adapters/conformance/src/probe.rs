@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::cluster::{Epoch, OnRuntime};
-use chinwag::messages::Message;
+use chinwag::messages::{Layouts, Message};
 use chinwag::server::{Handler, Methods};
 use chinwag::{Builder, Client, Config, Context, Node, Service, Status, View};
 use futures_lite::future::yield_now;
@@ -27,6 +27,7 @@ pub struct Echo {
 impl Message for Echo {
     type Reply = Echoed;
     const NAME: &'static str = "echo";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 /// The answer to [`Echo`].
@@ -47,6 +48,7 @@ pub struct Hang;
 impl Message for Hang {
     type Reply = ();
     const NAME: &'static str = "hang";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 /// A request whose handler panics.
@@ -59,6 +61,7 @@ pub struct Panic {
 impl Message for Panic {
     type Reply = ();
     const NAME: &'static str = "panic";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 /// A request whose handler calls the caller before it replies.
@@ -68,6 +71,7 @@ pub struct CallBack;
 impl Message for CallBack {
     type Reply = String;
     const NAME: &'static str = "call back";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 /// The service that most cases call. Clones share their counters.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chinwag::error::AddServiceError;
-use chinwag::messages::{Fingerprint, Message};
+use chinwag::messages::{Fingerprint, Layouts, Message};
 use chinwag::server::{Handler, Methods};
 use chinwag::{Code, Context, Service, Status, View, message, service};
 use futures_lite::future::{or, zip};
@@ -25,6 +25,7 @@ struct OtherEcho {
 impl Message for OtherEcho {
     type Reply = Echoed;
     const NAME: &'static str = "echo";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 #[message(name = "missing")]
@@ -66,6 +67,7 @@ struct Copied;
 impl Message for Copied {
     type Reply = ();
     const NAME: &'static str = "copied";
+    const LAYOUTS: Layouts = Layouts::NONE;
     const FINGERPRINT: Fingerprint = <Missing as Message>::FINGERPRINT;
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use chinwag::messages::{Message, Streaming};
+use chinwag::messages::{Layouts, Message, Streaming};
 use chinwag::protocol::rpc;
 use chinwag::server::{Handler, Methods, StreamHandler};
 use chinwag::{Bytes, Code, Context, Incoming, Outgoing, Raw, Service, Status, View};
@@ -275,6 +275,7 @@ struct UnarySum {
 impl Message for UnarySum {
     type Reply = u64;
     const NAME: &'static str = "sum";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 #[derive(rkyv::Archive, rkyv::Serialize)]
@@ -285,6 +286,7 @@ struct TalkativeSum {
 impl Message for TalkativeSum {
     type Reply = u64;
     const NAME: &'static str = "sum";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Streaming for TalkativeSum {
@@ -298,6 +300,7 @@ struct Absent;
 impl Message for Absent {
     type Reply = ();
     const NAME: &'static str = "absent";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Streaming for Absent {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chinwag::cluster::OnRuntime;
-use chinwag::messages::{Message, Method};
+use chinwag::messages::{Layouts, Message, Method};
 use chinwag::server::{Handler, Methods};
 use chinwag::{
     Builder, Client, Config, Context, Node, NodeId, Raw, Runtime, Secret, Service, Status, View,
@@ -146,6 +146,7 @@ impl Echoed for Msg {
 impl Message for Msg {
     type Reply = Self;
     const NAME: &'static str = "echo";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Handler<Msg> for Echo {
@@ -180,6 +181,7 @@ impl Echoed for MsgVec {
 impl Message for MsgVec {
     type Reply = Self;
     const NAME: &'static str = "echo vec";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Handler<MsgVec> for Echo {
@@ -195,6 +197,7 @@ pub(super) struct Later(Msg);
 impl Message for Later {
     type Reply = Self;
     const NAME: &'static str = "echo later";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Handler<Later> for Echo {
@@ -212,6 +215,7 @@ pub(super) struct Note(Msg);
 impl Message for Note {
     type Reply = ();
     const NAME: &'static str = "note";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Handler<Note> for Echo {
@@ -228,6 +232,7 @@ impl Method for EchoRaw {
     type Request = Raw;
     type Reply = Raw;
     const NAME: &'static str = "echo raw";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Handler<EchoRaw> for Echo {

@@ -1,7 +1,7 @@
 //! Forwards a command to the node's own `chinwag-store` replica. The call names the store's service
 //! and method by strings, so that this crate does not depend on `chinwag-store`.
 
-use chinwag::messages::Method;
+use chinwag::messages::{Layouts, Method};
 use chinwag::server::{Handler, Methods};
 use chinwag::{Bytes, Code, Context, Node, Raw, Service, Status};
 
@@ -35,6 +35,7 @@ impl Method for Forget {
     type Request = Raw;
     type Reply = Raw;
     const NAME: &'static str = "forget";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Handler<Forget> for Operator {

@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 
 use chinwag::__private::IgnoredFields;
 use chinwag::codec::{CborCodec, CodecError};
-use chinwag::messages::{Cbor, Codec, Encoded, Method, Never, Streaming};
+use chinwag::messages::{Cbor, Codec, Encoded, Layouts, Method, Never, Streaming};
 use chinwag::{Bytes, Raw};
 use openraft::raft::{
     AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
@@ -26,6 +26,7 @@ macro_rules! methods {
             type Request = Cbor<$request>;
             type Reply = Cbor<$reply>;
             const NAME: &'static str = $name;
+            const LAYOUTS: Layouts = Layouts::NONE;
         }
     )*};
 }
@@ -50,6 +51,7 @@ impl<C: RaftGroup> Method for Append<C> {
     type Request = CborBytes;
     type Reply = Cbor<AppendEntriesResponse<C>>;
     const NAME: &'static str = "append";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 /// Bytes that are CBOR already. Unlike `Raw`, this body has the layout hash of [`Cbor`].
@@ -77,6 +79,7 @@ impl<C: RaftGroup> Method for AppendVerbatim<C> {
     type Request = Raw;
     type Reply = Cbor<Appended<C>>;
     const NAME: &'static str = "append verbatim";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 /// The reply to [`AppendVerbatim`].
@@ -106,6 +109,7 @@ impl Method for MayStand {
     type Request = Cbor<()>;
     type Reply = Cbor<bool>;
     const NAME: &'static str = "may stand";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl<C: RaftGroup> Streaming for AppendLarge<C> {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use chinwag::messages::Message;
+use chinwag::messages::{Layouts, Message};
 use chinwag::protocol::clock::DRIFT_MAX_DEFAULT;
 use chinwag::server::{Handler, Methods};
 use chinwag::{Client, Context, Node, Runtime as _, Service, Status, Timestamp, View};
@@ -105,6 +105,7 @@ struct Answer {
 impl Message for Ask {
     type Reply = Answer;
     const NAME: &'static str = "ask";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 /// The service that every node offers all the time.

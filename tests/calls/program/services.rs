@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use chinwag::messages::Method;
+use chinwag::messages::{Layouts, Method};
 use chinwag::server::{CallInfo, Handler, Interceptor, Methods};
 use chinwag::{Bytes, Code, Context, Incoming, Node, Outgoing, Raw, Service, Status, service};
 
@@ -197,6 +197,7 @@ impl Method for SlowJob {
     type Request = Raw;
     type Reply = ();
     const NAME: &'static str = "job";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Handler<SlowJob> for Slow {

@@ -1,7 +1,7 @@
 //! The ways to declare a subscription, and its deadline.
 
 use chinwag::message;
-use chinwag::messages::{Method, Never, Streaming, stream_fingerprint};
+use chinwag::messages::{Layouts, Method, Never, Streaming, stream_fingerprint};
 
 use super::*;
 
@@ -11,6 +11,7 @@ impl Method for ByHand {
     type Request = ();
     type Reply = ();
     const NAME: &'static str = "follow";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Streaming for ByHand {

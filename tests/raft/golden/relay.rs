@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use chinwag::codec::{CodecError, Encoded};
-use chinwag::messages::{Codec, Method, Never, Received, Streaming};
+use chinwag::messages::{Codec, Layouts, Method, Never, Received, Streaming};
 use chinwag::server::{Handler, Methods, StreamHandler};
 use chinwag::{Bytes, Client, Context, Incoming, Outgoing, Raw, Service, Status};
 
@@ -98,6 +98,7 @@ macro_rules! relayed {
             type Request = $request;
             type Reply = Cbor;
             const NAME: &'static str = $name;
+            const LAYOUTS: Layouts = Layouts::NONE;
         }
 
         impl<const AS: bool, const TO: bool> Handler<$method> for Relay<AS, TO> {
@@ -124,6 +125,7 @@ impl Method for Install {
     type Request = Cbor;
     type Reply = Cbor;
     const NAME: &'static str = "install snapshot";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Streaming for Install {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use chinwag::messages::{Cbor, Method, Never, Streaming};
+use chinwag::messages::{Cbor, Layouts, Method, Never, Streaming};
 use chinwag::server::{Methods, StreamHandler};
 use chinwag::{Bytes, Client, Context, Incoming, Node, Outgoing, Raw, Service, Status};
 use chinwag_sim::millis;
@@ -28,6 +28,7 @@ impl Method for Upload {
     type Request = Cbor<()>;
     type Reply = Cbor<()>;
     const NAME: &'static str = "upload";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Streaming for Upload {

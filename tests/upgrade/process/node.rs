@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 use chinwag_admin::Admin;
 use chinwag_store::{Keyspace, RedbStorage, Storage, Store, StoreExtension};
 use chinwag_tokio::cluster::Cause;
-use chinwag_tokio::messages::{Message, Streaming};
+use chinwag_tokio::messages::{Layouts, Message, Streaming};
 use chinwag_tokio::security::SecurityMode;
 use chinwag_tokio::server::{Handler, Methods, StreamHandler};
 use chinwag_tokio::{
@@ -84,6 +84,7 @@ struct Echo(String);
 impl Message for Echo {
     type Reply = (u64, String);
     const NAME: &'static str = "echo";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 #[derive(rkyv::Archive, rkyv::Serialize)]
@@ -92,6 +93,7 @@ struct Note(u32);
 impl Message for Note {
     type Reply = ();
     const NAME: &'static str = "note";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 #[derive(rkyv::Archive, rkyv::Serialize)]
@@ -100,6 +102,7 @@ struct Mirror(u32);
 impl Message for Mirror {
     type Reply = u32;
     const NAME: &'static str = "mirror";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Streaming for Mirror {

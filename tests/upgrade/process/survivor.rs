@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use chinwag_tokio::messages::Message;
+use chinwag_tokio::messages::{Layouts, Message};
 use chinwag_tokio::server::{Handler, Methods};
 use chinwag_tokio::{Context, Event, Node, Secret, Service, Status, View};
 use tokio::time::{sleep, timeout};
@@ -25,6 +25,7 @@ struct Echo(u32);
 impl Message for Echo {
     type Reply = u32;
     const NAME: &'static str = "echo";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 struct Echoes;

@@ -126,12 +126,16 @@ impl<S: Service> Client<S> {
     ///
     /// ```
     /// # use chinwag::client::Reply;
-    /// # use chinwag::messages::Message;
+    /// # use chinwag::messages::{Layouts, Message};
     /// # use chinwag::server::{Handler, Methods};
     /// # use chinwag::{Client, Context, Service, Status, View};
     /// # #[derive(rkyv::Archive, rkyv::Serialize)]
     /// # struct Hello;
-    /// # impl Message for Hello { type Reply = (); const NAME: &'static str = "hello"; }
+    /// # impl Message for Hello {
+    /// #     type Reply = ();
+    /// #     const NAME: &'static str = "hello";
+    /// #     const LAYOUTS: Layouts = Layouts::NONE;
+    /// # }
     /// # struct Greeter;
     /// # impl Service for Greeter {
     /// #     const NAME: &'static str = "greeter";
@@ -175,12 +179,16 @@ impl<S: Service> Client<S> {
     /// [`Client::flush`] reports whether all handlers have started.
     ///
     /// ```
-    /// # use chinwag::messages::Message;
+    /// # use chinwag::messages::{Layouts, Message};
     /// # use chinwag::server::Handler;
     /// # use chinwag::{Client, Status};
     /// # #[derive(rkyv::Archive, rkyv::Serialize)]
     /// # struct Line(u64);
-    /// # impl Message for Line { type Reply = (); const NAME: &'static str = "line"; }
+    /// # impl Message for Line {
+    /// #     type Reply = ();
+    /// #     const NAME: &'static str = "line";
+    /// #     const LAYOUTS: Layouts = Layouts::NONE;
+    /// # }
     /// # async fn example<Log: Handler<Line>>(log: Client<Log>) -> Result<(), Status> {
     /// for number in 0..1_000_000 {
     ///     log.send(&Line(number)).await?;
@@ -259,7 +267,7 @@ impl<S: Service> Client<S> {
     /// for the member, so a missing handler is reported later, in place of a chunk or of the reply.
     ///
     /// ```
-    /// # use chinwag::messages::{Message, Never};
+    /// # use chinwag::messages::{Layouts, Message, Never};
     /// # use chinwag::server::Methods;
     /// # use chinwag::{Client, Raw};
     /// # use chinwag::messages::Streaming;
@@ -267,7 +275,11 @@ impl<S: Service> Client<S> {
     /// # use chinwag::{Service, Status};
     /// # #[derive(rkyv::Archive, rkyv::Serialize)]
     /// # struct Upload { name: String }
-    /// # impl Message for Upload { type Reply = u64; const NAME: &'static str = "upload"; }
+    /// # impl Message for Upload {
+    /// #     type Reply = u64;
+    /// #     const NAME: &'static str = "upload";
+    /// #     const LAYOUTS: Layouts = Layouts::NONE;
+    /// # }
     /// # impl Streaming for Upload { type In = Raw; type Out = Never; }
     /// # async fn example<Files: StreamHandler<Upload>>(files: Client<Files>)
     /// # -> Result<(), Status> {

@@ -28,13 +28,17 @@ use crate::serve::service::{Handler, Service};
 ///
 /// ```
 /// # use chinwag::error::FanOutError;
-/// # use chinwag::messages::Message;
+/// # use chinwag::messages::{Layouts, Message};
 /// # use chinwag::server::{Handler, Methods};
 /// # use chinwag::{Context, Node};
 /// # use chinwag::{Service, Status, View};
 /// # #[derive(rkyv::Archive, rkyv::Serialize)]
 /// # struct Read { key: u64 }
-/// # impl Message for Read { type Reply = u64; const NAME: &'static str = "read"; }
+/// # impl Message for Read {
+/// #     type Reply = u64;
+/// #     const NAME: &'static str = "read";
+/// #     const LAYOUTS: Layouts = Layouts::NONE;
+/// # }
 /// # struct Store;
 /// # impl Service for Store {
 /// #     const NAME: &'static str = "store";

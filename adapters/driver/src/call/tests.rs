@@ -9,6 +9,7 @@ use chinwag_core::rpc::{Code, MethodName, Status};
 use crate::base::runtime::fake::FakeRuntime;
 use crate::call::client::Client;
 use crate::link::stream_halves::{Incoming, Outgoing};
+use crate::message::layouts::Layouts;
 use crate::message::method::{Message, Never, Raw, Streaming};
 use crate::message::view::View;
 use crate::node::handle::Node;
@@ -27,6 +28,7 @@ struct Dive {
 impl Message for Dive {
     type Reply = u8;
     const NAME: &'static str = "dive";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 /// Its handler answers once it has sent more than the window of a stream holds.
@@ -36,6 +38,7 @@ struct Flood;
 impl Message for Flood {
     type Reply = ();
     const NAME: &'static str = "flood";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Streaming for Flood {

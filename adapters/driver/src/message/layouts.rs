@@ -20,9 +20,8 @@ use chinwag_core::rpc::{AppError, CallPart, Fingerprint, LayoutHashes};
 /// detected. To detect such a change, give `Millis` a tag from the start: `#[layout(tag = "ms")]`.
 /// The tag is part of the layout, so calls fail with `SchemaMismatch` after a change to `Seconds`.
 ///
-/// Layouts are not compared if the caller sends no layout. That happens with old chinwag releases,
-/// and with a hand-written `impl Message` that lacks `LAYOUTS`. `#[service(strict)]` refuses such
-/// callers.
+/// Layouts are not compared if either end declares [`Layouts::NONE`]. `#[service(strict)]` refuses
+/// such callers.
 ///
 /// ```
 /// use chinwag::messages::{Layouts, Message};

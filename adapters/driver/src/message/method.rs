@@ -282,9 +282,9 @@ pub trait Message: Payload + Sized {
     const FINGERPRINT: Fingerprint = Fingerprint::new(fingerprint::<Self, Self::Reply>(Self::NAME));
 
     /// The deep layouts of the call's parts: [`Layouts::of`], or [`Layouts::of_stream`] for a
-    /// method that streams. `#[message]` sets them. The default is none: a changed type with the
-    /// same fingerprint is then misread without an error.
-    const LAYOUTS: Layouts = Layouts::NONE;
+    /// method that streams. `#[message]` sets them. With [`Layouts::NONE`], a type that changes but
+    /// keeps its size and alignment is misread without an error.
+    const LAYOUTS: Layouts;
 
     /// Whether handling the message twice has the same effect as once. Such calls may be retried
     /// although the first attempt may have run; see [`Balanced`](crate::Balanced). Default `false`.
@@ -307,7 +307,7 @@ pub trait Message: Payload + Sized {
 /// whose request is [`Raw`] is declared on a marker type:
 ///
 /// ```
-/// use chinwag::messages::Method;
+/// use chinwag::messages::{Layouts, Method};
 /// use chinwag::Raw;
 ///
 /// struct Resize;
@@ -315,6 +315,7 @@ pub trait Message: Payload + Sized {
 ///     type Request = Raw;
 ///     type Reply = Raw;
 ///     const NAME: &'static str = "resize";
+///     const LAYOUTS: Layouts = Layouts::of::<Self>();
 /// }
 /// ```
 #[diagnostic::on_unimplemented(
@@ -338,7 +339,7 @@ pub trait Method: 'static {
         Fingerprint::new(fingerprint::<Self::Request, Self::Reply>(Self::NAME));
 
     /// The deep layouts of the call's parts; see [`Message::LAYOUTS`].
-    const LAYOUTS: Layouts = Layouts::NONE;
+    const LAYOUTS: Layouts;
 
     /// Whether a call can safely run twice; see [`Message::IDEMPOTENT`].
     const IDEMPOTENT: bool = false;
@@ -389,14 +390,16 @@ impl<M: Message> Method for M {
 /// | a body | a body | bidirectional: a session |
 ///
 /// ```
-/// use chinwag::messages::{Message, Never, Streaming};
-/// use chinwag::Raw;
+/// use chinwag::messages::{Layouts, Message, Never, Streaming};
+/// use chinwag::{Layout, Raw};
 ///
 /// #[derive(rkyv::Archive, rkyv::Serialize)]
+/// #[rkyv(derive(Layout))]
 /// struct Upload { name: String }
 /// impl Message for Upload {
 ///     type Reply = u64;                       // the one answer, when all is in
 ///     const NAME: &'static str = "upload";
+///     const LAYOUTS: Layouts = Layouts::of_stream::<Self>();
 /// }
 /// impl Streaming for Upload {
 ///     type In = Raw;                          // chunks from the caller

@@ -61,12 +61,16 @@ use crate::stats::interceptor::Interceptor;
 /// [`CallInfo::is_guest`]: crate::server::CallInfo::is_guest
 ///
 /// ```
-/// # use chinwag::messages::Message;
+/// # use chinwag::messages::{Layouts, Message};
 /// # use chinwag::server::{Handler, Methods};
 /// # use chinwag::{Context, Service, Status, View};
 /// # #[derive(rkyv::Archive, rkyv::Serialize)]
 /// # struct Hello;
-/// # impl Message for Hello { type Reply = (); const NAME: &'static str = "hello"; }
+/// # impl Message for Hello {
+/// #     type Reply = ();
+/// #     const NAME: &'static str = "hello";
+/// #     const LAYOUTS: Layouts = Layouts::NONE;
+/// # }
 /// # struct Greeter;
 /// # impl Service for Greeter {
 /// #     const NAME: &'static str = "greeter";

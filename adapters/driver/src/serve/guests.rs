@@ -11,6 +11,7 @@ use chinwag_core::rpc::Status;
 
 use crate::life::watch::Watch;
 use crate::link::stream_halves::{Incoming, Outgoing};
+use crate::message::layouts::Layouts;
 use crate::message::method::{Method, Never, Raw, Streaming};
 use crate::serve::context::Context;
 use crate::serve::service::{Methods, Service, StreamHandler};
@@ -27,6 +28,7 @@ impl Method for Follow {
     type Request = Raw;
     type Reply = Raw;
     const NAME: &'static str = "follow";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Streaming for Follow {

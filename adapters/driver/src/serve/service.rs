@@ -19,16 +19,18 @@ use crate::serve::enrolment::{Enrolment, Inner};
 /// A named group of methods.
 ///
 /// ```
-/// use chinwag::messages::Message;
+/// use chinwag::messages::{Layouts, Message};
 /// use chinwag::server::{Handler, Methods};
-/// use chinwag::{Context, Service, Status, View};
+/// use chinwag::{Context, Layout, Service, Status, View};
 ///
 /// #[derive(rkyv::Archive, rkyv::Serialize)]
+/// #[rkyv(derive(Layout))]
 /// struct Hello { name: String }
 ///
 /// impl Message for Hello {
 ///     type Reply = String;
 ///     const NAME: &'static str = "hello";
+///     const LAYOUTS: Layouts = Layouts::of::<Self>();
 /// }
 ///
 /// struct Greeter;
@@ -163,12 +165,16 @@ impl<S: Service> Service for Arc<S> {
 /// Sending a message to a service that does not handle it is a compile error:
 ///
 /// ```compile_fail
-/// # use chinwag::messages::Message;
+/// # use chinwag::messages::{Layouts, Message};
 /// # use chinwag::server::{Handler, Methods};
 /// # use chinwag::{Client, Context, Service, Status, View};
 /// # #[derive(rkyv::Archive, rkyv::Serialize)]
 /// # struct Hello;
-/// # impl Message for Hello { type Reply = (); const NAME: &'static str = "hello"; }
+/// # impl Message for Hello {
+/// #     type Reply = ();
+/// #     const NAME: &'static str = "hello";
+/// #     const LAYOUTS: Layouts = Layouts::NONE;
+/// # }
 /// # struct Greeter;
 /// # impl Service for Greeter {
 /// #     const NAME: &'static str = "greeter";

@@ -8,7 +8,7 @@ use chinwag_conformance::Watchdog;
 use chinwag_conformance::probe::{PATIENCE, patient, sees};
 use chinwag_conformance::tools::Tally;
 use chinwag_tokio::chinwag::Node;
-use chinwag_tokio::messages::{Message, Method, Streaming};
+use chinwag_tokio::messages::{Layouts, Message, Method, Streaming};
 use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::server::{Handler, Methods, StreamHandler};
 use chinwag_tokio::{
@@ -77,6 +77,7 @@ pub(crate) struct Number(pub(crate) u64);
 impl Message for Number {
     type Reply = u64;
     const NAME: &'static str = "number";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 /// Never answers.
@@ -86,6 +87,7 @@ pub(crate) struct Never(pub(crate) u64);
 impl Message for Never {
     type Reply = u64;
     const NAME: &'static str = "never";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 /// Answers with the same bytes, the first eight of which are a number.
@@ -95,6 +97,7 @@ impl Method for Blob {
     type Request = Raw;
     type Reply = Raw;
     const NAME: &'static str = "blob";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 /// Echoes every chunk, and answers with the number of chunks.
@@ -104,6 +107,7 @@ pub(crate) struct Relay(pub(crate) u64);
 impl Message for Relay {
     type Reply = u64;
     const NAME: &'static str = "relay";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Streaming for Relay {

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use chinwag_tokio::messages::{Message, Method, Never, Streaming};
+use chinwag_tokio::messages::{Layouts, Message, Method, Never, Streaming};
 use chinwag_tokio::monitoring::Metric;
 use chinwag_tokio::{Config, Node, Raw, Secret};
 use tempfile::{NamedTempFile, TempDir, TempPath};
@@ -44,6 +44,7 @@ struct Order {
 impl Message for Order {
     type Reply = Vec<u64>;
     const NAME: &'static str = "order";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Streaming for Order {
@@ -57,6 +58,7 @@ impl Method for Upload {
     type Request = Raw;
     type Reply = ();
     const NAME: &'static str = "upload";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 fn messages() -> Vec<String> {

@@ -300,6 +300,7 @@ struct PlainJob(Vec<f64>);
 impl Message for PlainJob {
     type Reply = Vec<f64>;
     const NAME: &'static str = "job";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 struct Plain;

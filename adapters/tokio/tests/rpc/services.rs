@@ -3,7 +3,7 @@
 
 use chinwag_conformance::probe::{PATIENCE, sees};
 use chinwag_tokio::chinwag::Node;
-use chinwag_tokio::messages::Message;
+use chinwag_tokio::messages::{Layouts, Message};
 use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::server::{Handler, Methods};
 use chinwag_tokio::{Client, Code, Context, Service, Status, View};
@@ -19,6 +19,7 @@ macro_rules! messages {
         impl Message for $message {
             type Reply = String;
             const NAME: &'static str = $name;
+            const LAYOUTS: Layouts = Layouts::NONE;
         }
 
         impl Handler<$message> for Adder {

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use chinwag_conformance::probe::{PATIENCE, sees};
 use chinwag_conformance::tools::Tally;
 use chinwag_tokio::chinwag::Node;
-use chinwag_tokio::messages::Message;
+use chinwag_tokio::messages::{Layouts, Message};
 use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::server::{Handler, Methods};
 use chinwag_tokio::{Client, Context, Service, Status, View};
@@ -24,6 +24,7 @@ struct Enter(u32);
 impl Message for Enter {
     type Reply = u32;
     const NAME: &'static str = "enter";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 #[derive(Default)]

@@ -10,7 +10,7 @@ use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use chinwag::messages::Method;
+use chinwag::messages::{Layouts, Method};
 use chinwag::server::{Handler, Methods};
 use chinwag::{Bytes, Context, Raw, Service, Status};
 use chinwag_core::membership::Event::{LeaveCompleted, Left};
@@ -139,6 +139,7 @@ impl Method for Get {
     type Request = Raw;
     type Reply = Raw;
     const NAME: &'static str = "get";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Handler<Get> for Large {

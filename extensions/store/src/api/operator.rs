@@ -92,6 +92,7 @@ impl Method for Forget {
     type Request = Raw;
     type Reply = Raw;
     const NAME: &'static str = "forget";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 impl Handler<Forget> for Operator {

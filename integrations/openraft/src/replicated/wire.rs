@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use chinwag::__private::IgnoredFields;
-use chinwag::messages::{Cbor, Method};
+use chinwag::messages::{Cbor, Layouts, Method};
 use openraft::impls::leader_id_adv::LeaderId;
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +54,7 @@ macro_rules! methods {
             type Request = Cbor<$request>;
             type Reply = Cbor<$reply>;
             const NAME: &'static str = $name;
+            const LAYOUTS: Layouts = Layouts::NONE;
             $(const IDEMPOTENT: bool = $again;)?
         }
     )*};
@@ -75,6 +76,7 @@ impl<K: Method> Method for Verbatim<K> {
     type Request = CborBytes;
     type Reply = K::Reply;
     const NAME: &'static str = K::NAME;
+    const LAYOUTS: Layouts = Layouts::NONE;
     const IDEMPOTENT: bool = K::IDEMPOTENT;
 }
 

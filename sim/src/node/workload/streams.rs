@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::client::CallReader;
-use chinwag::messages::{Body, Method, Received, Streaming};
+use chinwag::messages::{Body, Layouts, Method, Received, Streaming};
 use chinwag::server::StreamHandler;
 use chinwag::{Client, Context, Incoming, Node, Outgoing, Status, Timestamp, View};
 use futures_util::future::{join, select};
@@ -76,6 +76,7 @@ macro_rules! shapes {
             type Request = Talk;
             type Reply = StreamReply;
             const NAME: &'static str = $wire;
+            const LAYOUTS: Layouts = Layouts::NONE;
         }
         impl Streaming for $name {
             type In = $into;

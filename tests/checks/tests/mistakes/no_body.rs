@@ -1,4 +1,4 @@
-use chinwag_tokio::messages::Method;
+use chinwag_tokio::messages::{Layouts, Method};
 
 #[derive(serde::Serialize, serde::Deserialize)]
 struct Query;
@@ -9,6 +9,7 @@ impl Method for Find {
     type Request = Query;
     type Reply = ();
     const NAME: &'static str = "find";
+    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 fn main() {}
