@@ -12,15 +12,23 @@ use syn::{
 use crate::arguments::{has, key, named, set};
 use crate::types::is_generic;
 
+mod narrow;
+
 pub(crate) fn expand(root: Path, item: TokenStream) -> Result<TokenStream> {
     let DeriveInput { attrs, ident, generics, data, .. } = syn::parse2(item)?;
     let mut renamed_root = None;
     let mut tag = None::<LitStr>;
     let mut renamed = Vec::new();
+    let mut checks_widths = false;
     for attribute in named(&attrs, "layout") {
         attribute.parse_nested_meta(|meta| match &*key(&meta) {
             "crate" => set(&mut renamed_root, &meta),
             "tag" => set(&mut tag, &meta),
+            // `#[message]` adds this, because its `Serialize` checks each `usize`.
+            "__checks_widths" => {
+                checks_widths = true;
+                Ok(())
+            }
             "variant" => meta.parse_nested_meta(|meta| {
                 let new: Ident = meta.path.require_ident()?.clone();
                 renamed.push((new, meta.value()?.parse::<LitStr>()?.value()));
@@ -54,6 +62,7 @@ pub(crate) fn expand(root: Path, item: TokenStream) -> Result<TokenStream> {
         return Err(Error::new_spanned(unknown, "there is no such variant"));
     }
     let Steps { root, mut generics, calls } = steps;
+    let refusals = (!checks_widths).then(|| narrow::refusals(&root, &generics, &data));
     generics.make_where_clause().predicates.push(parse_quote!(Self: 'static));
     let (parameters, arguments, bounds) = generics.split_for_impl();
     let tag = tag.iter();
@@ -64,6 +73,7 @@ pub(crate) fn expand(root: Path, item: TokenStream) -> Result<TokenStream> {
                 #root::protocol::layout::Description::sized::<Self>(#kind) #(.tag(#tag))* #(#calls)*
             }
         }
+        #refusals
     })
 }
 

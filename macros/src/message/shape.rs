@@ -115,7 +115,7 @@ impl Shape {
         shape.allow_recursion();
         shape.derive_for_archive(derives);
         // This also moves the attributes below the derives that read them.
-        shape.options.append("attr", quote!(layout(crate = #root)));
+        shape.options.append("attr", quote!(layout(crate = #root, __checks_widths)));
         Ok(shape)
     }
 

@@ -7,6 +7,7 @@
 //! | in another body of a method that a macro declares | the method's `__check_*` functions |
 //! | alone, or in one `Option` or `Vec`, as any body | `Body::encode`, with [`check_exact`] |
 //! | in a value that becomes a view | `View::of`, with [`Widths`] |
+//! | in a field of another type that derives `Layout` | the compiler, with [`derived`] |
 //!
 //! No bound on a body or a field may require [`Widths`], since types of other crates lack it. So
 //! [`plan`] finds out at compile time how much of a type can be searched.
@@ -21,6 +22,7 @@ use crate::message::cast::AnyRef;
 use crate::message::{cast, cause};
 
 mod builtin;
+pub(crate) mod derived;
 pub(crate) mod plan;
 
 /// The error for a `usize` or `isize` value that does not fit its narrower archived type.

@@ -17,7 +17,9 @@
 //! A `usize` or an `isize` travels as 32 bits. A larger value fails at its sender, but it is
 //! truncated without an error in these places:
 //!
-//! - in a type that derives rkyv's traits itself, or an alias or generic message that contains one;
+//! - in a type that derives rkyv's traits itself, or an alias or generic message that contains one.
+//!   With `#[derive(Layout)]`, such a type does not compile, unless the number is a type argument
+//!   of it;
 //! - behind a `Weak` or your own wrapper, or in another crate's container that is no list or hash
 //!   map;
 //! - in a hand-written method's body or a named message's type parameter, unless that type is the

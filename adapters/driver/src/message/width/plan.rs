@@ -29,6 +29,9 @@ use super::{Check, TooWide, Widths, check_exact, is_exact};
 /// A strategy to search a `T` for too wide `usize` and `isize` values. rkyv's wrappers are plans
 /// too, for the fields that they archive.
 pub trait Plan<T: ?Sized> {
+    /// Whether this plan can find a `usize` or `isize` in a `T`, as far as the compiler knows.
+    const HAS_KNOWN: bool;
+
     /// Returns whether this plan can find any `usize` or `isize` in a `T`.
     fn has_any() -> bool;
 
@@ -163,14 +166,17 @@ pub struct Iterated<const AT: usize>;
 /// The plan that applies `P` to each contained value of type argument number `AT`.
 pub struct Each<const AT: usize, P>(PhantomData<P>);
 
-/// Implements `Plan`. The syntax is `[generics] plan, type [bounds]: has_any, |value| check;`.
+/// Implements `Plan`. The syntax is `[generics] plan, type [bounds]: has_known, |value| check;`.
+/// After `has_known`, `or` adds the part of `has_any` that is no constant.
 macro_rules! plans {
     ($([$($generics:tt)*] $plan:ty, $type:ty [$($bounds:tt)*]:
-        $has_any:expr, |$value:ident| $check:expr;)*) => {$(
+        $has_known:expr, $(or $has_more:expr,)? |$value:ident| $check:expr;)*) => {$(
         impl<$($generics)*> Plan<$type> for $plan where $($bounds)* {
+            const HAS_KNOWN: bool = $has_known;
+
             #[inline]
             fn has_any() -> bool {
-                $has_any
+                <Self as Plan<$type>>::HAS_KNOWN $(|| $has_more)?
             }
 
             #[inline]
@@ -185,15 +191,16 @@ plans! {
     [T: ?Sized, const AT: usize] Whole<AT>, T [T: Widths]:
         AT == 0 && T::HAS_ANY, |value| value.check();
     [T: ?Sized, const AT: usize] Exact<AT>, T []:
-        AT == 0 && is_exact::<T>(), |value| check_exact(value);
+        false, or AT == 0 && is_exact::<T>(), |value| check_exact(value);
     [T, const AT: usize] Iterated<AT>, T
         [T: Archive<Archived: Collection>, for<'a> &'a T: IntoIterator<Item: Widths>]:
         AT == 0 && <&T as IntoIterator>::Item::HAS_ANY,
         |value| value.into_iter().try_for_each(|item| Widths::check(&item));
     [T: ?Sized, P, const AT: usize] Each<AT, P>, T [T: Holds<AT>, P: Plan<T::Item>]:
-        P::has_any(), |value| value.each(P::check);
+        P::HAS_KNOWN, or P::has_any(), |value| value.each(P::check);
     [T: ?Sized, P, Q] (P, Q), T [P: Plan<T>, Q: Plan<T>]:
-        P::has_any() || Q::has_any(), |value| P::check(value).and_then(|()| Q::check(value));
+        P::HAS_KNOWN || Q::HAS_KNOWN, or P::has_any() || Q::has_any(),
+        |value| P::check(value).and_then(|()| Q::check(value));
 
     // Skip a poisoned lock: rkyv reports it when it serializes the value.
     [T] with::Lock, Mutex<T> [T: Widths]:
@@ -211,7 +218,8 @@ macro_rules! wrappers {
     ($([$($generics:tt)*] $wrapper:ty => $plan:ty;)*) => {$(
         plans! {
             [T: ?Sized, $($generics)*] $wrapper, T [$plan: Plan<T>]:
-                <$plan as Plan<T>>::has_any(), |value| <$plan as Plan<T>>::check(value);
+                <$plan as Plan<T>>::HAS_KNOWN, or <$plan as Plan<T>>::has_any(),
+                |value| <$plan as Plan<T>>::check(value);
         }
     )*};
 }
