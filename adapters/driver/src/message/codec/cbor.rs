@@ -10,14 +10,14 @@
 
 mod exact;
 pub(crate) mod ignored;
+mod plain;
 mod read;
 mod write;
 
 use bytes::Bytes;
 use cbor4ii::core::dec::{self, Read as _, Reference};
 use cbor4ii::core::error::Never;
-use cbor4ii::core::utils::SliceReader;
-use cbor4ii::serde::{DecodeError, Deserializer};
+use cbor4ii::serde::DecodeError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -115,7 +115,7 @@ fn survey<T: Serialize>(value: &T) -> Result<Survey, CodecError> {
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     let (value, mut rest) = match Style::strip(bytes) {
         Some((style, content)) => read::from_slice(content, style),
-        None => decode_plain(bytes),
+        None => plain::from_slice(bytes),
     }
     .map_err(describe)?;
     match rest.fill(1) {
@@ -130,12 +130,4 @@ fn describe(why: DecodeError<Never>) -> String {
         DecodeError::Custom(why) => why.into(),
         why => why.to_string(),
     }
-}
-
-/// Decodes one value of plain CBOR from the start of `bytes`. Returns it and the remaining bytes.
-fn decode_plain<T: DeserializeOwned>(
-    bytes: &[u8],
-) -> Result<(T, SliceReader<'_>), DecodeError<Never>> {
-    let mut deserializer = Deserializer::new(SliceReader::new(bytes));
-    Ok((T::deserialize(&mut deserializer)?, deserializer.into_inner()))
 }
