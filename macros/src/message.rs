@@ -103,6 +103,11 @@ impl Arguments {
                 fn layout_hash() -> ::core::option::Option<#root::protocol::layout::LayoutHash> {
                     #root::messages::Layouts::error_hash::<Self>()
                 }
+                fn __to_bytes(
+                    &self,
+                ) -> ::core::result::Result<#root::Bytes, #root::rkyv::rancor::Error> {
+                    #root::__private::payload_to_bytes(self)
+                }
                 fn __explain(
                     &self,
                     __error: &#root::rkyv::rancor::Error,

@@ -167,10 +167,11 @@ pub mod __private {
     pub use chinwag_macros::{Archives, discard};
 
     pub use crate::health::outage::Grace;
-    pub use crate::message::archive::explain_payload;
+    pub use crate::message::archive::{explain_payload, payload_to_bytes};
     pub use crate::message::cause::in_wrapped_field;
     #[cfg(feature = "cbor")]
     pub use crate::message::codec::cbor::ignored::IgnoredFields;
+    pub use crate::message::depth::Level;
     pub use crate::message::field::{Checked, is_field, is_field_with, tags};
     pub use crate::message::member_fault::blame_part;
     pub use crate::message::reply_errors::{ErrorTest, ErrorsOf, Opaque};

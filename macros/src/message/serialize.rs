@@ -1,6 +1,6 @@
 //! `impl Serialize`. It has the bounds and writes the bytes of rkyv's derive, but first refuses a
 //! `usize` that rkyv would cut. A wrapper on each field could do the same, but then rkyv would no
-//! longer copy a list of plain structs in one piece.
+//! longer copy a list of plain structs in one piece. A recursive type also counts its depth.
 
 use proc_macro2::TokenStream;
 use quote::{ToTokens, quote};
@@ -10,7 +10,7 @@ use super::shape::{Field, Shape, Variant};
 use crate::width;
 
 pub(super) fn expand(shape: &Shape) -> TokenStream {
-    let Shape { ident, generics, options, .. } = shape;
+    let Shape { root, ident, generics, options, .. } = shape;
     let rkyv = shape.rkyv();
     let mut with_serializer = generics.clone();
     with_serializer.params.insert(0, parse_quote!(__S: #rkyv::rancor::Fallible + ?Sized));
@@ -36,6 +36,9 @@ pub(super) fn expand(shape: &Shape) -> TokenStream {
         ),
     };
     let this = (!options.has("remote")).then(|| quote!(let __this = self;));
+    let level = shape.is_recursive().then(|| {
+        quote!(let __level = #root::__private::Level::to_serialize::<Self, __S>(__serializer)?;)
+    });
     let arms = shape.variants.iter().map(|variant| arm(shape, variant));
     quote! {
         #[automatically_derived]
@@ -47,6 +50,7 @@ pub(super) fn expand(shape: &Shape) -> TokenStream {
                 <__S as #rkyv::rancor::Fallible>::Error,
             > {
                 #this
+                #level
                 ::core::result::Result::Ok(match __this { #(#arms)* })
             }
         }
@@ -126,11 +130,20 @@ pub(super) fn widths(shape: &Shape) -> TokenStream {
         let pattern = pattern(shape, variant);
         quote!(#pattern => { #(#checks)* })
     });
+    let level = shape.is_recursive().then(|| {
+        quote! {
+            let __level = #root::__private::Level::to_search::<Self>();
+            if __level.is_none() {
+                return ::core::result::Result::Ok(());
+            }
+        }
+    });
     let items = (!types.is_empty() && !shape.options.has("remote")).then(|| {
         quote! {
             const HAS_ANY: bool = #(<#types as #widths>::HAS_ANY)||*;
 
             fn check(&self) -> ::core::result::Result<(), #root::__private::TooWide> {
+                #level
                 match self { #(#arms)* }
                 ::core::result::Result::Ok(())
             }

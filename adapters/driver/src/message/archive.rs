@@ -13,13 +13,16 @@ use std::sync::{Mutex, PoisonError};
 use bytes::{Bytes, BytesMut};
 use chinwag_core::rpc::Body;
 use chinwag_core::rpc::config::COPY_LEN_MAX;
-use rkyv::api::high::to_bytes_in_with_alloc;
+use rkyv::api::serialize_using;
 use rkyv::rancor::Error;
+use rkyv::ser::Serializer;
 use rkyv::ser::allocator::Arena;
+use rkyv::ser::sharing::Share;
 
 use crate::base::received_buffers::ReceivedBuffers;
 use crate::message::buffers::{self, Buffer};
 use crate::message::cause;
+use crate::message::depth::Packing;
 use crate::message::method::Payload;
 
 /// The bytes of one shared allocation for short messages. One unsent message keeps all of it alive.
@@ -68,8 +71,13 @@ pub(crate) fn pack<T: Payload>(payload: &T) -> Result<Packed, Error> {
     let mut guard = ScratchGuard(SCRATCH.take());
     let scratch = guard.0.get_or_insert_default();
     let buffer = scratch.take_buffer();
-    scratch.archive =
-        to_bytes_in_with_alloc::<_, _, Error>(payload, buffer, scratch.arena().acquire())?;
+    let mut serializer = Serializer::new(buffer, scratch.arena().acquire(), Share::new());
+
+    let packing = Packing::begin(&serializer);
+    serialize_using::<_, Error>(payload, &mut serializer)?;
+    drop(packing);
+
+    scratch.archive = serializer.into_writer();
     Ok(guard.into_packed())
 }
 
@@ -180,6 +188,11 @@ impl Drop for ScratchGuard {
     }
 }
 
+/// Serializes `payload` as a message, with the limit on its depth.
+pub fn payload_to_bytes<T: Payload>(payload: &T) -> Result<Bytes, Error> {
+    pack(payload).map(Bytes::from)
+}
+
 /// Returns a description of why serializing `payload` failed with `error`. Serializes it again to
 /// find the cause.
 #[cold]
@@ -233,11 +246,7 @@ impl Scratch {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
-    fn encode<T: Payload>(payload: &T) -> Result<Bytes, Error> {
-        pack(payload).map(Bytes::from)
-    }
+    use super::{payload_to_bytes as encode, *};
 
     #[test]
     fn a_message_in_the_scratch_buffer_outlasts_others_and_its_thread() {

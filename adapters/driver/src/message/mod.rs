@@ -12,6 +12,7 @@ mod buffers;
 mod cast;
 pub(crate) mod cause;
 pub mod codec;
+pub(crate) mod depth;
 pub(crate) mod field;
 pub(crate) mod layouts;
 pub(crate) mod malformed;

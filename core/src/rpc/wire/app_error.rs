@@ -6,6 +6,7 @@ use alloc::string::{String, ToString};
 use core::fmt;
 use core::num::NonZeroUsize;
 
+use bytes::Bytes;
 use rkyv::api::access_with_context;
 use rkyv::api::high::{HighDeserializer, HighSerializer, HighValidator, deserialize};
 use rkyv::bytecheck::CheckBytes;
@@ -91,6 +92,13 @@ pub trait AppError:
         Self::LAYOUT.map(TypeLayout::hash)
     }
 
+    /// Returns the error's archive. `#[message]` overrides this to limit the depth of a recursive
+    /// type.
+    #[doc(hidden)]
+    fn __to_bytes(&self) -> Result<Bytes, Error> {
+        rkyv::to_bytes::<Error>(self).map(|bytes| Bytes::copy_from_slice(&bytes))
+    }
+
     /// Returns text that explains why encoding failed. `#[message]` overrides this to name the
     /// field.
     #[doc(hidden)]
@@ -101,7 +109,7 @@ pub trait AppError:
 
 impl<E: AppError> From<E> for Status {
     fn from(error: E) -> Self {
-        let bytes = match rkyv::to_bytes::<Error>(&error) {
+        let bytes = match error.__to_bytes() {
             Ok(bytes) => bytes,
             Err(why) => {
                 let why = error.__explain(&why);

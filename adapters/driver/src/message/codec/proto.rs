@@ -8,7 +8,8 @@ use super::{Codec, CodecError, Encoded};
 /// The nesting depth up to which prost decodes every message. prost's limit is a little higher.
 const DEPTH_SAFE: usize = 90;
 
-/// A prost type as protobuf, nested at most 100 deep. A deeper value is not sent.
+/// A prost type as protobuf, nested at most 100 deep. A deeper value is not sent. But prost first
+/// encodes it without any limit, so a value with thousands of levels overflows the sender's stack.
 ///
 /// The limit is prost's. If any crate in the build enables prost's feature `no-recursion-limit`,
 /// there is none, and a peer can overflow the stack.
