@@ -469,6 +469,5 @@ fn message(which: usize, number: u64, len: usize) -> Message {
         headers: Headers::new(),
         body: body.into(),
         attachments: Vec::new(),
-        deadline: None,
     }
 }

@@ -261,7 +261,6 @@ impl Story {
         let (body, attachments) = (self.body(input, number), attachments(input));
         let side = &mut self.sides[at];
         let said = input.u8();
-        let deadline = (said % 16 == 15).then(|| Duration::from_millis(u64::from(said)));
         let call = side.ledger.pick_call(said);
         side.end.act(|machine| match (said / 4, call) {
             (56, Some(call)) => machine.detach(now, call),
@@ -270,8 +269,7 @@ impl Story {
         });
 
         let name = MethodName { service: "echo", method: "tell", fingerprint: Fingerprint::new(9) };
-        let deadline = deadline.map(|timeout| now.mono + timeout);
-        let message = Message { name, headers: headers(said), body, attachments, deadline };
+        let message = Message { name, headers: headers(said), body, attachments };
         side.mail.queue(now, message);
         side.mail.pump(now, &mut side.end);
         side.ledger.told(number);

@@ -158,21 +158,6 @@ fn a_deadline_goes_through_nested_calls_and_ends_the_last_handler() {
     }
 }
 
-#[test]
-fn s5_6_1_the_handler_of_a_one_way_message_is_dropped_at_its_deadline() {
-    check(0..2, |world| async move {
-        let (nodes, worker) = cluster_with(&world, 2, encrypted).await;
-        for client in [1, 2].map(|peer| nodes[0].client::<Worker>(peer)) {
-            client.clone().timeout(secs(2)).one_way(&Job(waiting(ENDLESS))).expect("queued");
-            client.without_timeout().one_way(&Job(waiting(ENDLESS))).expect("queued");
-        }
-        for waiting in [4, 2] {
-            world.run_for(millis(1_500)).await;
-            assert_eq!(worker.seen().waiting, waiting);
-        }
-    });
-}
-
 /// Every connection is reset at its first bytes while datagrams pass, so the peer stays alive.
 #[test]
 #[ignore = "slow"]

@@ -125,17 +125,22 @@ fn s5_6_2_a_full_queue_refuses_and_a_wait_that_ends_takes_its_message_back() {
 #[test]
 fn s5_6_6_flush_reports_what_did_not_begin() {
     local_and_remote(rpc::Config::default, async |world, nodes, client, worker| {
-        let hasty = client.clone().timeout(secs(1));
-        client.one_way(&Step(numbered(0, 3_000))).expect("accepted");
-        hasty.one_way(&Step(numbered(9, 0))).expect("accepted");
-        client.one_way(&Step(numbered(1, 3_000))).expect("accepted");
-        let status = client.flush().await.expect_err("one has waited beyond its deadline");
+        // The second message waits for the first one, and then finds no service.
+        let lose_one = async |number| {
+            client.one_way(&Step(numbered(number, 3_000))).expect("accepted");
+            client.one_way(&Step(numbered(9, 0))).expect("accepted");
+            world.run_for(secs(1)).await;
+            nodes.iter().for_each(|node| assert!(node.remove_service::<Worker>()));
+        };
+
+        lose_one(0).await;
+        let status = client.flush().await.expect_err("one is refused");
         assert!(status.message.starts_with("1 of the one-way messages"), "{status}");
         assert_eq!(client.flush().await, Ok(()));
-        worker.assert_begun(0, 2);
+        worker.assert_begun(0, 1);
 
-        client.one_way(&Step(numbered(9, 0))).expect("accepted");
-        nodes.iter().for_each(|node| assert!(node.remove_service::<Worker>()));
+        nodes.iter().try_for_each(worker.boot()).expect("added");
+        lose_one(1).await;
         world.run_for(secs(10)).await;
         let fresh = nodes[0].client::<Worker>(client.peer());
         assert!(fresh.flush().await.is_err(), "any client learns of it, also later");

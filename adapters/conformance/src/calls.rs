@@ -67,8 +67,7 @@ pub async fn a_deadline_that_has_passed_runs_nothing(host: &dyn Host) {
         let client = nodes[0].0.client::<Probe>(peer).timeout(Duration::ZERO);
         let status = client.call(&Hang).await.expect_err("too late");
         assert_eq!((status.code, status.may_have_run()), (Code::DeadlineExceeded, false), "{peer}");
-        client.one_way(&Hang).expect("dropped, which is no error");
-        // Once this call returns, all earlier messages have been handled.
+        // A handler of that call would have begun before this one returns.
         assert_eq!(echo(&nodes[0].0, peer).await, Ok((1, peer)));
     }
     for (_, probe) in &nodes {

@@ -29,6 +29,8 @@ use crate::time::Now;
 const CREDIT: u8 = 18;
 /// The kind of frame that reports released budget and settled one-way messages.
 const ROOM: u8 = 19;
+/// The kind of frame of a one-way message.
+const ONE_WAY: u8 = 2;
 /// The flag of a message whose body follows in further frames.
 const IN_FRAGMENTS: u8 = 0x10;
 /// The kinds of frame that carry a stamp only for a peer with [`READS_STREAM_STAMPS`].
@@ -224,6 +226,14 @@ fn without_newer(mut parts: Vec<Vec<u8>>, flags: u8) -> Vec<Vec<u8>> {
     parts
 }
 
+/// Removes the timeouts from the recorded one-way messages among `parts`, since none is sent.
+fn without_one_way_timeouts(mut parts: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+    for frame in parts.iter_mut().filter(|frame| frame[8] == ONE_WAY) {
+        frame[24..32].fill(0xff);
+    }
+    parts
+}
+
 /// Gives a recorded `hello` the flags that a peer needs.
 fn add_required_flags(hello: &mut [u8]) {
     hello[FLAGS_AT] |= REPORTS_ROOM | READS_STREAM_STAMPS;
@@ -269,7 +279,7 @@ impl Conversation {
                 add_required_flags(&mut recorded);
                 assert_eq!(fixed_parts(&written), fixed_parts(&recorded), "the {name}");
             } else {
-                let parts = fixed_parts(&recorded);
+                let parts = without_one_way_timeouts(fixed_parts(&recorded));
                 kinds.extend(parts.iter().map(|frame| frame[8]));
                 let written = without_newer(fixed_parts(&written), *flags);
                 assert_eq!(written, without_newer(parts, *flags), "what the {name} wrote");
@@ -417,9 +427,7 @@ fn numbered_messages_and_their_receipts() {
         let Request { service, method, fingerprint, .. } = request(&[]);
         let name = MethodName { service, method, fingerprint };
         let body = [b'a'].repeat(len).into();
-        let deadline = Some(after(3).mono);
-        channel
-            .queue(START.mono, Message { name, headers, body, attachments: Vec::new(), deadline });
+        channel.queue(START.mono, Message { name, headers, body, attachments: Vec::new() });
     }
     channel.pump(START, &mut Carrier::Connection(&mut talk.caller.machine));
     talk.step("messages");

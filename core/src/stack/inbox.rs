@@ -133,14 +133,12 @@ impl Inbox {
 /// because a connection emits neither event before the hello and the method's definition.
 #[inline]
 fn peer_request(link: &mut Link, event: rpc::Event) -> Option<PeerRequest> {
-    let shape = match event {
-        rpc::Event::Request { shape, .. } => shape,
-        _ => Shape::UNARY,
+    let (shape, deadline) = match event {
+        rpc::Event::Request { shape, deadline, .. } => (shape, deadline),
+        _ => (Shape::UNARY, None),
     };
-    let (rpc::Event::Request {
-        method_id, headers, deadline, stamp, body, attachments, depth, ..
-    }
-    | rpc::Event::OneWay { method_id, headers, deadline, stamp, body, attachments, depth }) = event
+    let (rpc::Event::Request { method_id, headers, stamp, body, attachments, depth, .. }
+    | rpc::Event::OneWay { method_id, headers, stamp, body, attachments, depth }) = event
     else {
         return None;
     };

@@ -129,7 +129,7 @@ pub struct PeerRequest {
     pub body: Bytes,
     /// The byte strings attached to the body.
     pub attachments: Vec<Bytes>,
-    /// The time at which the sender stops waiting.
+    /// The time at which the sender stops waiting. A one-way message has none.
     pub deadline: Option<Instant>,
     /// The sender's timestamp. The local clock has already observed it.
     pub stamp: Timestamp,

@@ -36,9 +36,9 @@ pub(super) fn expand(shape: &Shape) -> TokenStream {
         ),
     };
     let this = (!options.has("remote")).then(|| quote!(let __this = self;));
-    let level = shape.is_recursive().then(|| {
-        quote!(let __level = #root::__private::Level::to_serialize::<Self, __S>(__serializer)?;)
-    });
+    let level = shape.is_recursive().then(
+        || quote!(let __level = #root::__private::Level::to_serialize::<Self, __S>(__serializer)?;),
+    );
     let arms = shape.variants.iter().map(|variant| arm(shape, variant));
     quote! {
         #[automatically_derived]

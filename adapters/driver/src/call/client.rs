@@ -232,9 +232,8 @@ impl<S: Service> Client<S> {
     /// Sends like [`Client::send`], but never waits: the message is queued until its receiver has
     /// capacity.
     ///
-    /// A timeout or deadline that was set on the client, or that a handler's client has inherited,
-    /// travels with the message. When it expires, the message or its running handler is dropped,
-    /// with a warning in the log. The node's default timeout does not apply.
+    /// The message has no deadline, even if the client has one. If it can become stale, give it a
+    /// time that its handler checks.
     ///
     /// # Errors
     /// A [`Status`] that says why the message was not accepted: `Overloaded` while `request_budget`

@@ -14,8 +14,7 @@ use crate::stats::trace::Parent;
 impl Context {
     /// Returns a client for calls from this handler to `peer`. Its calls end by the deadline of the
     /// handler's own call, whatever their timeout, and their spans are children of the handler's
-    /// span. Its one-way messages inherit that deadline too, so send work that may take longer
-    /// through a client of [`Context::node`].
+    /// span.
     pub fn client<S>(&self, peer: impl Into<NodeId>) -> Client<S> {
         Client::new(self.target(peer.into()))
     }

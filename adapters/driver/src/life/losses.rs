@@ -101,7 +101,6 @@ impl Losses {
         entry.is_reported = true;
 
         let code = match entry.lost.why {
-            Loss::Expired => Code::DeadlineExceeded,
             Loss::Unfit => Code::TooLarge,
             Loss::Closed | Loss::Gone | Loss::Forgotten | Loss::ShutDown => Code::ConnectionLost,
             _ => Code::Unavailable,

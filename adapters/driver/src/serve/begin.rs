@@ -1,16 +1,12 @@
 //! Builds the handler future of a received call, wrapped in its interceptors and its tracing span.
 
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::{Poll, ready};
 
 use bytes::Bytes;
-use chinwag_core::time::Instant;
 use tracing::Instrument;
 
 use crate::base::received_buffers::HandlerCharge;
-use crate::base::runtime::{Alarm, BoxFuture};
-use crate::base::sync::lock;
+use crate::base::runtime::BoxFuture;
 use crate::link::stream_halves::End;
 use crate::message::answer::{Answer, HandlerFuture};
 use crate::serve::context::{Caller, InboundRequest};
@@ -20,8 +16,8 @@ use crate::stats::counters::Role;
 use crate::stats::interceptor::CallInfo;
 
 /// Returns the handler future for a call or a one-way message, without polling it. It includes the
-/// interceptors, and the deadline of a one-way message. `end` is the stream of a streaming call.
-/// `charge` is that of a peer's large request.
+/// interceptors. `end` is the stream of a streaming call. `charge` is that of a peer's large
+/// request.
 #[inline(always)]
 pub(crate) fn begin(
     shared: &SharedRef,
@@ -32,11 +28,6 @@ pub(crate) fn begin(
     end: Option<End>,
     charge: Option<HandlerCharge>,
 ) -> HandlerFuture {
-    // The code that awaits a call's answer enforces its deadline. A one-way message has no such
-    // code, so it needs its own timer.
-    let own_deadline = if request.is_one_way { request.deadline } else { None };
-    let own_deadline =
-        own_deadline.map(|at| (at, registered.about().service, registered.about().method));
     let depth = request.depth;
 
     let handling = if shared.inbound.is_watched(None) {
@@ -45,12 +36,6 @@ pub(crate) fn begin(
         registered.begin(shared, caller, request, body, end)
     };
 
-    let handling = match own_deadline {
-        Some((at, service, method)) => {
-            Box::pin(until(shared.clone(), at, service, method, handling))
-        }
-        None => handling,
-    };
     let handling = match charge {
         Some(charge) => charged(shared.clone(), charge, handling),
         None => handling,
@@ -79,42 +64,6 @@ fn charged(
         drop(charge);
         answer
     })
-}
-
-/// Wraps the handler of a one-way message, so that it ends with a timeout at `deadline`
-/// (docs/protocol.md §5.6.1).
-fn until(
-    shared: SharedRef,
-    deadline: Instant,
-    service: &'static str,
-    method: &'static str,
-    mut handling: BoxFuture<Answer>,
-) -> impl Future<Output = Answer> {
-    let mut alarm = None;
-    poll_fn(move |cx| {
-        if let Poll::Ready(response) = handling.as_mut().poll(cx) {
-            return Poll::Ready(response);
-        }
-        let alarm = alarm.get_or_insert_with(|| Alarm::new(&*shared.node.runtime));
-        ready!(alarm.poll(cx, Some(deadline)));
-        warn_of_dropped_handler(&shared, service, method);
-        Poll::Ready(Answer::late())
-    })
-}
-
-/// Logs that the handler of a one-way message is dropped. Its sender cannot learn of that.
-#[cold]
-fn warn_of_dropped_handler(shared: &SharedRef, service: &str, method: &str) {
-    let name = format!("{service}.{method}");
-    let now = shared.node.runtime.now().mono;
-    let Some(repeats) = lock(&shared.mailboxes.warned).admit(now, &name) else { return };
-    tracing::warn!(
-        target: "chinwag::call",
-        local = %shared.node.id,
-        "the handler of a one-way message to {name} is dropped at the message's deadline. \
-         `one_way` passes on the deadline of its client, which `cx.client` inherits. To let the \
-         handler finish, use `send`, or a client of `cx.node()` without a timeout{repeats}"
-    );
 }
 
 /// Returns the boxed handler future with its interceptors and span. It takes the same arguments as

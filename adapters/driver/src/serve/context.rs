@@ -109,8 +109,8 @@ impl Context {
     }
 
     /// Returns the time at which the caller stops waiting, on the runtime's monotonic clock, or
-    /// `None` if there is no deadline. The handler is dropped at that time, even for a one-way
-    /// message.
+    /// `None` if there is no deadline. The handler is dropped at that time. The sender of a one-way
+    /// message sets none.
     pub fn deadline(&self) -> Option<Instant> {
         self.request.deadline
     }

@@ -102,18 +102,10 @@ impl Inbound for InboundCalls {
                     };
                     self.dispatch(now, (id, shape), method_id, request, body, charge);
                 }
-                Event::OneWay {
-                    method_id,
-                    headers,
-                    deadline,
-                    stamp,
-                    mut body,
-                    mut attachments,
-                    depth,
-                } => {
+                Event::OneWay { method_id, headers, stamp, mut body, mut attachments, depth } => {
                     let charge = self.take_charge(&mut body, &mut attachments);
                     let request = InboundRequest {
-                        deadline,
+                        deadline: None,
                         headers,
                         attachments: attachments.into(),
                         stamp,

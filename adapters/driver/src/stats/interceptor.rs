@@ -179,7 +179,7 @@ impl CallInfo {
 
     /// Moves the call's deadline to `deadline`, unless it is already earlier. On an inbound call,
     /// the handler sees the new deadline and its nested calls obey it, but the handler is not
-    /// stopped.
+    /// stopped. An outbound one-way message ignores it.
     pub fn shorten(&mut self, deadline: Instant) {
         self.deadline = Some(self.deadline.map_or(deadline, |old| old.min(deadline)));
     }

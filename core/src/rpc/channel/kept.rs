@@ -94,10 +94,6 @@ impl Kept {
         self.unsent_len
     }
 
-    pub(super) fn front(&self) -> Option<&Item> {
-        self.items.front()
-    }
-
     /// Returns the total size of all messages ever queued without waiting for capacity. A sender
     /// that begins to wait keeps it for [`Kept::load_before`], which ignores later such messages.
     pub(super) const fn mark(&self) -> Load {

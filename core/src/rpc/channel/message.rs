@@ -14,7 +14,6 @@ use crate::rpc::types::headers::Headers;
 use crate::rpc::types::request::Request;
 use crate::rpc::wire::content::content_len;
 use crate::rpc::wire::methods::MethodName;
-use crate::time::Instant;
 
 /// Bytes of bodies over 8 KiB that a channel may have unacknowledged. A single message may exceed
 /// this. With this value, 64 senders fit into the part of a node's default `held_max` that messages
@@ -35,12 +34,10 @@ pub struct Message {
     pub body: Bytes,
     /// The byte strings attached to the body.
     pub attachments: Vec<Bytes>,
-    /// The time after which the message is refused instead of handled.
-    pub deadline: Option<Instant>,
 }
 
 impl Message {
-    pub(super) fn request(&self, now: Instant) -> Request<'_> {
+    pub(super) fn request(&self) -> Request<'_> {
         let MethodName { service, method, fingerprint } = self.name;
         let body = match self.body.len() {
             0..=COPY_LEN_MAX => Body::Borrowed(&self.body),
@@ -48,7 +45,6 @@ impl Message {
         };
         Request {
             headers: self.headers.clone(),
-            deadline: self.deadline.map(|at| at.since(now)),
             attachments: &self.attachments,
             ..Request::new(service, method, fingerprint, body)
         }

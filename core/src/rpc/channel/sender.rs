@@ -313,7 +313,6 @@ impl Channel {
     /// Sends the stored messages that fit, and then reserves capacity for the waiting senders that
     /// fit.
     pub fn pump(&mut self, now: Now, carrier: &mut Carrier<'_>) {
-        self.expire(now.mono);
         self.is_finishing = matches!(carrier, Carrier::Finishing(_));
         self.senders.set_suspended(now.mono, self.is_finishing || matches!(carrier, Carrier::None));
 
@@ -347,7 +346,7 @@ impl Channel {
             // transmission does not wait for the socket's backlog.
             let is_promised = item.entry == Entry::Awaited && !was_sent;
 
-            match connection.send_numbered(now, label, message.request(now.mono), is_promised) {
+            match connection.send_numbered(now, label, message.request(), is_promised) {
                 Ok(()) => {
                     self.kept.advance();
                     self.window.handle_sent(now.mono, number);
@@ -359,17 +358,6 @@ impl Channel {
                 Err(_) if label.is_oldest => self.lose(1, Loss::Unfit),
                 Err(_) => return false,
             }
-        }
-    }
-
-    /// Discards expired messages at the front and reports them as lost. Does nothing while any sent
-    /// message is unacknowledged.
-    fn expire(&mut self, now: Instant) {
-        while self.kept.sent() == 0
-            && let Some(message) = self.kept.front().and_then(|item| item.message.as_ref())
-            && message.deadline.is_some_and(|at| at <= now)
-        {
-            self.lose(1, Loss::Expired);
         }
     }
 

@@ -16,7 +16,7 @@ fn at(millis: u64) -> Now {
 fn message(len: usize) -> Message {
     let name = MethodName { service: "s", method: "m", fingerprint: Fingerprint::new(1) };
     let body = vec![0; len].into();
-    Message { name, headers: Headers::new(), body, attachments: vec![], deadline: None }
+    Message { name, headers: Headers::new(), body, attachments: vec![] }
 }
 
 fn label(number: u64, is_oldest: bool) -> Label {
@@ -130,17 +130,15 @@ fn s5_6_1_messages_that_are_queued_later_do_not_keep_a_waiting_sender_out() {
 #[test]
 fn s5_6_6_each_loss_is_reported_once_with_its_cause() {
     let mut local = Local::new();
-    local.channel.queue(at(0).mono, Message { deadline: Some(at(0).mono), ..message(0) });
     (0..5).for_each(|_| local.channel.queue(at(0).mono, message(0)));
     local.channel.pump(at(0), &mut Carrier::Local);
     local.settle_one(Some(Code::SchemaMismatch));
     local.settle_one(None);
     local.channel.give_up(Loss::Gone);
     let refused = Lost { code: Some(Code::SchemaMismatch), ..Lost::new(1, Loss::Dropped) };
-    let expected =
-        [Some(Lost::new(1, Loss::Expired)), Some(refused), Some(Lost::new(3, Loss::Gone)), None];
+    let expected = [Some(refused), Some(Lost::new(3, Loss::Gone)), None];
     assert_eq!(expected.map(|_| local.channel.poll_loss()), expected);
-    assert_eq!(local.channel.settled(), 13);
+    assert_eq!(local.channel.settled(), 12);
 }
 
 #[test]

@@ -206,16 +206,15 @@ impl Connection {
     /// Emits the `OneWay` event for a completely received message, or drops and counts it.
     pub(crate) fn on_one_way(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
         let charge = self.budgets.take(frame.header);
-        let Frame { header, extension, body, since } = frame;
+        // An older peer may send a timeout, which is ignored (§5.6).
+        let Frame { header, extension, body, .. } = frame;
         self.stamps.observe(now, extension.stamp);
 
-        let deadline = extension.timeout.map(|micros| since.after_micros(micros));
-        let is_late = deadline.is_some_and(|at| at <= now.mono);
         let (body, charge) = self.budgets.tie(body, charge);
         let (body, attachments) = split(body, &extension.parts).ok_or(BAD_PARTS)?;
 
         let label = self.reports.label_of(header, extension.number);
-        if !self.admit_one_way(label, is_late) {
+        if !self.admit_one_way(label) {
             self.reports.drop_one_way(header, &self.config, &mut self.stats);
             return Ok(());
         }
@@ -227,7 +226,6 @@ impl Connection {
         self.events.push_back(Event::OneWay {
             method_id,
             headers,
-            deadline,
             stamp,
             body,
             attachments,
@@ -239,12 +237,7 @@ impl Connection {
     /// Returns whether a received one-way message goes to the driver. If it does and has a `label`
     /// (a mailbox and a sequence number), records that the peer awaits a receipt for it.
     #[inline]
-    fn admit_one_way(&mut self, label: Option<Label>, is_late: bool) -> bool {
-        // An expired message with a sequence number still goes to the driver, which must refuse it
-        // in order with the other messages of its channel.
-        if is_late && label.is_none() {
-            return false;
-        }
+    fn admit_one_way(&mut self, label: Option<Label>) -> bool {
         if self.away.refuses() || self.has_events_full() {
             return false;
         }

@@ -18,7 +18,7 @@ use crate::rpc::types::errors::RequestError;
 use crate::rpc::types::priority::Priority;
 use crate::rpc::types::request::Request;
 use crate::rpc::wire::content::{Content, content_len};
-use crate::rpc::wire::frame::{FrameHeader, Kind, NO_TIMEOUT, micros};
+use crate::rpc::wire::frame::{FrameHeader, Kind};
 use crate::rpc::wire::frame_buffer::FrameBuffer;
 use crate::rpc::wire::limits::Limits;
 use crate::rpc::wire::message::Message;
@@ -78,7 +78,7 @@ impl Connection {
     /// Moves the labels of the [`Event::OneWay`](crate::rpc::Event::OneWay)s emitted so far to the
     /// end of `labels`. If the connection [has channels](Self::has_channels), there is one entry
     /// per event, in the same order. A message without a label has to be [settled by
-    /// count](Self::settle_one_ways). A message with a label may be expired, or a duplicate.
+    /// count](Self::settle_one_ways). A message with a label may be a duplicate.
     pub fn take_labels(&mut self, labels: &mut VecDeque<Option<Label>>) {
         labels.append(&mut self.reports.owed.labels);
     }
@@ -159,9 +159,9 @@ impl Connection {
         self.channels.ask_room(capacity!(self), mailbox, need)
     }
 
-    /// Sends a numbered one-way message, even an expired one: only the receiver may refuse it.
-    /// `is_promised` means that the channel [asked for capacity](Self::ask_room) before it accepted
-    /// the message. Such a message does not wait for the socket's backlog.
+    /// Sends a numbered one-way message. `is_promised` means that the channel
+    /// [asked for capacity](Self::ask_room) before it accepted the message. Such a message does not
+    /// wait for the socket's backlog.
     ///
     /// # Errors
     /// `Full` if there is no capacity now. `poll_channels` returns `true` once there is.
@@ -210,6 +210,7 @@ impl Connection {
     pub fn try_one_way(&mut self, now: Now, request: Request<'_>) -> Result<(), RequestError> {
         let mailbox = MailboxId::SHARED;
         let number = self.channels.end_of(mailbox);
+        let request = Request { deadline: None, ..request };
         self.send_numbered(now, Label { mailbox, number, is_oldest: number == 0 }, request, false)
     }
 
@@ -243,7 +244,7 @@ impl Connection {
         request: Request<'_>,
         len: usize,
     ) {
-        let Request { headers, body, attachments, deadline, .. } = request;
+        let Request { headers, body, attachments, .. } = request;
         let flags = FLAG_NUMBERED | if label.is_oldest { FLAG_OLDEST } else { 0 };
         let header =
             FrameHeader { flags, method, ..FrameHeader::new(Kind::OneWay, label.mailbox.0) };
@@ -257,13 +258,12 @@ impl Connection {
             && self.frame_buffer.len() < self.config.outbound_len_max;
         if is_next && let Some(body) = body.plain(&headers, attachments) {
             // Without headers or attachments, the frame can be encoded without a `Message`.
-            let timeout = deadline.map_or(NO_TIMEOUT, micros);
-            self.frame_buffer.numbered(header, stamp, timeout, label.number, body);
+            self.frame_buffer.numbered(header, stamp, label.number, body);
         } else {
             let message = Message {
                 header,
                 stamp,
-                deadline: deadline.map(|timeout| now.mono + timeout),
+                deadline: None,
                 headers,
                 content: Content::new(body, attachments, &mut self.frame_buffer.trash),
                 chunk_len_max: 0,

@@ -50,8 +50,6 @@ pub enum Event {
         method_id: u16,
         /// The headers of the message.
         headers: Headers,
-        /// The time at which the message expires.
-        deadline: Option<Instant>,
         /// The sender's HLC timestamp at sending. The local clock has already observed it.
         stamp: Timestamp,
         /// The body of the message.

@@ -127,18 +127,24 @@ fn s5_4_5_a_taken_or_forbidden_slot_is_answered_overloaded() {
 }
 
 #[test]
+fn s5_6_the_timeout_of_a_one_way_message_is_ignored() {
+    let mut connection = beside_a_hand_written_peer(Config::default());
+    let one_way = frame(FrameHeader::new(Kind::OneWay, 0), &extension(0, 0), b"x");
+    deliver(&mut connection, start(), &one_way, usize::MAX);
+    assert!(matches!(events(&mut connection)[..], [Event::OneWay { .. }]));
+}
+
+#[test]
 fn s5_4_6_no_time_left_means_no_event() {
     let mut connection = beside_a_hand_written_peer(Config::default());
     for len in [1, 9_000] {
         deliver(&mut connection, start(), &raw_request(1, 0, &vec![1; len]), usize::MAX);
     }
-    let one_way = frame(FrameHeader::new(Kind::OneWay, 0), &extension(0, 0), b"x");
-    deliver(&mut connection, start(), &one_way, usize::MAX);
     assert!(events(&mut connection).is_empty());
     for (header, ..) in written_without_reports(&mut connection) {
         assert_eq!((header.code, header.flags), (Code::DeadlineExceeded.get(), 1));
     }
-    assert_eq!((connection.stats().refused, connection.stats().one_way_dropped), (2, 1));
+    assert_eq!(connection.stats().refused, 2);
 
     let call = connection.request(start(), within(Duration::ZERO, b"x")).expect("taken");
     let (ended, result) = response(&mut connection);
@@ -287,14 +293,14 @@ fn s5_5_2_messages_are_cut_and_repaired() {
 #[test]
 fn s5_6_one_way_and_gossip_arrive_small_before_large_and_want_nothing_back() {
     let mut pair = Pair::connected();
-    pair.a.try_one_way(pair.now, within(5 * MS, b"first")).expect("taken");
+    pair.a.try_one_way(pair.now, request(b"first")).expect("taken");
     pair.a.gossip(pair.now, &[7; 100_000]).expect("taken");
     pair.a.try_one_way(pair.now, request(&[8; 20_000])).expect("taken");
     pair.a.gossip(pair.now, b"").expect("taken");
     pair.a_to_b();
     let at_b = events(&mut pair.b);
     let [
-        Event::OneWay { body, deadline, .. },
+        Event::OneWay { body, .. },
         Event::Gossip(big),
         Event::Gossip(empty),
         Event::OneWay { body: large, .. },
@@ -302,7 +308,7 @@ fn s5_6_one_way_and_gossip_arrive_small_before_large_and_want_nothing_back() {
     else {
         panic!("{at_b:?}")
     };
-    assert!(*body == b"first"[..] && *deadline == Some(pair.now.mono + 5 * MS));
+    assert_eq!(*body, b"first"[..]);
     assert!(big.len() == 100_000 && large.len() == 20_000 && empty.is_empty());
     assert_eq!(pair.b_to_a(), 0);
 }

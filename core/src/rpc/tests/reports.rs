@@ -57,8 +57,7 @@ impl Mail {
         body.resize(len, 0);
         let Request { service, method, fingerprint, headers, .. } = request(&[]);
         let name = MethodName { service, method, fingerprint };
-        let message =
-            Message { name, headers, body: body.into(), attachments: Vec::new(), deadline: None };
+        let message = Message { name, headers, body: body.into(), attachments: Vec::new() };
         self.channel.queue(self.pair.now.mono, message);
     }
 

@@ -6,8 +6,6 @@ use core::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Loss {
-    /// The message's deadline passed before it was sent.
-    Expired,
     /// The message exceeds a limit in the peer's hello.
     Unfit,
     /// The peer dropped or refused the message.
@@ -25,13 +23,12 @@ pub enum Loss {
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Expired => "its deadline passed while it waited",
             Self::Unfit => {
                 "it is beyond the receiver's `message_len_max`, `headers_len_max` or `methods_max`"
             }
             Self::Dropped => {
-                "the receiver refused it: it was late, its method is missing or has another \
-                 layout, or an interceptor objected"
+                "the receiver refused it: its method is missing or has another layout, or an \
+                 interceptor objected"
             }
             Self::Gone => "the receiver died, left or restarted",
             Self::Forgotten => "the receiver forgot this sender while they had no connection",

@@ -21,6 +21,7 @@ pub struct Request<'a> {
     /// The headers of the request.
     pub headers: Headers,
     /// The time from now that the call may take; `None` means no limit. Zero has already expired.
+    /// Ignored for a one-way message.
     pub deadline: Option<Duration>,
     /// The body of the request.
     pub body: Body<'a>,

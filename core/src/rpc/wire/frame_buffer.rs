@@ -180,7 +180,6 @@ impl FrameBuffer {
         &mut self,
         mut header: FrameHeader,
         stamp: Timestamp,
-        timeout: u64,
         number: u64,
         body: &[u8],
     ) {
@@ -188,7 +187,7 @@ impl FrameBuffer {
         // No headers (2 bytes), no attachments (1) and no chunks (4) come before the number.
         header.extension_len = u16::try_from(EXTENSION_FIXED_LEN + 7 + 8).expect("it is short");
         let [front, back] = header.words();
-        let head = [front, back, stamp.get(), timeout, number << 56, number >> 8];
+        let head = [front, back, stamp.get(), NO_TIMEOUT, number << 56, number >> 8];
         let len = self.queue.frame(head, body);
         self.count(len);
         self.is_resting = false;

@@ -70,8 +70,7 @@ impl Checker<'_> {
 
         let Some((ended, false)) = op.handler_end.filter(|_| letter.is_some()) else { return };
         let run = &self.history.runs[begin.run];
-        let has_deadline = matches!(op.via.timeout, Timeout::Short(_));
-        let is_excused = has_deadline || run.crashed.is_some() || self.has_run_out(begin.run);
+        let is_excused = run.crashed.is_some() || self.has_run_out(begin.run);
         let why = format!("its handler was dropped at {:.4?}", ended.time);
         self.require(is_excused, Rule::LeavesFinishAcceptedWork, &why, op);
     }

@@ -99,12 +99,8 @@ impl Checker<'_> {
     /// Whether the promises allow the accepted message `op` to be lost during `time`.
     fn excuses_loss(&self, op: &Op, time: &Range<Duration>) -> bool {
         let is_queued = matches!(op.order.kind, Kind::OneWay(_));
-        let may_expire = is_queued && matches!(op.via.timeout, Timeout::Short(_));
-        // A message that a handler sends inherits the deadline of the message being handled.
-        let inherits = op.via.parent.is_some() && matches!(op.via.timeout, Timeout::Short(_));
         let may_lack_room = (is_queued || op.via.parent.is_some()) && self.meets_a_leave(op, time);
-        let is_refused = may_expire || inherits || self.may_be_refused(op, time);
-        is_refused || may_lack_room || self.was_gone(op, time)
+        self.may_be_refused(op, time) || may_lack_room || self.was_gone(op, time)
     }
 
     /// Whether the sender may have had no connection yet when the receiver of `op` left. This is

@@ -266,15 +266,12 @@ impl ChannelTask {
         }
     }
 
-    fn to_received(
-        &self,
-        Message { headers, body, attachments, deadline, .. }: Message,
-    ) -> ReceivedRequest {
+    fn to_received(&self, Message { headers, body, attachments, .. }: Message) -> ReceivedRequest {
         let node = &self.target.shared.node;
         let caller =
             Caller { id: node.id, epoch: node.epoch(), addr: node.addr(), is_guest: false };
         let request = InboundRequest {
-            deadline,
+            deadline: None,
             headers,
             attachments: attachments.into(),
             stamp: node.clock.tick(self.now().wall),

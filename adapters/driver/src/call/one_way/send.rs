@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chinwag_core::id::Epoch;
 use chinwag_core::rpc::channel::{Channel, MailboxId, Message, Ticket};
 use chinwag_core::rpc::{Code, MethodName, RequestError, Shape, Status};
-use chinwag_core::time::{Instant, Now};
+use chinwag_core::time::Now;
 
 use super::channel_task::ChannelTask;
 use super::waiting::{Entry, Offer, UnacceptedMessage};
@@ -29,12 +29,11 @@ impl Target {
         }
 
         let now = self.shared.node.runtime.now();
-        let deadline = self.patience(now.mono).deadline;
-        let (entered, deadline) = self.enter(now.mono, &mut request, deadline, true)?;
+        let (entered, _) = self.enter(now.mono, &mut request, None, true)?;
 
         let meter = self.meter(&request);
         let len = request.len();
-        let queue = || counted(meter, len, self.queue(now, mailbox, request, deadline));
+        let queue = || counted(meter, len, self.queue(now, mailbox, request));
         let Some(mut entered) = entered else { return queue() };
         let result = entered.span().in_scope(queue);
         entered.finish(result.as_ref().map(drop), self.shared.node.runtime.now().mono);
@@ -53,14 +52,14 @@ impl Target {
             self.await_admission(Self::holds_back_messages).await?;
         }
 
-        // The outbound interceptors run first. They may refuse the message or give it a deadline,
-        // and they see the result of the send.
+        // The outbound interceptors run first. They may refuse the message, and they see the result
+        // of the send.
         let now = self.shared.node.runtime.now();
         let result = match self.enter(now.mono, &mut request, None, true) {
-            Ok((entered, deadline)) => {
+            Ok((entered, _)) => {
                 let meter = self.meter(&request);
                 let len = request.len();
-                let sent = self.send_when_room(now, mailbox, request, deadline).await;
+                let sent = self.send_when_room(now, mailbox, request).await;
                 let result = counted(meter, len, sent);
                 if let Some(mut entered) = entered {
                     entered.finish(result.as_ref().map(drop), self.shared.node.runtime.now().mono);
@@ -103,14 +102,8 @@ impl Target {
     }
 
     /// Queues a one-way message without waiting for the receiver's capacity.
-    fn queue(
-        &self,
-        now: Now,
-        mailbox: MailboxId,
-        request: OutboundRequest,
-        deadline: Option<Instant>,
-    ) -> Result<(), Status> {
-        let mut unaccepted = self.to_unaccepted(request, deadline)?;
+    fn queue(&self, now: Now, mailbox: MailboxId, request: OutboundRequest) -> Result<(), Status> {
+        let mut unaccepted = self.to_unaccepted(request)?;
 
         // Usually a connected channel exists, and the peer need not be looked up.
         let channels = &self.shared.links.channels;
@@ -135,16 +128,14 @@ impl Target {
     }
 
     /// Queues a one-way message at once if the receiver has capacity, and otherwise waits for
-    /// capacity first. `deadline` is the message's own deadline, which only an interceptor sets. It
-    /// does not limit the wait.
+    /// capacity first.
     async fn send_when_room(
         &self,
         now: Now,
         mailbox: MailboxId,
         request: OutboundRequest,
-        deadline: Option<Instant>,
     ) -> Result<(), Status> {
-        let mut unaccepted = self.to_unaccepted(request, deadline)?;
+        let mut unaccepted = self.to_unaccepted(request)?;
         let must_yield = self.shared.node.quick_calls.is_due();
 
         let channels = &self.shared.links.channels;
@@ -206,11 +197,7 @@ impl Target {
     /// Converts `request` to a one-way message. Fails if this node is closed. A message to this
     /// node itself is also checked for its size and method, as a receiver would check it.
     #[inline]
-    fn to_unaccepted(
-        &self,
-        mut request: OutboundRequest,
-        deadline: Option<Instant>,
-    ) -> Result<UnacceptedMessage, Status> {
+    fn to_unaccepted(&self, mut request: OutboundRequest) -> Result<UnacceptedMessage, Status> {
         let node = &self.shared.node;
         if node.life.is_closed() {
             return Err(Status::unsent(Code::Unavailable, node.life.why_closed()));
@@ -226,7 +213,7 @@ impl Target {
         let OutboundRequest { headers, body, attachments, .. } = request;
         let body = body.into();
         let attachments = attachments.into();
-        Ok(UnacceptedMessage::new(Message { name, headers, body, attachments, deadline }))
+        Ok(UnacceptedMessage::new(Message { name, headers, body, attachments }))
     }
 
     /// Returns the shared channel (the queue of outgoing one-way messages) for `mailbox` of the

@@ -47,7 +47,7 @@ pub(super) enum Entry {
 /// The time limits of a one-way send or a flush that waits for the receiver.
 #[derive(Clone, Copy)]
 pub(super) struct Patience {
-    pub(super) deadline: Option<Instant>,
+    deadline: Option<Instant>,
     /// The longest time for which the receiver may make no progress. It counts from the last
     /// progress or from `since`, whichever is later. `None` means no limit.
     still_max: Option<Duration>,

@@ -139,11 +139,9 @@ impl Arrivals {
             visit.has_claim = true;
         }
 
-        // A short handler starts here if it overtakes no other message. A late message goes through
-        // the queue, whose task refuses it.
+        // A short handler starts here if it overtakes no other message.
         let handlers = &visit.mailbox.handlers;
-        let is_late = received.request.deadline.is_some_and(|at| at <= now.mono);
-        let may_begin = visit.has_claim && queue.is_empty() && !is_late && handlers.have_room();
+        let may_begin = visit.has_claim && queue.is_empty() && handlers.have_room();
         if may_begin && let Some(registered) = short {
             if let Some(label) = label {
                 queue.intake.take(label);

@@ -163,15 +163,7 @@ impl HandlerStarter {
             }
         };
 
-        // A message that has become late in the mailbox is refused, and its handler never runs.
         let about = registered.about();
-        if received.request.deadline.is_some_and(|at| at <= self.now()) {
-            let late =
-                Status::never_ran(Code::DeadlineExceeded, "the deadline passed in the mailbox");
-            count(&about.meter, &received);
-            return Some(failed(Some(&about.meter), &late));
-        }
-
         let is_long = about.is_long(received.body.len());
         // Two clock readings cost as much as a short handler, so short handlers are only sampled.
         let is_timed = !is_long && (!about.pace.is_short() || self.streak % UNTIMED_MAX == 1);

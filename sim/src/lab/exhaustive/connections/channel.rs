@@ -116,7 +116,6 @@ impl ChannelSender {
             headers: Headers::new(),
             body: body.into(),
             attachments: Vec::new(),
-            deadline: None,
         }
     }
 
