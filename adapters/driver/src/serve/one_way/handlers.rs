@@ -12,7 +12,7 @@ use crate::life::state::NodeState;
 use crate::life::unfinished::Work;
 
 /// A service name and a method name.
-type Names = (&'static str, &'static str);
+pub(super) type Names = (&'static str, &'static str);
 
 /// The node-wide count and limits of unfinished one-way handlers. They are counted apart from call
 /// handlers, so that neither kind can starve the other.

@@ -33,8 +33,8 @@ pub(crate) struct Mailboxes {
     len: AtomicUsize,
     len_max: usize,
     pub(super) handlers: Arc<AllHandlers>,
-    /// The rate limiter for log warnings about services that delay a shared mailbox.
-    pub(in crate::serve) warned: Mutex<Warned>,
+    /// The rate limiter for warnings about failed handlers, and services that delay a mailbox.
+    pub(super) warned: Mutex<Warned>,
 }
 
 pub(super) struct Mailbox {

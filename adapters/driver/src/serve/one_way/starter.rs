@@ -12,20 +12,18 @@ use bytes::Bytes;
 use chinwag_core::rpc::{Admission, Code, MethodName, Priority, Shape, Status};
 use chinwag_core::time::Instant;
 
-use super::handlers::{Handlers, Permit};
+use super::handlers::{Handlers, Names, Permit};
 use crate::base::limits::{MAILBOX_STALL_MAX, STREAK_MAX, UNTIMED_MAX};
 use crate::base::received_buffers::HandlerCharge;
 use crate::base::runtime::Alarm;
 use crate::base::streak::yield_now;
 use crate::base::sync::lock;
 use crate::life::owned_task::OwnedTask;
-use crate::message::archive::Packed;
 use crate::serve::begin::begin;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::limited::Place;
 use crate::serve::registry::{About, LastMethod, RegisteredMethod, shaped};
 use crate::serve::shared::SharedRef;
-use crate::stats::meter::Meter;
 
 /// The interval at which a sender is told that the handlers ahead of its waiting message still make
 /// progress.
@@ -127,7 +125,7 @@ impl HandlerStarter {
             let found = self.method.find(&self.shared.registry, name);
             let registered = match found.and_then(|registered| shaped(registered, Shape::UNARY)) {
                 Ok(registered) => registered,
-                Err(status) => return Some(failed(None, &status)),
+                Err(status) => return Some(refused(&status)),
             };
             let &About { service, method, is_serial, .. } = registered.about();
             self.note_service(service);
@@ -298,7 +296,11 @@ pub(super) fn start(
     place: Option<Place>,
 ) -> Option<Code> {
     let about = registered.about();
-    let len = count(&about.meter, &received);
+    let len = received.len();
+    about.meter.received(len);
+    about.meter.one_way();
+
+    let names = (about.service, about.method);
     let ReceivedRequest { caller, request, body, charge } = received;
     let mut future = begin(shared, registered.clone(), &caller, request, body, None, charge);
 
@@ -306,50 +308,54 @@ pub(super) fn start(
     let polled = Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()));
     if let Poll::Ready(response) = polled {
         place.into_iter().for_each(Place::finish);
-        return ended(&about.meter, &response.result);
+        let status = response.result.err()?;
+        about.meter.failed(status.code);
+        if !status.may_have_run() {
+            return Some(refused(&status));
+        }
+        warn_of_failure(shared, names, &status);
+        return None;
     }
 
     // Only a pending handler counts towards the limits, holds its permit and delays a leave.
     shared.links.counters.handlers_spawned.add(1);
     let work = shared.node.one_ways_in.begin();
-    let running = handlers.add((about.service, about.method), len, permit, work);
+    let running = handlers.add(names, len, permit, work);
 
     let meter = about.meter.clone();
+    let own = shared.clone();
     let handled = async move {
         let _running = running;
-        ended(&meter, &future.await.result);
+        if let Err(status) = &future.await.result {
+            meter.failed(status.code);
+            warn_of_failure(&own, names, status);
+        }
         place.into_iter().for_each(Place::finish);
     };
     OwnedTask::spawn(&shared.node, Box::pin(handled));
     None
 }
 
-/// Counts a received one-way message in its method's `meter`. Returns the message's size in bytes.
-#[inline]
-fn count(meter: &Meter, received: &ReceivedRequest) -> usize {
-    let len = received.len();
-    meter.received(len);
-    meter.one_way();
-    len
-}
-
-/// Counts and logs `result` if it is an error. Returns the error code only if the message was
-/// refused before its handler ran.
-#[inline]
-fn ended(meter: &Meter, result: &Result<Packed, Status>) -> Option<Code> {
-    let status = result.as_ref().err()?;
-    let code = failed(Some(meter), status);
-    (!status.may_have_run()).then_some(code)
-}
-
-/// Logs the failure of a one-way message, counts it in `meter` if the method is known, and returns
-/// its code.
-fn failed(meter: Option<&Meter>, status: &Status) -> Code {
-    if let Some(meter) = meter {
-        meter.failed(status.code);
-    }
-    tracing::debug!(target: "chinwag::call", %status, "a one-way message failed");
+/// Logs the refusal of a one-way message, and returns its code. The sender reports the loss.
+fn refused(status: &Status) -> Code {
+    tracing::debug!(target: "chinwag::call", %status, "a one-way message is refused");
     status.code
+}
+
+/// Logs the error of a one-way handler, of which the sender never learns: as a warning at most once
+/// a minute per method and code, and otherwise at debug level.
+#[cold]
+fn warn_of_failure(shared: &SharedRef, (service, method): Names, status: &Status) {
+    let local = shared.node.id;
+    let now = shared.node.runtime.now().mono;
+    let reason = format!("{service}.{method} {:?}", status.code);
+    let repeats = lock(&shared.mailboxes.warned).admit(now, &reason);
+
+    let text = format!("the one-way handler {service}.{method} has failed: {status}");
+    match repeats {
+        Some(repeats) => tracing::warn!(target: "chinwag::call", %local, "{text}{repeats}"),
+        None => tracing::debug!(target: "chinwag::call", %local, "{text}"),
+    }
 }
 
 impl ReceivedRequest {
