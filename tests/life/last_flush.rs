@@ -172,7 +172,7 @@ fn the_run_names_all_tasks_that_the_drain_timeout_cuts_off() {
 }
 
 #[test]
-fn a_stuck_guard_fails_no_run_whose_tasks_end_in_time() {
+fn a_stuck_guard_fails_the_run_but_leaves_the_tasks_time_to_end() {
     check(0..1, |world| async move {
         let rpc = rpc::Config { drain_timeout: secs(8), ..rpc::Config::default() };
         let configure = move |builder: chinwag::Builder<_>, _| builder.rpc(rpc.clone());
@@ -185,7 +185,8 @@ fn a_stuck_guard_fails_no_run_whose_tasks_end_in_time() {
             Ok(())
         });
 
-        assert_eq!(run(&world, &nodes[0]).await, (Ok(()), 8));
+        let text = "the leave has failed: `drain_timeout` has cut off the guarded work \"stuck\"";
+        assert_eq!(run(&world, &nodes[0]).await, (Err(text.into()), 8));
     });
 }
 

@@ -92,7 +92,7 @@ impl LeasesExtension {
         condition.set_grace(Grace::Usual);
         node.spawn(monitor.run(condition, node.watch()));
         if let Ok(guard) = node.work_guard("leases") {
-            node.spawn(leave::run(shared.clone(), guard));
+            node.spawn(leave::run(shared.clone(), guard.best_effort()));
         }
         Ok(Leases { shared })
     }

@@ -78,6 +78,15 @@ impl WorkGuard {
         self.0.leaving()
     }
 
+    /// Returns this guard, which now fails no [`Node::run`](crate::Node::run) if its work is cut
+    /// off. It is for an extension whose last work needs other nodes, which may be gone.
+    #[doc(hidden)]
+    pub fn best_effort(self) -> Self {
+        let LeaveGuard { life, key } = &self.0;
+        life.leave.with(|state| state.guards.set_owner(*key, Owner::BestEffort));
+        self
+    }
+
     /// Waits until the node's handlers have ended, so that the holder can act after them, for
     /// example to flush what they have written. It can still use the cluster.
     ///

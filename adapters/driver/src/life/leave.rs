@@ -169,6 +169,8 @@ struct Guard {
 pub(super) enum Owner {
     /// The program or an extension has asked for the guard.
     User,
+    /// An extension has declared that its work may be cut off (`WorkGuard::best_effort`).
+    BestEffort,
     /// The guard stands for a running critical task.
     CriticalTask,
 }
@@ -206,6 +208,12 @@ impl GuardTable {
         }
     }
 
+    pub(super) fn set_owner(&mut self, key: u64, owner: Owner) {
+        if let Some(guard) = self.by_key.get_mut(&key) {
+            guard.owner = owner;
+        }
+    }
+
     pub(super) fn name(&self, key: u64) -> Option<&String> {
         self.by_key.get(&key).map(|guard| &guard.name)
     }
@@ -236,6 +244,11 @@ impl GuardTable {
     /// Returns the names of the running critical tasks, each with the number of its tasks.
     pub(crate) fn count_tasks(&self) -> BTreeMap<String, usize> {
         self.count_if(|guard| guard.owner == Owner::CriticalTask)
+    }
+
+    /// Returns the names of the work guards whose work must not be cut off, each with their number.
+    pub(crate) fn count_users_work(&self) -> BTreeMap<String, usize> {
+        self.count_if(|guard| guard.owner == Owner::User && guard.place.kind != GuardKind::Leave)
     }
 
     fn count_if(&self, is_counted: impl Fn(&Guard) -> bool) -> BTreeMap<String, usize> {

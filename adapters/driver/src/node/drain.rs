@@ -234,7 +234,7 @@ fn fail_cut_off_tasks(shared: &Shared, now: Now) {
 }
 
 /// Returns the first names of `counts` as one line, with each count that is above one.
-fn list_names(counts: &BTreeMap<String, usize>) -> String {
+pub(super) fn list_names(counts: &BTreeMap<String, usize>) -> String {
     let named = |(name, &count): (&String, &usize)| match count {
         1 => format!("{name:?}"),
         _ => format!("{name:?} ({count} times)"),

@@ -66,7 +66,8 @@ impl Node {
     ///
     /// It delays the announcement as a [`Node::leave_guard`] does. If it is still held then, it
     /// counts like an open handler: the node refuses new calls, and its holder can go on using the
-    /// cluster. [`WorkGuard::drained`] lets the holder act after the handlers.
+    /// cluster. [`WorkGuard::drained`] lets the holder act after the handlers. If the guard is
+    /// still held after `drain_timeout`, [`Node::run`] fails.
     ///
     /// ```
     /// # async fn flush() {}

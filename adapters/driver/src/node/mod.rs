@@ -23,6 +23,7 @@ mod find;
 pub(crate) mod clock;
 pub(crate) mod connections;
 mod critical_task;
+mod cut_work;
 mod data_centers;
 mod dial;
 mod drain;

@@ -8,6 +8,7 @@ use std::task::Poll;
 use crate::base::debug_as_display;
 use crate::base::runtime::Boxed;
 use crate::health::condition::ConditionStatus;
+use crate::node::cut_work::CutWork;
 use crate::node::handle::Node;
 
 /// # Running a service
@@ -44,8 +45,9 @@ impl Node {
     ///
     /// # Errors
     /// See [`RunError`]. Exit with a failure then, so that the process is restarted. The run also
-    /// fails after `stop`, if a critical task fails during the leave or is cut off by
-    /// [`drain_timeout`](Node::drain_timeout).
+    /// fails after `stop`, if a critical task fails during the leave, or if
+    /// [`drain_timeout`](Node::drain_timeout) cuts off a critical task, the holder of a
+    /// [work guard](Node::work_guard), or the handling of a one-way message.
     pub fn run<T>(
         &self,
         set_up: impl Future<Output = Result<T, Box<dyn Error + Send + Sync>>>,
@@ -108,10 +110,12 @@ impl Node {
                 conditions.begin_leave_of_run();
             }
             let left = self.leave().await;
+            let cut_work = CutWork::before_shutdown(self);
             self.shutdown().await;
 
             outcome?;
-            if let Some(condition) = conditions.task_failure() {
+            let failure = conditions.task_failure().or_else(|| cut_work?.into_failure(self));
+            if let Some(condition) = failure {
                 return Err(RunError::Failed(condition));
             }
             left.map(drop).map_err(|_| RunError::Ended)
@@ -126,8 +130,8 @@ pub enum RunError {
     /// The set-up has returned this error.
     #[error(transparent)]
     SetUp(Box<dyn Error + Send + Sync>),
-    /// The part or task with this condition has failed, and works again only after a restart. For
-    /// a task, that includes being cut off by `drain_timeout`.
+    /// The part or task with this condition has failed, and works again only after a restart.
+    /// Or `drain_timeout` has cut off the work that the condition names.
     #[error("{0}")]
     Failed(ConditionStatus),
     /// Other code has shut the node down, its task has panicked, or its runtime has ended.

@@ -21,7 +21,7 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
 
-use chinwag::cluster::{NodeRuntime, WeakNode};
+use chinwag::cluster::{NodeRuntime, WeakNode, WorkGuard};
 use chinwag::error::AddServiceError;
 use chinwag::monitoring::Counter;
 use chinwag::protocol::time::Instant;
@@ -98,7 +98,7 @@ impl<P: Protocol> Mesh<P> {
         }
 
         // A leave that has begun gives out no guard. The source then ends with the readers.
-        let guard = node.work_guard(P::NAME).ok();
+        let guard = node.work_guard(P::NAME).ok().map(WorkGuard::best_effort);
         node.spawn(roster::follow_view(mesh.clone(), watch, guard));
         Ok(mesh)
     }

@@ -223,6 +223,7 @@ impl StoreExtension {
 
         // `work_guard` fails only if the node is already leaving.
         if let Ok(guard) = node.work_guard("chinwag-store") {
+            let guard = guard.best_effort();
             let shared = shared.clone();
             node.spawn(async move { _ = departure::on_leave(&shared, guard).await });
         }

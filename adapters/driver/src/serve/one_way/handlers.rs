@@ -28,6 +28,8 @@ pub(super) struct AllHandlers {
     /// The wakers of the mailboxes that wait for `count` to fall below `count_max`.
     pub(super) room: WaitList,
     locks: Mutex<BTreeMap<&'static str, Arc<SerialLock>>>,
+    /// The number of each method's handlers that were dropped before their end.
+    dropped: Mutex<BTreeMap<String, usize>>,
 }
 
 /// The count of one mailbox's one-way handlers that have started and not finished. These handlers
@@ -64,6 +66,7 @@ pub(super) struct Running {
     handlers: Arc<Handlers>,
     names: Names,
     len: usize,
+    has_ended: bool,
     _permit: Option<Permit>,
     _work: Work,
 }
@@ -77,7 +80,13 @@ impl AllHandlers {
             ended: AtomicU64::new(0),
             room: WaitList::default(),
             locks: Mutex::default(),
+            dropped: Mutex::default(),
         })
+    }
+
+    /// Returns the methods whose handlers were dropped before their end, each with their number.
+    pub(super) fn dropped(&self) -> BTreeMap<String, usize> {
+        lock(&self.dropped).clone()
     }
 
     /// Takes the next ticket for the serial lock of `service`. The caller must wait until the
@@ -134,13 +143,32 @@ impl Handlers {
         self.count.fetch_add(1, SeqCst);
         self.len.fetch_add(len, SeqCst);
         *lock(&self.by_method).entry(names).or_default() += 1;
-        Running { handlers: self.clone(), names, len, _permit: permit, _work: work }
+        Running {
+            handlers: self.clone(),
+            names,
+            len,
+            has_ended: false,
+            _permit: permit,
+            _work: work,
+        }
+    }
+}
+
+impl Running {
+    /// Drops the guard of a handler that has run to its end.
+    pub(super) fn end(mut self) {
+        self.has_ended = true;
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
         let Handlers { all, count, len, by_method, task_waker, .. } = &*self.handlers;
+        if !self.has_ended {
+            let (service, method) = self.names;
+            *lock(&all.dropped).entry(format!("{service}.{method}")).or_default() += 1;
+        }
+
         {
             let mut by_method = lock(by_method);
             if let Some(count) = by_method.remove(&self.names).filter(|&count| count > 1) {

@@ -5,7 +5,7 @@
 //! receiving link holds the claim while each message can start at once. Otherwise a task holds it
 //! until the mailbox is empty.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
@@ -85,6 +85,11 @@ impl Mailboxes {
             handlers: AllHandlers::new(node),
             warned: Mutex::default(),
         }
+    }
+
+    /// Returns the methods whose handlers the node's end has dropped, each with their number.
+    pub(crate) fn dropped_handlers(&self) -> BTreeMap<String, usize> {
+        self.handlers.dropped()
     }
 
     pub(super) fn connect(&self, origin: Origin) -> Token {

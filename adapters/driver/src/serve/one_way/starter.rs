@@ -325,12 +325,12 @@ pub(super) fn start(
     let meter = about.meter.clone();
     let own = shared.clone();
     let handled = async move {
-        let _running = running;
         if let Err(status) = &future.await.result {
             meter.failed(status.code);
             warn_of_failure(&own, names, status);
         }
         place.into_iter().for_each(Place::finish);
+        running.end();
     };
     OwnedTask::spawn(&shared.node, Box::pin(handled));
     None
