@@ -25,6 +25,10 @@ pub const LEAVING: &str = "the called node is leaving";
 /// would leave no time to send the other handlers' last writes and publications.
 const AFTER_HANDLERS_TIME: Duration = Duration::from_secs(2);
 
+/// The node's calls to itself delay the guards for one part in this many of `drain_timeout`. Such a
+/// call may be a long poll, which would otherwise leave the guards only the reserved time.
+const OWN_CALLS_SHARE: u32 = 3;
+
 /// The least time for which a leave waits for the hello of an accepted connection. A peer sends
 /// its hello at once and may have sent calls after it, while a port scanner sends none.
 const HELLO_WAIT_MIN: Duration = Duration::from_millis(500);
@@ -94,6 +98,9 @@ pub struct OpenWork {
     /// Whether an accepted call or one-way message has not been handled to its end. Only
     /// [`Phase::Announced`] reads it, and ignores the fields below while it is set.
     pub has_handlers: bool,
+    /// Whether a unary call of the node to itself is open that began before the announcement. It
+    /// counts as a handler only while the drain [awaits such calls](Drain::awaits_own_calls).
+    pub has_own_calls: bool,
     /// Whether a call or message is open in either direction, other than the node's downloads.
     /// It is read from [`Phase::Drained`] on, where the fields below are ignored while it is set.
     pub has_calls: bool,
@@ -260,7 +267,18 @@ impl Drain {
 
         // Wait for each peer's `GoAway`, because the peer can send new requests until then.
         let peers = work.awaited_peers_heard_at.and(self.awaits_peers_until(work));
-        peers.map(|until| until.min(latest))
+        let own_calls = work.has_own_calls.then(|| self.own_calls_end_at());
+        peers.max(own_calls).map(|until| until.min(latest))
+    }
+
+    fn own_calls_end_at(&self) -> Instant {
+        self.announced_at + self.timeout / OWN_CALLS_SHARE
+    }
+
+    /// Returns whether the node's unary calls to itself count as handlers at `now`. They do until a
+    /// third of `drain_timeout` after the announcement, and then delay only [`Phase::Closing`].
+    pub fn awaits_own_calls(&self, now: Instant) -> bool {
+        self.phase < Phase::Announced || now < self.own_calls_end_at()
     }
 
     /// Returns until when the leave waits for its connections to close, or `None` if it need not.

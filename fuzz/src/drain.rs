@@ -74,7 +74,7 @@ impl Leaver {
     fn step(&mut self, input: &mut Input<'_>) {
         use Connections::{AwaitingPeers, Busy, Finished};
         let (work, now) = (&mut self.work, self.now);
-        match input.below(18) {
+        match input.below(19) {
             0 => self.leave(),
             1 => self.acknowledge(),
             2 => {
@@ -96,6 +96,7 @@ impl Leaver {
             14 => work.guards.last ^= true,
             15 => self.finish(),
             16 => work.guards.late ^= true,
+            17 => work.has_own_calls ^= true,
             _ => work.is_cut_off ^= true,
         }
     }
@@ -150,6 +151,7 @@ impl Leaver {
             Phase::Announced => {
                 let is_reserved = is_late && (guards.after_handlers || guards.last);
                 let has_work = work.has_handlers
+                    || work.has_own_calls && is_within(config.drain_timeout / 3, self.announced_at)
                     || work.guards.with_handlers
                     || !self.is_acknowledged
                     || awaits_peers && work.awaited_peers_heard_at.is_some();

@@ -33,6 +33,7 @@ impl Target {
             node.is_at(self.peer)
                 && !node.life.leave.has_reached(Phase::HandlersEnded)
                 && !node.is_handling_calls()
+                && !node.awaits_own_calls()
                 && !has_work_guard()
         };
         node.life.leave.has_reached(Phase::Announced)

@@ -23,7 +23,7 @@ use crate::call::source::Source;
 use crate::life::losses::Since;
 use crate::link::call::Call;
 use crate::link::handle::Link;
-use crate::link::local::{InPlace, LocalCall, LocalHandler, Waiting};
+use crate::link::local::{Awaited, InPlace, LocalCall, LocalHandler, Waiting};
 use crate::link::state::Ended;
 use crate::link::state::ports::Port;
 use crate::link::stream_halves::End;
@@ -501,19 +501,25 @@ impl Target {
             self.arrive_locally(now, request, deadline, shape)?;
         let meter = registered.about().meter.clone();
         let is_long = registered.about().is_long(body.len());
-        let holds_leave = self.holds_leave(registered.about(), deadline);
+        let awaited = self.awaited(registered.about(), shape, deadline);
         let future = begin::begin(&self.shared, registered, &caller, request, body, end, charge);
-        Ok(LocalHandler { future, meter, is_long, holds_leave })
+        Ok(LocalHandler { future, meter, is_long, awaited })
     }
 
-    /// Returns whether a leave waits for a call to this node that begins now (docs/protocol.md
-    /// §5.9.5).
+    /// Returns how a leave waits for a call to this node that begins now (docs/protocol.md §5.9.5).
     #[inline]
-    fn holds_leave(&self, method: &About, deadline: Option<Instant>) -> bool {
-        // A call without a deadline may never end, and a background stream outlasts the handlers.
-        let ends_by_itself = deadline.is_some() && !method.is_background;
-        // The node takes its own calls even after the announcement, so a loop of them never stops.
-        ends_by_itself && !self.shared.node.life.leave.has_reached(Phase::Announced)
+    fn awaited(&self, method: &About, shape: Shape, deadline: Option<Instant>) -> Awaited {
+        if self.shared.node.life.leave.has_reached(Phase::Announced) {
+            // The node still takes its own calls, so a loop of them never stops.
+            Awaited::No
+        } else if !shape.is_streaming() {
+            Awaited::AsCall
+        } else if deadline.is_some() && !method.is_background {
+            Awaited::AsStream
+        } else {
+            // The stream may never end, or is meant to outlast the handlers.
+            Awaited::No
+        }
     }
 
     /// Checks a request from this node to itself as a receiver would. Returns the registered method

@@ -106,9 +106,10 @@ impl WorkGuard {
     /// first poll. If one worker feeds another, start the receiving one first, so that it ends
     /// last. A crash still loses whatever a worker has not saved.
     ///
-    /// Of the node's calls to itself, it waits only for those that have a deadline and began before
-    /// the announcement. Others can still begin afterwards. So feed a worker only from handlers and
-    /// critical tasks, and not from a plain task that calls its own node.
+    /// It waits for the node's unary calls to itself for at most a third of `drain_timeout`, and
+    /// for its streams to itself only if they have a deadline. It ignores those that begin after
+    /// the announcement. So feed a worker only from handlers and critical tasks, and not from a
+    /// plain task that calls its own node.
     ///
     /// From the first poll on, this guard no longer delays the announcement of the leave. Work that
     /// is stuck is not waited for in the last 2 s of `drain_timeout`, or in its last quarter if

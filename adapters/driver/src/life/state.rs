@@ -65,8 +65,10 @@ pub(crate) struct NodeState {
     pub(crate) one_ways_in: Arc<Unfinished>,
     /// The one-way messages that this node has yet to deliver to others.
     pub(crate) one_ways_out: Arc<Unfinished>,
-    /// The pending handlers of this node's calls to itself for which a leave waits.
+    /// The pending handlers of this node's unary calls to itself for which a leave waits.
     pub(crate) own_calls: Arc<Unfinished>,
+    /// The same for its streaming calls to itself.
+    pub(crate) own_streams: Arc<Unfinished>,
     pub(crate) losses: Losses,
     /// A count of calls that may have completed without waiting (failed calls, and calls to this
     /// node). It makes a loop of such calls yield now and then.
@@ -152,6 +154,7 @@ impl NodeState {
             one_ways_in: Unfinished::new(life.clone()),
             one_ways_out: Unfinished::new(life.clone()),
             own_calls: Unfinished::new(life.clone()),
+            own_streams: Unfinished::new(life.clone()),
             losses: Losses::default(),
             quick_calls: Streak::default(),
             handlers: AtomicUsize::new(0),
@@ -203,12 +206,18 @@ impl NodeState {
     }
 
     /// Returns whether a call is being handled that must end before the guards are drained: a
-    /// peer's call other than a background stream, or one of `own_calls`.
+    /// peer's call other than a background stream, or one of `own_streams`.
     pub(crate) fn is_handling_calls(&self) -> bool {
         // Read `handlers` first. In the opposite order, a background stream that ends between the
         // two reads would be subtracted twice, and another running handler could be missed.
         let all = self.handlers.load(Ordering::SeqCst);
-        all > self.background_handlers.load(Ordering::SeqCst) || self.own_calls.is_busy()
+        all > self.background_handlers.load(Ordering::SeqCst) || self.own_streams.is_busy()
+    }
+
+    /// Returns whether one of `own_calls` is open, and still counts as a handler in a leave.
+    pub(crate) fn awaits_own_calls(&self) -> bool {
+        let now = self.runtime.now().mono;
+        self.own_calls.is_busy() && self.life.leave.with(|state| state.drain.awaits_own_calls(now))
     }
 
     /// Returns the maximum number of pending handlers of one-way messages. They are counted

@@ -47,8 +47,15 @@ pub(crate) struct LocalHandler {
     /// Whether the handler is expected to be slow, and so must start in its own task. Polling it
     /// inline could block a connection's task, in which the caller may be running.
     pub(crate) is_long: bool,
-    /// Whether a leave waits for the handler.
-    pub(crate) holds_leave: bool,
+    pub(crate) awaited: Awaited,
+}
+
+/// The way in which a leave waits for the handler of a call from this node to itself.
+#[derive(Clone, Copy)]
+pub(crate) enum Awaited {
+    No,
+    AsCall,
+    AsStream,
 }
 
 #[derive(Default)]
@@ -94,11 +101,15 @@ impl LocalCall {
         deadline: Option<Instant>,
         begun: Instant,
     ) {
-        let LocalHandler { future, meter, holds_leave, .. } = handler;
+        let LocalHandler { future, meter, awaited, .. } = handler;
         let alarm = Alarm::new(&*self.node.runtime);
         let call = self.clone();
         let answer = Some(future);
-        let _work = holds_leave.then(|| self.node.own_calls.begin());
+        let _work = match awaited {
+            Awaited::No => None,
+            Awaited::AsCall => Some(self.node.own_calls.begin()),
+            Awaited::AsStream => Some(self.node.own_streams.begin()),
+        };
         let task = LocalTask { call, answer, meter, deadline, begun, alarm, _work };
         OwnedTask::spawn(&self.node, Box::pin(task));
     }

@@ -181,16 +181,19 @@ fn open_work(shared: &Shared) -> OpenWork {
 }
 
 /// Records in `work` whether calls delay the leave. Until the node is drained, only its handlers
-/// count. After that, its own calls and messages do too.
+/// count. After that, its calls and messages to others do too.
 fn note_calls(shared: &Shared, work: &mut OpenWork) {
     if shared.node.life.leave.has_reached(Phase::Drained) {
         work.has_calls = has_calls(shared);
     } else {
+        // Read this first, because such a call may send a message to this node before it ends.
+        work.has_own_calls = shared.node.own_calls.is_busy();
         work.has_handlers = has_handlers(shared);
     }
 }
 
-/// Returns whether an awaited call or any one-way message is accepted and not yet handled.
+/// Returns whether an awaited call or any one-way message is accepted and not yet handled. The
+/// node's unary calls to itself are counted apart.
 pub(super) fn has_handlers(Shared { node, links, .. }: &Shared) -> bool {
     let is_handling = || node.is_handling_calls() || node.one_ways_in.is_busy();
     // Check `is_handling` again, because a request's handler may have started while
@@ -200,7 +203,7 @@ pub(super) fn has_handlers(Shared { node, links, .. }: &Shared) -> bool {
 
 fn has_calls(Shared { node, links, .. }: &Shared) -> bool {
     let has_messages = node.one_ways_in.is_busy() || node.one_ways_out.is_busy();
-    has_messages || node.own_calls.is_busy() || links.has_calls()
+    has_messages || node.own_calls.is_busy() || node.own_streams.is_busy() || links.has_calls()
 }
 
 /// Logs `warning` with the names of the guards of these kinds, if any is held.

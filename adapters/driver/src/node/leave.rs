@@ -93,6 +93,7 @@ impl Node {
         // peers. It does not wait for the node's new calls to itself, which may never stop.
         let is_awaited = || {
             !life.leave.has_reached(Phase::Announced)
+                || shared.node.awaits_own_calls()
                 || drain::has_handlers(shared)
                 || shared.links.awaited_peers_heard_at().is_some()
         };
@@ -123,9 +124,10 @@ impl Node {
     /// by default. Calls that are still open then end as
     /// [`ConnectionLost`](crate::Code::ConnectionLost). A peer that does not confirm that it
     /// makes no more calls, for example a dead one, is given up after 5 s of silence
-    /// (`keepalive_calls`). Of the node's calls to itself, the leave waits for those that have a
-    /// deadline and began before the announcement. Handlers should end 2 s before the timeout, to
-    /// leave time for the extensions and for the tasks that await [`WorkGuard::drained`].
+    /// (`keepalive_calls`). Of the node's calls to itself, the leave waits for those that began
+    /// before the announcement, except streams without a deadline. Handlers should end 2 s before
+    /// the timeout, to leave time for the extensions and for the tasks that await
+    /// [`WorkGuard::drained`].
     ///
     /// A second call waits for the same leave. To stop waiting, drop the future or call
     /// [`Node::shutdown`]. A handler that awaits the leave blocks it, so [spawn](Node::spawn) the
