@@ -525,7 +525,7 @@ impl Carrier<'_> {
         let len = content_len(message.body.len(), attachments);
         if !limits.accept(len, attachments, headers) || !are_names_valid(name.service, name.method)
         {
-            limits.check(&message.request(Instant::ZERO))?;
+            limits.check(&message.request())?;
         }
         let can_name = connection.methods.can_name(name, methods_max);
         can_name.then_some(()).ok_or(RequestError::TooManyMethods)
