@@ -20,7 +20,7 @@ impl Post {
 
     #[method(name = "ask")]
     async fn ask(&self) {
-        pending().await
+        pending::<()>().await;
     }
 }
 
@@ -131,7 +131,7 @@ fn the_guards_of_the_shipped_extensions_fail_no_run() {
         let guard = nodes[2].work_guard("buffer").expect("in time");
         nodes[2].spawn(async move {
             guard.drained().await;
-            pending().await
+            pending::<()>().await;
         });
 
         let text = "the leave has failed: `drain_timeout` has cut off the guarded work \"buffer\"";
