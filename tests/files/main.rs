@@ -1,0 +1,5 @@
+//! The files of the store and of Raft: their locks, their creation and their migration.
+
+mod backups;
+mod golden;
+mod real;
