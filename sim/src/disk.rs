@@ -25,9 +25,9 @@
 //! | a kill | what was written until then; `Drop` no longer reaches the disk |
 //! | a power cut | what was synced; of the rest nothing, all, a torn prefix, or some sectors |
 //!
-//! A creation, a rename or a removal is durable only after [`Disk::sync_dir`] of its directory,
-//! even if the file itself was synced. A power cut undoes the latest of these operations that were
-//! not synced, each as a whole. Directories need not be created.
+//! A creation, a link, a rename or a removal is durable only after [`Disk::sync_dir`] of its
+//! directory, even if the file itself was synced. A power cut undoes the latest of these operations
+//! that were not synced, each as a whole. Directories need not be created.
 //!
 //! Operations take no time unless the disk or its syncs are [slow](crate::fault::DiskFault), or
 //! chaos has drawn [`SyncLatency`](crate::FaultKind::SyncLatency).
@@ -123,6 +123,12 @@ impl Disk {
     /// Renames a file atomically, and replaces any file at `to`.
     pub fn rename(&self, from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
         self.access(Access::Write, |files| files.rename(from.as_ref(), to.as_ref()))
+    }
+
+    /// Gives a file the further name `link`. Fails with [`ErrorKind::AlreadyExists`] if that name
+    /// is taken.
+    pub fn hard_link(&self, original: impl AsRef<Path>, link: impl AsRef<Path>) -> io::Result<()> {
+        self.access(Access::Write, |files| files.link(original.as_ref(), link.as_ref()))
     }
 
     /// Removes the name of a file. Open handles can still use the file.
@@ -247,6 +253,11 @@ impl File {
     /// Returns the length of the file, in bytes.
     pub fn size(&self) -> io::Result<u64> {
         self.disk.access(Access::Read, |files| Ok(files.len(self.id)))
+    }
+
+    /// Returns whether `path` is a name of this file. On a real disk, compare inode numbers.
+    pub fn is_at(&self, path: impl AsRef<Path>) -> io::Result<bool> {
+        self.disk.access(Access::Read, |files| Ok(files.is_at(self.id, path.as_ref())))
     }
 
     /// Truncates the file to `len` bytes, or extends it with a hole, which reads as zeros and

@@ -34,7 +34,8 @@ pub(crate) struct Files {
 
 type Names = BTreeMap<PathBuf, FileId>;
 
-/// A change of a file's name. A creation has only `to`, a removal only `from`, and a rename both.
+/// A change of a file's name. A creation or a link has only `to`, a removal only `from`, and a
+/// rename both.
 #[derive(Clone, Debug)]
 struct NameChange {
     id: FileId,
@@ -99,9 +100,30 @@ impl Files {
 
     pub(crate) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         let id = self.find(from)?;
+        // As in POSIX, a rename between two names of one file does nothing.
+        if self.is_at(id, to) {
+            return Ok(());
+        }
+
         let to = Some(file_name(to)?);
         self.change_name(NameChange { id, from: Some(normal(from)), to });
         Ok(())
+    }
+
+    pub(crate) fn link(&mut self, original: &Path, link: &Path) -> io::Result<()> {
+        let id = self.find(original)?;
+        if self.find(link).is_ok() {
+            let taken = format!("the simulated disk has a file {} already", link.display());
+            return Err(io::Error::new(ErrorKind::AlreadyExists, taken));
+        }
+
+        let to = Some(file_name(link)?);
+        self.change_name(NameChange { id, from: None, to });
+        Ok(())
+    }
+
+    pub(crate) fn is_at(&self, id: FileId, path: &Path) -> bool {
+        self.names.get(&normal(path)) == Some(&id)
     }
 
     pub(crate) fn remove(&mut self, path: &Path) -> io::Result<()> {

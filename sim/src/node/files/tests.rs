@@ -70,6 +70,28 @@ fn a_file_is_replaced_safely_only_with_both_syncs() {
 }
 
 #[test]
+fn a_link_replaces_no_file_and_is_durable_after_a_sync_of_its_directory() {
+    let link = |syncs_dir: bool| {
+        outcomes("db/state", |files| {
+            let new = create(files, "db/new", b"n");
+            files.sync(new);
+            files.link(Path::new("db/new"), Path::new("db/state")).expect("linked");
+            files.rename(Path::new("db/new"), Path::new("db/state")).expect("it does nothing");
+            files.remove(Path::new("db/new")).expect("removed");
+
+            create(files, "db/new", b"second");
+            let taken = files.link(Path::new("db/new"), Path::new("db/state")).expect_err("taken");
+            assert_eq!(taken.kind(), ErrorKind::AlreadyExists);
+            assert!(files.is_at(new, Path::new("db/state")));
+            assert!(!files.is_at(new, Path::new("db/new")));
+            files.sync_dir(Path::new(if syncs_dir { "db" } else { "other" }));
+        })
+    };
+    assert_eq!(link(true), set([Some(b"n")]));
+    assert_eq!(link(false), set([Some(b"n"), None]));
+}
+
+#[test]
 fn a_full_disk_takes_what_fits_and_has_room_again_after_a_removal() {
     let mut files = Files::default();
     let id = create(&mut files, "log", b"abc");
