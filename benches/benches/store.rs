@@ -31,7 +31,7 @@ struct Args {
 enum Part {
     /// Reads and writes on three processes
     Single,
-    /// The same on disk for longer, with and without a journal; not run by default
+    /// The same on disk for longer; not run by default
     Durable,
     /// The cost of a key when one file is filled; not run by default
     Filling,

@@ -1,22 +1,18 @@
 //! Access to the one file that the journal and redb share.
 
-use std::fs::File;
-use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::{fmt, io};
 
-use redb::StorageBackend;
-use redb::backends::FileBackend;
-
+use crate::File;
 use crate::name::Name;
 
 /// A file to open, and the way to run its checkpoints.
 #[derive(Debug)]
 pub struct Medium {
-    pub(crate) file: Box<dyn StorageBackend>,
+    pub(crate) file: Arc<dyn File>,
     /// A second opening of the file, on which each write syncs its own bytes and no others. With
     /// it, a record does not wait for the pages of a checkpoint.
-    pub(crate) synchronous: Option<FileBackend>,
+    pub(crate) synchronous: Option<Box<dyn File>>,
     pub(crate) name: Option<Name>,
     pub(crate) has_threads: bool,
     pub(crate) scope: CheckpointScope,
@@ -25,7 +21,7 @@ pub struct Medium {
 /// A function that runs the work which it is given.
 type Scope = dyn Fn(&mut dyn FnMut()) + Send + Sync;
 
-/// The context of each checkpoint that runs within a commit.
+/// The context of each checkpoint that runs within a commit. It must run the checkpoint at once.
 pub(crate) struct CheckpointScope(pub(crate) Box<Scope>);
 
 impl fmt::Debug for CheckpointScope {
@@ -35,50 +31,21 @@ impl fmt::Debug for CheckpointScope {
 }
 
 impl Medium {
-    /// Opens the existing file at `path`. Its checkpoints run on threads.
-    pub fn file(path: &Path) -> Result<Self, redb::Error> {
-        let file = File::options().read(true).write(true).open(path)?;
-        let synchronous = open_synchronous(path, &file)?.map(FileBackend::new).transpose()?;
-        Ok(Self { synchronous, name: Name::of(path), ..Self::threaded(FileBackend::new(file)?) })
-    }
-
     /// Each checkpoint of `file` runs on a thread, while commits go on.
-    pub fn threaded(file: impl StorageBackend) -> Self {
+    pub fn threaded(file: impl File) -> Self {
         Self { has_threads: true, ..Self::inline(file) }
     }
 
     /// Each checkpoint of `file` runs within the commit that needs its half.
-    pub fn inline(file: impl StorageBackend) -> Self {
-        Self::scoped(file, |checkpoint| checkpoint())
+    pub fn inline(file: impl File) -> Self {
+        Self::of(Arc::new(file))
     }
 
-    /// Like [`Medium::inline`], but `scope` gets each checkpoint, and must run it at once. A
-    /// simulation can thus keep the checkpoint's syncs from delaying the commit, as a thread would.
-    pub fn scoped(
-        file: impl StorageBackend,
-        scope: impl Fn(&mut dyn FnMut()) + Send + Sync + 'static,
-    ) -> Self {
-        let scope = CheckpointScope(Box::new(scope));
-        Self { file: Box::new(file), synchronous: None, name: None, has_threads: false, scope }
+    /// Like [`Medium::inline`], for a file that is shared.
+    pub(crate) fn of(file: Arc<dyn File>) -> Self {
+        let scope = CheckpointScope(Box::new(|checkpoint| checkpoint()));
+        Self { file, synchronous: None, name: None, has_threads: false, scope }
     }
-}
-
-#[cfg(target_os = "linux")]
-fn open_synchronous(path: &Path, first: &File) -> io::Result<Option<File>> {
-    use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
-    let second = File::options().write(true).custom_flags(libc::O_DSYNC).open(path)?;
-    let identity = |file: &File| file.metadata().map(|metadata| (metadata.dev(), metadata.ino()));
-    if identity(first)? != identity(&second)? {
-        return Err(io::Error::other("the file was replaced while it was being opened"));
-    }
-    Ok(Some(second))
-}
-
-/// On macOS, `O_DSYNC` does not flush the disk's cache. On Windows, redb's lock forbids writes
-/// through a second opening.
-#[cfg(not(target_os = "linux"))]
-fn open_synchronous(_: &Path, _: &File) -> io::Result<Option<File>> {
-    Ok(None)
 }
 
 /// A file that repeats its first error for all later operations.
@@ -143,12 +110,12 @@ impl Device {
 
     pub(crate) fn write_and_sync(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         match &self.medium.synchronous {
-            Some(file) => self.attempt(|| self.write_to(file, offset, data)),
+            Some(file) => self.attempt(|| self.write_to(&**file, offset, data)),
             None => self.write(offset, data).and_then(|()| self.sync()),
         }
     }
 
-    fn write_to(&self, file: &dyn StorageBackend, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write_to(&self, file: &dyn File, offset: u64, data: &[u8]) -> io::Result<()> {
         self.noted(Operation::Write { offset, len: data.len() }, file.write(offset, data))
     }
 
@@ -189,41 +156,14 @@ pub(crate) fn copy(error: &io::Error) -> io::Error {
     }
 }
 
-/// Implements `close` and the locks of a `StorageBackend` by those of the named field.
-macro_rules! forward_locks {
-    ($($field:ident).+) => {
-        fn close(&self) -> std::io::Result<()> {
-            self.$($field).+.close()
-        }
-
-        forward_locks!($($field).+, try_lock_range -> bool);
-        forward_locks!($($field).+, try_lock_shared_range -> bool);
-        forward_locks!($($field).+, query_lock_range -> bool);
-        forward_locks!($($field).+, lock_range -> ());
-        forward_locks!($($field).+, lock_shared_range -> ());
-        forward_locks!($($field).+, unlock_range -> ());
-    };
-    ($($field:ident).+, $method:ident -> $output:ty) => {
-        fn $method(
-            &self,
-            start: std::ops::Bound<u64>,
-            end: std::ops::Bound<u64>,
-        ) -> Result<$output, redb::BackendError> {
-            self.$($field).+.$method(start, end)
-        }
-    };
-}
-pub(crate) use forward_locks;
-
-/// redb's part of the file, from `start` on. Its locks are not shifted, so they cover the journal
-/// too.
+/// redb's part of the file, from `start` on.
 #[derive(Debug)]
 pub(crate) struct DatabasePart {
     pub(crate) device: Arc<Device>,
     pub(crate) start: u64,
 }
 
-impl StorageBackend for DatabasePart {
+impl File for DatabasePart {
     fn len(&self) -> io::Result<u64> {
         Ok(self.device.medium.file.len()?.saturating_sub(self.start))
     }
@@ -248,6 +188,4 @@ impl StorageBackend for DatabasePart {
         let offset = self.start.saturating_add(offset);
         self.device.attempt_growth(|| self.device.write_to(&*self.device.medium.file, offset, data))
     }
-
-    forward_locks!(device.medium.file);
 }

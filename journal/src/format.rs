@@ -1,14 +1,14 @@
 //! The bytes of the head and of records, as the README describes them.
 
 use std::hash::BuildHasher;
+use std::io;
 
 use bytes::{Buf, BufMut};
-use redb::{Error, StorageBackend};
 
-use crate::OpenError;
+use crate::{Error, File};
 
 /// The version of the format of files with a journal.
-pub const FORMAT: u32 = 2;
+const FORMAT: u32 = 2;
 
 const MAGIC: &[u8; 16] = b"chinwag journal\n";
 /// The bytes of the head's fields, with their checksum.
@@ -66,6 +66,9 @@ impl Head {
     /// that short runs have checkpoints.
     pub const SIMULATED: Self = Self { half_len: 8 << 10, salt: 0x9e37_79b9_7f4a_7c15 };
 
+    /// The head for a file in memory, which should be small, and whose records are never replayed.
+    pub(crate) const IN_MEMORY: Self = Self::SIMULATED;
+
     /// Returns a head with a random salt, and halves of `half_len` bytes.
     ///
     /// # Panics
@@ -77,18 +80,14 @@ impl Head {
     }
 
     /// Reads the head of a file. Returns `None` if the file has no journal.
-    pub fn read<E>(file: &dyn StorageBackend) -> Result<Option<Self>, OpenError<E>> {
-        let damaged = |what: &str| Error::Corrupted(what.to_owned());
+    pub(crate) fn read(file: &dyn File) -> Result<Option<Self>, Error> {
+        let damaged = |what: &str| Error::Damaged(what.to_owned());
         let file_len = file.len()?;
         if file_len < FIELDS_LEN as u64 {
             return Ok(None);
         }
         let mut bytes = [0; FIELDS_LEN];
-        file.read(0, &mut bytes).map_err(|error| match error.raw_os_error() {
-            // `ERROR_LOCK_VIOLATION`: on Windows, the lock of another opening also forbids reads.
-            Some(33) if cfg!(windows) => Error::DatabaseAlreadyOpen,
-            _ => Error::Io(error),
-        })?;
+        file.read(0, &mut bytes)?;
         if !bytes.starts_with(MAGIC) {
             return Ok(None);
         }
@@ -97,11 +96,11 @@ impl Head {
         let format = fields.get_u32_le();
         let head = Self { half_len: fields.get_u32_le(), salt: fields.get_u64_le() };
         if format != FORMAT {
-            Err(OpenError::Format(format))
+            Err(Error::Format { found: format.into(), known: FORMAT.into() })
         } else if !is_half_len(head.half_len) {
-            Err(damaged("its head states an impossible size of the journal").into())
+            Err(damaged("its head states an impossible size of the journal"))
         } else if file_len < head.database_offset() + u64::from(PAGE_LEN) {
-            Err(damaged("the file is cut short").into())
+            Err(damaged("the file is cut short"))
         } else {
             Ok(Some(head))
         }
@@ -121,6 +120,17 @@ impl Head {
 
     pub(crate) fn half_len(self) -> usize {
         self.half_len as usize
+    }
+
+    /// Writes the head and two empty halves into the start of `file`.
+    pub(crate) fn write_empty_journal(self, file: &dyn File) -> io::Result<()> {
+        // With zeros instead of a hole, a record needs no free space, and its sync no metadata.
+        // After one large write, Linux would cache them in large units, and each record would
+        // dirty a whole unit.
+        for (index, page) in (0..).zip(self.empty_journal().chunks(PAGE_LEN as usize)) {
+            file.write(index * u64::from(PAGE_LEN), page)?;
+        }
+        Ok(())
     }
 
     /// Returns the head, followed by two empty halves.

@@ -10,30 +10,35 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use redb::{Database, Error};
-
 use crate::device::{Device, Operation};
-use crate::{Changes, Head, Journal, OpenError};
+use crate::lock::Lock;
+use crate::{Changes, Error, Head, Journal, Layout};
 
-/// A file whose only error was a lack of space. It keeps the file's descriptor open.
+/// A file whose only error was a lack of space. It keeps the file open and locked.
 #[derive(Clone, Debug)]
 pub struct FullFile {
     device: Arc<Device>,
     refused: Operation,
-    /// The journal's head, and the number of its next commit.
-    position: Option<(Head, u64)>,
+    head: Head,
+    /// The number of the journal's next commit.
+    next_commit: u64,
+    layout: Layout,
+    lock: Option<Arc<Lock>>,
 }
 
 impl<C: Changes> Journal<C> {
     /// Returns the file, if its disk has filled and has had no other error.
     pub fn full_file(&self) -> Option<FullFile> {
-        let device = self.device.as_ref()?;
-        let refused = device.refused()?;
-        Some(FullFile { device: device.clone(), refused, position: self.position() })
-    }
-
-    fn position(&self) -> Option<(Head, u64)> {
-        Some(self.halves.as_ref()?.writer.lock().ok()?.position())
+        let refused = self.device.refused()?;
+        let (head, next_commit) = self.writer().ok()?.position();
+        Some(FullFile {
+            device: self.device.clone(),
+            refused,
+            head,
+            next_commit,
+            layout: self.layout,
+            lock: self.lock.clone(),
+        })
     }
 }
 
@@ -44,7 +49,7 @@ impl FullFile {
     }
 
     /// Repeats the operation that has lacked space, without changing any stored byte. The file's
-    /// [`Journal`] must be open, because it holds the lock, and must not be committing.
+    /// [`Journal`] must not be committing.
     ///
     /// # Errors
     /// The disk is still full, or has failed.
@@ -67,19 +72,16 @@ impl FullFile {
     ///
     /// # Errors
     /// As [`Journal::open`], or another file was copied over this one.
-    pub fn reopen<C: Changes, E>(
-        &self,
-        cache_len: usize,
-        check: impl FnOnce(&Database) -> Result<(), E>,
-    ) -> Result<Journal<C>, OpenError<E>> {
-        let overwritten = || Error::Corrupted("it was overwritten while it was open".into()).into();
+    pub fn reopen<C: Changes>(&self) -> Result<Journal<C>, Error> {
+        let overwritten = || Error::Damaged("it was overwritten while it was open".into());
         let medium = self.device.medium.clone();
-        let (head, next_commit) = self.position.unzip();
-        if medium.file.len()? == 0 || Head::read(&*medium.file)? != head {
+        if Head::read(&*medium.file)? != Some(self.head) {
             return Err(overwritten());
         }
-        let journal = Journal::open_medium(medium, head, cache_len, check)?;
-        if journal.position().map(|(_, next)| next) < next_commit {
+
+        let journal = Journal::open_locked(medium, self.lock.clone(), self.layout)?;
+        let (_, next_commit) = journal.writer()?.position();
+        if next_commit < self.next_commit {
             return Err(overwritten());
         }
         Ok(journal)

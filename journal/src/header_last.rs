@@ -7,11 +7,10 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use redb::StorageBackend;
+use crate::File;
+use crate::device::DatabasePart;
 
-use crate::device::{DatabasePart, forward_locks};
-
-/// A backend that, while `is_on`, writes redb's header only after all other pages are synced.
+/// A file that, while `is_on`, writes redb's header only after all other pages are synced.
 #[derive(Debug)]
 pub(crate) struct HeaderLast {
     below: DatabasePart,
@@ -29,7 +28,7 @@ impl HeaderLast {
     }
 }
 
-impl StorageBackend for HeaderLast {
+impl File for HeaderLast {
     fn len(&self) -> io::Result<u64> {
         self.below.len()
     }
@@ -56,6 +55,4 @@ impl StorageBackend for HeaderLast {
         }
         self.below.write(offset, data)
     }
-
-    forward_locks!(below);
 }

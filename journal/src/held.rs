@@ -10,20 +10,22 @@
 use std::io;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
-use redb::StorageBackend;
+use crate::File;
+use crate::device::{copy, is_lack_of_space};
 
-use crate::device::{copy, forward_locks, is_lack_of_space};
-
-/// A redb backend that buffers all changes in memory until [`Held::release`], so that a file that
-/// is refused stays unmodified. Reads see the buffered changes.
+/// A file that buffers all changes in memory until [`Held::release`], so that a file that is
+/// refused stays unmodified. Reads see the buffered changes.
+///
+/// It buffers again from the first change that lacks space. So a commit of redb is durable only if
+/// [`Held::check_space`] succeeds after it.
 #[derive(Clone, Debug)]
 pub(crate) struct Held {
-    below: Arc<dyn StorageBackend>,
+    below: Arc<dyn File>,
     /// The buffered changes, oldest first. `None` after `release`, when changes go straight to the
     /// file.
     changes: Arc<RwLock<Option<Vec<Change>>>>,
-    /// The error with which the disk has filled. `None` if redb gets such errors.
-    lack_of_space: Option<Arc<OnceLock<io::Error>>>,
+    /// The error with which the disk has filled.
+    lack_of_space: Arc<OnceLock<io::Error>>,
 }
 
 #[derive(Debug)]
@@ -34,20 +36,13 @@ enum Change {
 }
 
 impl Held {
-    pub(crate) fn new(below: impl StorageBackend) -> Self {
+    pub(crate) fn new(below: impl File) -> Self {
         let changes = Arc::new(RwLock::new(Some(Vec::new())));
-        Self { below: Arc::new(below), changes, lack_of_space: None }
-    }
-
-    /// Like [`Held::new`], but buffers again from the first change that lacks space. A commit of
-    /// redb is then durable only if [`Held::check_space`] succeeds after it.
-    pub(crate) fn hiding_a_full_disk(below: impl StorageBackend) -> Self {
-        Self { lack_of_space: Some(Arc::default()), ..Self::new(below) }
+        Self { below: Arc::new(below), changes, lack_of_space: Arc::default() }
     }
 
     pub(crate) fn check_space(&self) -> io::Result<()> {
-        let error = self.lack_of_space.as_deref().and_then(OnceLock::get);
-        error.map_or(Ok(()), |error| Err(copy(error)))
+        self.lack_of_space.get().map_or(Ok(()), |error| Err(copy(error)))
     }
 
     /// Returns whether a write of redb's header is buffered. Each commit ends with one.
@@ -93,14 +88,14 @@ impl Held {
         if self.hold(&change) {
             return Ok(());
         }
-        match (apply(), &self.lack_of_space) {
-            (Err(error), Some(lack_of_space)) if is_lack_of_space(&error) => {
-                lack_of_space.get_or_init(|| error);
+        match apply() {
+            Err(error) if is_lack_of_space(&error) => {
+                self.lack_of_space.get_or_init(|| error);
                 let mut changes = self.changes.write().unwrap_or_else(PoisonError::into_inner);
                 changes.get_or_insert_default().push(change());
                 Ok(())
             }
-            (result, _) => result,
+            result => result,
         }
     }
 }
@@ -119,7 +114,7 @@ fn before(end: u64, offset: u64, len: usize) -> usize {
     usize::try_from(end.saturating_sub(offset)).map_or(len, |count| count.min(len))
 }
 
-impl StorageBackend for Held {
+impl File for Held {
     fn len(&self) -> io::Result<u64> {
         Ok(len_after(self.below.len()?, self.changes().as_deref().unwrap_or_default()))
     }
@@ -164,18 +159,16 @@ impl StorageBackend for Held {
         let change = || Change::Write { offset, data: data.to_vec() };
         self.hold_or_apply(change, || self.below.write(offset, data))
     }
-
-    forward_locks!(below);
 }
 
 #[cfg(test)]
 mod tests {
     use fastrand::Rng;
-    use redb::backends::InMemoryBackend;
 
     use super::*;
+    use crate::Memory;
 
-    fn bytes(backend: &dyn StorageBackend, offset: u64, len: u64) -> Vec<u8> {
+    fn bytes(backend: &dyn File, offset: u64, len: u64) -> Vec<u8> {
         let mut out = vec![0xff; usize::try_from(len).expect("short")];
         backend.read(offset, &mut out).expect("it is within the file");
         out
@@ -184,8 +177,8 @@ mod tests {
     #[test]
     fn it_reads_as_a_file_that_has_the_changes() {
         for seed in 0..50 {
-            let file = InMemoryBackend::new();
-            let plain = InMemoryBackend::new();
+            let file = Memory::default();
+            let plain = Memory::default();
             let mut rng = Rng::with_seed(seed);
             for backend in [&file, &plain] {
                 backend.set_len(40).and_then(|()| backend.write(0, &[7; 40])).expect("in memory");

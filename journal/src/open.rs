@@ -1,131 +1,132 @@
-//! Creates and opens files, with a journal or without.
+//! Opens the file of a replica. It is created if it is missing, and migrated if it has no journal.
 
-use std::io;
+use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
-use redb::{Database, Error, StorageBackend};
+use redb::{Database, WriteTransaction};
 
+use crate::backend::Backend;
+use crate::create::{create_if_missing, remove_temporary_name};
 use crate::device::{DatabasePart, Device};
-use crate::format::PAGE_LEN;
 use crate::header_last::HeaderLast;
 use crate::held::Held;
+use crate::lock::{Lock, wait_while_in_use};
+use crate::migration::migrate;
 use crate::recovery::Recovery;
 use crate::state::{self, State};
 use crate::writer::Writer;
-use crate::{Changes, Halves, Head, Journal, Medium};
+use crate::{Access, Changes, Disk, Error, File, Head, Journal, Medium, Permissions};
 
-/// The reason why a file did not open.
-#[derive(Debug)]
-pub enum OpenError<E> {
-    /// The file has this format, which is not [`FORMAT`](crate::FORMAT).
-    Format(u32),
-    /// The caller's check has refused the database.
-    Refused(E),
-    /// An error of redb or of the disk. A damaged journal is `Corrupted`, and a file that is no
-    /// database is `InvalidData`.
-    Database(Error),
-}
-
-impl<E, Cause: Into<Error>> From<Cause> for OpenError<E> {
-    fn from(cause: Cause) -> Self {
-        Self::Database(cause.into())
-    }
-}
-
-/// Makes a database in an empty file, with a journal if there is a `head`, and returns it so that
-/// the caller can add its tables. redb caches up to `cache_len` bytes.
-///
-/// A crash can leave the file incomplete, so it should have a temporary name.
-pub fn create(
-    file: impl StorageBackend,
-    head: Option<Head>,
-    cache_len: usize,
-) -> Result<Database, Error> {
-    let start = head.map_or(0, Head::database_offset);
-    if let Some(head) = head {
-        file.set_len(start)?;
-        // With zeros instead of a hole, a record needs no free space, and its sync no metadata.
-        // After one large write, Linux would cache them in large units, and each record would
-        // dirty a whole unit.
-        for (index, page) in (0..).zip(head.empty_journal().chunks(PAGE_LEN as usize)) {
-            file.write(index * u64::from(PAGE_LEN), page)?;
-        }
-    }
-    let part = DatabasePart { device: Device::new(Arc::new(Medium::inline(file))), start };
-    Ok(Database::builder().set_cache_size(cache_len).create_with_backend(part)?)
+/// The tables of one kind of file, and the memory for them.
+#[derive(Clone, Copy, Debug)]
+pub struct Layout {
+    /// Writes the tables of a new file.
+    pub fill: fn(&WriteTransaction) -> Result<(), redb::Error>,
+    /// Decides whether a database is of this kind, before the file is changed in any way.
+    pub check: fn(&Database) -> Result<(), Error>,
+    /// The most bytes that redb caches.
+    pub cache_len: usize,
 }
 
 impl<C: Changes> Journal<C> {
-    /// Locks, checks and opens a file. redb caches up to `cache_len` bytes. `check` decides whether
-    /// the database is the caller's, before any record is replayed.
+    /// Locks, checks and opens the file at `path`. Waits up to 1 s for the lock. A file that is
+    /// missing, or has no journal, gets one with `head`.
     ///
     /// # Errors
-    /// See [`OpenError`]. A file that is refused for its contents is not changed.
-    pub fn open<E>(
-        mut medium: Medium,
-        cache_len: usize,
-        check: impl FnOnce(&Database) -> Result<(), E>,
-    ) -> Result<Self, OpenError<E>> {
-        // redb would make a new database of an empty file.
-        if medium.file.len()? == 0 {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is empty").into());
+    /// See [`Error`]. A file that is refused for its contents is not changed.
+    pub fn open(disk: &dyn Disk, path: &Path, head: Head, layout: Layout) -> Result<Self, Error> {
+        let found = wait_while_in_use(disk, || {
+            create_if_missing(disk, path, Permissions::Usual, Some(head), &layout.fill)?;
+            Lock::take(disk.open(path, Access::Write)?, path)
+        })?;
+        let own_name = disk.follow_links(path)?;
+        let _harmless_if_it_stays = remove_temporary_name(disk, &found, &own_name);
+
+        let mut migrated = None;
+        if Head::read(&*found.file)?.is_none() {
+            inspect(found.file.clone(), None, layout)?;
+            migrated = Some(migrate(disk, &found, &own_name, head)?);
         }
-        // These fields never change, so they can be read before redb takes the lock.
-        let head = Head::read(&*medium.file)?;
-        if head.is_none() {
-            medium.synchronous = None;
-        }
-        Self::open_medium(Arc::new(medium), head, cache_len, check)
+        // Also a process that has created or migrated the file may have died before this sync.
+        disk.sync_folder_of(&own_name)?;
+
+        let lock = migrated.unwrap_or(found);
+        let medium = disk.medium(lock.file.clone(), path)?;
+        Self::open_locked(Arc::new(medium), Some(Arc::new(lock)), layout)
     }
 
-    pub(crate) fn open_medium<E>(
+    /// Checks and opens a file that has a journal and needs no lock.
+    ///
+    /// # Errors
+    /// As [`Journal::open`].
+    pub fn open_medium(medium: Medium, layout: Layout) -> Result<Self, Error> {
+        Self::open_locked(Arc::new(medium), None, layout)
+    }
+
+    pub(crate) fn open_locked(
         medium: Arc<Medium>,
-        head: Option<Head>,
-        cache_len: usize,
-        check: impl FnOnce(&Database) -> Result<(), E>,
-    ) -> Result<Self, OpenError<E>> {
+        lock: Option<Arc<Lock>>,
+        layout: Layout,
+    ) -> Result<Self, Error> {
+        let head = Head::read(&*medium.file)?.ok_or(Error::Foreign)?;
         let device = Device::new(medium);
-        let start = head.map_or(0, Head::database_offset);
-        let part = DatabasePart { device: device.clone(), start };
+        let part = DatabasePart { device: device.clone(), start: head.database_offset() };
         let is_compacting = Arc::new(AtomicBool::new(false));
-        let part = HeaderLast::new(part, is_compacting.clone());
-        let held = if head.is_some() { Held::hiding_a_full_disk(part) } else { Held::new(part) };
-        // Without the check, damage would show later as a wrong result or a panic.
-        let database = Database::builder()
-            .set_cache_size(cache_len)
-            .set_check_integrity_on_open(true)
-            .create_with_backend(held.clone())
-            .map_err(|error| if head.is_some() { as_damage(error.into()) } else { error.into() })?;
-        check(&database).map_err(OpenError::Refused)?;
-        let Some(head) = head else {
-            held.release()?;
-            return Ok(Self { device: Some(device), ..Self::plain(database) });
-        };
+        let held = Held::new(HeaderLast::new(part, is_compacting.clone()));
+        let database = open_database(&held, Some(head), layout)?;
 
         let mut recovery = Recovery::read(&device, head, state::next(&database)?)?;
         // redb rewrites and syncs its header here. Only then is its last checkpoint surely on the
         // disk, so that the repair may overwrite the records which it covers.
         held.release()?;
         recovery.repair(&device)?;
+
         let (full, current, cursor) = recovery.finish();
-        let state = Arc::new(State::new(database, Some(held), full, current));
+        let state = Arc::new(State::new(database, held, full, current));
         let writer = Writer::new(head, cursor, device.clone(), state.clone());
         writer.seal()?;
-        let halves = Halves { writer: Mutex::new(writer), device: device.clone(), is_compacting };
-        Ok(Self { halves: Some(halves), state, device: Some(device) })
+        Ok(Self { writer: Mutex::new(writer), state, device, is_compacting, layout, lock })
     }
 }
 
-/// Converts redb's errors for a foreign or short file. Behind an intact head, both are damage.
-fn as_damage(error: Error) -> Error {
-    match error {
-        Error::Io(cause) if cause.kind() == io::ErrorKind::InvalidData => {
-            Error::Corrupted("the header of its database is unreadable".into())
+/// Checks redb's part of a file with this `head`, or all of a plain file. Writes nothing.
+pub(crate) fn inspect(
+    file: Arc<dyn File>,
+    head: Option<Head>,
+    layout: Layout,
+) -> Result<(), Error> {
+    // redb would make a new database of an empty file.
+    if file.len()? == 0 {
+        return Err(Error::Foreign);
+    }
+
+    let device = Device::new(Arc::new(Medium::of(file)));
+    let part = DatabasePart { device, start: head.map_or(0, Head::database_offset) };
+    open_database(&Held::new(part), head, layout).map(drop)
+}
+
+fn open_database(held: &Held, head: Option<Head>, layout: Layout) -> Result<Database, Error> {
+    // Without the check, damage would show later as a wrong result or a panic.
+    let database = Database::builder()
+        .set_cache_size(layout.cache_len)
+        .set_check_integrity_on_open(true)
+        .create_with_backend(Backend(held.clone()))
+        .map_err(|error| explain(error.into(), head))?;
+    (layout.check)(&database)?;
+    Ok(database)
+}
+
+/// Converts the errors of I/O by which redb reports a short file, or a missing magic number.
+fn explain(error: Error, head: Option<Head>) -> Error {
+    let Error::Io(cause) = &error else { return error };
+    match (cause.kind(), head) {
+        (ErrorKind::UnexpectedEof, _) => Error::Damaged("the file is cut short".into()),
+        (ErrorKind::InvalidData, None) => Error::Foreign,
+        (ErrorKind::InvalidData, Some(_)) => {
+            Error::Damaged("the header of its database is unreadable".into())
         }
-        Error::Io(cause) if cause.kind() == io::ErrorKind::UnexpectedEof => {
-            Error::Corrupted("the file is cut short".into())
-        }
-        error => error,
+        _ => error,
     }
 }

@@ -2,16 +2,17 @@
 
 use std::mem::take;
 use std::ops::Range;
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use redb::{
-    Database, Error, ReadTransaction, ReadableDatabase as _, StorageBackend as _, TableDefinition,
-    TableError, WriteTransaction,
+    CompactionMode, Database, Error, ReadTransaction, ReadableDatabase as _, ReadableTable as _,
+    TableDefinition, TableError, WriteTransaction,
 };
 
-use crate::Changes;
+use crate::error::poisoned;
 use crate::held::Held;
+use crate::{Changes, File as _};
 
 /// The number of the first commit that redb lacks.
 const NEXT: TableDefinition<'static, (), u64> = TableDefinition::new("chinwag-journal");
@@ -21,8 +22,8 @@ pub(crate) struct State<C> {
     memory: RwLock<Memory<C>>,
     /// Only a compaction locks this for writing.
     database: RwLock<Database>,
-    /// redb's backend, if the file has a journal.
-    held: Option<Held>,
+    /// redb's part of the file.
+    held: Held,
 }
 
 #[derive(Default)]
@@ -45,7 +46,7 @@ pub(crate) struct FullHalf<C> {
 impl<C: Changes> State<C> {
     pub(crate) fn new(
         database: Database,
-        held: Option<Held>,
+        held: Held,
         full: Option<FullHalf<C>>,
         current: C,
     ) -> Self {
@@ -54,31 +55,31 @@ impl<C: Changes> State<C> {
     }
 
     pub(crate) fn read(&self, mut visit: impl FnMut(&C)) -> Result<Arc<ReadTransaction>, Error> {
-        let memory = self.memory.read()?;
+        let memory = self.memory()?;
         visit(&memory.current);
         if let Some(full) = &memory.full {
             visit(&full.changes);
         }
         match &memory.pinned {
             Some(reads) => Ok(reads.clone()),
-            None => Ok(Arc::new(self.database.read()?.begin_read()?)),
+            None => Ok(Arc::new(self.database()?.begin_read()?)),
         }
     }
 
     pub(crate) fn add(&self, body: Bytes) -> Result<(), Error> {
-        add(&mut self.memory.write()?.current, body)
+        add(&mut self.memory_mut()?.current, body)
     }
 
     /// Sets the current changes aside for a checkpoint. They end before the commit `next`.
     pub(crate) fn end_half(&self, next: u64) -> Result<(), Error> {
-        let mut memory = self.memory.write()?;
+        let mut memory = self.memory_mut()?;
         assert!(memory.full.is_none(), "the other half has had its checkpoint");
         memory.full = Some(Arc::new(FullHalf { changes: take(&mut memory.current), next }));
         Ok(())
     }
 
     pub(crate) fn full_half(&self) -> Result<Option<Arc<FullHalf<C>>>, Error> {
-        Ok(self.memory.read()?.full.clone())
+        Ok(self.memory()?.full.clone())
     }
 
     /// Saves the next `parts` of the full half in one transaction, and releases the half with its
@@ -99,7 +100,7 @@ impl<C: Changes> State<C> {
             write(writes)?;
             set_next(writes, full.next)
         })?;
-        self.memory.write()?.full = None;
+        self.memory_mut()?.full = None;
         Ok(())
     }
 
@@ -108,7 +109,7 @@ impl<C: Changes> State<C> {
         &self,
         regroup: impl FnOnce(&[&C]) -> Vec<C>,
     ) -> Result<(), Error> {
-        let memory = self.memory.read()?;
+        let memory = self.memory()?;
         let groups = match &memory.full {
             Some(full) => regroup(&[&full.changes, &memory.current]),
             None => regroup(&[&memory.current]),
@@ -129,9 +130,9 @@ impl<C: Changes> State<C> {
         next: u64,
         write: impl FnOnce(&WriteTransaction) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        self.memory.write()?.pinned = Some(Arc::new(self.database.read()?.begin_read()?));
+        self.memory_mut()?.pinned = Some(Arc::new(self.database()?.begin_read()?));
         let saved = self.transact(|writes| {
-            let memory = self.memory.read()?;
+            let memory = self.memory()?;
             if let Some(full) = &memory.full {
                 full.changes.save(writes)?;
             }
@@ -139,7 +140,7 @@ impl<C: Changes> State<C> {
             write(writes)?;
             set_next(writes, next)
         });
-        let mut memory = self.memory.write()?;
+        let mut memory = self.memory_mut()?;
         match saved {
             Ok(()) => *memory = Memory::default(),
             Err(_) if self.check_space().is_err() => {}
@@ -152,7 +153,7 @@ impl<C: Changes> State<C> {
         &self,
         write: impl FnOnce(&WriteTransaction) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let mut writes = self.database.read()?.begin_write()?;
+        let mut writes = self.database()?.begin_write()?;
         self.check_space()?;
         // With one phase, redb silently drops a damaged last commit. After a failed sync it could
         // also adopt a commit that is only in the page cache.
@@ -162,26 +163,38 @@ impl<C: Changes> State<C> {
         self.check_space()
     }
 
-    /// Returns the bytes of redb's part of a file with a journal, or else 0.
+    /// Returns the bytes of redb's part of the file.
     pub(crate) fn database_len(&self) -> Result<u64, Error> {
-        Ok(self.held.as_ref().map_or(Ok(0), Held::len)?)
+        Ok(self.held.len()?)
     }
 
     /// No transaction may be running.
     pub(crate) fn compact(&self) -> Result<(), Error> {
         self.check_space()?;
-        self.database.write()?.compact()?;
+        self.database.write().map_err(poisoned)?.compact(CompactionMode::Balanced)?;
         Ok(())
     }
 
     /// Fails if redb has ever lacked space. Its later changes are only in memory.
     pub(crate) fn check_space(&self) -> Result<(), Error> {
-        Ok(self.held.as_ref().map_or(Ok(()), Held::check_space)?)
+        Ok(self.held.check_space()?)
     }
 
     /// Returns whether the space ran out before the last transaction took effect in the file.
     pub(crate) fn lacks_last_transaction(&self) -> bool {
-        self.held.as_ref().is_some_and(Held::holds_header)
+        self.held.holds_header()
+    }
+
+    fn memory(&self) -> Result<RwLockReadGuard<'_, Memory<C>>, Error> {
+        self.memory.read().map_err(poisoned)
+    }
+
+    fn memory_mut(&self) -> Result<RwLockWriteGuard<'_, Memory<C>>, Error> {
+        self.memory.write().map_err(poisoned)
+    }
+
+    fn database(&self) -> Result<RwLockReadGuard<'_, Database>, Error> {
+        self.database.read().map_err(poisoned)
     }
 }
 

@@ -44,7 +44,7 @@ pub(crate) fn plain_files() -> Vec<String> {
             names.push(name.to_owned());
         }
     }
-    assert!(names.len() >= 56, "{names:?}");
+    assert!(names.len() >= 54, "{names:?}");
     names.sort();
     names
 }

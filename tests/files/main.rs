@@ -2,4 +2,6 @@
 
 mod backups;
 mod golden;
+mod hooked;
 mod real;
+mod steps;

@@ -56,6 +56,23 @@ fn each_file_without_a_journal_gets_one_and_keeps_its_rows() {
 }
 
 #[test]
+fn the_last_commit_of_a_process_that_was_killed_is_migrated() {
+    let (_folder, path) = folder_with(&golden::read(STORE));
+    let database = redb::Database::open(&path).expect("it opens");
+    let mut writes = database.begin_write().expect("begun");
+    writes.set_two_phase_commit(true);
+    let marks = redb::TableDefinition::<&str, &[u8]>::new("marks");
+    // Most pages of this value are zeros, and become holes.
+    let value = [vec![0; 100_000], vec![7]].concat();
+    writes.open_table(marks).expect("a table").insert("last", &value[..]).expect("written");
+    writes.commit().expect("committed");
+
+    let (_other, unclosed) = folder_with(&fs::read(&path).expect("read"));
+    let storage = block_on(RedbStorage::open(unclosed)).expect("it opens");
+    assert!(block_on(storage.load_mark("last")).expect("read") == Some(value.into()));
+}
+
+#[test]
 #[cfg(unix)]
 fn a_migration_follows_links_and_keeps_the_owner_the_mode_and_holes() {
     use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};

@@ -4,40 +4,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use chinwag::{Node, NodeRuntime};
-use chinwag_openraft::{LogFault, ReplicaError, Replicated, Settings};
+use chinwag_openraft::{LogFault, RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_sim::disk::Disk;
 use chinwag_sim::fault::{DiskFault, HostFault};
 use chinwag_sim::history::{Completion, History, KeyValue, KeyValueOp};
 use chinwag_sim::{World, check, millis, secs};
-use chinwag_tests::cases::{Case, case, check_cases, combine, in_turn};
+use chinwag_tests::cases::{check_cases, combine, in_turn};
 use chinwag_tests::{chaos, seeds};
 
-use crate::group::{VOTERS, founders, host, id};
+use crate::group::{FILE, VOTERS, founders, host, id};
 use crate::links::{MBIT, Sink, flood, set_links};
-use crate::log::open_either;
 use crate::machine::{Command, Map};
 
 const HOSTS: u32 = 4;
 const KEYS: u32 = 4;
-
-/// The replicas with which a run begins.
-#[derive(Clone, Copy)]
-struct Replicas {
-    voters: &'static [u64],
-    /// Whether the file of node 1 has the format of release 0.1.6.
-    has_old_file: bool,
-}
-
-impl Replicas {
-    fn cases() -> Vec<Case<Self>> {
-        let files = [case("new files", [0], false), case("one old file", [1], true)];
-        combine(&founders(), &files, |voters, has_old_file| Self { voters, has_old_file })
-    }
-
-    fn has_journal(self, node: &Node) -> bool {
-        !self.has_old_file || node.id().get() != 1
-    }
-}
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Links {
@@ -48,7 +28,7 @@ enum Links {
 
 #[derive(Clone, Copy)]
 struct Setup {
-    replicas: Replicas,
+    voters: &'static [u64],
     links: Links,
 }
 
@@ -58,12 +38,11 @@ async fn run_replica(
     voters: &'static [u64],
     disk: Disk,
     map: Map,
-    has_journal: bool,
 ) {
     // The log is so short that a replica which was away needs a snapshot.
     let (runtime, settings) = (node.runtime(), Settings::default().snapshot_every(20));
     loop {
-        let end = match (open_either(&disk, has_journal), node.upgrade()) {
+        let end = match (RedbLog::open_simulated(&disk, FILE), node.upgrade()) {
             (Ok(log), Some(node)) => {
                 map.clear();
                 let voters = voters.iter().copied();
@@ -96,15 +75,8 @@ async fn clients_under_faults(
     let (own, each) = (world.clone(), workload.clone());
     let boot = move |node: &Node| {
         let map = Map::default();
-        let has_journal = setup.replicas.has_journal(node);
-        let voters = setup.replicas.voters;
-        node.spawn(run_replica(
-            node.downgrade(),
-            voters,
-            own.disk_of(node),
-            map.clone(),
-            has_journal,
-        ));
+        let voters = setup.voters;
+        node.spawn(run_replica(node.downgrade(), voters, own.disk_of(node), map.clone()));
         node.add_service(Sink).expect("added");
         for peer in (0..HOSTS).map(id).filter(|peer| *peer != node.id().get()) {
             flood(node, peer, &each.has_bulk);
@@ -252,7 +224,7 @@ impl Workload {
 fn clients_see_one_order_whatever_goes_wrong() {
     let links =
         in_turn("links", [Links::Quick, Links::Delayed, Links::Quick, Links::DelayedAndFull]);
-    let cases = combine(&Replicas::cases(), &links, |replicas, links| Setup { replicas, links });
+    let cases = combine(&founders(), &links, |voters, links| Setup { voters, links });
 
     check_cases(0..4, &cases, |world, setup| async move {
         let history = clients_under_faults(&world, setup, false).await;
@@ -267,8 +239,7 @@ fn clients_see_one_order_whatever_goes_wrong() {
 #[ignore = "slow"]
 fn a_planted_stale_read_is_found() {
     check(0..1, |world| async move {
-        let replicas = Replicas { voters: &VOTERS, has_old_file: false };
-        let setup = Setup { replicas, links: Links::Quick };
+        let setup = Setup { voters: &VOTERS, links: Links::Quick };
         let history = clients_under_faults(&world, setup, true).await;
         let found = history.check().expect_err("a read of the local map is stale").to_string();
         assert!(found.contains("no order explains"), "{found}");
@@ -276,15 +247,19 @@ fn a_planted_stale_read_is_found() {
 }
 
 /// Runs a client and a replica until the disk fails. Any other end of the replica fails the test.
-async fn serve(world: World, node: Node, replicas: Replicas, workload: Workload) -> chaos::Failure {
+async fn serve(
+    world: World,
+    node: Node,
+    voters: &'static [u64],
+    workload: Workload,
+) -> chaos::Failure {
     let map = Map::default();
     let client = Replicated::client(&node, VOTERS).timeout(secs(1));
     node.spawn(workload.run(node.runtime(), client, map.clone()));
-    let has_journal = replicas.has_journal(&node);
     let replica = async {
-        let log = open_either(&world.disk_of(&node), has_journal)?;
+        let log = RedbLog::open_simulated(&world.disk_of(&node), FILE)?;
         let settings = Settings::default().snapshot_every(20);
-        let voters = replicas.voters.iter().copied();
+        let voters = voters.iter().copied();
         let replica = Replicated::start_with(&node, voters, log, map, settings).await?;
         chaos::Failure::Err(replica.stopped().await.into())
     };
@@ -294,12 +269,12 @@ async fn serve(world: World, node: Node, replicas: Replicas, workload: Workload)
 #[test]
 #[ignore = "slow"]
 fn clients_see_one_order_under_chaos() {
-    let cases = combine(&Replicas::cases(), &chaos::times(), |replicas, time| (replicas, time));
-    check_cases(seeds!(quick: 3, whole: 30), &cases, |world, (replicas, time)| async move {
+    let cases = combine(&founders(), &chaos::times(), |voters, time| (voters, time));
+    check_cases(seeds!(quick: 3, whole: 30), &cases, |world, (voters, time)| async move {
         let workload = Workload::default();
         let own_world = world.clone();
         let own_workload = workload.clone();
-        let part = move |node| serve(own_world.clone(), node, replicas, own_workload.clone());
+        let part = move |node| serve(own_world.clone(), node, voters, own_workload.clone());
         chaos::run(&world, HOSTS, time, part).await;
         workload.is_done.store(true, Ordering::SeqCst);
         world.run_for(secs(3)).await;

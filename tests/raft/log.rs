@@ -4,11 +4,9 @@ use std::fs;
 
 use chinwag::Node;
 use chinwag_openraft::bridge::{Machine, Proposal};
-use chinwag_openraft::{LogError, LogFault, RedbLog};
-use chinwag_sim::disk::Disk;
+use chinwag_openraft::{LogFault, RedbLog};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
-use chinwag_tests::cases::{case, check_cases};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage, RaftLogStorageExt};
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -31,15 +29,6 @@ fn entry(term: u64, index: u64, len: usize) -> EntryOf<Types> {
 async fn ids(log: &mut RedbLog) -> Vec<(u64, u64)> {
     let entries = RaftLogReader::<Types>::try_get_log_entries(log, ..).await.expect("read");
     entries.iter().map(|entry| (entry.log_id.leader_id.term, entry.index())).collect()
-}
-
-/// Opens the log on `disk`, and creates it with a journal or in the format of release 0.1.6.
-pub(crate) fn open_either(disk: &Disk, has_journal: bool) -> Result<RedbLog, LogError> {
-    if has_journal {
-        RedbLog::open_simulated(disk, FILE)
-    } else {
-        RedbLog::open_simulated_without_journal(disk, FILE)
-    }
 }
 
 struct InFiles;
@@ -109,8 +98,7 @@ fn entries_that_wait_for_a_slow_disk_share_a_transaction() {
 /// The faults hit the creation of the file too.
 #[test]
 fn acknowledged_entries_outlive_failed_syncs_and_power_cuts() {
-    let cases = [case("with a journal", 0..3, true), case("without a journal", [3], false)];
-    check_cases(0..16, &cases, |world, has_journal| async move {
+    check(0..16, |world| async move {
         world.cluster(1, |_: &Node| Ok::<(), String>(())).await;
         let mut acknowledged = 0;
         for round in 0..5 {
@@ -122,7 +110,7 @@ fn acknowledged_entries_outlive_failed_syncs_and_power_cuts() {
                 _ => {}
             }
             world.run_for(millis(1)).await;
-            if let Ok(mut log) = open_either(&world.disk(0), has_journal) {
+            if let Ok(mut log) = RedbLog::open_simulated(&world.disk(0), FILE) {
                 let next = ids_len(&mut log).await;
                 for index in next..next + 12 {
                     let entries =
@@ -182,8 +170,7 @@ async fn a_file_that_cannot_be_used_is_refused_by_name_and_kept() {
     }
 
     fs::remove_file(&path).expect("removed");
-    drop(RedbLog::open_without_journal(&path).await.expect("created"));
-    let database = redb::Database::open(&path).expect("it is redb's");
+    let database = redb::Database::create(&path).expect("created");
     let writes = database.begin_write().expect("begun");
     let head = redb::TableDefinition::<&str, u64>::new("chinwag-raft");
     writes.open_table(head).expect("the head").insert("format", 2).expect("written");

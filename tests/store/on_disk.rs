@@ -12,7 +12,6 @@ use chinwag::{Consistency, Node, NodeId};
 use chinwag_sim::fault::{DiskFault, HostFault};
 use chinwag_sim::{Handles, World, check, millis, secs};
 use chinwag_store::{Key, RedbError, RedbStorage, Storage, Store, StoreExtension, Version};
-use chinwag_tests::cases::{Case, case, check_cases};
 
 const HOSTS: u32 = 3;
 const KEYS: u32 = 8;
@@ -23,33 +22,9 @@ const FILE: &str = "data/store.redb";
 /// For each replica and key, the newest version that the replica has acknowledged.
 type Promises = Arc<Mutex<BTreeMap<(NodeId, u64), Version>>>;
 
-/// The formats of the replicas' files.
-#[derive(Clone, Copy, PartialEq)]
-enum Files {
-    AllNew,
-    /// The file of node 1 has the format of release 0.1.6.
-    OneOld,
-}
-
-impl Files {
-    fn cases() -> [Case<Self>; 2] {
-        [case("new files", [0], Self::AllNew), case("one old file", [1], Self::OneOld)]
-    }
-}
-
 /// Opens the file, and checks its acknowledged writes before other replicas can repair it.
-async fn open(
-    world: &World,
-    node: &Node,
-    files: Files,
-    promises: &Promises,
-) -> Result<RedbStorage, RedbError> {
-    let disk = world.disk_of(node);
-    let storage = if files == Files::OneOld && node.id().get() == 1 {
-        RedbStorage::open_simulated_without_journal(&disk, FILE)?
-    } else {
-        RedbStorage::open_simulated(&disk, FILE)?
-    };
+async fn open(world: &World, node: &Node, promises: &Promises) -> Result<RedbStorage, RedbError> {
+    let storage = RedbStorage::open_simulated(&world.disk_of(node), FILE)?;
     for key in 0..u64::from(KEYS) {
         let found = storage.get("k", &[Key::from(key)]).await?.remove(0).map(|it| it.version);
         let promised = promises.lock().expect("whole").get(&(node.id(), key)).copied();
@@ -59,14 +34,9 @@ async fn open(
 }
 
 /// Opens the store, and retries until the disk works. Any other error of the file fails the test.
-async fn boot(
-    world: World,
-    node: Node,
-    files: Files,
-    promises: Promises,
-) -> Result<Store, RedbError> {
+async fn boot(world: World, node: Node, promises: Promises) -> Result<Store, RedbError> {
     loop {
-        match open(&world, &node, files, &promises).await {
+        match open(&world, &node, &promises).await {
             Ok(storage) => {
                 let extension = StoreExtension::new(storage).replicas_at_least(1).timeout(secs(1));
                 if let Ok(store) = node.add_extension(extension.exchange_interval(secs(2))).await {
@@ -80,9 +50,9 @@ async fn boot(
     }
 }
 
-async fn cluster(world: &World, files: Files, promises: &Promises) -> Handles<Store> {
+async fn cluster(world: &World, promises: &Promises) -> Handles<Store> {
     let (own, promises) = (world.clone(), promises.clone());
-    let boot = move |node| boot(own.clone(), node, files, promises.clone());
+    let boot = move |node| boot(own.clone(), node, promises.clone());
     let stores = world.cluster_of(HOSTS as usize, boot).await.1;
     world.run_for(secs(5)).await;
     stores
@@ -133,9 +103,9 @@ fn hosts_go_wrong(world: &World) {
 #[test]
 #[ignore = "slow"]
 fn a_file_holds_what_its_replica_has_acknowledged_whatever_befalls_its_host() {
-    check_cases(0..3, &Files::cases(), |world, files| async move {
+    check(0..3, |world| async move {
         let promises = Promises::default();
-        let stores = cluster(&world, files, &promises).await;
+        let stores = cluster(&world, &promises).await;
         write(&world, &stores, 0, &promises);
         world.run_for(secs(1)).await;
         assert!(!promises.lock().expect("whole").is_empty(), "nothing is tested");
@@ -173,7 +143,7 @@ fn a_file_holds_what_its_replica_has_acknowledged_whatever_befalls_its_host() {
 fn a_file_that_has_gone_back_is_noticed() {
     let story = |world: World| async move {
         let promises = Promises::default();
-        let stores = cluster(&world, Files::AllNew, &promises).await;
+        let stores = cluster(&world, &promises).await;
         let before = world.disk(0).read(FILE).expect("it is there");
         let again = RedbStorage::open_simulated(&world.disk(0), FILE);
         assert!(matches!(again, Err(RedbError::InUse)), "{again:?}");

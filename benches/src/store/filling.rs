@@ -1,4 +1,4 @@
-//! The cost of a key when one file is filled, with a journal and without.
+//! The cost of a key when one file is filled.
 
 use std::time::Duration;
 
@@ -22,18 +22,7 @@ enum Order {
     Random,
 }
 
-#[derive(Clone, Copy)]
-enum Format {
-    Journal,
-    Plain,
-}
-
-const ROWS: [(&str, Format, Order); 4] = [
-    ("ascending", Format::Journal, Order::Ascending),
-    ("ascending, no journal", Format::Plain, Order::Ascending),
-    ("random", Format::Journal, Order::Random),
-    ("random, no journal", Format::Plain, Order::Random),
-];
+const ROWS: [(&str, Order); 2] = [("ascending", Order::Ascending), ("random", Order::Random)];
 
 struct Cost {
     time: Duration,
@@ -52,8 +41,8 @@ pub fn run(keys: &[u64]) -> Result<Vec<Table>, Fault> {
     let mut sizes = table("store-filling-size", "bytes of the file for each key");
     for &count in keys {
         let column = format!("{count} keys");
-        for (row, format, order) in ROWS {
-            let cost = block_on(fill(count, format, order))?;
+        for (row, order) in ROWS {
+            let cost = block_on(fill(count, order))?;
             let note = |table: &mut Table, total: f64| {
                 table.cell(Role::Chinwag, row, &column).push(total / count as f64);
             };
@@ -65,13 +54,10 @@ pub fn run(keys: &[u64]) -> Result<Vec<Table>, Fault> {
     Ok(vec![times, cpu_times, sizes])
 }
 
-async fn fill(count: u64, format: Format, order: Order) -> Result<Cost, Fault> {
+async fn fill(count: u64, order: Order) -> Result<Cost, Fault> {
     let folder = tempfile::tempdir()?;
     let path = folder.path().join("store");
-    let storage = match format {
-        Format::Journal => RedbStorage::open(&path).await?,
-        Format::Plain => RedbStorage::open_without_journal(&path).await?,
-    };
+    let storage = RedbStorage::open(&path).await?;
     let version = Version { stamp: Timestamp::from_raw(1), node: 1.into() };
     let document = Document { version, value: Some(Bytes::from_static(&[b'v'; 100])) };
     let began = Instant::now();

@@ -34,8 +34,6 @@ const NO_VALKEY: &str = "Valkey was not measured: there is no `valkey-server` on
 enum Medium {
     Memory,
     Disk,
-    /// chinwag's file without a journal.
-    OldFile,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -77,7 +77,7 @@ pub(crate) async fn throughput(folder: &Path, time: Duration, rounds: u16) -> Re
     Ok(())
 }
 
-/// Commits one value of 100 bytes after the other, in two phases as a log without a journal does.
+/// Commits one value of 100 bytes after the other, in two phases and without a journal.
 fn commits_per_second(database: &redb::Database, time: Duration) -> Result<f64> {
     let began = Instant::now();
     let mut count = 0_u32;

@@ -1,11 +1,10 @@
 //! Commits beside a checkpoint that is slower than they are.
 
-use std::convert::Infallible;
 use std::ops::Range;
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use chinwag_journal::{Changes, Head, Journal, Medium};
+use chinwag_journal::{Changes, Head, Journal, Layout, Medium};
 use redb::{Error, WriteTransaction};
 
 use crate::disk::Disk;
@@ -35,7 +34,7 @@ impl Changes for Parts {
     }
 
     fn save_parts(&self, parts: Range<usize>, _: &WriteTransaction) -> Result<(), Error> {
-        SAVED.lock()?.push(parts);
+        SAVED.lock().expect("whole").push(parts);
         Ok(())
     }
 }
@@ -43,9 +42,9 @@ impl Changes for Parts {
 #[test]
 fn commits_keep_pace_so_that_none_waits_for_several_parts() {
     let disk = Disk::new(0);
-    map::create(disk.clone(), Some(Head::SIMULATED)).expect("created");
-    let journal = Journal::<Parts>::open(Medium::threaded(disk), 0, |_| Ok::<_, Infallible>(()));
-    let journal = journal.expect("it opens");
+    map::create(disk.clone(), Head::SIMULATED).expect("created");
+    let layout = Layout { cache_len: 0, ..map::LAYOUT };
+    let journal = Journal::<Parts>::open_medium(Medium::threaded(disk), layout).expect("it opens");
     for count in 1..=2 * RECORDS + 1 {
         journal.commit(Bytes::new()).expect("committed");
         let saved = SAVED.lock().expect("whole").len();

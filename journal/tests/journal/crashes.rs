@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use chinwag_journal::{Head, Journal, Medium, OpenError};
+use chinwag_journal::{Head, Journal, Medium};
 use fastrand::Rng;
 use redb::Error;
 
@@ -36,7 +36,7 @@ fn a_compaction_loses_nothing_to_a_failed_sync_a_start_and_a_power_cut() {
     let open = |disk: &Disk| map::open(Medium::inline(disk.clone()));
     for good in 0.. {
         let disk = Disk::new(good.into());
-        map::create(disk.clone(), Some(Head::SIMULATED)).expect("created");
+        map::create(disk.clone(), Head::SIMULATED).expect("created");
         let mut journal = open(&disk).expect("it opens");
         for number in 1..6 {
             journal.commit(Map::commit(number, 10_000).body()).expect("committed");
@@ -59,28 +59,26 @@ fn a_compaction_loses_nothing_to_a_failed_sync_a_start_and_a_power_cut() {
 #[ignore = "slow"]
 fn a_close_loses_nothing_to_a_failed_sync_a_start_and_a_power_cut() {
     let open = |disk: &Disk| map::open(Medium::inline(disk.clone()));
-    for head in [None, Some(Head::SIMULATED)] {
-        for good in 0.. {
-            let disk = Disk::new(good.into());
-            map::create(disk.clone(), head).expect("created");
-            let mut journal = open(&disk).expect("it opens");
-            journal.commit(Map::commit(1, 10_000).body()).expect("committed");
-            journal.compact_if(|_, _| Ok(good % 2 == 0)).expect("compacted");
-            let model = Map::read(&journal).expect("read");
-            disk.fail(Fault::FailedSync, good);
-            drop(journal);
-            if disk.awaits_fault() {
-                assert!(good > 3, "closing has synced nothing");
-                break;
-            }
-            let restarted = open(&disk).expect("it opens");
-            disk.fail(Fault::Stop, 0);
-            drop(restarted);
-            disk.cut_power();
-            disk.heal();
-            let journal = open(&disk).expect("data is lost");
-            assert!(Map::read(&journal).expect("read") == model, "data is lost");
+    for good in 0.. {
+        let disk = Disk::new(good.into());
+        map::create(disk.clone(), Head::SIMULATED).expect("created");
+        let mut journal = open(&disk).expect("it opens");
+        journal.commit(Map::commit(1, 10_000).body()).expect("committed");
+        journal.compact_if(|_, _| Ok(good % 2 == 0)).expect("compacted");
+        let model = Map::read(&journal).expect("read");
+        disk.fail(Fault::FailedSync, good);
+        drop(journal);
+        if disk.awaits_fault() {
+            assert!(good > 3, "closing has synced nothing");
+            break;
         }
+        let restarted = open(&disk).expect("it opens");
+        disk.fail(Fault::Stop, 0);
+        drop(restarted);
+        disk.cut_power();
+        disk.heal();
+        let journal = open(&disk).expect("data is lost");
+        assert!(Map::read(&journal).expect("read") == model, "data is lost");
     }
 }
 
@@ -133,16 +131,11 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn has_journal(&self) -> bool {
-        self.seed % 8 != 7
-    }
-
     /// As in the store and the Raft log, a file is kept only if its creation has succeeded.
     fn create(&mut self) {
-        let head = self.has_journal().then_some(Head::SIMULATED);
         loop {
             let fault = self.plan_fault(40);
-            if map::create(self.disk.clone(), head).is_ok() {
+            if map::create(self.disk.clone(), Head::SIMULATED).is_ok() {
                 return self.end_process();
             }
             self.hits.insert((Phase::Creating, fault));
@@ -159,7 +152,7 @@ impl Run<'_> {
                 self.hits.insert((Phase::Committing, fault));
                 let later = journal.commit(Map::commit(0, 0).body());
                 assert!(later.is_err(), "seed {}: a commit follows a failure", self.seed);
-                if fault == Fault::Full && self.has_journal() {
+                if fault == Fault::Full {
                     self.check_full_disk(&journal);
                 }
             }
@@ -173,7 +166,7 @@ impl Run<'_> {
     fn open(&mut self, medium: Medium, fault: Fault) -> Option<Journal<Map>> {
         let mut journal = match map::open(medium) {
             Ok(journal) => journal,
-            Err(OpenError::Database(Error::Io(_))) if fault != Fault::Full => {
+            Err(chinwag_journal::Error::Io(_)) if fault != Fault::Full => {
                 self.hits.insert((Phase::Opening, fault));
                 return None;
             }

@@ -2,8 +2,7 @@
 
 use std::ops::Range;
 
-use chinwag_journal::{Head, Medium, OpenError};
-use redb::{Error, StorageBackend};
+use chinwag_journal::{Error, File, Head, Medium};
 
 use crate::disk::{Disk, SECTOR};
 use crate::map::{self, Map};
@@ -18,7 +17,7 @@ const RECORD_LEN: usize = 2 * SECTOR;
 /// Returns the file of a process that was killed after `count` commits.
 fn file(count: usize) -> Vec<u8> {
     let disk = Disk::new(0);
-    map::create(disk.clone(), Some(Head::SIMULATED)).expect("created");
+    map::create(disk.clone(), Head::SIMULATED).expect("created");
     let journal = map::open(Medium::inline(disk.clone())).expect("it opens");
     for number in 1..=count {
         journal.commit(Map::commit(number as u64, VALUE_LEN).body()).expect("committed");
@@ -43,7 +42,7 @@ fn assert_damaged(whole: &[u8], damage: impl FnOnce(&mut Vec<u8>)) {
     damage(&mut bytes);
     let disk = Disk::holding(&bytes);
     let error = map::open(Medium::inline(disk.clone())).err().expect("damage goes unnoticed");
-    assert!(matches!(error, OpenError::Database(Error::Corrupted(_))), "{error:?}");
+    assert!(matches!(error, Error::Damaged(_)), "{error:?}");
     assert!(disk.bytes() == bytes, "a refused file was changed");
 }
 
@@ -125,13 +124,16 @@ fn a_damaged_head_a_short_file_and_a_later_format_are_refused() {
         assert_damaged(&whole, |bytes| set_field(bytes, 20, half_len));
     }
     set_field(&mut whole, 16, 3);
-    assert!(matches!(map::open(Medium::inline(Disk::holding(&whole))), Err(OpenError::Format(3))));
+    assert!(matches!(
+        map::open(Medium::inline(Disk::holding(&whole))),
+        Err(Error::Format { found: 3, known: 2 })
+    ));
 }
 
 #[test]
 fn a_value_that_holds_a_record_of_another_file_is_one_commit_with_one_sync() {
     let disk = Disk::new(0);
-    map::create(disk.clone(), Some(Head::random(8 << 10))).expect("created");
+    map::create(disk.clone(), Head::random(8 << 10)).expect("created");
     let journal = map::open(Medium::inline(disk.clone())).expect("it opens");
     // Pad the value so that the embedded record starts a sector. The header, the key and the length
     // take 33 bytes.

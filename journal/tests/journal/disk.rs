@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use chinwag_journal::File;
 use fastrand::Rng;
-use redb::StorageBackend;
 
 pub(crate) const SECTOR: usize = 512;
 
@@ -144,7 +144,7 @@ impl State {
     }
 }
 
-impl StorageBackend for Disk {
+impl File for Disk {
     fn len(&self) -> io::Result<u64> {
         Ok(self.state().cached.len as u64)
     }

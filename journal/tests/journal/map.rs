@@ -1,17 +1,22 @@
 //! A map on the journal, and its model.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use chinwag_journal::{Changes, Head, Journal, Medium, OpenError, field};
+use chinwag_journal::{Changes, File, Head, Journal, Layout, Medium, field};
 use fastrand::Rng;
-use redb::{Error, ReadableTable, StorageBackend, TableDefinition, WriteTransaction};
+use redb::{Error, ReadableTable, TableDefinition, WriteTransaction};
 
 const TABLE: TableDefinition<'_, u8, &[u8]> = TableDefinition::new("map");
-const CACHE_LEN: usize = 64 << 10;
 const PART_KEYS: usize = 3;
+
+pub(crate) const LAYOUT: Layout = Layout {
+    fill: |writes| Ok(writes.open_table(TABLE).map(drop)?),
+    check: |_| Ok(()),
+    cache_len: 64 << 10,
+};
 
 /// One commit, or the result of several.
 #[derive(Clone, Default, PartialEq)]
@@ -101,11 +106,10 @@ impl Map {
     }
 }
 
-pub(crate) fn create(file: impl StorageBackend, head: Option<Head>) -> Result<(), Error> {
-    let database = chinwag_journal::create(file, head, CACHE_LEN)?;
-    Journal::<Map>::plain(database).commit(Bytes::new())
+pub(crate) fn create(file: impl File, head: Head) -> Result<(), chinwag_journal::Error> {
+    chinwag_journal::initialize(Arc::new(file), Some(head), &LAYOUT.fill)
 }
 
-pub(crate) fn open(medium: Medium) -> Result<Journal<Map>, OpenError<Infallible>> {
-    Journal::open(medium, CACHE_LEN, |_| Ok(()))
+pub(crate) fn open(medium: Medium) -> Result<Journal<Map>, chinwag_journal::Error> {
+    Journal::open_medium(medium, LAYOUT)
 }

@@ -1,14 +1,12 @@
 //! Real files, threads and processes.
 
 use std::env;
-use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 
-use chinwag_journal::{Head, Journal, Medium, OpenError};
-use redb::backends::FileBackend;
+use chinwag_journal::{Error, Head, Journal, Medium, RealDisk};
 
 use crate::disk::Disk;
 use crate::map::{self, Map};
@@ -16,13 +14,12 @@ use crate::map::{self, Map};
 /// The environment variable that passes the journal's path to a child process.
 const CHILD_FILE: &str = "JOURNAL_CHILD_FILE";
 
-fn create(path: &Path) {
-    let file = FileBackend::new(File::create_new(path).expect("a new file")).expect("a backend");
-    map::create(file, Some(Head::random(8 << 10))).expect("created");
+fn try_open(path: &Path) -> Result<Journal<Map>, Error> {
+    Journal::open(&RealDisk, path, Head::random(8 << 10), map::LAYOUT)
 }
 
 fn open(path: &Path) -> Journal<Map> {
-    map::open(Medium::file(path).expect("it exists")).expect("it opens")
+    try_open(path).expect("it opens")
 }
 
 /// Checks that the journal holds exactly the commits up to some number, which is at least the
@@ -61,7 +58,6 @@ fn processes_that_are_killed_in_checkpoints_lose_nothing() {
     }
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("file");
-    create(&path);
     let mut model = Map::default();
     let mut in_checkpoints = 0;
     for kills in 1..10_000 {
@@ -93,7 +89,7 @@ fn processes_that_are_killed_in_checkpoints_lose_nothing() {
 #[ignore = "slow"]
 fn a_concurrent_read_sees_whole_commits_and_never_goes_back() {
     let disk = Disk::new(0);
-    map::create(disk.clone(), Some(Head::SIMULATED)).expect("created");
+    map::create(disk.clone(), Head::SIMULATED).expect("created");
     let journal = map::open(Medium::threaded(disk)).expect("it opens");
     let mut model = Map::default();
     thread::scope(|scope| {
@@ -115,10 +111,8 @@ fn a_concurrent_read_sees_whole_commits_and_never_goes_back() {
 fn a_file_is_locked_until_it_is_dropped_even_in_a_checkpoint() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("file");
-    create(&path);
     let journal = open(&path);
-    let second = map::open(Medium::file(&path).expect("it exists"));
-    assert!(matches!(second, Err(OpenError::Database(redb::Error::DatabaseAlreadyOpen))));
+    assert!(matches!(try_open(&path), Err(Error::InUse)));
     // The last commit is the first in the second half. The checkpoint has one part.
     for _ in 1..=17 {
         journal.commit(Map::commit(1, 0).body()).expect("committed");
@@ -127,18 +121,26 @@ fn a_file_is_locked_until_it_is_dropped_even_in_a_checkpoint() {
     assert!(!has_full_half(&open(&path)));
 }
 
+/// A read can outlast the journal, on a thread whose caller has given up.
+#[test]
+fn a_read_does_not_keep_a_closed_file_locked() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("file");
+    let _reads = open(&path).read(|_| {}).expect("read");
+    open(&path);
+}
+
 #[test]
 #[cfg(unix)]
 fn a_file_that_is_deleted_or_replaced_gives_one_warning() {
     for is_replaced in [false, true] {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("file");
-        create(&path);
         let journal = open(&path);
         assert_eq!(journal.take_warning(), None);
         std::fs::remove_file(&path).expect("removed");
         if is_replaced {
-            create(&path);
+            drop(open(&path));
         }
         let warning = journal.take_warning().expect("it is noticed");
         assert!(warning.contains(path.to_str().expect("text")), "{warning}");

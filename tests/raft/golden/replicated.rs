@@ -7,15 +7,19 @@
 use std::path::{Path, PathBuf};
 
 use chinwag::Node;
+use chinwag_journal::Head;
 use chinwag_openraft::{Once, RedbLog, Replicated, Settings};
 use chinwag_sim::disk::Disk;
 use chinwag_sim::{World, check, secs};
 use chinwag_tests::reports::nothing;
+use openraft::Vote;
+use openraft::storage::RaftLogStorage;
 use redb::backends::InMemoryBackend;
 use redb::{Database, Key, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition};
 
 use super::relay::{Relay, Transcript, line};
 use super::shapes::{Kind, Shapes, shapes};
+use crate::bare::Types;
 
 #[test]
 fn a_group_keeps_its_bytes() {
@@ -52,8 +56,7 @@ async fn add_a_voter_and_write<S: Kind>(world: World) {
     let leader = start::<S>(&world, &nodes[0], "log.redb").await;
     assert_rounds(&leader, 2).await;
 
-    // Without a journal, redb alone can read the file.
-    let log = RedbLog::open_simulated_without_journal(&world.disk(1), "copy").expect("it opens");
+    let log = RedbLog::open_simulated(&world.disk(1), "copy").expect("it opens");
     let settings = Settings::default().shard(0);
     let follower = Replicated::start_with(&nodes[1], [1], log, S::empty(), settings).await;
     let follower = follower.expect("started");
@@ -71,6 +74,7 @@ async fn add_a_voter_and_write<S: Kind>(world: World) {
     }
     nodes[0].ready(secs(30)).await.expect("it leads the group");
     follower.stop().await;
+    empty_the_journal(&world.disk(1), "copy").await;
     let copy = world.disk(1).read("copy").expect("read");
     let saved = table::<u64>(&copy, "snapshot") + &table::<u64>(&copy, "entries");
     assert_golden::<S>("follower", &saved);
@@ -124,13 +128,25 @@ async fn assert_rounds<S: Kind>(group: &Replicated<S>, count: usize) {
     }
 }
 
+/// Fills both halves of a log's journal with votes, so that redb gets all earlier changes.
+async fn empty_the_journal(disk: &Disk, file: &str) {
+    let mut log = RedbLog::open_simulated(disk, file).expect("it opens");
+    for term in 0..40 {
+        RaftLogStorage::<Types>::save_vote(&mut log, &Vote::new(term, 1)).await.expect("saved");
+    }
+    log.close().await.expect("closed");
+}
+
 fn marks_and_snapshot(disk: &Disk, file: &str) -> String {
     let file = disk.read(file).expect("read");
     table::<&str>(&file, "marks") + &table::<u64>(&file, "snapshot")
 }
 
-/// Returns a line for each row of a table in a redb file.
-fn table<K: Key + 'static>(file: &[u8], name: &str) -> String {
+/// Returns a line for each row of a table in redb's part of a file.
+fn table<K: Key + 'static>(mut file: &[u8], name: &str) -> String {
+    if !file.starts_with(b"redb") {
+        file = &file[Head::SIMULATED.database_offset().try_into().expect("it is short")..];
+    }
     let copy = InMemoryBackend::new();
     copy.set_len(file.len() as u64).expect("grown");
     copy.write(0, file).expect("copied");

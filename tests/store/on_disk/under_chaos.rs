@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 use chinwag::{Consistency, Node, NodeId};
 use chinwag_sim::{World, millis, secs};
 use chinwag_store::{Document, Key, RedbError, Storage, Store, StoreExtension};
-use chinwag_tests::cases::{check_cases, combine};
+use chinwag_tests::cases::check_cases;
 use chinwag_tests::{chaos, seeds};
 
-use super::{Files, HOSTS, KEYS, Promises, open, write_on};
+use super::{HOSTS, KEYS, Promises, open, write_on};
 use crate::oracle::{Past, UserLog};
 use crate::rewriting::Rewrites;
 use crate::swarm::operate;
@@ -27,8 +27,8 @@ struct Records {
 }
 
 /// Runs a replica and its users until the disk fails. Any other error of the file fails the test.
-async fn serve(world: World, node: Node, files: Files, records: Arc<Records>) -> chaos::Failure {
-    let storage = open(&world, &node, files, &records.promises).await.inspect_err(|error| {
+async fn serve(world: World, node: Node, records: Arc<Records>) -> chaos::Failure {
+    let storage = open(&world, &node, &records.promises).await.inspect_err(|error| {
         assert!(matches!(error, RedbError::Io(_) | RedbError::Failed), "{error}");
     })?;
     let storage = Arc::new(storage);
@@ -62,12 +62,11 @@ async fn local_documents(store: &Store, keyspace: &str) -> BTreeMap<u64, Documen
 #[test]
 #[ignore = "slow"]
 fn no_acknowledged_write_is_lost() {
-    let cases = combine(&Files::cases(), &chaos::times(), |files, time| (files, time));
-    check_cases(seeds!(quick: 3, whole: 30), &cases, |world, (files, time)| async move {
+    check_cases(seeds!(quick: 3, whole: 30), &chaos::times(), |world, time| async move {
         let records = Arc::new(Records::default());
         let own_world = world.clone();
         let own_records = records.clone();
-        let part = move |node| serve(own_world.clone(), node, files, own_records.clone());
+        let part = move |node| serve(own_world.clone(), node, own_records.clone());
         chaos::run(&world, HOSTS, time, part).await;
         chaos::until_all_are_ready(&world, HOSTS).await;
         world.run_for(secs(2)).await;

@@ -32,11 +32,6 @@ impl Cluster {
     pub(super) async fn start(medium: Medium, keys: u64) -> Result<Self, Fault> {
         let files = tempfile::tempdir()?;
         let file = |id: &str| (medium != Medium::Memory).then(|| files.path().join(id));
-        if medium == Medium::OldFile {
-            for id in ["1", "2", "3"] {
-                RedbStorage::open_without_journal(files.path().join(id)).await?;
-            }
-        }
         let (node, store) = open(1, None, file("1")).await?;
         let mut others = Vec::new();
         for id in ["2", "3"] {

@@ -7,8 +7,8 @@ use super::{COLUMNS, Load, Medium, Operation, TASKS_MAX, chinwag, load, valkey};
 use crate::store::{Fault, Plan};
 use crate::table::{Better, Role, Table};
 
-/// Measures files with a journal, files without, and Valkey, with each number of keys. Returns the
-/// tables of the rates and of the slowest puts.
+/// Measures chinwag and Valkey with each number of keys. Returns the tables of the rates and of the
+/// slowest puts.
 ///
 /// # Errors
 /// When a contender does not start, or one of its operations fails.
@@ -26,14 +26,7 @@ async fn measure(plan: &Plan, keys: u64) -> Result<[Table; 2], Fault> {
     let table = |id, unit, better| Table::new(&format!("store-{id}-{keys}"), &title, unit, better);
     let mut rates = table("durable", "operations a second", Better::Higher);
     let mut stalls = table("stalls", "ms of the slowest put", Better::Lower);
-    let ours = [
-        (Role::Main, "chinwag", chinwag::Cluster::start(Medium::Disk, keys).await?),
-        (
-            Role::Chinwag,
-            "chinwag, no journal",
-            chinwag::Cluster::start(Medium::OldFile, keys).await?,
-        ),
-    ];
+    let ours = chinwag::Cluster::start(Medium::Disk, keys).await?;
     let theirs = match valkey::version() {
         Some(_) => Some(valkey::Cluster::start(Medium::Disk, keys).await?),
         None => None,
@@ -53,9 +46,7 @@ async fn measure(plan: &Plan, keys: u64) -> Result<[Table; 2], Fault> {
                 cell.push(earlier.max(load.slowest.as_secs_f64() * 1e3));
             }
         };
-        for (role, name, cluster) in &ours {
-            note(*role, *name, load(cluster.clients(tasks), operation, keys, time).await?);
-        }
+        note(Role::Main, "chinwag", load(ours.clients(tasks), operation, keys, time).await?);
         if let Some(cluster) = &theirs {
             note(
                 Role::Peer,
@@ -64,8 +55,6 @@ async fn measure(plan: &Plan, keys: u64) -> Result<[Table; 2], Fault> {
             );
         }
     }
-    for (_, _, cluster) in ours {
-        cluster.stop().await;
-    }
+    ours.stop().await;
     Ok([rates, stalls])
 }

@@ -15,7 +15,6 @@ mod error;
 mod file;
 mod layout;
 mod lease;
-mod open_files;
 mod pacing;
 mod reads;
 mod recent;
@@ -24,20 +23,16 @@ mod simulated;
 mod writer;
 
 use std::convert::Infallible;
+use std::fmt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::{fmt, fs, io};
 
 use async_channel::{Receiver, Sender};
 use blocking::{Task, unblock};
 use chinwag::__private::simulated::check_real_files_allowed;
 use chinwag::Bytes;
-use chinwag::text::sync_folder_of;
-use chinwag_journal::{Head, Medium};
-use redb::StorageBackend;
-use redb::backends::FileBackend;
+use chinwag_journal::{Head, RealDisk};
 use tokio::sync::Semaphore;
 
 use crate::model::document::{Document, Entry, Version};
@@ -47,7 +42,6 @@ use crate::storage::Storage;
 pub use error::RedbError;
 use file::StoreFile;
 use lease::Lease;
-use open_files::OpenFile;
 use pacing::Pacing;
 use recent::Database;
 use writer::{Job, Write};
@@ -81,8 +75,9 @@ const READS_MAX: usize = 256;
 /// later. That includes the last commit, unless a crash came just after it and took the journal's
 /// note that it was synced.
 ///
-/// A new file has a journal of 8 MiB, with which a commit takes one sync. A file of a release
-/// before 0.1.7 keeps its format, and takes two syncs.
+/// The file has a journal of 8 MiB, with which a commit takes one sync. A file without one, from a
+/// release before 0.1.7, is replaced by a copy with a journal when it is first opened. That needs
+/// room for the copy, and a writable folder.
 ///
 /// Dropping the storage blocks the thread until the running writes are done and the file is
 /// closed. It needs no runtime.
@@ -98,11 +93,11 @@ const READS_MAX: usize = 256;
 ///
 /// # A full disk
 ///
-/// If the disk is merely full, the documents of a file with a journal stay readable, but
-/// [`load_mark`](Storage::load_mark) fails. Once there is room, the storage reopens its file at the
-/// next [`save_mark`](Storage::save_mark), which a store tries each second. That takes as long as
-/// the first opening, and other calls wait meanwhile. If the file was deleted, moved or replaced,
-/// the replica stays unready until you move the file back or restart the process.
+/// If the disk is merely full, the documents stay readable, but [`load_mark`](Storage::load_mark)
+/// fails. Once there is room, the storage reopens its file at the next
+/// [`save_mark`](Storage::save_mark), which a store tries each second. That takes as long as the
+/// first opening, and other calls wait meanwhile. If the file was deleted, moved or replaced, the
+/// replica stays unready until you move the file back or restart the process.
 ///
 /// A read through the full replica can still fail, because a read saves any newer version that it
 /// finds on other replicas.
@@ -137,16 +132,14 @@ pub struct RedbStorage {
     /// A channel that closes when the last `Lease` is dropped, and so the file is closed. `drop`
     /// waits on it.
     closed: Receiver<Infallible>,
-    /// The entry of a real file in the list of this process. It is dropped after that wait.
-    listed: Option<OpenFile>,
     path: PathBuf,
 }
 
 impl RedbStorage {
     /// Opens the file at `path`, and creates it if it does not exist. Its directory must exist.
     ///
-    /// If this process still has the file open, it waits up to 1 s for it to close, because a node
-    /// closes its storage only a moment after it was dropped. Await `Node::shutdown` to be sure.
+    /// If the file is in use, it waits up to 1 s, because a process or a node that has just ended
+    /// may still be closing it. Within one process, await `Node::shutdown` to be sure.
     ///
     /// # Errors
     /// See [`RedbError`]. A file that is refused is not modified. A simulated program always gets
@@ -160,65 +153,25 @@ impl RedbStorage {
     /// # Errors
     /// As [`RedbStorage::open`].
     pub async fn open_with(path: impl Into<PathBuf>, cache_len: usize) -> Result<Self, RedbError> {
-        Self::open_file(path.into(), cache_len, Some(Head::random(HALF_LEN))).await
-    }
-
-    /// Like [`RedbStorage::open`], but a new file gets the format of release 0.1.6. For tests.
-    #[doc(hidden)]
-    pub async fn open_without_journal(path: impl Into<PathBuf>) -> Result<Self, RedbError> {
-        Self::open_file(path.into(), CACHE_LEN_DEFAULT, None).await
-    }
-
-    async fn open_file(
-        path: PathBuf,
-        cache_len: usize,
-        head: Option<Head>,
-    ) -> Result<Self, RedbError> {
         check_real_files_allowed("RedbStorage::open_simulated")?;
-        Self::open_on_thread(path, cache_len, head).await
+        Self::open_on_thread(path.into(), cache_len, Head::random(HALF_LEN)).await
     }
 
     #[inline(never)]
     fn open_on_thread(
         path: PathBuf,
         cache_len: usize,
-        head: Option<Head>,
+        head: Head,
     ) -> Task<Result<Self, RedbError>> {
         unblock(move || {
-            if path.exists() {
-                // The process that created the file may have died before it synced the directory.
-                sync_folder_of(&path)?;
-            } else {
-                create(&path, head)?;
-            }
-
-            match Self::start_on_file(&path, cache_len) {
-                Err(RedbError::InUse) => {
-                    // A node of this process that was just dropped may still be closing the file.
-                    OpenFile::wait_until_closed(&path);
-                    Self::start_on_file(&path, cache_len)
-                }
-                opened => opened,
-            }
+            let database = Database::open(&RealDisk, &path, head, layout::with_cache(cache_len));
+            Self::start(database.map_err(RedbError::of_file)?, path, Pacing::by_real_time())
         })
     }
 
-    fn start_on_file(path: &Path, cache_len: usize) -> Result<Self, RedbError> {
-        let pacing = Pacing::by_real_time();
-        let medium = Medium::file(path).map_err(RedbError::of_redb)?;
-        let mut storage = Self::start(medium, cache_len, path.to_owned(), pacing)?;
-        storage.listed = Some(OpenFile::list(path));
-        Ok(storage)
-    }
-
-    /// Opens the storage, and starts its writer thread.
-    fn start(
-        medium: Medium,
-        cache_len: usize,
-        path: PathBuf,
-        pacing: Pacing,
-    ) -> Result<Self, RedbError> {
-        let mut storage = Self::without_threads(medium, cache_len, path, pacing)?;
+    /// Returns the storage of a database that has just opened, and starts its writer thread.
+    fn start(database: Database, path: PathBuf, pacing: Pacing) -> Result<Self, RedbError> {
+        let mut storage = Self::without_threads(database, path, pacing)?;
         if let Some(lease) = storage.lease.clone() {
             let jobs = writer::start(lease, JOBS_MAX)?;
             storage.jobs = Some(jobs);
@@ -227,12 +180,11 @@ impl RedbStorage {
     }
 
     fn without_threads(
-        medium: Medium,
-        cache_len: usize,
+        database: Database,
         path: PathBuf,
         pacing: Pacing,
     ) -> Result<Self, RedbError> {
-        let file = StoreFile::open(medium, cache_len, pacing)?;
+        let file = StoreFile::new(database, pacing)?;
         if file.is_merely_full() {
             tracing::warn!(
                 target: "chinwag::store",
@@ -250,7 +202,6 @@ impl RedbStorage {
             reads: Arc::new(Semaphore::new(READS_MAX)),
             lease: Some(lease),
             closed,
-            listed: None,
             path,
         })
     }
@@ -396,51 +347,6 @@ impl Drop for RedbStorage {
 impl fmt::Debug for RedbStorage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RedbStorage").field("path", &self.path).finish_non_exhaustive()
-    }
-}
-
-/// Makes a store in an empty file, with a journal if there is a `head`.
-fn initialize(file: impl StorageBackend, head: Option<Head>) -> Result<(), RedbError> {
-    let database =
-        chinwag_journal::create(file, head, CACHE_LEN_DEFAULT).map_err(RedbError::of_redb)?;
-    layout::prepare(&database)?;
-    // Closing commits once more. A drop would hide a failed sync.
-    database.close().map_err(RedbError::of_redb)
-}
-
-/// Creates an empty store under a temporary name and then moves it to `path`, so that a killed
-/// process leaves no partial file there. If another opener creates `path` first, its file is kept,
-/// provided that the file system has hard links.
-fn create(path: &Path, head: Option<Head>) -> Result<(), RedbError> {
-    /// A counter that makes temporary file names unique within this process.
-    static COUNT: AtomicU64 = AtomicU64::new(0);
-
-    let mut new = path.as_os_str().to_owned();
-    let process = std::process::id();
-    let count = COUNT.fetch_add(1, Ordering::Relaxed);
-    new.push(format!(".new.{process}.{count}"));
-
-    // An earlier process with the same process id may have left a file of this name.
-    ignore_missing(fs::remove_file(&new))?;
-    let file = FileBackend::new(fs::File::create_new(&new)?).map_err(RedbError::of_redb)?;
-    // An incomplete file would keep the last free space of a full disk.
-    initialize(file, head).inspect_err(|_| _ = fs::remove_file(&new))?;
-
-    match fs::hard_link(&new, path) {
-        Ok(()) => {}
-        // Another opener created the file first. A rename would replace the file that it is using.
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-        // Not every file system supports hard links.
-        Err(_) => fs::rename(&new, path)?,
-    }
-    ignore_missing(fs::remove_file(&new))?;
-    Ok(sync_folder_of(path)?)
-}
-
-fn ignore_missing(done: io::Result<()>) -> io::Result<()> {
-    match done {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        done => done,
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fmt, io};
 
-use chinwag_journal::{FORMAT, OpenError};
+use chinwag_journal::Error;
 
 /// Why a [`RedbLog`](super::RedbLog) did not open, or has failed.
 #[derive(Clone, thiserror::Error)]
@@ -61,29 +61,22 @@ pub enum LogFault {
 }
 
 impl LogFault {
-    pub(super) fn at_open(error: OpenError<Self>) -> Self {
+    /// Converts an error of the file. An impl of `From` would make that type a part of the API.
+    pub(super) fn of_file(error: Error) -> Self {
         match error {
-            OpenError::Format(found) => Self::Format { found: found.into(), known: FORMAT.into() },
-            OpenError::Refused(fault) => fault,
-            OpenError::Database(error) => Self::of_redb(error),
+            Error::InUse => Self::InUse,
+            Error::Foreign => Self::NotALog,
+            Error::Backup => io::Error::other("it is a backup, which is only read").into(),
+            Error::Format { found, known } => Self::Format { found, known },
+            Error::RedbFormat(found) => Self::Damaged(format!("it states format {found} of redb")),
+            Error::Damaged(what) => Self::Damaged(what),
+            Error::Io(error) => error.into(),
+            Error::Other(error) => io::Error::other(error).into(),
         }
     }
 
-    /// Converts an error of redb. An impl of `From` would make redb's version part of the API.
-    pub(super) fn of_redb(error: impl Into<redb::Error>) -> Self {
-        use redb::Error::*;
-        match error.into() {
-            DatabaseAlreadyOpen | LockProtocolMismatch => Self::InUse,
-            // redb returns this error when the file lacks its magic number.
-            Io(error) if error.kind() == io::ErrorKind::InvalidData => Self::NotALog,
-            Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                Self::Damaged("the file is cut short".into())
-            }
-            Io(error) => error.into(),
-            Corrupted(what) => Self::Damaged(what),
-            TableDoesNotExist(_) | TableTypeMismatch { .. } | TableIsMultimap(_) => Self::NotALog,
-            error => io::Error::other(error).into(),
-        }
+    pub(super) fn of_redb(error: redb::Error) -> Self {
+        Self::of_file(error.into())
     }
 }
 

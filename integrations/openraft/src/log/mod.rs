@@ -9,7 +9,6 @@
 mod codec;
 mod error;
 mod executor;
-mod file;
 mod image;
 mod offline;
 mod open_log;
@@ -32,8 +31,7 @@ use std::time::Duration;
 
 use chinwag::__private::simulated::check_real_files_allowed;
 use chinwag::Bytes;
-use chinwag_journal::Head;
-use redb::backends::InMemoryBackend;
+use chinwag_journal::{Head, RealDisk};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -61,8 +59,9 @@ const HALF_LEN: u32 = 256 << 10;
 /// An entry is acknowledged when it is synced. Entries that arrive while the disk is busy share the
 /// next transaction. The commit index is saved with the next transaction too, and costs no sync.
 ///
-/// A new file has a journal, with which a transaction takes one sync. A file that a release before
-/// 0.1.7 has created keeps its format, and takes two syncs.
+/// The file has a journal, with which a transaction takes one sync. A log without one, from an
+/// older release, is replaced by a copy with a journal when it is first opened. That needs room for
+/// the copy, and a writable folder.
 ///
 /// Opening reads and checks the whole file. After an error of the disk every call fails, until the
 /// file is opened again.
@@ -72,7 +71,8 @@ pub struct RedbLog {
 }
 
 impl RedbLog {
-    /// Opens the file, and creates it if there is none. Its directory must exist.
+    /// Opens the file, and creates it if there is none. Its directory must exist. If the file is in
+    /// use, it waits up to 1 s, because a process that has just ended may still be closing it.
     ///
     /// On Windows, and on a file system that cannot sync directories, a power cut can lose a file
     /// that was just created.
@@ -81,24 +81,19 @@ impl RedbLog {
     /// See [`LogFault`]. The contents of a file that is refused are kept. A simulated program
     /// always gets an error, and must call `open_simulated`.
     pub async fn open(path: impl Into<PathBuf>) -> Result<Self, LogError> {
-        Self::open_file(path.into(), Some(Head::random(HALF_LEN))).await
-    }
-
-    /// Like [`RedbLog::open`], but a new file gets the format of release 0.1.6. For tests.
-    #[doc(hidden)]
-    pub async fn open_without_journal(path: impl Into<PathBuf>) -> Result<Self, LogError> {
-        Self::open_file(path.into(), None).await
+        Self::open_file(path.into()).await
     }
 
     #[inline(never)]
-    fn open_file(path: PathBuf, head: Option<Head>) -> SyncFuture<'static, Result<Self, LogError>> {
+    fn open_file(path: PathBuf) -> SyncFuture<'static, Result<Self, LogError>> {
         Box::pin(async move {
             if let Err(error) = check_real_files_allowed("RedbLog::open_simulated") {
                 return Err(LogError { path, fault: error.into() });
             }
 
             let open = move || {
-                let database = file::open(&path, head);
+                let head = Head::random(HALF_LEN);
+                let database = tables::open(&RealDisk, &path, head, tables::LAYOUT);
                 Self::new(database, path, Executor::Pool)
             };
             blocking::unblock(open).await
@@ -108,8 +103,7 @@ impl RedbLog {
     /// Returns an empty log that is lost with its last clone. A group on such logs keeps its state
     /// only while a majority runs.
     pub fn in_memory() -> Self {
-        let created = tables::create(InMemoryBackend::new(), None, &[]);
-        let database = created.map(Database::plain).map_err(LogFault::of_redb);
+        let database = Database::in_memory(tables::LAYOUT).map_err(LogFault::of_file);
         Self::new(database, "memory".into(), Executor::InPlace).expect("memory has no faults")
     }
 

@@ -212,9 +212,9 @@ impl OpenLog {
             return Ok(false);
         }
 
-        // With a journal, all parts but the last bypass the queue.
+        // All parts but the last bypass the queue.
         let mut parts = Vec::from_iter(snapshot.parts());
-        if self.has_journal() && parts.len() > 1 {
+        if parts.len() > 1 {
             // A cancelled call may have queued its last part, which still needs the spare table.
             self.flush(None).await?;
             for part in parts.drain(..parts.len() - 1) {
@@ -228,10 +228,6 @@ impl OpenLog {
         }
         *saved_end = Some(snapshot.end);
         Ok(true)
-    }
-
-    fn has_journal(&self) -> bool {
-        self.state().database.as_ref().is_ok_and(|database| database.has_journal())
     }
 
     /// Awaits `work`. If the queue has used the disk meanwhile, leaves the disk to it for as long
@@ -338,6 +334,10 @@ impl OpenLog {
     fn submit(self: &Arc<Self>, change: Option<Change>, done: Done) -> Result<(), LogError> {
         let mut state = self.open_state()?;
         if let Some(change) = change {
+            // The change would reach only a copy in memory.
+            if state.marks.contains_key(&Mark::Backup) {
+                return Err(self.error(LogFault::of_file(chinwag_journal::Error::Backup)));
+            }
             state.queue(change);
         }
         state.queued.waiters.push(done);

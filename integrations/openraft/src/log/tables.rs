@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 use chinwag::Bytes;
-use chinwag_journal::{Changes as _, Head, Journal, Medium};
+use chinwag_journal::{Changes as _, Disk, Error, Head, Journal, Layout};
 use redb::{
-    ReadTransaction, ReadableDatabase as _, ReadableTable as _, StorageBackend, TableDefinition,
-    WriteTransaction,
+    ReadTransaction, ReadableDatabase as _, ReadableTable as _, TableDefinition, WriteTransaction,
 };
 
 use super::error::LogFault;
@@ -22,10 +22,16 @@ const FORMAT: u64 = 1;
 /// The bytes of the file that redb caches in memory. Each shard has its own cache, and writes fill
 /// it. It can be small, because recent entries are read from the tail, and the system caches the
 /// file too.
-pub(super) const CACHE_LEN: usize = 256 << 10;
+const CACHE_LEN: usize = 256 << 10;
 /// The bytes of a snapshot that one value holds. It is just under 1 MiB, because redb rounds a
 /// value and its header up to a power of two.
 const CHUNK_LEN: usize = (1 << 20) - 4096;
+
+/// The file of a replica.
+pub(super) const LAYOUT: Layout =
+    Layout { fill: |writes| fill(writes, &[]), check: check_log, cache_len: CACHE_LEN };
+/// A file that is only read.
+pub(super) const LAYOUT_OR_BACKUP: Layout = Layout { check: check_format, ..LAYOUT };
 
 /// The table that holds [`FORMAT_KEY`] and [`SNAPSHOT_END_KEY`].
 const HEAD: TableDefinition<'static, &str, u64> = TableDefinition::new("chinwag-raft");
@@ -139,16 +145,8 @@ pub(super) enum Change {
     SnapshotPart(SnapshotPart),
 }
 
-/// Makes a log in an empty file, with a journal if there is a `head`, and applies `changes` to it.
-pub(super) fn create(
-    backend: impl StorageBackend,
-    head: Option<Head>,
-    changes: &[Change],
-) -> Result<redb::Database, redb::Error> {
-    let database = chinwag_journal::create(backend, head, CACHE_LEN)?;
-    let mut writes = database.begin_write()?;
-    writes.set_two_phase_commit(true);
-
+/// Creates the tables of a new log, and applies `changes` to them.
+pub(super) fn fill(writes: &WriteTransaction, changes: &[Change]) -> Result<(), redb::Error> {
     writes.open_table(HEAD)?.insert(FORMAT_KEY, FORMAT)?;
     // Opening the table creates it, so that the first snapshot can trade names with it.
     writes.open_table(SNAPSHOT)?;
@@ -156,39 +154,39 @@ pub(super) fn create(
     let mut recent = Recent::default();
     let body = recent::encode(changes)?;
     recent.add(body).expect("it was just encoded");
-    recent.save(&writes)?;
-    write_parts(&writes, changes)?;
-
-    writes.commit()?;
-    Ok(database)
+    recent.save(writes)?;
+    write_parts(writes, changes)
 }
 
-/// Like [`create`], but also closes the file. That commits once more, and a drop would hide a
-/// failed sync.
-pub(super) fn create_and_close(
-    backend: impl StorageBackend,
-    head: Option<Head>,
-    changes: &[Change],
-) -> Result<(), LogFault> {
-    let database = create(backend, head, changes).map_err(LogFault::of_redb)?;
-    database.close().map_err(LogFault::of_redb)
+/// Opens the log at `path`, as [`Journal::open`] does. Of a backup it opens a copy in memory, which
+/// takes no changes.
+pub(super) fn open(
+    disk: &dyn Disk,
+    path: &Path,
+    head: Head,
+    layout: Layout,
+) -> Result<Database, LogFault> {
+    let opened = match Database::open(disk, path, head, layout) {
+        Err(Error::Backup) => Database::load(disk, path, LAYOUT_OR_BACKUP),
+        opened => opened,
+    };
+    opened.map_err(LogFault::of_file)
 }
 
-pub(super) fn open(medium: Medium, cache_len: usize) -> Result<Database, LogFault> {
-    Journal::open(medium, cache_len, check_format).map_err(LogFault::at_open)
+fn check_log(database: &redb::Database) -> Result<(), Error> {
+    check_format(database)?;
+    let marks = database.begin_read()?.open_table(MARKS)?;
+    let is_backup = marks.get(Mark::Backup.key())?.is_some();
+    if is_backup { Err(Error::Backup) } else { Ok(()) }
 }
 
-fn check_format(database: &redb::Database) -> Result<(), LogFault> {
-    match read_format(database).map_err(LogFault::of_redb)? {
-        Some(FORMAT) => Ok(()),
-        Some(found) => Err(LogFault::Format { found, known: FORMAT }),
-        None => Err(LogFault::NotALog),
-    }
-}
-
-fn read_format(database: &redb::Database) -> Result<Option<u64>, redb::Error> {
+fn check_format(database: &redb::Database) -> Result<(), Error> {
     let head = database.begin_read()?.open_table(HEAD)?;
-    Ok(head.get(FORMAT_KEY)?.map(|format| format.value()))
+    match head.get(FORMAT_KEY)?.map(|format| format.value()) {
+        Some(FORMAT) => Ok(()),
+        Some(found) => Err(Error::Format { found, known: FORMAT }),
+        None => Err(Error::Foreign),
+    }
 }
 
 /// Makes all changes durable in one transaction.
@@ -310,7 +308,7 @@ impl Reader {
         &self,
         map: fn(u64, &[u8]) -> T,
     ) -> Result<impl DoubleEndedIterator<Item = redb::Result<T>>, redb::Error> {
-        let older = self.tables.open_table(ENTRIES)?.range(self.recent.kept.clone())?;
+        let older = self.tables.open_table(ENTRIES)?.range_owned(self.recent.kept.clone())?;
         let older =
             older.map(move |row| row.map(|(index, entry)| map(index.value(), entry.value())));
 

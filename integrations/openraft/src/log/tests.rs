@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::path::Path;
+use std::sync::Arc;
 
 use chinwag::Bytes;
 use chinwag::protocol::rng::Rng;
-use chinwag_journal::{Head, Medium};
-use redb::backends::FileBackend;
+use chinwag_journal::{Head, Medium, Memory, initialize};
 
 use super::tables::{self, Change, Database, Mark, Reader};
-use super::{Files, RedbLog, StoredSnapshot, file};
+use super::{Files, RedbLog, StoredSnapshot};
 
 #[derive(Default)]
 struct Model {
@@ -63,46 +62,45 @@ impl Model {
     }
 }
 
-fn open_inline(path: &Path) -> Database {
-    let file = std::fs::File::options().read(true).write(true).open(path).expect("it exists");
-    let medium = Medium::inline(FileBackend::new(file).expect("a backend"));
-    tables::open(medium, tables::CACHE_LEN).expect("it opens")
+fn create(head: Head) -> Memory {
+    let file = Memory::default();
+    initialize(Arc::new(file.clone()), Some(head), &tables::LAYOUT.fill).expect("created");
+    file
+}
+
+fn open(file: &Memory) -> Database {
+    Database::open_medium(Medium::inline(file.clone()), tables::LAYOUT).expect("it opens")
 }
 
 #[test]
 #[ignore = "slow"]
 fn it_reads_as_its_model_across_checkpoints_and_starts() {
-    for (head, starts) in [(Some(Head::random(4 << 10)), 20), (None, 3)] {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("log");
-        file::create(&path, head, &[], None).expect("created");
-        let mut model = Model::default();
-        let mut rng = Rng::new(0);
-        for _ in 0..starts {
-            let database = open_inline(&path);
-            for _ in 0..50 {
-                let changes = [model.change(&mut rng), model.change(&mut rng)];
-                tables::commit(&database, &changes).expect("committed");
-                model.check(&database, 0..u64::MAX);
-                let start = model.indices.start + rng.below_u64(20);
-                model.check(&database, start..start + rng.below_u64(20));
-            }
+    let file = create(Head::random(4 << 10));
+    let mut model = Model::default();
+    let mut rng = Rng::new(0);
+    for _ in 0..20 {
+        let database = open(&file);
+        for _ in 0..50 {
+            let changes = [model.change(&mut rng), model.change(&mut rng)];
+            tables::commit(&database, &changes).expect("committed");
+            model.check(&database, 0..u64::MAX);
+            let start = model.indices.start + rng.below_u64(20);
+            model.check(&database, start..start + rng.below_u64(20));
         }
     }
 }
 
 #[tokio::test]
-async fn only_a_new_log_has_a_journal_and_recovery_reads_both_formats() {
+async fn recovery_reads_the_journal_of_a_new_and_of_a_recovered_log() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = |name| folder.path().join(name);
     let files = Files::Real { source: None };
     let snapshot = StoredSnapshot { end: 1, meta: Bytes::new(), data: Bytes::new() };
-    files.create(path("recovered"), Vec::new(), snapshot).await.expect("created");
-    for (name, magic) in [("recovered", "redb"), ("new", "chinwag journal\n")] {
+    files.create_log(path("recovered"), Vec::new(), snapshot).await.expect("created");
+    for name in ["recovered", "new"] {
         let log = RedbLog::open(path(name)).await.expect("it opens");
         log.save_mark(Mark::Floor, 7).await.expect("saved");
         log.close().await.expect("closed");
-        assert!(std::fs::read(path(name)).expect("read").starts_with(magic.as_bytes()), "{name}");
         let copy = files.load(path(name)).await.expect("loaded");
         assert_eq!(copy.mark(Mark::Floor).expect("read"), Some(7));
     }
@@ -112,10 +110,8 @@ async fn only_a_new_log_has_a_journal_and_recovery_reads_both_formats() {
 #[test]
 fn the_golden_file_is_read_whole_and_its_journal_is_written_alike() {
     let entry = |index: u64| Bytes::from(index.to_string().repeat(500));
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("log");
-    file::create(&path, Some(Head::SIMULATED), &[], None).expect("created");
-    let database = open_inline(&path);
+    let file = create(Head::SIMULATED);
+    let database = open(&file);
     let appends = (10..22).map(|index| Change::Append(vec![(index, entry(index))]));
     let purge = Change::Purge { end: 12, mark: "purged".into() };
     for change in
@@ -128,14 +124,13 @@ fn the_golden_file_is_read_whole_and_its_journal_is_written_alike() {
     let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/journal/raft.redb");
     let golden = std::fs::read(golden).expect("golden");
     let journal_len = Head::SIMULATED.database_offset().try_into().expect("it is short");
-    assert!(std::fs::read(&path).expect("read").starts_with(&golden[..journal_len]));
-    std::fs::write(&path, golden).expect("written");
+    assert!(file.take().starts_with(&golden[..journal_len]));
     let model = Model {
         indices: 12..21,
         entries: (12..21).map(|index| (index, entry(index))).collect(),
         marks: [(Mark::Purged, "purged".into()), (Mark::Vote, "me".into())].into(),
     };
-    model.check(&file::open(&path, None).expect("it opens"), 0..u64::MAX);
+    model.check(&open(&Memory::new(golden)), 0..u64::MAX);
 }
 
 #[test]

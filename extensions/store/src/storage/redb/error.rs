@@ -1,11 +1,11 @@
-//! [`RedbError`], and its conversions from redb's errors.
+//! [`RedbError`], and its conversions from the errors of the file.
 
 use std::fmt;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use chinwag_journal::{FORMAT, OpenError};
+use chinwag_journal::Error;
 
 /// The error from opening or calling a [`RedbStorage`](super::RedbStorage).
 ///
@@ -58,49 +58,23 @@ impl RedbError {
         }
     }
 
-    /// Converts an error from opening the database. A file that is not a redb database gives
-    /// `NotAStore`.
-    pub(super) fn at_open(error: OpenError<Self>) -> Self {
+    /// Converts an error of the file. An impl of `From` would make that type a part of the API.
+    pub(super) fn of_file(error: Error) -> Self {
         match error {
-            OpenError::Format(found) => Self::Format { found: found.into(), known: FORMAT.into() },
-            OpenError::Refused(error) => error,
-            // redb reports a missing magic number as `InvalidData`.
-            OpenError::Database(redb::Error::Io(error))
-                if error.kind() == io::ErrorKind::InvalidData =>
-            {
-                Self::NotAStore
-            }
-            OpenError::Database(error) => Self::of_redb(error),
+            Error::InUse => Self::InUse,
+            Error::Foreign | Error::Backup => Self::NotAStore,
+            Error::Format { found, known } => Self::Format { found, known },
+            Error::RedbFormat(found) => Self::RedbFormat { found },
+            Error::Damaged(what) => Self::Corrupt(what.into()),
+            Error::Io(error) => error.into(),
+            Error::Other(redb::Error::PreviousIo) => Self::Failed,
+            Error::Other(error) => Self::Other(Arc::new(error)),
         }
     }
 
-    /// Converts an error of redb. An impl of `From` would make redb's version a part of the API.
-    pub(super) fn of_redb(error: impl Into<redb::Error>) -> Self {
-        match error.into() {
-            redb::Error::DatabaseAlreadyOpen | redb::Error::LockProtocolMismatch => Self::InUse,
-            redb::Error::UpgradeRequired(found) => Self::RedbFormat { found },
-            // redb reports a newer format as corruption. Only the message tells the two apart.
-            redb::Error::Corrupted(what) => match stated_format(&what) {
-                Some(found) => Self::RedbFormat { found },
-                None => Self::Corrupt(what.as_str().into()),
-            },
-            redb::Error::Io(error) => error.into(),
-            redb::Error::PreviousIo => Self::Failed,
-            // A store's file has all its tables from its creation, so this file is not one.
-            redb::Error::TableDoesNotExist(_)
-            | redb::Error::TableTypeMismatch { .. }
-            | redb::Error::TypeDefinitionChanged { .. }
-            | redb::Error::TableIsMultimap(_) => Self::NotAStore,
-            error => Self::Other(Arc::new(error)),
-        }
+    pub(super) fn of_redb(error: redb::Error) -> Self {
+        Self::of_file(error.into())
     }
-}
-
-/// Returns the file's format version, if `message` is redb's refusal of that version.
-fn stated_format(message: &str) -> Option<u8> {
-    let rest = message.strip_prefix("Expected file format version")?;
-    let last_word = rest.rsplit(' ').next()?;
-    last_word.parse().ok()
 }
 
 impl From<io::Error> for RedbError {

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard};
 
-use chinwag_journal::{FullFile, Medium, OpenError};
+use chinwag_journal::FullFile;
 
 use super::error::RedbError;
 use super::layout;
@@ -17,7 +17,6 @@ pub(super) struct StoreFile {
     state: RwLock<State>,
     /// The error for calls after a failure of the disk.
     refusal: Mutex<Option<RedbError>>,
-    cache_len: usize,
     pacing: Pacing,
 }
 
@@ -30,14 +29,10 @@ enum State {
 }
 
 impl StoreFile {
-    pub(super) fn open(
-        medium: Medium,
-        cache_len: usize,
-        pacing: Pacing,
-    ) -> Result<Self, RedbError> {
-        let database = finish_opening(Database::open(medium, cache_len, layout::prepare))?;
+    pub(super) fn new(database: Database, pacing: Pacing) -> Result<Self, RedbError> {
+        let database = finish_opening(database)?;
         let state = RwLock::new(State::Open(database));
-        Ok(Self { state, refusal: Mutex::default(), cache_len, pacing })
+        Ok(Self { state, refusal: Mutex::default(), pacing })
     }
 
     /// Fails after a disk error from which the file has not recovered.
@@ -114,7 +109,7 @@ impl StoreFile {
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
         *state = State::Full(file.clone()); // closes the database
 
-        match finish_opening(file.reopen(self.cache_len, layout::prepare)) {
+        match file.reopen().map_err(RedbError::of_file).and_then(finish_opening) {
             Ok(database) => {
                 let space = database.check_space();
                 *state = State::Open(database);
@@ -158,8 +153,7 @@ impl StoreFile {
 }
 
 /// Saves the journal's records in a database that has just opened, as far as the disk has space.
-fn finish_opening(opened: Result<Database, OpenError<RedbError>>) -> Result<Database, RedbError> {
-    let mut database = opened.map_err(RedbError::at_open)?;
+fn finish_opening(mut database: Database) -> Result<Database, RedbError> {
     // A checkpoint does not record its progress, so writes would wait while it is repeated.
     database.empty(Recent::removals_first).map_err(RedbError::of_redb)?;
     database.compact_if(layout::is_nearly_empty).map_err(RedbError::of_redb)?;

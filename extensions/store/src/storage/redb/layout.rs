@@ -6,12 +6,12 @@
 use std::ops::Bound;
 
 use chinwag::{Bytes, NodeId, Timestamp};
+use chinwag_journal::{Error, Layout};
 use redb::{
     Database, ReadOnlyTable, ReadTransaction, ReadableDatabase as _, ReadableTable as _, Table,
     TableDefinition, TableHandle as _, WriteTransaction,
 };
 
-use super::error::RedbError;
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
 
@@ -35,14 +35,19 @@ const FORMAT_ENTRY: &str = "format";
 /// The size of the smallest database that is worth compacting.
 const COMPACTED_LEN_MIN: u64 = 2 << 20;
 
+/// Returns the layout of a store's file, of which redb caches up to `cache_len` bytes.
+pub(super) fn with_cache(cache_len: usize) -> Layout {
+    Layout { fill, check: prepare, cache_len }
+}
+
 /// Creates the store's tables in an empty database, or checks the format version of an existing
 /// one. Fails if the version differs or the tables belong to another program.
-pub(super) fn prepare(database: &Database) -> Result<(), RedbError> {
-    match contents(database).map_err(RedbError::of_redb)? {
-        Contents::Nothing => create_tables(database).map_err(RedbError::of_redb),
+fn prepare(database: &Database) -> Result<(), Error> {
+    match contents(database)? {
+        Contents::Nothing => Ok(create_tables(database)?),
         Contents::Store { format: FORMAT } => Ok(()),
-        Contents::Store { format } => Err(RedbError::Format { found: format, known: FORMAT }),
-        Contents::Foreign => Err(RedbError::NotAStore),
+        Contents::Store { format } => Err(Error::Format { found: format, known: FORMAT }),
+        Contents::Foreign => Err(Error::Foreign),
     }
 }
 
@@ -76,9 +81,13 @@ fn create_tables(database: &Database) -> Result<(), redb::Error> {
     // After a commit with one phase, redb adopts any newer one that it can read. A failed sync may
     // have left that one only in the page cache, so a power cut would damage the file.
     writes.set_two_phase_commit(true);
-    writes.open_table(HEAD)?.insert(FORMAT_ENTRY, FORMAT)?;
-    drop(Tables::open(&writes)?);
+    fill(&writes)?;
     Ok(writes.commit()?)
+}
+
+pub(super) fn fill(writes: &WriteTransaction) -> Result<(), redb::Error> {
+    writes.open_table(HEAD)?.insert(FORMAT_ENTRY, FORMAT)?;
+    Tables::open(writes).map(drop)
 }
 
 /// Returns whether the documents take under a sixteenth of a database of `len` bytes. redb's own
@@ -148,7 +157,7 @@ impl Reader {
         };
 
         let mut entries = Vec::new();
-        for found in self.versions.range::<(&str, &[u8])>((from, Bound::Unbounded))? {
+        for found in self.versions.range((from, Bound::Unbounded))? {
             let (place, held) = found?;
             let (row_keyspace, key) = place.value();
             if row_keyspace != keyspace || entries.len() == max {

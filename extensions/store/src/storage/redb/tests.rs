@@ -6,11 +6,13 @@ mod limits;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
+use std::{fs, io};
 
+use chinwag_journal::{File, Medium, Memory, Permissions};
 use futures_lite::future::{block_on, poll_fn, poll_once};
-use redb::backends::InMemoryBackend;
-use redb::{Database, StorageBackend, TableDefinition};
+use redb::{Database, TableDefinition};
 use tempfile::TempDir;
 
 use super::*;
@@ -18,21 +20,23 @@ use crate::storage::suite;
 
 const CACHE: usize = 1 << 20;
 
-/// A factory of storage files with the given journal header, or without a journal for `None`.
-struct Files(TempDir, Option<Head>);
+/// A factory of storage files with the given head.
+struct Files(TempDir, Head);
 
 impl suite::Factory for Files {
     type Storage = RedbStorage;
 
     async fn open(&mut self, name: &str) -> RedbStorage {
-        RedbStorage::open_file(self.0.path().join(name), CACHE, self.1).await.expect("it opens")
+        RedbStorage::open_on_thread(self.0.path().join(name), CACHE, self.1)
+            .await
+            .expect("it opens")
     }
 }
 
 #[test]
 #[ignore = "slow"]
 fn it_passes_the_suite() {
-    for head in [Some(Head::random(HALF_LEN)), Some(Head::SIMULATED), None] {
+    for head in [Head::random(HALF_LEN), Head::SIMULATED] {
         block_on(suite::run(&mut Files(directory(), head)));
     }
 }
@@ -95,7 +99,7 @@ fn what_is_no_store_is_refused_and_left_alone() {
 fn a_later_format_is_refused_by_its_number() {
     let directory = directory();
     let path = directory.path().join("file");
-    drop(block_on(RedbStorage::open_without_journal(&path)).expect("a new file"));
+    create_plain(&path);
     let database = Database::open(&path).expect("a database");
     let writes = database.begin_write().expect("begun");
     let head: TableDefinition<'_, &str, u64> = TableDefinition::new("chinwag-store");
@@ -111,7 +115,7 @@ fn a_later_format_is_refused_by_its_number() {
 fn another_format_of_redb_is_refused_as_that() {
     let directory = directory();
     let path = directory.path().join("file");
-    drop(block_on(RedbStorage::open_without_journal(&path)).expect("a new file"));
+    create_plain(&path);
     let mut bytes = fs::read(&path).expect("read");
     for format in [2, 4] {
         // The first byte of each of the two commit slots.
@@ -125,14 +129,12 @@ fn another_format_of_redb_is_refused_as_that() {
 
 #[test]
 fn a_damaged_last_commit_is_an_error_after_a_crash() {
-    [Some(Head::SIMULATED), None].into_iter().for_each(damage_last_commit);
-}
-
-fn damage_last_commit(head: Option<Head>) {
+    let head = Head::SIMULATED;
     let directory = directory();
     let path = directory.path().join("file");
     let crashed = directory.path().join("crashed");
-    let storage = block_on(RedbStorage::open_file(path.clone(), CACHE, head)).expect("a new file");
+    let storage =
+        block_on(RedbStorage::open_on_thread(path.clone(), CACHE, head)).expect("a new file");
     let last = b"the last acknowledged value";
     for (key, value) in [(1, &b"an earlier value"[..]), (2, last)] {
         block_on(storage.merge("k", vec![(Key::from(key), document(1, value))])).expect("merged");
@@ -154,19 +156,25 @@ fn damage_last_commit(head: Option<Head>) {
 #[test]
 #[ignore = "slow"]
 fn a_damaged_file_is_an_error_and_never_a_panic_or_another_answer() {
-    [Some(Head::SIMULATED), None].into_iter().for_each(damage_anywhere);
+    [true, false].into_iter().for_each(damage_anywhere);
 }
 
-fn damage_anywhere(head: Option<Head>) {
+fn damage_anywhere(has_journal: bool) {
+    let head = Head::SIMULATED;
     let directory = directory();
     let path = directory.path().join("file");
-    let storage = block_on(RedbStorage::open_file(path.clone(), CACHE, head)).expect("a new file");
+    let storage =
+        block_on(RedbStorage::open_on_thread(path.clone(), CACHE, head)).expect("a new file");
     let all: Vec<_> = (0..60_u64)
         .map(|key| (Key::from(key), document(key + 1, &key.to_le_bytes().repeat(90))))
         .collect();
     block_on(storage.merge("k", all.clone())).expect("merged");
     drop(storage);
-    let whole = fs::read(&path).expect("read");
+    let mut whole = fs::read(&path).expect("read");
+    if !has_journal {
+        // The batch was too long for a record, so redb has it.
+        whole.drain(..usize::try_from(head.database_offset()).expect("it is short"));
+    }
     let mut chance = chance();
     let mut refused = 0;
     let mut unhurt = 0;
@@ -206,7 +214,7 @@ struct Disk(Arc<DiskState>);
 
 #[derive(Debug)]
 struct DiskState {
-    bytes: InMemoryBackend,
+    bytes: Memory,
     /// The capacity in bytes.
     room: AtomicU64,
     /// The number of changes that succeed before the disk fails.
@@ -223,7 +231,7 @@ impl Disk {
         let room = AtomicU64::new(u64::MAX);
         let good = AtomicU64::new(u64::MAX);
         Self(Arc::new(DiskState {
-            bytes: InMemoryBackend::new(),
+            bytes: Memory::default(),
             room,
             good,
             syncs: AtomicU64::new(0),
@@ -234,9 +242,10 @@ impl Disk {
 
     fn open(&self) -> Result<RedbStorage, RedbError> {
         if self.len()? == 0 {
-            initialize(self.clone(), Some(Head::random(64 << 10)))?;
+            initialize(self.clone(), Head::random(64 << 10))?;
         }
-        RedbStorage::start(Medium::threaded(self.clone()), CACHE, PathBuf::new(), Pacing::none())
+        let database = open_database(Medium::threaded(self.clone()), CACHE)?;
+        RedbStorage::start(database, PathBuf::new(), Pacing::none())
     }
 
     fn change(&self) -> io::Result<()> {
@@ -254,7 +263,7 @@ impl Disk {
     }
 }
 
-impl StorageBackend for Disk {
+impl File for Disk {
     fn len(&self) -> io::Result<u64> {
         self.0.bytes.len()
     }
@@ -290,7 +299,7 @@ fn the_creation_of_a_file_reports_an_error_in_any_of_its_changes() {
     let create = |good| {
         let disk = Disk::new();
         disk.0.good.store(good, Ordering::SeqCst);
-        let created = initialize(disk.clone(), Some(Head::random(4 << 10)));
+        let created = initialize(disk.clone(), Head::random(4 << 10));
         created.map(|()| good - disk.0.good.load(Ordering::SeqCst))
     };
     let changes = create(u64::MAX).expect("created");
@@ -456,12 +465,12 @@ fn it_reads_as_a_storage_in_memory_across_checkpoints_and_starts() {
     }
 
     let disk = Disk::new();
-    initialize(disk.clone(), Some(Head::random(4 << 10))).expect("created");
+    initialize(disk.clone(), Head::random(4 << 10)).expect("created");
     let model = crate::MemoryStorage::new();
     for first in (0..1_500).step_by(50) {
-        let medium = Medium::inline(disk.clone());
-        let storage = RedbStorage::without_threads(medium, CACHE, PathBuf::new(), Pacing::none())
-            .expect("opened");
+        let database = open_database(Medium::inline(disk.clone()), CACHE).expect("opened");
+        let storage =
+            RedbStorage::without_threads(database, PathBuf::new(), Pacing::none()).expect("opened");
         for seed in first..first + 50 {
             assert_eq!(block_on(step(&storage, seed)), block_on(step(&model, seed)), "{seed}");
         }
@@ -472,10 +481,10 @@ fn it_reads_as_a_storage_in_memory_across_checkpoints_and_starts() {
 #[test]
 fn the_golden_file_is_read_whole_and_its_journal_is_written_alike() {
     let disk = Disk::new();
-    initialize(disk.clone(), Some(Head::SIMULATED)).expect("created");
-    let medium = Medium::inline(disk.clone());
-    let storage = RedbStorage::without_threads(medium, CACHE, PathBuf::new(), Pacing::none())
-        .expect("opened");
+    initialize(disk.clone(), Head::SIMULATED).expect("created");
+    let database = open_database(Medium::inline(disk.clone()), CACHE).expect("opened");
+    let storage =
+        RedbStorage::without_threads(database, PathBuf::new(), Pacing::none()).expect("opened");
     let keys = Vec::from_iter((0..13).map(Key::from));
     let mut documents = Vec::from_iter((0..13).map(|n| document(u64::from(n) + 5, &[n; 1_000])));
     documents[12].value = None;
@@ -498,19 +507,6 @@ fn the_golden_file_is_read_whole_and_its_journal_is_written_alike() {
     assert_eq!(block_on(storage.load_mark("name")).expect("read"), Some("value".into()));
 }
 
-#[test]
-fn a_new_file_has_a_journal_and_an_existing_one_keeps_its_format() {
-    let directory = directory();
-    let path = |name| directory.path().join(name);
-    drop(block_on(RedbStorage::open_without_journal(path("old"))).expect("a new file"));
-    for (name, magic) in [("old", "redb"), ("new", "chinwag journal\n")] {
-        let storage = block_on(RedbStorage::open(path(name))).expect("it opens");
-        block_on(storage.save_mark("name", "value".into())).expect("saved");
-        drop(storage);
-        assert!(fs::read(path(name)).expect("read").starts_with(magic.as_bytes()), "{name}");
-    }
-}
-
 /// Polls all `futures` concurrently, and returns their outputs in order.
 async fn all<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
     let mut futures: Vec<Pin<Box<F>>> = futures.into_iter().map(Box::pin).collect();
@@ -527,6 +523,22 @@ async fn all<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
     })
     .await;
     outputs.into_iter().map(|output| output.expect("all are ready")).collect()
+}
+
+/// Makes a store in an empty file.
+fn initialize(file: impl File, head: Head) -> Result<(), RedbError> {
+    chinwag_journal::initialize(Arc::new(file), Some(head), &layout::fill)
+        .map_err(RedbError::of_file)
+}
+
+/// Creates an empty store that has no journal, so that redb alone can change it.
+fn create_plain(path: &Path) {
+    chinwag_journal::create(&RealDisk, path, Permissions::Usual, None, &layout::fill)
+        .expect("created");
+}
+
+fn open_database(medium: Medium, cache_len: usize) -> Result<recent::Database, RedbError> {
+    recent::Database::open_medium(medium, layout::with_cache(cache_len)).map_err(RedbError::of_file)
 }
 
 fn directory() -> TempDir {

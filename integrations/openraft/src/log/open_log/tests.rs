@@ -7,15 +7,12 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use chinwag::Bytes;
-use chinwag_journal::Medium;
+use chinwag_journal::{File, Head, Medium, Memory, initialize};
 use futures_lite::future::poll_once;
-use redb::StorageBackend;
-use redb::backends::FileBackend;
 use tokio::sync::Notify;
 
 use super::{Executor, OpenLog};
-use crate::log::file;
-use crate::log::tables::{self, Change};
+use crate::log::tables::{self, Change, Database, StoredSnapshot};
 
 /// A sync that lasts until the test ends it.
 #[derive(Debug, Default)]
@@ -28,12 +25,12 @@ struct Stall {
 /// A file whose first sync after it has grown stalls.
 #[derive(Debug)]
 struct Stalling {
-    file: FileBackend,
+    file: Memory,
     has_grown: AtomicBool,
     stall: Arc<Stall>,
 }
 
-impl StorageBackend for Stalling {
+impl File for Stalling {
     fn len(&self) -> io::Result<u64> {
         self.file.len()
     }
@@ -66,19 +63,20 @@ impl StorageBackend for Stalling {
 #[tokio::test]
 async fn a_read_does_not_block_its_thread_and_sees_a_truncation_whole() {
     let append = |index, entry: &'static str| Change::Append(vec![(index, entry.into())]);
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("log");
-    // Without a journal, every commit can extend the file. With one, a checkpoint does.
-    file::create(&path, None, &[append(0, "a"), append(1, "b")], None).expect("created");
-    let file = std::fs::File::options().read(true).write(true).open(&path).expect("it exists");
-    let file = FileBackend::new(file).expect("a backend");
+    let entries = [append(0, "a"), append(1, "b")];
+    let file = Memory::default();
+    let fill = |writes: &_| tables::fill(writes, &entries);
+    initialize(Arc::new(file.clone()), Some(Head::SIMULATED), &fill).expect("created");
     let stall = Arc::<Stall>::default();
     let file = Stalling { file, has_grown: AtomicBool::new(false), stall: stall.clone() };
-    let database = tables::open(Medium::threaded(file), tables::CACHE_LEN).expect("it opens");
-    let log = Arc::new(OpenLog::new(database, path, Executor::Pool).expect("it opens"));
+    let database = Database::open_medium(Medium::threaded(file), tables::LAYOUT).expect("it opens");
+    let log = Arc::new(OpenLog::new(database, "log".into(), Executor::Pool).expect("it opens"));
 
     *stall.is_on.lock().expect("whole") = true;
-    log.write_later(Change::Append(vec![(2, Bytes::from(vec![0; 3 << 20]))])).expect("queued");
+    // The first part of a snapshot extends the file, as a checkpoint can.
+    let snapshot = StoredSnapshot { end: 1, meta: Bytes::new(), data: vec![0; 1 << 20].into() };
+    let saver = log.clone();
+    let saved = tokio::spawn(async move { saver.save_snapshot(snapshot).await });
     stall.has_begun.notified().await;
     let mut read = pin!(log.entries(0..3, usize::MAX));
     let early = poll_once(&mut read).await;
@@ -90,4 +88,5 @@ async fn a_read_does_not_block_its_thread_and_sees_a_truncation_whole() {
     assert!(was_stalled, "the thread has waited for the disk");
     assert!(early.is_none(), "redb no longer makes a read wait, so this test shows nothing");
     assert!(read.await.expect("read") == ["a", "c"]);
+    assert!(saved.await.expect("it ends").expect("saved"));
 }

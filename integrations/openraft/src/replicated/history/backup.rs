@@ -139,7 +139,7 @@ async fn write(
     let mut backup = Backup::default();
     backup.index = last.index;
     if let Some(path) = path {
-        Files::of(log).create(path, marks, snapshot).await?;
+        Files::of(log).create_backup(path, marks, snapshot).await?;
     } else {
         let bytes = log.image(marks, snapshot).await?;
         backup.file = Bytes::from_owner(Image { bytes, _turn: turn });

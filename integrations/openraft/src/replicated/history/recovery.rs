@@ -232,7 +232,7 @@ fn recover(
             (Mark::Floor, encode(&None::<Position>)?),
         ];
         let floor = log.mark::<Option<Position>>(Mark::Floor)?.flatten();
-        files.create(to, marks, stored(&meta, data)?).await?;
+        files.create_log(to, marks, stored(&meta, data)?).await?;
 
         let was_catching_up = floor > Some(last.into());
         Ok(Recovered {

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use chinwag_journal::{Head, Medium};
-use redb::StorageBackend;
+use chinwag_journal::{File, Head, Medium};
 
-use crate::storage::redb::{CACHE_LEN_DEFAULT, Pacing, RedbStorage, initialize};
+use super::{initialize, open_database};
+use crate::storage::redb::{CACHE_LEN_DEFAULT, Pacing, RedbStorage};
 
 pub(super) const PAGE_LEN: usize = 4_096;
 /// The most adjacent pages that one operation writes.
@@ -39,17 +39,17 @@ pub(super) struct State {
 
 impl LimitedDisk {
     /// Returns a disk with an empty store.
-    pub(super) fn new(head: Option<Head>) -> Self {
+    pub(super) fn new(head: Head) -> Self {
         let disk = Self::default();
         initialize(disk.clone(), head).expect("created");
         disk
     }
 
     pub(super) fn open(&self) -> RedbStorage {
-        let medium = Medium::threaded(self.clone());
+        let database = open_database(Medium::threaded(self.clone()), CACHE_LEN_DEFAULT);
         let disk = self.clone();
         let pacing = Pacing::new(move || disk.state().now);
-        RedbStorage::start(medium, CACHE_LEN_DEFAULT, PathBuf::new(), pacing).expect("it opens")
+        RedbStorage::start(database.expect("it opens"), PathBuf::new(), pacing).expect("it opens")
     }
 
     /// Returns a copy of the disk, as a kill at this moment would leave it.
@@ -67,7 +67,7 @@ impl LimitedDisk {
     }
 }
 
-impl StorageBackend for LimitedDisk {
+impl File for LimitedDisk {
     fn len(&self) -> io::Result<u64> {
         Ok(self.state().len)
     }

@@ -1,5 +1,5 @@
-//! Files with a journal and without, on full and throttled disks. `TEST_FULL_SIZE=1` runs these
-//! tests with the sizes of `benches/RESULTS.md`, and `--nocapture` shows their figures.
+//! Files on full and throttled disks. `TEST_FULL_SIZE=1` runs these tests with the sizes of
+//! `benches/RESULTS.md`, and `--nocapture` shows their figures.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -23,12 +23,8 @@ fn reduction() -> u32 {
     if std::env::var_os("TEST_FULL_SIZE").is_some() { 1 } else { 8 }
 }
 
-fn head() -> Option<Head> {
-    Some(Head::random(HALF_LEN / reduction()))
-}
-
-fn formats() -> [(&'static str, LimitedDisk); 2] {
-    [("no journal", LimitedDisk::new(None)), ("journal", LimitedDisk::new(head()))]
+fn head() -> Head {
+    Head::random(HALF_LEN / reduction())
 }
 
 fn key(number: u64) -> Key {
@@ -86,17 +82,16 @@ fn free_a_tenth(disk: &LimitedDisk) {
 #[test]
 #[ignore = "slow"]
 fn a_full_disk_is_read_after_a_start_and_takes_deletes_once_a_tenth_is_free() {
-    for (_, disk) in formats() {
-        let count = fill(&disk);
-        for term in 1..3 {
-            assert_holds(&start(&disk, term), 0..count, &value(1));
-        }
-        free_a_tenth(&disk);
-        let storage = start(&disk, 3);
-        write(&storage, 0..count, &tombstone()).expect("deleted");
-        write(&storage, count..count + count / 4, &value(1)).expect("there is room again");
-        assert_holds(&storage, 0..count, &tombstone());
+    let disk = LimitedDisk::new(head());
+    let count = fill(&disk);
+    for term in 1..3 {
+        assert_holds(&start(&disk, term), 0..count, &value(1));
     }
+    free_a_tenth(&disk);
+    let storage = start(&disk, 3);
+    write(&storage, 0..count, &tombstone()).expect("deleted");
+    write(&storage, count..count + count / 4, &value(1)).expect("there is room again");
+    assert_holds(&storage, 0..count, &tombstone());
 }
 
 #[test]
@@ -136,24 +131,21 @@ fn full_storage(disk: &LimitedDisk) -> (RedbStorage, u64) {
 #[test]
 #[ignore = "slow"]
 fn a_full_storage_recovers_only_once_it_has_room() {
-    for (format, disk) in formats() {
-        let (storage, count) = full_storage(&disk);
-        disk.state().largest_sync = 0;
-        for _ in 0..1_000 {
-            assert!(probe(&storage).expect_err("it is full").is_recoverable(), "{format}");
-        }
-        if format == "journal" {
-            assert_eq!(disk.state().largest_sync, 0, "it is neither reopened nor written");
-            free_a_tenth(&disk);
-            assert!(probe(&storage).expect_err("that is too little").is_recoverable());
-            assert_holds(&storage, 0..count, &value(1));
-        }
-        let used = disk.used();
-        disk.state().capacity = Some(used + (20 << 20));
-        probe(&storage).expect("it recovers");
-        write(&storage, count..count + 9, &value(1)).expect("there is room again");
-        assert_holds(&disk.after_kill().open(), 0..count + 9, &value(1));
+    let disk = LimitedDisk::new(head());
+    let (storage, count) = full_storage(&disk);
+    disk.state().largest_sync = 0;
+    for _ in 0..1_000 {
+        assert!(probe(&storage).expect_err("it is full").is_recoverable());
     }
+    assert_eq!(disk.state().largest_sync, 0, "it is neither reopened nor written");
+    free_a_tenth(&disk);
+    assert!(probe(&storage).expect_err("that is too little").is_recoverable());
+    assert_holds(&storage, 0..count, &value(1));
+    let used = disk.used();
+    disk.state().capacity = Some(used + (20 << 20));
+    probe(&storage).expect("it recovers");
+    write(&storage, count..count + 9, &value(1)).expect("there is room again");
+    assert_holds(&disk.after_kill().open(), 0..count + 9, &value(1));
 }
 
 #[test]
@@ -184,28 +176,27 @@ fn a_full_storage_adopts_neither_another_file_nor_an_older_copy() {
 #[ignore = "slow"]
 fn a_file_grows_little_by_overwrites_and_shrinks_after_a_purge() {
     let count = 300_000 / u64::from(reduction());
-    for (format, disk) in formats() {
-        let storage = start(&disk, 0);
-        write(&storage, 0..count, &value(1)).expect("written");
-        let filled = disk.used();
-        // The factor is a prime, so this scatters the keys without repeating one.
-        let scattered = (0..count).map(|number| number * 104_729 % count);
-        let third = (0..count / 3).zip(scattered).map(|(_, number)| number);
-        write(&storage, third, &value(2)).expect("written");
-        let overwritten = disk.used();
-        write(&storage, 0..count, &tombstone()).expect("deleted");
-        let entries = Vec::from_iter((0..count).map(|number| (key(number), tombstone().version)));
-        for batch in entries.chunks(1_024) {
-            block_on(storage.purge("k", batch)).expect("purged");
-        }
-        drop(storage);
-        let _storage = start(&disk, 1);
-        let purged = disk.used();
-        println!("{format}: {filled} bytes, {overwritten} overwritten, {purged} purged");
-        // The parts of a checkpoint are not reduced, so they weigh more in a small file.
-        assert!(overwritten < filled + (filled / 2).max(5 << 20), "{format}: it grows");
-        assert!(purged < filled / 2, "{format}: it does not shrink");
+    let disk = LimitedDisk::new(head());
+    let storage = start(&disk, 0);
+    write(&storage, 0..count, &value(1)).expect("written");
+    let filled = disk.used();
+    // The factor is a prime, so this scatters the keys without repeating one.
+    let scattered = (0..count).map(|number| number * 104_729 % count);
+    let third = (0..count / 3).zip(scattered).map(|(_, number)| number);
+    write(&storage, third, &value(2)).expect("written");
+    let overwritten = disk.used();
+    write(&storage, 0..count, &tombstone()).expect("deleted");
+    let entries = Vec::from_iter((0..count).map(|number| (key(number), tombstone().version)));
+    for batch in entries.chunks(1_024) {
+        block_on(storage.purge("k", batch)).expect("purged");
     }
+    drop(storage);
+    let _storage = start(&disk, 1);
+    let purged = disk.used();
+    println!("{filled} bytes, {overwritten} overwritten, {purged} purged");
+    // The parts of a checkpoint are not reduced, so they weigh more in a small file.
+    assert!(overwritten < filled + (filled / 2).max(5 << 20), "it grows");
+    assert!(purged < filled / 2, "it does not shrink");
 }
 
 /// Only the run at full size takes real time. The assertion counts pages.
@@ -213,26 +204,25 @@ fn a_file_grows_little_by_overwrites_and_shrinks_after_a_purge() {
 #[ignore = "slow"]
 fn no_sync_is_long_on_a_throttled_disk_even_after_a_kill() {
     let count = 1_000_000 / u64::from(reduction());
-    for (format, mut disk) in formats() {
-        write(&disk.open(), 0..count, &value(1)).expect("written");
-        if reduction() == 1 {
-            disk.state().operation_time = Duration::from_secs(1) / 3_000;
-        }
-        // With a journal, each run ends in its third checkpoint.
-        let puts = if format == "journal" { 90_000 } else { 5_000 } / reduction() as usize;
-        for (stamp, run) in [(2, "first run"), (3, "after a kill")] {
-            let (storage, opening) = block_on(timed(async { disk.open() }));
-            disk.state().largest_sync = 0;
-            let (slowest, time) = block_on(timed(put_at_random(&storage, count, puts, stamp)));
-            disk = disk.after_kill();
-            let rate = puts as f64 / time.as_secs_f64();
-            let pages = disk.state().largest_sync;
-            println!(
-                "{format}, {run}: opens in {opening:.1?}, {rate:.0} puts a second, the slowest \
+    let mut disk = LimitedDisk::new(head());
+    write(&disk.open(), 0..count, &value(1)).expect("written");
+    if reduction() == 1 {
+        disk.state().operation_time = Duration::from_secs(1) / 3_000;
+    }
+    // Each run ends in its third checkpoint.
+    let puts = 90_000 / reduction() as usize;
+    for (stamp, run) in [(2, "first run"), (3, "after a kill")] {
+        let (storage, opening) = block_on(timed(async { disk.open() }));
+        disk.state().largest_sync = 0;
+        let (slowest, time) = block_on(timed(put_at_random(&storage, count, puts, stamp)));
+        disk = disk.after_kill();
+        let rate = puts as f64 / time.as_secs_f64();
+        let pages = disk.state().largest_sync;
+        println!(
+            "{run}: opens in {opening:.1?}, {rate:.0} puts a second, the slowest \
                  takes {slowest:.0?}, the largest sync has {pages} pages"
-            );
-            assert!(pages < 1_500, "{format}, {run}: a sync has {pages} pages");
-        }
+        );
+        assert!(pages < 1_500, "{run}: a sync has {pages} pages");
     }
 }
 
@@ -276,28 +266,27 @@ fn probe_for(disk: &LimitedDisk, storage: &RedbStorage, time: Duration) -> Optio
 #[test]
 #[ignore = "slow"]
 fn a_disk_that_is_full_only_at_a_sync_is_read_for_a_fifth_of_the_time() {
-    for (format, disk) in formats() {
-        let storage = disk.open();
-        write(&storage, 0..2_000, &value(1)).expect("there is room");
-        drop(storage);
+    let disk = LimitedDisk::new(head());
+    let storage = disk.open();
+    write(&storage, 0..2_000, &value(1)).expect("there is room");
+    drop(storage);
 
-        // Count the reads of an opening, and let them take a second together.
-        disk.state().read_time = Duration::from_millis(1);
-        let storage = disk.open();
-        let reads = u32::try_from(disk.state().now.as_millis()).expect("few");
-        let opening = Duration::from_secs(1);
-        disk.state().read_time = opening / reads;
+    // Count the reads of an opening, and let them take a second together.
+    disk.state().read_time = Duration::from_millis(1);
+    let storage = disk.open();
+    let reads = u32::try_from(disk.state().now.as_millis()).expect("few");
+    let opening = Duration::from_secs(1);
+    disk.state().read_time = opening / reads;
 
-        disk.state().is_full_at_sync = true;
-        write(&storage, 0..1, &value(2)).expect_err("the disk is full");
-        let time = Duration::from_secs(120);
-        let busy = probe_for(&disk, &storage, time).expect("the disk is full");
-        // The pause after the last reopening may lie beyond `time`. Reopening reads a little more.
-        assert!(busy <= time / 5 + 2 * opening, "{format}: {busy:?}");
+    disk.state().is_full_at_sync = true;
+    write(&storage, 0..1, &value(2)).expect_err("the disk is full");
+    let time = Duration::from_secs(120);
+    let busy = probe_for(&disk, &storage, time).expect("the disk is full");
+    // The pause after the last reopening may lie beyond `time`. Reopening reads a little more.
+    assert!(busy <= time / 5 + 2 * opening, "{busy:?}");
 
-        disk.state().is_full_at_sync = false;
-        assert_eq!(probe_for(&disk, &storage, Duration::from_secs(30)), None, "{format}");
-        write(&storage, 0..1, &value(3)).expect("it has recovered");
-        assert_eq!(block_on(storage.scan("k", None, 5_000)).expect("read").len(), 2_000);
-    }
+    disk.state().is_full_at_sync = false;
+    assert_eq!(probe_for(&disk, &storage, Duration::from_secs(30)), None);
+    write(&storage, 0..1, &value(3)).expect("it has recovered");
+    assert_eq!(block_on(storage.scan("k", None, 5_000)).expect("read").len(), 2_000);
 }
