@@ -56,7 +56,17 @@ fn script(large: &[&[u8]]) -> (Vec<u8>, impl Fn() -> End + use<>) {
 }
 
 fn emitted(b: &mut Connection) -> (Vec<String>, Vec<u8>) {
-    (events(b).iter().map(|event| format!("{event:?}")).collect(), drain(b, start()))
+    (events(b).iter().map(describe).collect(), drain(b, start()))
+}
+
+/// Returns `event` as text, with the values of its headers, which `Debug` hides.
+fn describe(event: &Event) -> String {
+    match event {
+        Event::Request { headers, .. } | Event::Response { headers, .. } => {
+            format!("{event:?} {:?}", headers.as_bytes())
+        }
+        _ => format!("{event:?}"),
+    }
 }
 
 #[test]
