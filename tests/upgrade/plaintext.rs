@@ -18,7 +18,10 @@ pub(super) fn roll(folder: &Path, released: &Build, tree: &Build) -> Outcome {
     cluster.command(&IDS, "load")?;
     cluster.check()?;
 
-    for next in [tree, released] {
+    // The way back keeps the secret. Peers would encrypt for a node that has lost it, until they
+    // hear of its new run.
+    let back = Build { role: tree.role, ..*released };
+    for next in [tree, &back] {
         for id in IDS {
             cluster.replace(id, next)?;
         }
