@@ -62,7 +62,11 @@ pub(crate) fn expand(root: Path, item: TokenStream) -> Result<TokenStream> {
         return Err(Error::new_spanned(unknown, "there is no such variant"));
     }
     let Steps { root, mut generics, calls } = steps;
-    let refusals = (!checks_widths).then(|| narrow::refusals(&root, &generics, &data));
+    let mut refusals = TokenStream::new();
+    if !checks_widths {
+        refusals.extend(narrow::refusals(&root, &generics, &data));
+        refusals.extend(narrow::derived_generic(&root, &ident, &generics, &data));
+    }
     generics.make_where_clause().predicates.push(parse_quote!(Self: 'static));
     let (parameters, arguments, bounds) = generics.split_for_impl();
     let tag = tag.iter();

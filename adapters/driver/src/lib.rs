@@ -175,7 +175,7 @@ pub mod __private {
     pub use crate::message::field::{Checked, is_field, is_field_with, tags};
     pub use crate::message::member_fault::blame_part;
     pub use crate::message::reply_errors::{ErrorTest, ErrorsOf, Opaque};
-    pub use crate::message::width::derived::{FieldOf, Unsearched};
+    pub use crate::message::width::derived::{DerivedGeneric, FieldOf, Unsearched};
     pub use crate::message::width::plan::Of;
     pub use crate::message::width::{Check, TooWide, Widths, check_field, check_named};
     pub use crate::node::simulated;

@@ -3,7 +3,7 @@
 use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
 use syn::spanned::Spanned;
-use syn::{Data, Field, GenericArgument, Generics, Path, PathArguments, Type};
+use syn::{Data, Field, GenericArgument, Generics, Ident, Path, PathArguments, Type, parse_quote};
 
 use crate::arguments::mentions;
 use crate::types::{arguments, bare, is_generic, is_plain, name};
@@ -17,12 +17,49 @@ const WHY: &str = "a `usize` or an `isize` in this field would be cut to 32 bits
 /// Returns a constant for each field of the archived type `data`. It does not compile if the field
 /// holds such a number.
 pub(super) fn refusals(root: &Path, generics: &Generics, data: &Data) -> TokenStream {
-    let fields: Vec<&Field> = match data {
+    fields(data).into_iter().filter_map(|field| refusal(root, generics, &field.ty)).collect()
+}
+
+/// Returns `impl DerivedGeneric` for the archived type `ident`, if it has type parameters. Only the
+/// code that names their types can refuse such a number among them.
+pub(super) fn derived_generic(
+    root: &Path,
+    ident: &Ident,
+    generics: &Generics,
+    data: &Data,
+) -> TokenStream {
+    if generics.type_params().next().is_none() {
+        return TokenStream::new();
+    }
+
+    let mut bounded = generics.clone();
+    for parameter in generics.type_params() {
+        let name = &parameter.ident;
+        bounded.make_where_clause().predicates.push(parse_quote!(#name: #root::__private::Widths));
+    }
+    let (parameters, arguments, bounds) = bounded.split_for_impl();
+
+    let written = fields(data).into_iter().filter_map(|field| written(&field.ty));
+    let generic = written.filter(|(ty, _)| is_generic(ty, generics));
+    let cuts = generic.map(|(ty, wrapper)| may_be_cut(root, ty, wrapper));
+    quote! {
+        #[automatically_derived]
+        impl #parameters #root::__private::DerivedGeneric for #ident #arguments #bounds {
+            const MAY_BE_CUT: bool = {
+                #[allow(unused_imports)]
+                use #root::__private::Unsearched as _;
+                false #(|| #cuts)*
+            };
+        }
+    }
+}
+
+fn fields(data: &Data) -> Vec<&Field> {
+    match data {
         Data::Struct(data) => data.fields.iter().collect(),
         Data::Enum(data) => data.variants.iter().flat_map(|variant| &variant.fields).collect(),
         Data::Union(_) => Vec::new(),
-    };
-    fields.into_iter().filter_map(|field| refusal(root, generics, &field.ty)).collect()
+    }
 }
 
 fn refusal(root: &Path, generics: &Generics, archived: &Type) -> Option<TokenStream> {
@@ -42,17 +79,24 @@ fn refusal(root: &Path, generics: &Generics, archived: &Type) -> Option<TokenStr
         return None;
     }
 
-    let wrapper = wrapper.map_or_else(|| quote!(#root::with::Identity), |it| quote!(#it));
+    let cuts = searched.into_iter().map(|ty| may_be_cut(root, ty, wrapper));
     let refuse = quote_spanned!(ty.span()=> ::core::panic!(#WHY));
     Some(quote! {
         const _: () = {
             #[allow(unused_imports)]
             use #root::__private::Unsearched as _;
-            if #(#root::__private::FieldOf::<#searched, #wrapper>::MAY_BE_CUT)||* {
+            if #(#cuts)||* {
                 #refuse
             }
         };
     })
+}
+
+/// Returns the expression that says whether a field can hold such a number. It needs `Unsearched`
+/// in scope.
+fn may_be_cut(root: &Path, ty: &Type, wrapper: Option<&Type>) -> TokenStream {
+    let wrapper = wrapper.map_or_else(|| quote!(#root::with::Identity), |it| quote!(#it));
+    quote!(#root::__private::FieldOf::<#ty, #wrapper>::MAY_BE_CUT)
 }
 
 /// Returns the type and the wrapper that the user wrote. rkyv turns them into

@@ -18,8 +18,8 @@
 //! truncated without an error in these places:
 //!
 //! - in a type that derives rkyv's traits itself, or an alias or generic message that contains one.
-//!   With `#[derive(Layout)]`, such a type does not compile, unless the number is a type argument
-//!   of it;
+//!   With `#[derive(Layout)]`, the compiler refuses the number, unless an alias or a type parameter
+//!   puts it beside or inside a further such type;
 //! - behind a `Weak` or your own wrapper, or in another crate's container that is no list or hash
 //!   map;
 //! - in a hand-written method's body or a named message's type parameter, unless that type is the

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::AtomicUsize;
 
+use chinwag_tokio::__private::DerivedGeneric;
 use chinwag_tokio::messages::Body;
 use chinwag_tokio::rkyv::rancor::{Failure, Fallible};
 use chinwag_tokio::rkyv::with::{AsBox, AtomicLoad, Lock, Niche, Relaxed};
@@ -159,6 +160,31 @@ fn a_type_with_a_derived_layout_compiles_if_no_number_can_be_cut() {
     let sent = Derived { text: Some(WIDE), ..Derived::default() }.encode().expect("sent");
     assert_eq!(Derived::receive(sent).and_then(View::into_owned).expect("valid").text, Some(WIDE));
     assert!(refusal(&DerivedAround(vec![Point(WIDE, 0)])).starts_with("in `Point.0`, "));
+}
+
+#[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
+#[rkyv(crate = rkyv, derive(Layout))]
+struct Page<T, Mark = ()> {
+    items: Vec<T>,
+    mark: PhantomData<Mark>,
+}
+
+#[message]
+struct Pages(Page<Point>, Page<u64, usize>);
+
+/// A doc test of `DerivedGeneric` shows that a message with such a number does not compile.
+#[test]
+fn a_generic_type_with_a_derived_layout_is_refused_only_if_an_argument_would_be_cut() {
+    fn may_be_cut<T: rkyv::Archive<Archived: DerivedGeneric>>() -> bool {
+        T::Archived::MAY_BE_CUT
+    }
+    fn page<T, Mark>(item: T) -> Page<T, Mark> {
+        Page { items: vec![item], mark: PhantomData }
+    }
+
+    assert!(may_be_cut::<Page<usize>>());
+    assert!(may_be_cut::<Page<(String, Option<isize>)>>());
+    assert!(refusal(&Pages(page(Point(WIDE, 0)), page(0))).starts_with("in `Point.0`, "));
 }
 
 #[message(name = "relay", reply = String, incoming = (u8, usize), outgoing = Vec<Vec<usize>>)]

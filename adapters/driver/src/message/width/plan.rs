@@ -10,6 +10,7 @@
 //! | [`AsKnown`] | has [`Widths`], also behind an alias | searches all of it |
 //! | [`AsContainer`] | is a container of unknown or generic types | applies the argument's plan |
 //! | [`AsCollection`] | is a list or a map of another crate | iterates over it |
+//! | [`AsDerived`] | is generic, and derives `Layout` | does not compile if a number would be cut |
 //! | [`AsUnknown`] | is any other, such as a type parameter | checks it if it is, say, a `usize` |
 //!
 //! All of these types are empty, and the closures only carry types: nothing calls them.
@@ -24,6 +25,7 @@ use rkyv::niche::niching::DefaultNiche;
 use rkyv::{Archive, with};
 
 use super::builtin::Holds;
+use super::derived::{DerivedGeneric, refuse_cut};
 use super::{Check, TooWide, Widths, check_exact, is_exact};
 
 /// A strategy to search a `T` for too wide `usize` and `isize` values. rkyv's wrappers are plans
@@ -49,7 +51,7 @@ impl<T: ?Sized> Of<T> {
     /// Returns the first probe for type argument number `AT` of `T`.
     #[inline]
     pub fn at<const AT: usize>(&self) -> AsKnown<T, AT> {
-        AsKnown(AsContainer(AsCollection(AsUnknown(PhantomData))))
+        AsKnown(AsContainer(AsCollection(AsDerived(AsUnknown(PhantomData)))))
     }
 
     /// Returns the first probe for a field with `#[rkyv(with = W)]`.
@@ -88,7 +90,9 @@ pub struct AsKnown<T: ?Sized, const AT: usize>(AsContainer<T, AT>);
 /// The second probe. It applies if `T` is a known container (`Holds`) of other types.
 pub struct AsContainer<T: ?Sized, const AT: usize>(AsCollection<T, AT>);
 /// The third probe. It applies if `T` is an iterable collection from another crate.
-pub struct AsCollection<T: ?Sized, const AT: usize>(AsUnknown<T, AT>);
+pub struct AsCollection<T: ?Sized, const AT: usize>(AsDerived<T, AT>);
+/// The fourth probe. It applies if `T` is generic, and derives `Layout` without `#[message]`.
+pub struct AsDerived<T: ?Sized, const AT: usize>(AsUnknown<T, AT>);
 /// The last probe. It applies to every type, but checks only a `usize` or `isize`, or an `Option`
 /// or a `Vec` of one.
 pub struct AsUnknown<T: ?Sized, const AT: usize>(PhantomData<T>);
@@ -122,7 +126,8 @@ macro_rules! probe {
 
 probe!(AsKnown [T: Widths] |()| Whole<AT>, else AsContainer);
 probe!(AsContainer [T: Holds<AT>] |<T as Holds<AT>>::Item| Each<AT, P>, else AsCollection);
-probe!(AsCollection [Iterated<AT>: Plan<T>] |()| Iterated<AT>, else AsUnknown);
+probe!(AsCollection [Iterated<AT>: Plan<T>] |()| Iterated<AT>, else AsDerived);
+probe!(AsDerived [Refusing: Plan<T>] |()| Refusing, else AsUnknown);
 probe!(AsUnknown [] |()| Exact<AT>);
 
 /// The first probe of a field with a wrapper. It applies if the wrapper `W` is a `Plan`.
@@ -165,6 +170,8 @@ pub struct Exact<const AT: usize>;
 pub struct Iterated<const AT: usize>;
 /// The plan that applies `P` to each contained value of type argument number `AT`.
 pub struct Each<const AT: usize, P>(PhantomData<P>);
+/// The plan for a value that no code can search. It compiles only if there is nothing to find.
+pub struct Refusing;
 
 /// Implements `Plan`. The syntax is `[generics] plan, type [bounds]: has_known, |value| check;`.
 /// After `has_known`, `or` adds the part of `has_any` that is no constant.
@@ -201,6 +208,8 @@ plans! {
     [T: ?Sized, P, Q] (P, Q), T [P: Plan<T>, Q: Plan<T>]:
         P::HAS_KNOWN || Q::HAS_KNOWN, or P::has_any() || Q::has_any(),
         |value| P::check(value).and_then(|()| Q::check(value));
+    [T] Refusing, T [T: Archive<Archived: DerivedGeneric>]:
+        { refuse_cut::<T::Archived>(); false }, |_value| Ok(());
 
     // Skip a poisoned lock: rkyv reports it when it serializes the value.
     [T] with::Lock, Mutex<T> [T: Widths]:
