@@ -34,6 +34,8 @@ pub trait Disk {
         permissions: Permissions<'_>,
     ) -> io::Result<Box<dyn DiskFile>>;
 
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
+
     fn hard_link(&self, original: &Path, link: &Path) -> io::Result<()>;
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;

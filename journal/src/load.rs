@@ -1,6 +1,5 @@
 //! Journals in memory: an empty one, or the copy of a file that must not be changed.
 
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -32,11 +31,8 @@ impl<C: Changes> Journal<C> {
     /// As [`Journal::open`].
     pub fn load(disk: &dyn Disk, path: &Path, layout: Layout) -> Result<Self, Error> {
         let lock = wait_while_in_use(disk, || Lock::take(disk.open(path, Access::Read)?, path))?;
-        let len = usize::try_from(lock.file.len()?).map_err(io::Error::other)?;
-        let mut bytes = Vec::new();
-        bytes.try_reserve_exact(len).map_err(io::Error::from)?;
-        bytes.resize(len, 0);
-        lock.file.read(0, &mut bytes)?;
+        // The file may be a pipe, which has no length and no offsets.
+        let bytes = disk.read(path)?;
         drop(lock);
 
         Self::open_newest(Memory::new(bytes), layout).map_err(|error| match error {

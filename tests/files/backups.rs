@@ -56,6 +56,26 @@ async fn a_recovery_only_reads_its_source_and_writes_a_log_with_a_journal() {
     }
 }
 
+/// As in `zcat backup.gz | program recover /dev/stdin`.
+#[tokio::test]
+#[cfg(target_os = "linux")]
+async fn a_backup_is_recovered_from_a_pipe() {
+    use std::os::fd::AsRawFd as _;
+    use std::process::{Command, Stdio};
+
+    use chinwag_tests::child::KillOnDrop;
+
+    let mut command = Command::new("cat");
+    let writer = KillOnDrop::spawn(command.arg(golden::path(BACKUP)).stdout(Stdio::piped()));
+    let pipe = writer.0.stdout.as_ref().expect("it is piped");
+    let from = format!("/dev/fd/{}", pipe.as_raw_fd());
+
+    let folder = tempfile::tempdir().expect("a folder");
+    let to = folder.path().join("new");
+    let end = Replicated::recover(from, to, 1, History::default()).await.expect("recovered");
+    assert_eq!(end.index, 21);
+}
+
 #[test]
 fn a_backup_that_is_opened_as_a_log_is_only_read() {
     let backup = golden::read(BACKUP);

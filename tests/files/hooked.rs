@@ -66,6 +66,10 @@ impl Disk for HookedDisk {
         Ok(self.hooked(self.disk.create_new(path, mode)?))
     }
 
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        self.disk.read(path)
+    }
+
     fn hard_link(&self, original: &Path, link: &Path) -> io::Result<()> {
         (self.hook)(Step::Link)?;
         self.disk.hard_link(original, link)

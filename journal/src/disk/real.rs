@@ -66,6 +66,10 @@ impl Disk for RealDisk {
         Ok(Box::new(RealFile::new(file, Access::Write)?))
     }
 
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        fs::read(path)
+    }
+
     fn hard_link(&self, original: &Path, link: &Path) -> io::Result<()> {
         fs::hard_link(original, link)
     }

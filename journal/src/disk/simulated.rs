@@ -32,6 +32,10 @@ impl Disk for sim::Disk {
         Ok(Box::new(self.open_or_create(path)?))
     }
 
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        sim::Disk::read(self, path)
+    }
+
     fn hard_link(&self, original: &Path, link: &Path) -> io::Result<()> {
         sim::Disk::hard_link(self, original, link)
     }
