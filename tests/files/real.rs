@@ -144,6 +144,28 @@ fn a_file_that_another_process_holds_is_refused_after_a_second() {
     }
 }
 
+/// redb alone asks for the lock, as a process of an older release does.
+#[test]
+fn an_older_release_cannot_take_a_file_that_was_just_migrated() {
+    let (_folder, path) = folder_with(&golden::read(STORE));
+    let _storage = block_on(RedbStorage::open(&path)).expect("it opens");
+    let refused = redb::Database::open(&path).expect_err("it is held");
+    assert!(matches!(refused, redb::DatabaseError::DatabaseAlreadyOpen), "{refused}");
+}
+
+/// A snapshot of a folder is often made of hard links.
+#[test]
+fn another_hard_link_keeps_the_plain_file() {
+    let plain = golden::read(STORE);
+    let (folder, path) = folder_with(&plain);
+    let link = folder.path().join("link");
+    fs::hard_link(&path, &link).expect("linked");
+
+    open(STORE, &path).expect("it opens");
+    assert!(has_journal(&fs::read(path).expect("read")));
+    assert!(fs::read(link).expect("read") == plain);
+}
+
 /// Each process saves a mark of its own. A mark in a replaced file would be lost.
 #[test]
 #[ignore = "slow"]
