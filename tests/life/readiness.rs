@@ -64,9 +64,9 @@ fn a_condition_decides_the_readiness_and_only_its_failure_the_health() {
 }
 
 #[test]
-fn the_first_of_three_nodes_is_healthy_and_waits_for_a_majority() {
+fn the_first_of_three_nodes_is_healthy_and_waits_for_the_others() {
     check(0..1, |world| async move {
-        world.spare_hosts(1);
+        world.spare_hosts(2);
         let boot = |node: Node| async move { Parts::add_to(&node).await };
         let (nodes, parts) = world.cluster_of(1, boot).await;
         nodes[0].seeds().iter().for_each(|seed| _ = nodes[0].remove_seed(seed));
@@ -75,7 +75,11 @@ fn the_first_of_three_nodes_is_healthy_and_waits_for_a_majority() {
         assert_eq!((nodes[0].health(), unmet(&nodes[0])), (Health::Ready, waiting.to_vec()));
 
         world.start(1).await;
-        nodes[0].ready(secs(20)).await.expect("two of three are a majority");
+        world.run_for(secs(20)).await;
+        assert_eq!(unmet(&nodes[0]), waiting[1..], "only a new store needs more than a majority");
+
+        world.start(2).await;
+        nodes[0].ready(secs(20)).await.expect("all three run");
         let Parts { documents, counters, .. } = parts.get(0).expect("it runs");
         documents.put("key", "value", Consistency::Quorum).await.expect("the store works");
         let lease = nodes[0].runtime().timeout(secs(1), counters.slots.next()).await;

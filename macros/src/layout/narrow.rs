@@ -95,7 +95,7 @@ fn refusal(root: &Path, generics: &Generics, archived: &Type) -> Option<TokenStr
 /// Returns the expression that says whether a field can hold such a number. It needs `Unsearched`
 /// in scope.
 fn may_be_cut(root: &Path, ty: &Type, wrapper: Option<&Type>) -> TokenStream {
-    let wrapper = wrapper.map_or_else(|| quote!(#root::with::Identity), |it| quote!(#it));
+    let wrapper = wrapper.map_or_else(|| quote!(#root::with::Identity), |named| quote!(#named));
     quote!(#root::__private::FieldOf::<#ty, #wrapper>::MAY_BE_CUT)
 }
 

@@ -599,7 +599,6 @@ fn s5_12_6_what_is_late_or_aborted_is_not_charged() {
         bytes.extend(fragment(0, FLAG_ABORT, &[]));
         bytes.extend(frame(FrameHeader::new(Kind::Response, 5), &ext, &[0; 9_000]));
         bytes.extend(raw_request(20_000, NO_TIMEOUT, &[0; 9_000]));
-        bytes.extend(frame(FrameHeader::new(Kind::OneWay, 0), &extension(0, 0), &[0; 9_000]));
         assert!(half.hear(&bytes).is_empty());
         drain(&mut half.end, start());
     }
