@@ -103,8 +103,10 @@ async fn each_outage_is_named_and_fires_its_alerts() {
     the_page_shows_the_outage(&queues).await;
     let mut backup = queues.tool(&["raft", "backup", "queue.jobs", "rescued"]);
     backup.current_dir(&queues.folder);
-    let (out, err) = texts(&ended(backup).await);
-    assert!(out.contains("up to entry") && err.contains("may lack the latest"), "{out}{err}");
+    let refused = ended(backup).await;
+    assert_eq!(refused.status.code(), Some(1));
+    assert!(texts(&refused).1.contains("majority"), "{refused:?}");
+    assert!(!queues.folder.path().join("rescued").exists());
 
     queues.start(2);
     queues.start(3);

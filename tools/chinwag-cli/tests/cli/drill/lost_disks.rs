@@ -38,13 +38,24 @@ async fn with_join_two_lost_disks_stop_the_queue_until_it_is_recovered() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn without_join_status_fails_for_the_second_group_and_a_backup_restores_the_jobs() {
+async fn without_join_only_three_lost_disks_found_a_second_group_and_a_backup_restores_the_jobs() {
     let Some(mut queues) = start_with_a_job().await else { return };
     run_tool(&queues, &["raft", "backup", "queue.jobs", "backup"]).await;
     kill_all_and_lose(&mut queues, &[2, 3]).await;
     queues.start(2);
     queues.start(3);
-    parts_are(&queues, ["degraded"; 3]).await;
+    parts_are(&queues, ["degraded 2/3", "down", "down"]).await;
+
+    // Node 1 starts without its disk too, and then gets it back.
+    let disk = queues.folder.path().join("1");
+    let unmounted = queues.folder.path().join("unmounted");
+    fs::rename(&disk, &unmounted).expect("renamed");
+    queues.start(1);
+    parts_are(&queues, ["ok 3/3"; 3]).await;
+    queues.stop(1, Signal::KILL).await;
+    fs::remove_dir_all(&disk).expect("removed");
+    fs::rename(&unmounted, &disk).expect("renamed");
+
     queues.start(1);
     status_says(&queues, "another group").await;
     let output = ended(queues.tool(&["status"])).await;
