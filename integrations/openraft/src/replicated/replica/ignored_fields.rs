@@ -1,5 +1,5 @@
 //! Refuses commands, queries and entries with a field that this program ignores, unless their
-//! sender has found the field [harmless](crate::harmless).
+//! sender has found the field [harmless].
 
 use std::sync::Mutex;
 use std::time::Duration;
