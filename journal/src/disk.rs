@@ -95,7 +95,7 @@ pub enum Access {
 /// The owner and the mode of a new file, on Unix.
 #[derive(Clone, Copy, Debug)]
 pub enum Permissions<'a> {
-    /// Those of any new file of this process.
+    /// The permissions of any new file of this process.
     Usual,
     /// The group and the mode of this other file, less the umask. The owner may always read and
     /// write, and is the only one who may if the other file is gone or its group cannot be set.

@@ -506,7 +506,7 @@ impl Target {
         Ok(LocalHandler { future, meter, is_long, awaited })
     }
 
-    /// Returns how a leave waits for a call to this node that begins now (docs/protocol.md §5.9.5).
+    /// Returns how a leave waits for a new call to this node (docs/protocol.md §5.9.5).
     #[inline]
     fn awaited(&self, method: &About, shape: Shape, deadline: Option<Instant>) -> Awaited {
         if self.shared.node.life.leave.has_reached(Phase::Announced) {

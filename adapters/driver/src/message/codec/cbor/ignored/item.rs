@@ -30,7 +30,7 @@ pub(super) enum Kind {
 /// The lists whose order changes a digest.
 #[derive(Clone, Copy)]
 pub(super) enum Order<'a> {
-    /// Those inside the fields with these names.
+    /// The lists inside the fields with these names.
     InFields(&'a [&'a [u8]]),
     Everywhere,
 }
