@@ -48,6 +48,9 @@ use crate::life::state::NodeState;
 /// about this many.
 const BATCH_KEPT_MAX: usize = 4_096;
 
+/// The capacity to which each timer reduces those buffers, so that a quiet link holds little.
+const BATCH_KEPT_MIN: usize = 64;
+
 /// The time without a poll after which the task reads all input before it writes
 /// (docs/protocol.md §5.8.4).
 const STALE_AFTER: Duration = Duration::from_secs(1);
@@ -528,8 +531,16 @@ impl LinkTask {
         }
 
         // Take the events before the next read, because requests are refused while many are queued.
+        // That swaps this task's buffer with the state machine's, and both are to shrink.
+        self.shrink_buffers();
         self.handle(now, 0);
+        self.shrink_buffers();
         true
+    }
+
+    fn shrink_buffers(&mut self) {
+        self.events.shrink_to(BATCH_KEPT_MIN);
+        self.wakers.shrink_to(BATCH_KEPT_MIN);
     }
 
     /// Runs the state machine's timers and the idle timeout. Returns whether the link begins to
