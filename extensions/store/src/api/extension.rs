@@ -207,7 +207,8 @@ impl StoreExtension {
         let shared = Arc::new(Shared::new(replica.clone(), Arc::new(spread), node.now().mono));
         let watch = node.watch();
 
-        let store = Store { shared: shared.clone(), groups: Arc::default() };
+        let store =
+            Store { shared: shared.clone(), groups: Arc::default(), rounds: Arc::default() };
         Self::offer(node, &store)?;
         replica.report_to(node);
         node.parts().add("store", &replica);

@@ -6,6 +6,7 @@
 //! The [glossary](crate::glossary) defines the terms.
 
 pub(crate) mod backup;
+mod catch_up;
 pub(crate) mod extension;
 mod failure;
 pub(crate) mod keyspace;

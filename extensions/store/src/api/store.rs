@@ -7,6 +7,7 @@ use std::sync::Arc;
 use chinwag::{Node, NodeId, Service};
 use futures_util::future::BoxFuture;
 
+use super::catch_up::Rounds;
 use super::keyspace::{Groups, Keyspace};
 use super::operator::Operator;
 use crate::model::limits::KEYSPACE_LEN_MAX;
@@ -25,6 +26,7 @@ use crate::sync::shared::Shared;
 pub struct Store {
     pub(crate) shared: Arc<Shared>,
     pub(super) groups: Arc<Groups>,
+    pub(super) rounds: Arc<Rounds>,
 }
 
 impl Store {

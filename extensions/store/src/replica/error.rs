@@ -254,6 +254,10 @@ pub enum ReadError {
     /// [`timeout`](crate::StoreExtension::timeout). A listing would lack keys.
     #[error("this replica has not copied the store yet: await `Store::ready`, and try again")]
     NotCopied,
+    /// The replica is not a ready voter, or has lost its vote during
+    /// [`Store::catch_up`](crate::Store::catch_up).
+    #[error("this replica is not a ready voter: wait until it is, or read from another one")]
+    NotReady,
 }
 
 /// Writes a [`SelectError`] with the advice that fits a store.

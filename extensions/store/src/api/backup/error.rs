@@ -13,10 +13,19 @@ pub enum ExportError {
     NotReady,
     /// No majority of the voters has answered, the storage has failed, or the store was closed.
     #[error("cannot read the store: {0}")]
-    Read(#[from] ReadError),
+    Read(#[source] ReadError),
     /// The output has failed.
     #[error("cannot write the backup: {0}")]
     Io(#[from] io::Error),
+}
+
+impl From<ReadError> for ExportError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::NotReady => Self::NotReady,
+            other => Self::Read(other),
+        }
+    }
 }
 
 /// Why [`Store::import`](crate::Store::import) failed. The documents before the failure stay
