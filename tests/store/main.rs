@@ -21,6 +21,7 @@ mod keeping;
 mod keyspaces;
 mod leaks;
 mod levels;
+mod listing;
 mod looking;
 mod lost_site;
 mod mutants;
