@@ -1,15 +1,19 @@
 //! Leases in whole clusters.
 
+mod batches;
 mod caller;
 mod counters;
 mod elections;
+mod guests;
 mod hand_over;
+mod hits;
 mod joins;
 mod leave;
 mod mistakes;
 mod oracle;
 mod outages;
 mod recipe;
+mod routing;
 #[expect(dead_code, reason = "the example's `main` needs real sockets")]
 #[path = "../../examples/scheduler.rs"]
 mod scheduler;

@@ -4,16 +4,17 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use chinwag::client::{CallOptions, Route, RouteViews};
-use chinwag::cluster::State;
 use chinwag::messages::{Message, Method, Payload, Received};
+use chinwag::protocol::time::Instant;
 use chinwag::server::Handler;
-use chinwag::{Client, Code, Service, Status, View};
+use chinwag::{Client, NodeId, Service, Status, View};
 
 use crate::error::NotHolder;
-use crate::shared::ended;
-use crate::slots::Slots;
+use crate::retries::{Retries, has_missed_holder, is_lost, timeout_default};
+use crate::route::{Router, Target};
 
-/// A client for the service `S` on whichever node holds one slot; see [`Slots::client`].
+/// A client for the service `S` on whichever node holds one slot, from
+/// [`Slots::client`](crate::Slots::client).
 ///
 /// A call is retried at the current holder while the handler returns [`NotHolder`], or the called
 /// node is gone or leaving. A call that may have run is retried only if its method is idempotent.
@@ -30,7 +31,7 @@ use crate::slots::Slots;
 /// This client has no one-way messages.
 #[derive(Debug)]
 pub struct SlotClient<S> {
-    slots: Slots,
+    router: Router,
     slot: u32,
     timeout: Duration,
     options: CallOptions,
@@ -38,10 +39,10 @@ pub struct SlotClient<S> {
 }
 
 impl<S: Service> SlotClient<S> {
-    pub(crate) fn new(slots: Slots, slot: u32) -> Self {
-        let timeout = (slots.set().shared.term.0 * 5 / 2).max(Duration::from_secs(10));
+    pub(crate) fn new(router: Router, slot: u32) -> Self {
+        let timeout = timeout_default(router.term());
         let options = CallOptions::new().without_timeout();
-        Self { slots, slot, timeout, options, service: PhantomData }
+        Self { router, slot, timeout, options, service: PhantomData }
     }
 
     /// Sets the time limit of a call, including all retries. The default is long enough for a dead
@@ -98,64 +99,48 @@ impl<S: Service> SlotClient<S> {
     where
         F: Future<Output = Result<Received<M::Reply>, Status>>,
     {
-        let set = self.slots.set();
-        let slot = self.slot;
-        let runtime = &set.shared.runtime;
-        let pause_max = set.shared.term.window() / 8;
-        let deadline = runtime.now().mono + self.timeout;
-
+        let mut retries = Retries::new(&self.router, self.timeout);
         let mut hint = None;
-        let mut pause = Duration::from_millis(1);
         let mut has_run = false;
-        let mut last = String::new();
-
-        // The voters name a holder whose host is lost until its grants have expired.
-        let is_alive =
-            |id: &_| set.shared.member(*id).is_some_and(|member| member.state == State::Alive);
 
         let failure = loop {
-            let own = set.held(slot).map(|_| runtime.id());
-            // Follow at most one redirect in a row, so that nodes with outdated member lists cannot
-            // redirect the call in a circle.
-            let hinted = hint.take().filter(is_alive);
-            let first = self.slots.holder(slot);
-
-            if let Some(peer) = own.or(hinted).or(first) {
-                let Ok(client) = set.shared.client::<S>(peer) else { break ended() };
-                let client = client.with_options(self.options.clone()).until(deadline);
+            if let Some(Target { peer, may_redirect }) = self.router.target(self.slot, hint.take())
+            {
+                let client = match self.router.client::<S>(peer) {
+                    Ok(client) => client.with_options(self.options.clone()).until(retries.deadline),
+                    Err(ended) => break ended,
+                };
                 let status = match attempt(client).await {
                     Ok(reply) => return Ok(reply),
                     Err(status) => status,
                 };
 
                 match status.app_error::<NotHolder>() {
-                    Some(not_holder) => {
-                        hint = if hinted.is_none() { not_holder.hint } else { None };
+                    Some(refusal) if may_redirect => {
+                        hint = self.hint(peer, refusal, retries.deadline).await;
                     }
+                    Some(_) => {}
                     None if is_repeated::<M>(&status) => has_run |= status.may_have_run(),
                     None => break status,
                 }
-                last = format!("; the last attempt was at node {peer}: {status}");
+                retries.note_failure(peer, status);
             }
 
-            // Stop if too little time is left for a reply. After a timeout, the caller could not
-            // know whether the call has run.
-            let reply_time = pause_max.min(self.timeout / 4);
-            if runtime.now().mono + pause + reply_time >= deadline {
-                let message = format!(
-                    "no holder of slot {slot} of {:?} was found: one needs a node that competes \
-                     with this count, and a majority of the voters (see `Leases::ready`){last}",
-                    set.name
-                );
-                break Status::never_ran(Code::Unavailable, message);
+            if !retries.pause().await {
+                break retries.no_holder(self.slot);
             }
-
-            runtime.sleep(pause).await;
-            pause = (pause * 2).min(pause_max);
         };
 
-        runtime.cooperate().await;
+        self.router.runtime().cooperate().await;
         Err(if has_run { failure.having_run() } else { failure })
+    }
+
+    /// Returns the likely holder according to `refuser`, whose handler has returned `refusal`.
+    async fn hint(&self, refuser: NodeId, refusal: NotHolder, deadline: Instant) -> Option<NodeId> {
+        if refusal.hint.is_some() {
+            return refusal.hint;
+        }
+        self.router.hints(refuser, [self.slot].into(), deadline).await.remove(&self.slot)
     }
 }
 
@@ -185,7 +170,5 @@ impl<S: Service> RouteViews for SlotClient<S> {
 
 /// Returns whether a call of `M` that has failed with `status` is tried again.
 fn is_repeated<M: Method>(status: &Status) -> bool {
-    let is_lost = matches!(status.code, Code::PeerGone | Code::ConnectionLost);
-    let is_absent = matches!(status.code, Code::Unavailable | Code::UnknownService);
-    if status.may_have_run() { is_lost && M::IDEMPOTENT } else { is_lost || is_absent }
+    has_missed_holder(status) || (M::IDEMPOTENT && is_lost(status))
 }

@@ -8,16 +8,17 @@ use std::time::Duration;
 
 use chinwag::__private::Grace;
 use chinwag::protocol::time::Instant;
-use chinwag::{ClusterExtension, Code, Node, NodeId, Status};
+use chinwag::{ClusterExtension, Code, Guest, Node, NodeId, Status};
 
 use crate::error::LeasesError;
+use crate::guest::GuestSlots;
 use crate::limits::{NAME_LEN_MAX, SLOTS_MAX, TERM_DEFAULT, TERM_RANGE};
 use crate::machine::{Term, VoterList};
 use crate::operator::Operator;
 use crate::readiness::{self, Monitor, Questions, Survey};
 use crate::service::Voting;
 use crate::set::{Placement, Set};
-use crate::shared::{Shared, ended, lock};
+use crate::shared::{Shared, ended, lock, settings_hash};
 use crate::slots::Slots;
 use crate::{leave, task};
 
@@ -58,6 +59,29 @@ impl LeasesExtension {
     pub fn term(self, term: Duration) -> Self {
         Self { term, ..self }
     }
+
+    /// Returns the slots of `name` for a `guest`, to call their holders. Give it the voters, the
+    /// term and the `count` that the nodes have. It goes on working through a change of the voters.
+    ///
+    /// # Errors
+    /// The settings, the name or the count are outside the [limits](crate::limits).
+    pub fn observe(self, guest: &Guest, name: &str, count: u32) -> Result<GuestSlots, LeasesError> {
+        let (voters, term) = self.checked()?;
+        check_slots(name, count)?;
+        Ok(GuestSlots::new(guest, name, count, term, settings_hash(&voters, term)))
+    }
+
+    fn checked(mut self) -> Result<(VoterList, Term), LeasesError> {
+        self.voters.sort_unstable();
+        let voters = VoterList(self.voters);
+        if !voters.is_valid() {
+            return Err(LeasesError::Voters(voters.0.into_iter().map(NodeId::get).collect()));
+        }
+        if !TERM_RANGE.contains(&self.term) {
+            return Err(LeasesError::Term(self.term));
+        }
+        Ok((voters, Term(self.term)))
+    }
 }
 
 impl ClusterExtension for LeasesExtension {
@@ -72,17 +96,9 @@ impl ClusterExtension for LeasesExtension {
 impl LeasesExtension {
     /// The body of `init`. In an `async fn`, each crate that awaits it would compile it again.
     #[inline(never)]
-    fn start(mut self, node: &Node) -> Result<Leases, LeasesError> {
-        self.voters.sort_unstable();
-        let voters = VoterList(self.voters);
-        if !voters.is_valid() {
-            return Err(LeasesError::Voters(voters.0.into_iter().map(NodeId::get).collect()));
-        }
-        if !TERM_RANGE.contains(&self.term) {
-            return Err(LeasesError::Term(self.term));
-        }
-
-        let shared = Arc::new(Shared::new(node, voters, Term(self.term))?);
+    fn start(self, node: &Node) -> Result<Leases, LeasesError> {
+        let (voters, term) = self.checked()?;
+        let shared = Arc::new(Shared::new(node, voters, term)?);
         let monitor = Monitor::new(node, shared.clone())?;
         node.add_service(Voting(shared.clone()))?;
         node.add_service(Operator(shared.clone()))?;
@@ -157,12 +173,7 @@ impl Leases {
         count: u32,
         placement: Option<Placement>,
     ) -> Result<Slots, LeasesError> {
-        if !(1..=NAME_LEN_MAX).contains(&name.len()) {
-            return Err(LeasesError::Name(name.len()));
-        }
-        if !(1..=SLOTS_MAX).contains(&count) {
-            return Err(LeasesError::Count(count));
-        }
+        check_slots(name, count)?;
 
         let node = self.shared.node.upgrade().ok_or(LeasesError::Leaving)?;
         let mut sets = lock(&self.shared.sets);
@@ -253,4 +264,15 @@ impl fmt::Debug for Leases {
         let Shared { voters, term, .. } = &*self.shared;
         f.debug_struct("Leases").field("voters", &voters.0).field("term", &term.0).finish()
     }
+}
+
+/// Fails if a lease's `name` or its `count` of slots is outside the limits.
+fn check_slots(name: &str, count: u32) -> Result<(), LeasesError> {
+    if !(1..=NAME_LEN_MAX).contains(&name.len()) {
+        return Err(LeasesError::Name(name.len()));
+    }
+    if !(1..=SLOTS_MAX).contains(&count) {
+        return Err(LeasesError::Count(count));
+    }
+    Ok(())
 }

@@ -12,10 +12,12 @@
 //! Nothing is stored or replicated: state survives a hand-over, but not the death of its holder.
 #![forbid(unsafe_code)]
 
+mod batch;
 mod client;
 mod conflict;
 mod error;
 mod extension;
+mod guest;
 mod hand_over;
 mod lease;
 mod leave;
@@ -31,6 +33,8 @@ mod needs;
 pub mod operator;
 mod peers;
 mod readiness;
+mod retries;
+mod route;
 mod service;
 mod set;
 mod shared;
@@ -38,9 +42,11 @@ mod slots;
 mod status;
 mod task;
 
+pub use batch::Batch;
 pub use client::SlotClient;
 pub use error::{HandOverError, InheritError, LeasesError, NotHolder};
 pub use extension::{Leases, LeasesExtension};
+pub use guest::GuestSlots;
 pub use lease::Lease;
 pub use slots::{Held, Slots};
 

@@ -91,6 +91,15 @@ pub(crate) enum Candidacy {
     Stable,
 }
 
+/// The question which other nodes may hold some slots. Guests ask it too. The reply has an entry
+/// for each slot, which is `None` if the receiver holds the slot itself or knows no such node.
+#[message(name = "hints", reply = Vec<Option<NodeId>>)]
+pub(crate) struct AskHints {
+    pub(crate) name: String,
+    pub(crate) count: u32,
+    pub(crate) slots: Vec<u32>,
+}
+
 /// The request for the receiver's [`Settings`].
 #[message(name = "settings", reply = Settings)]
 pub(crate) struct AskSettings;
@@ -130,6 +139,16 @@ impl Voting {
     async fn candidacy(&self, ask: View<AskCandidacy>) -> Candidacy {
         let set = self.set(&ask.name).filter(|set| set.count == ask.count);
         set.map_or(Candidacy::Absent, |set| set.candidacy())
+    }
+
+    async fn hints(&self, ask: View<AskHints>) -> Result<Vec<Option<NodeId>>, Status> {
+        let Some(set) = self.set(&ask.name).filter(|set| set.count == ask.count) else {
+            return Err(Status::new(Code::AppError, "this node does not use these slots"));
+        };
+
+        let hint = |slot| if set.held(slot).is_some() { None } else { set.hint(slot) };
+        let slots = ask.slots.iter().take(set.count as usize);
+        Ok(slots.map(|slot| hint(slot.to_native())).collect())
     }
 
     async fn settings(&self, _ask: View<AskSettings>) -> Settings {

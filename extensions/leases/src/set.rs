@@ -224,24 +224,19 @@ impl Set {
         if self.shared.runtime.has_ended() { None } else { Some(ticket) }
     }
 
-    /// Returns up to `count` candidates, ranked for `slot` by rendezvous hashing, but with the
-    /// winner of an election in front. The first one should hold the slot.
+    /// Returns up to `count` candidates, [ranked] for `slot`. The first one should hold the slot.
     pub(crate) fn owners(&self, state: &State, slot: u32, count: usize) -> Picks {
-        let key = fnv1a_from(fnv1a(self.name.as_bytes()), &slot.to_le_bytes());
-        let ranking = &state.ranking;
-        let count = count.min(ranking.len() + usize::from(ranking.has_local()));
-        let mut owners = Picks::new();
-        Rendezvous::from_hash(key)
-            .owners(ranking, count, &mut owners)
-            .expect("there are that many");
-
         let leader = if state.leads { Some(self.shared.runtime.id()) } else { state.others.leader };
-        let Some(leader) = leader else { return owners };
+        ranked(&state.ranking, leader, (&self.name, slot), count)
+    }
 
-        let followers = owners.into_iter().filter(|id| *id != leader);
-        let mut led = Picks::new();
-        led.extend(iter::once(leader).chain(followers).take(count));
-        led
+    /// Returns another node that may hold `slot`, which this node does not hold.
+    pub(crate) fn hint(&self, slot: u32) -> Option<NodeId> {
+        // If the first-ranked node still waits for the slot, a voter has usually named the holder.
+        // Until then, the second-ranked node is the best guess.
+        let state = self.state();
+        let mut hints = state.holder.held_by(slot).into_iter().chain(self.owners(&state, slot, 2));
+        hints.find(|id| *id != self.shared.runtime.id())
     }
 
     /// Returns the node that should hold `slot`, or `None` if that is this node or no node
@@ -362,7 +357,27 @@ impl Set {
     }
 }
 
+/// Returns up to `count` of the `candidates`, ranked for a slot of `name` by rendezvous hashing,
+/// but with the `leader` of an election in front.
+pub(crate) fn ranked(
+    candidates: &Topology,
+    leader: Option<NodeId>,
+    (name, slot): (&str, u32),
+    count: usize,
+) -> Picks {
+    let key = fnv1a_from(fnv1a(name.as_bytes()), &slot.to_le_bytes());
+    let count = count.min(candidates.len() + usize::from(candidates.has_local()));
+    let mut owners = Picks::new();
+    Rendezvous::from_hash(key).owners(candidates, count, &mut owners).expect("there are that many");
+
+    let Some(leader) = leader else { return owners };
+    let followers = owners.into_iter().filter(|id| *id != leader);
+    let mut led = Picks::new();
+    led.extend(iter::once(leader).chain(followers).take(count));
+    led
+}
+
 /// Returns the topology of the nodes `local` and `others`, all in one zone.
-fn topology(local: NodeId, others: &[NodeId]) -> Topology {
+pub(crate) fn topology(local: NodeId, others: &[NodeId]) -> Topology {
     Topology::new(0, local, "", others.iter().map(|id| (*id, "")))
 }

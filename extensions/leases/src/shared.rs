@@ -59,14 +59,10 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn new(node: &Node, voters: VoterList, term: Term) -> Result<Self, MetricError> {
-        let add = |hash, id: &NodeId| fnv1a_from(hash, &id.get().to_le_bytes());
-        let term_hash = fnv1a(&nanos(term.0).to_le_bytes());
-        let settings = voters.0.iter().fold(term_hash, add);
-
         let runtime = node.runtime();
         Ok(Self {
             node: node.downgrade(),
-            settings,
+            settings: settings_hash(&voters, term),
             sets: Mutex::default(),
             voter: Mutex::default(),
             reached: Mutex::default(),
@@ -151,6 +147,13 @@ impl Shared {
 
         marks::announce(node, self.settings, &names)
     }
+}
+
+/// Returns the hash by which a node announces its `voters` and its `term`.
+pub(crate) fn settings_hash(voters: &VoterList, term: Term) -> u64 {
+    let add = |hash, id: &NodeId| fnv1a_from(hash, &id.get().to_le_bytes());
+    let term_hash = fnv1a(&nanos(term.0).to_le_bytes());
+    voters.0.iter().fold(term_hash, add)
 }
 
 /// Returns the error of a call that was not made because this node has ended.

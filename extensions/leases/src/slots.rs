@@ -9,9 +9,11 @@ use chinwag::protocol::rng::mix;
 use chinwag::protocol::time::Now;
 use chinwag::{NodeId, Service};
 
+use crate::batch::Batch;
 use crate::client::SlotClient;
 use crate::error::{LeasesError, NotHolder};
 use crate::lease::Lease;
+use crate::route::Router;
 use crate::set::{Set, State};
 
 /// A handle for the slots of one lease name, from [`Leases::spread`](crate::Leases::spread). It is
@@ -143,8 +145,7 @@ impl Slots {
 
     /// Returns the slot of `key`. It depends only on the key and the count, in every version.
     pub fn slot_of(&self, key: impl AsRef<[u8]>) -> u32 {
-        let hash = mix(fnv1a(key.as_ref()));
-        u32::try_from(hash % u64::from(self.count())).expect("below the count")
+        slot_of(key.as_ref(), self.count())
     }
 
     /// Returns the node that should hold `slot` according to this node's member list, if any node
@@ -168,18 +169,22 @@ impl Slots {
         if let Some(ticket) = set.held(slot) {
             return Ok(Held { slot, token: ticket.token });
         }
-
-        // If the first-ranked node still waits for the slot, a voter has usually named the holder.
-        // Until then, the second-ranked node is the best guess.
-        let state = set.state();
-        let mut hints = state.holder.held_by(slot).into_iter().chain(set.owners(&state, slot, 2));
-        let hint = hints.find(|id| *id != set.shared.runtime.id());
-        Err(NotHolder { hint })
+        Err(NotHolder { hint: set.hint(slot) })
     }
 
     /// Returns a client for the service `S` of whichever node holds the slot of `key`.
     pub fn client<S: Service>(&self, key: impl AsRef<[u8]>) -> SlotClient<S> {
-        SlotClient::new(self.clone(), self.slot_of(key))
+        SlotClient::new(Router::Node(self.clone()), self.slot_of(key))
+    }
+
+    /// Prepares to send `items` to the holders of their keys, in one message for each holder.
+    /// `key_of` returns the key of an item. [`Batch::call`] sends them.
+    pub fn batch<I, K: AsRef<[u8]> + ?Sized>(
+        &self,
+        items: impl IntoIterator<Item = I>,
+        key_of: impl Fn(&I) -> &K,
+    ) -> Batch<I> {
+        Batch::new(Router::Node(self.clone()), items, key_of)
     }
 
     /// Stops competing for these slots, as leaving the cluster does. All of this node's leases of
@@ -206,4 +211,10 @@ impl fmt::Debug for Slots {
         let Set { name, count, .. } = &**self.set();
         f.debug_struct("Slots").field("name", name).field("count", count).finish()
     }
+}
+
+/// Returns the slot of `key` among `count` slots.
+pub(crate) fn slot_of(key: &[u8], count: u32) -> u32 {
+    let hash = mix(fnv1a(key));
+    u32::try_from(hash % u64::from(count)).expect("below the count")
 }
