@@ -27,6 +27,8 @@ fn futures<S: StateMachine>(
     is_send(group.write(command()));
     is_send(group.read(query()));
     is_send(group.read_stale(query()));
+    is_send(group.catch_up());
+    is_send(group.watch().next(query()));
     is_send(group.set_voters([1]));
     is_send(group.report());
     is_send(group.backup("backup"));

@@ -51,7 +51,7 @@ use crate::member::Member;
 #[cfg(feature = "redb")]
 pub use crate::replicated::{
     BackupError, Once, Recovered, ReplicaError, Replicated, Report, Sessions, Settings,
-    StateMachine, bridge,
+    StateMachine, Watcher, bridge,
 };
 pub use crate::runtime::OnNode;
 use crate::shards::ServiceNames;

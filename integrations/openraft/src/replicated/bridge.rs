@@ -146,6 +146,9 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
             self.applied.last_log_id = Some(entry.log_id);
 
             if let Some(replica) = &self.replica {
+                if output.is_some() {
+                    replica.changes.note();
+                }
                 replica.identity.learn_from(entry.log_id.into()).await?;
 
                 let index = entry.log_id.index;
@@ -198,6 +201,7 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
         self.due = None;
         if let Some(replica) = &self.replica {
             replica.snapshots.restored();
+            replica.changes.note();
         }
 
         save(&self.log, self.replica.as_deref(), meta, data).await

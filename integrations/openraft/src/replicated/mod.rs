@@ -36,6 +36,7 @@ use chinwag::{Guest, Node, NodeId, Status};
 
 use self::bridge::Types;
 pub use self::error::ReplicaError;
+pub use self::handle::Watcher;
 use self::handle::{Operator, Router, Routers};
 use self::history::Founders;
 pub use self::history::{BackupError, Recovered};
@@ -243,7 +244,8 @@ impl<S: StateMachine> Replicated<S> {
 
     /// Returns a handle for this [shard](Settings::shard), with the same timeout. It is a client's,
     /// unless this handle is of that shard already. It is cheap enough to call for each request.
-    /// `stop`, `stopped`, `backup` and `read_stale` need the handle that `start_with` returned.
+    /// `stop`, `stopped`, `backup`, `read_stale`, `catch_up` and `watch` need the handle that
+    /// `start_with` returned.
     ///
     /// A handle, with all that are made from it, sends at most 128 reads and 128 writes to a shard
     /// at once. Further ones wait, so that a slow shard leaves room on the connections for others.

@@ -18,6 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
+use super::catch_up::Rounds;
 use super::finder::{Finder, Found, ROUND_TIME, Reasons, pause_after};
 use crate::network::BoxFuture;
 use crate::replicated::gate::{Gate, Limit};
@@ -74,7 +75,8 @@ impl Routers {
 /// Sends the requests of a handle to the leader of one group.
 pub(crate) struct Router {
     pub(crate) peers: Arc<Peers>,
-    finder: Arc<Finder>,
+    pub(super) finder: Arc<Finder>,
+    pub(super) rounds: Rounds,
     writes: Arc<Gate>,
     /// The queue for reads, if the group is a shard.
     reads: Option<Arc<Gate>>,
@@ -113,7 +115,8 @@ impl Router {
 
         let peers = Arc::new(peers);
         let finder = Arc::new(Finder::new(peers.clone(), named, local));
-        Self { peers, finder, writes, reads, passing_reads, slots: Slots::default() }
+        let rounds = Rounds::default();
+        Self { peers, finder, rounds, writes, reads, passing_reads, slots: Slots::default() }
     }
 
     pub(crate) fn name(&self) -> GroupName {

@@ -1,5 +1,6 @@
-//! [`Replicated::read_stale`].
+//! [`Replicated::read_stale`], and the checks of every read of the local replica.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::{Code, Status};
@@ -7,7 +8,7 @@ use openraft::LogIdOptionExt;
 
 use super::router::Router;
 use crate::network::BoxFuture;
-use crate::replicated::replica::query_state;
+use crate::replicated::replica::{RaftMember, query_state};
 use crate::replicated::state::AnyValue;
 use crate::replicated::wire::Outcome;
 use crate::{Replicated, StateMachine};
@@ -15,13 +16,18 @@ use crate::{Replicated, StateMachine};
 /// The interval at which a read checks whether a new replica has its first copy.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
+/// The reason why a wait for the local state has timed out.
+pub(super) const NO_COPY: &str =
+    "this replica is busy or has no copy; only voters and learners get one";
+
 impl<S: StateMachine> Replicated<S> {
     /// Answers `query` from the state of this handle's replica, a voter or a
     /// [learner](crate::Settings::learner). It calls no other node, and so needs no majority.
     ///
     /// The state has only committed writes, but can lack any number of the latest, also this
-    /// handle's own. After a restart it can be older than before. The replica's condition in
-    /// `node.readiness()` tells whether it keeps up. A new replica first waits for its copy.
+    /// handle's own: [`catch_up`](Self::catch_up) waits for them. After a restart it can be older
+    /// than before. The replica's condition in `node.readiness()` tells whether it keeps up. A new
+    /// replica first waits for its copy.
     ///
     /// # Errors
     /// The handle has no running replica, the replica gets no copy or has learned that it was
@@ -39,44 +45,51 @@ fn read_stale(
 ) -> BoxFuture<'_, Result<AnyValue, Status>> {
     Box::pin(async move {
         let runtime = &router.peers.runtime;
-        let name = router.name();
-        let refusal =
-            |why| Status::never_ran(Code::Unavailable, format!("{name:?} was not read: {why}"));
-        let no_replica = || refusal("this handle has no running replica; use the one from `start`");
-
         let read = async {
-            loop {
-                let replica = router.local().ok_or_else(no_replica)?;
-                if replica.shared.is_outside() {
-                    return Err(refusal("this replica is neither a voter nor a learner"));
-                }
-
-                if let Some(member) = replica.member.get() {
-                    if member.floor.is_some() && replica.shared.founders.are_awaited() {
-                        return Err(replica.shared.founders.refusal(name));
-                    }
-
-                    // A new replica has its copy once it has applied the entries up to its floor.
-                    let applied = member.raft.watch_apply_progress().get();
-                    let has_copy = applied.index() > Some(0) && applied >= member.floor;
-                    if has_copy {
-                        let outcome = runtime.scope(query_state(member, query)).await?;
-                        return match outcome {
-                            Outcome::Done(answer) => Ok(answer),
-                            _ => Err(no_replica()),
-                        };
-                    }
-                }
-
-                // The replica may end during the pause, and this read must not keep it alive.
-                drop(replica);
-                runtime.sleep(CHECK_EVERY).await;
+            let member = member_with_copy(router).await?;
+            match runtime.scope(query_state(&member, query)).await? {
+                Outcome::Done(answer) => Ok(answer),
+                _ => Err(no_replica(router)),
             }
         };
 
         runtime.cooperate().await;
-        let late =
-            |_| refusal("this replica is busy or has no copy; only voters and learners get one");
-        runtime.timeout(timeout, read).await.map_err(late)?
+        runtime.timeout(timeout, read).await.map_err(|_| refusal(router, NO_COPY))?
     })
+}
+
+/// Waits until the local replica has a copy of the state, and returns its member.
+pub(super) async fn member_with_copy(router: &Router) -> Result<Arc<RaftMember>, Status> {
+    loop {
+        let replica = router.local().ok_or_else(|| no_replica(router))?;
+        if replica.shared.is_outside() {
+            return Err(refusal(router, "this replica is neither a voter nor a learner"));
+        }
+
+        if let Some(member) = replica.member.get() {
+            if member.floor.is_some() && replica.shared.founders.are_awaited() {
+                return Err(replica.shared.founders.refusal(router.name()));
+            }
+
+            // A new replica has its copy once it has applied the entries up to its floor.
+            let applied = member.raft.watch_apply_progress().get();
+            let has_copy = applied.index() > Some(0) && applied >= member.floor;
+            if has_copy {
+                return Ok(member.clone());
+            }
+        }
+
+        // The replica may end during the pause, and this wait must not keep it alive.
+        drop(replica);
+        router.peers.runtime.sleep(CHECK_EVERY).await;
+    }
+}
+
+pub(super) fn no_replica(router: &Router) -> Status {
+    refusal(router, "this handle has no running replica; use the one from `start`")
+}
+
+/// Returns the error of a read of the local replica that has failed for the reason `why`.
+pub(super) fn refusal(router: &Router, why: &str) -> Status {
+    Status::never_ran(Code::Unavailable, format!("{:?} was not read: {why}", router.name()))
 }

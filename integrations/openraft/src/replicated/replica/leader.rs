@@ -21,7 +21,7 @@ use crate::StateMachine;
 use crate::handover::{ASK_TIMEOUT, would_lead};
 use crate::replicated::bridge::caught;
 use crate::replicated::peers::Peers;
-use crate::replicated::state::{AnyTypes, AnyValue};
+use crate::replicated::state::{AnyMachine, AnyTypes, AnyValue};
 use crate::replicated::wire::{Ids, LogId, Outcome, Report};
 
 /// The most voters of a group. The leader starts to call each new one, even if no node has its id,
@@ -243,11 +243,19 @@ pub(crate) async fn query_state(
     member: &RaftMember,
     query: AnyValue,
 ) -> Result<Outcome<AnyValue>, Status> {
+    read_state(member, |state| state.query(query)).await
+}
+
+/// Runs `read`, which makes a query, in the task of the state machine.
+pub(crate) async fn read_state<T: Send + 'static>(
+    member: &RaftMember,
+    read: impl FnOnce(&AnyMachine) -> T + Send + 'static,
+) -> Result<Outcome<T>, Status> {
     // openraft's `with_state_machine` would log an error whenever a caller has given up.
     let (answer, answered) = tokio::sync::oneshot::channel();
     let asked = member.raft.external_state_machine_request(|machine| {
         if !answer.is_closed() {
-            let result = caught("query", || machine.state().query(query));
+            let result = caught("query", || read(machine.state()));
             let _may_have_given_up = answer.send(result);
         }
         Box::pin(std::future::ready(()))

@@ -19,7 +19,7 @@ use crate::replicated::gate::{Gate, Limit};
 use crate::replicated::history::{Claim, Founders, Identity, Rivals};
 use crate::replicated::leadership::{Leadership, Metrics, Pause, Timing};
 use crate::replicated::name::GroupName;
-use crate::replicated::state::{AnyTypes, Shell, Snapshots};
+use crate::replicated::state::{AnyTypes, Changes, Shell, Snapshots};
 use crate::replicated::wire::{LogId, Position};
 use crate::{RaftGroup, RedbLog, Settings, lock};
 
@@ -32,6 +32,7 @@ pub(crate) struct Shared {
     pub(crate) identity: Identity,
     pub(crate) founders: Arc<Founders>,
     pub(crate) snapshots: Snapshots,
+    pub(crate) changes: Arc<Changes>,
     pub(crate) metrics: Metrics,
     pub(crate) refusals: Refusals,
     pub(crate) abandoned: Abandoned,
@@ -68,6 +69,7 @@ impl Shared {
             founders: Arc::new(founders),
             log,
             snapshots: Snapshots::new(settings.snapshot_every),
+            changes: Arc::default(),
             metrics,
             refusals: Refusals::default(),
             abandoned: Abandoned::default(),

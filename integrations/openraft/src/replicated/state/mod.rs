@@ -1,6 +1,7 @@
 //! The user's state machine as openraft runs it: [`erased`] of its type, timed, and with snapshots.
 
 mod apply_timer;
+mod changes;
 mod digest;
 mod erased;
 mod schedule;
@@ -8,6 +9,7 @@ pub(super) mod shell;
 mod snapshots;
 
 pub(super) use self::apply_timer::ApplyTimer;
+pub(super) use self::changes::Changes;
 pub(super) use self::erased::{AnyMachine, AnyTypes, AnyValue};
 pub(super) use self::shell::Shell;
 pub(super) use self::snapshots::{Snapshots, Summary};

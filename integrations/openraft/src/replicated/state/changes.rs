@@ -1,0 +1,38 @@
+//! [`Changes`]: counts the changes of a replica's state, and wakes its watchers.
+
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+use tokio::sync::Notify;
+
+/// The number of commands and snapshots that have changed the state in this run of the replica.
+#[derive(Default)]
+pub(crate) struct Changes {
+    count: AtomicU64,
+    /// tokio's `watch` would wake the watchers in a random order, which no simulation can repeat.
+    changed: Notify,
+}
+
+impl Changes {
+    /// Counts one change. Call it from the state machine's task, so that a query there reads the
+    /// count of its own state.
+    pub(crate) fn note(&self) {
+        self.count.fetch_add(1, SeqCst);
+        self.changed.notify_waiters();
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.count.load(SeqCst)
+    }
+
+    /// Waits until the count is above `seen`.
+    pub(crate) async fn after(&self, seen: u64) {
+        loop {
+            // The wait begins before the check, so that a change between the two is not missed.
+            let changed = self.changed.notified();
+            if self.count() > seen {
+                return;
+            }
+            changed.await;
+        }
+    }
+}
