@@ -2,9 +2,9 @@
 
 use std::future::pending;
 
-use chinwag::Node;
 use chinwag::error::RunError;
 use chinwag::monitoring::Health;
+use chinwag::{Node, NodeRuntime};
 use chinwag_sim::{check, secs};
 use chinwag_store::StoreExtension;
 use chinwag_tests::life::Error;
@@ -82,5 +82,19 @@ fn a_failed_condition_a_closed_store_and_an_eviction_end_no_run() {
         let end = world.now() + secs(60);
         nodes[0].run(set_up, world.run_for(secs(60))).await.expect("it was stopped");
         assert!(world.now() >= end);
+    });
+}
+
+#[test]
+fn the_set_up_has_the_runtime_of_its_node() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 2).await;
+        let set_up = async {
+            NodeRuntime::current().sleep(secs(1)).await;
+            let id = NodeRuntime::current().spawn(async { NodeRuntime::current().id() }).await?;
+            Err::<(), _>(format!("node {id}").into())
+        };
+        let ended = nodes[1].run(set_up, pending::<()>()).await;
+        assert_eq!(ended.expect_err("the set-up fails").to_string(), "node 2");
     });
 }

@@ -68,8 +68,9 @@ impl NodeRuntime {
     }
 
     /// Returns the runtime of the node whose code calls this: a handler, a task that was spawned
-    /// on the node, the `init` of an extension, or code inside of [`scope`](Self::scope) or
-    /// [`enter`](Self::enter). Returns `None` elsewhere, as in a task of `tokio::spawn`.
+    /// on the node, the `init` of an extension, the set-up of [`Node::run`](crate::Node::run), or
+    /// code inside of [`scope`](Self::scope) or [`enter`](Self::enter). Returns `None` elsewhere,
+    /// as in a task of `tokio::spawn`.
     pub fn try_current() -> Option<Self> {
         Scope::current().map(|scope| Self { scope })
     }

@@ -35,6 +35,8 @@ impl Node {
     /// the run ends earlier, `set_up` is dropped. For a function with another type of error, such
     /// as `anyhow::Result`, pass `async { Ok(set_up(&node).await?) }`.
     ///
+    /// [`NodeRuntime::current`](crate::NodeRuntime::current) works inside `set_up`.
+    ///
     /// Do not return a [work guard](Node::work_guard) from `set_up`, because the leave would wait
     /// for it. Blocking work in `set_up` delays the exit until that work ends.
     ///
@@ -55,7 +57,7 @@ impl Node {
     ) -> impl Future<Output = Result<(), RunError>> {
         // The condition is added before the first poll, so that the node is not ready in between.
         let condition = self.shared().conditions.add_set_up();
-        let mut set_up = Box::pin(set_up);
+        let mut set_up = Box::pin(self.runtime().scope(set_up));
 
         async move {
             let mut stop = pin!(stop);
