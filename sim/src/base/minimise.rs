@@ -9,8 +9,8 @@ use std::io::Write;
 use std::ops::Range;
 use std::time::Duration;
 
-/// The real time after which shrinking begins no further run.
-const TIME_MAX: Duration = Duration::from_secs(60);
+/// The real time after which shrinking stops.
+pub(crate) const TIME_MAX: Duration = Duration::from_secs(60);
 /// The least time between two lines of progress.
 const LINE_EVERY: Duration = Duration::from_secs(5);
 
@@ -65,14 +65,10 @@ impl TimeLimit<std::io::Stderr> {
 }
 
 impl<W: Write> TimeLimit<W> {
-    pub(crate) fn is_over(&self) -> bool {
-        (self.elapsed)() >= TIME_MAX
-    }
-
     /// Returns whether there is time for another run, and now and then shows how small `best` is.
     pub(crate) fn allows<S: Parts>(&mut self, best: &Minimised<S, S::Outcome>) -> bool {
         let elapsed = (self.elapsed)();
-        let is_over = self.is_over();
+        let is_over = elapsed >= TIME_MAX;
 
         let is_line_due = self.line_at.is_some_and(|at| at <= elapsed || is_over);
         if is_line_due {

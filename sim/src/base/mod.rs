@@ -2,6 +2,7 @@
 
 pub mod choices;
 pub mod clock;
+pub(crate) mod deadline;
 pub(crate) mod exits;
 pub mod minimise;
 pub(crate) mod panics;

@@ -77,7 +77,7 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
     if let Some(token) = variable("SIM_REPLAY") {
         let token = Token::parse(&token).unwrap_or_else(|why| panic!("SIM_REPLAY={token} {why}"));
         test.notify(&format!("SIM_REPLAY replaces the seeds {seeds:?} with one run"));
-        return replay(&test, &RunInput { token, traces: true }, story);
+        return replay(&test, &RunInput { token, traces: true, cutoff: None }, story);
     }
 
     let named = seeds.clone();

@@ -8,11 +8,14 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::time::Duration;
 
-use super::outcome::{Failed, FailureKey, SWARM_FIRST};
-use super::story::{BoxedStory, RunInput, run_story};
+use super::outcome::{Failed, FailureKey, SWARM_FIRST, StoryOutcome};
+use super::story::{BoxedStory, Cutoff, RunInput, run_story};
 use super::token::{Chance, KeptFault, Token};
-use crate::base::minimise::{Minimised, Parts, TimeLimit, minimise_while};
+use crate::base::clock::nanos;
+use crate::base::deadline::Deadline;
+use crate::base::minimise::{Minimised, Parts, TIME_MAX, TimeLimit, minimise_while};
 use crate::fault::Scheduled;
 
 /// The most runs spent on shrinking a failing seed, which take some seconds. Each may need one more
@@ -20,6 +23,10 @@ use crate::fault::Scheduled;
 const RUNS_MAX: usize = 150;
 /// The number of seeds on each side of the failing one that are tried to find one that passes.
 const NEIGHBOURS: u64 = 4;
+/// A run is abandoned after this multiple of the failing run's virtual time, plus [`SLACK`].
+/// Without one of its faults, a story can wait for that fault's effect for a virtual hour.
+const LONGER_MAX: u64 = 3;
+const SLACK: Duration = Duration::from_secs(60);
 
 /// The result of shrinking a failing run.
 pub(super) struct Shrunk {
@@ -61,7 +68,9 @@ impl Needed {
 /// and shortens and weakens the remaining faults.
 pub(super) fn shrink(input: &RunInput, story: &BoxedStory<'_>) -> Shrunk {
     let mut limit = TimeLimit::start();
+    let deadline = Deadline::after(TIME_MAX);
     let outcome = run_story(input, story);
+    let runner = Runner { story, usual: outcome.ended_at, deadline };
     let original = input.token.clone();
 
     // A candidate counts only if it fails at the same assertion or oracle.
@@ -69,15 +78,21 @@ pub(super) fn shrink(input: &RunInput, story: &BoxedStory<'_>) -> Shrunk {
     let kept = keep_all(&outcome.faults);
     let all =
         RunInput { token: Token { kept: Some(kept), ..input.token.clone() }, ..input.clone() };
-    let control = Control::find(input.token.seed, what.as_ref(), story, || limit.is_over());
+    let control = Control::find(input.token.seed, what.as_ref(), runner);
 
     let mut needed = Needed::default();
     let mut smallest = all.token.clone();
     let mut fails = |input: &RunInput| {
-        let outcome = run_story(input, story);
+        let outcome = runner.run(&input.token);
         let is_alike = what.is_some() && outcome.failed.map(Failed::what) == what;
         let proves = || control.as_ref().is_none_or(|control| control.passes(&input.token));
-        if !is_alike || !proves() {
+        let is_smaller = is_alike && proves();
+
+        // A run that the deadline has cut short shows nothing.
+        if deadline.has_passed() {
+            return None;
+        }
+        if !is_smaller {
             needed.learn(&smallest, &input.token);
             return None;
         }
@@ -111,11 +126,28 @@ fn named(token: &Token) -> Vec<KeptFault> {
     kept.filter(|kept| kept.number < SWARM_FIRST).cloned().collect()
 }
 
+/// Runs variants of a story, and abandons those that take far too long.
+#[derive(Clone, Copy)]
+struct Runner<'a, 's> {
+    story: &'a BoxedStory<'s>,
+    /// The virtual time of the run that the variants are made from, in nanoseconds.
+    usual: u64,
+    deadline: Deadline,
+}
+
+impl Runner<'_, '_> {
+    fn run(self, token: &Token) -> StoryOutcome {
+        let at = self.usual.saturating_mul(LONGER_MAX).saturating_add(nanos(SLACK));
+        let cutoff = Some(Cutoff { at, deadline: self.deadline });
+        run_story(&RunInput { token: token.clone(), traces: false, cutoff }, self.story)
+    }
+}
+
 /// A passing seed, used as a control. If a shrinking step makes it fail in the same way, the test
 /// relies on the removed fault.
 struct Control<'a, 's> {
     token: Token,
-    story: &'a BoxedStory<'s>,
+    runner: Runner<'a, 's>,
     /// The failure of the seed that is being shrunk.
     what: Option<&'a FailureKey>,
     /// A cache of the tokens already run, and whether each passed.
@@ -124,24 +156,21 @@ struct Control<'a, 's> {
 
 impl<'a, 's> Control<'a, 's> {
     /// Returns the nearest passing seed below `seed`, or else above it, within `NEIGHBOURS` seeds.
-    fn find(
-        seed: u64,
-        what: Option<&'a FailureKey>,
-        story: &'a BoxedStory<'s>,
-        is_late: impl Fn() -> bool,
-    ) -> Option<Self> {
+    fn find(seed: u64, what: Option<&'a FailureKey>, failing: Runner<'a, 's>) -> Option<Self> {
         let before = (seed.saturating_sub(NEIGHBOURS)..seed).rev();
         let after = (1..=NEIGHBOURS).filter_map(|more| seed.checked_add(more));
 
         for seed in before.chain(after) {
-            if is_late() {
+            if failing.deadline.has_passed() {
                 break;
             }
 
-            let outcome = run_story(&RunInput::of(seed), story);
+            // A seed that passes can take far longer than one that fails early.
+            let outcome = Runner { usual: u64::MAX, ..failing }.run(&Token::of(seed));
             if outcome.failed.is_none() {
                 let token = Token { kept: Some(keep_all(&outcome.faults)), ..Token::of(seed) };
-                return Some(Self { token, story, what, tried: RefCell::default() });
+                let runner = Runner { usual: failing.usual.max(outcome.ended_at), ..failing };
+                return Some(Self { token, runner, what, tried: RefCell::default() });
             }
         }
         None
@@ -162,7 +191,7 @@ impl<'a, 's> Control<'a, 's> {
             return *passes;
         }
 
-        let outcome = run_story(&RunInput { token: token.clone(), traces: false }, self.story);
+        let outcome = self.runner.run(&token);
         let passes = outcome.failed.map(Failed::what).as_ref() != self.what;
         self.tried.borrow_mut().push((token, passes));
         passes

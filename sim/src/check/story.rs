@@ -22,6 +22,7 @@ use super::token::{Token, Without};
 use super::world::{ClusterOrder, IfRunning, Look, Orders, Swarm, WAIT_MAX, World};
 use crate::base::choices::{Choices, Seeded};
 use crate::base::clock::nanos;
+use crate::base::deadline::Deadline;
 use crate::base::exits::NoExit;
 use crate::base::panics::{Panic, caught, inherit_quietness, take_last, take_tokio_misuse};
 use crate::base::pool::isolated;
@@ -51,12 +52,22 @@ pub(super) struct RunInput {
     pub(super) token: Token,
     /// Whether the run keeps its trace and its last log lines.
     pub(super) traces: bool,
+    /// The limits of a run that shrinking only tries.
+    pub(super) cutoff: Option<Cutoff>,
+}
+
+/// The times at which a run is abandoned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Cutoff {
+    /// The virtual time, in nanoseconds.
+    pub(super) at: u64,
+    pub(super) deadline: Deadline,
 }
 
 impl RunInput {
     /// Returns the parameters that run `seed` with all its faults and without a trace.
     pub(super) const fn of(seed: u64) -> Self {
-        Self { token: Token::of(seed), traces: false }
+        Self { token: Token::of(seed), traces: false, cutoff: None }
     }
 }
 
@@ -331,6 +342,8 @@ impl<'a> StoryRun<'a> {
         let mut may_warn = self.cluster.engine.uses_tokio();
 
         loop {
+            self.check_cutoff()?;
+
             if may_warn
                 && self.cluster.engine.inner().state().scheduler.polls_at_once > POLLS_TO_WARN
             {
@@ -364,6 +377,12 @@ impl<'a> StoryRun<'a> {
                 }
             }
         }
+    }
+
+    fn check_cutoff(&self) -> Check {
+        let Some(Cutoff { at, deadline }) = self.input.cutoff else { return Ok(()) };
+        let is_in_time = self.cluster.engine.now() <= at && !deadline.has_passed();
+        ensure(is_in_time, "cutoff", || "shrinking has abandoned this run".into())
     }
 
     /// Prints a warning that a busy loop makes the test seem to hang. The warning bypasses the

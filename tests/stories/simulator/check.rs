@@ -9,6 +9,7 @@ use chinwag::error::AddServiceError;
 use chinwag::{Context, Node, Status, View, message, service};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs, step};
+use chinwag_tests::reports::{assert_says, nothing, report};
 
 /// A service that hands out unique numbers. Unless `is_sound` is set, a race causes duplicates.
 #[derive(Clone, Default)]
@@ -348,4 +349,23 @@ fn what_never_happens_is_a_failure_and_no_hang() {
     });
     let panic = waits.expect_err("it waits for ever");
     assert!(panic.downcast_ref::<String>().is_some_and(|text| text.contains("does not happen")));
+}
+
+#[test]
+fn shrinking_abandons_a_run_that_waits_for_a_fault_that_it_has_removed() {
+    let longest = AtomicU64::new(0);
+    let text = report(0..1, async |world: World| {
+        world.cluster(2, nothing).await;
+        world.now_goes_wrong().leave(1);
+        // The bound only keeps this test short if shrinking lets the story go on.
+        while world.node(1).is_some() && world.now() < secs(600) {
+            world.run_for(secs(1)).await;
+            longest.fetch_max(world.now().as_secs(), Ordering::Relaxed);
+        }
+        assert!(world.node(1).is_some(), "the node has left");
+    });
+
+    assert_says(&text, &["the node has left", "it needs: "]);
+    let longest = longest.into_inner();
+    assert!((60..120).contains(&longest), "a run has lasted for {longest} s");
 }
