@@ -168,7 +168,7 @@ impl Disk {
         }
 
         self.world.state().disks.of(self.host).unblocked += 1;
-        let done = {
+        let (done, slept) = {
             let _unblocked = Unblocked(self);
             system::as_blocking_job(work)
         };
@@ -180,6 +180,13 @@ impl Disk {
         };
         timer.reset(end);
         timer.await;
+
+        if !slept.is_zero() {
+            let mut timer = VirtualTimer::new(&self.world, None);
+            let now = self.world.state().env.now_of(None).mono;
+            timer.reset(now + slept);
+            timer.await;
+        }
         done
     }
 

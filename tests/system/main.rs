@@ -15,6 +15,8 @@ mod safe {
 mod supported {
     mod c_functions;
     mod clocks;
+    #[cfg(tokio_unstable)]
+    mod jobs;
     mod randomness;
     mod sleeps;
     #[cfg(tokio_unstable)]

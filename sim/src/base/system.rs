@@ -4,6 +4,7 @@
 //! libc's functions can be called under any lock. So they read only the small [`System`] of their
 //! thread, into which the engine copies a host's clocks before it runs that host's code.
 
+pub mod jobs;
 #[cfg_attr(
     not(all(
         target_os = "linux",
@@ -18,7 +19,7 @@
 pub mod overrides;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::thread::LocalKey;
 use std::time::Duration;
@@ -26,6 +27,7 @@ use std::time::Duration;
 use chinwag_core::rng::mix;
 use chinwag_core::time::{Instant, Now};
 
+use self::jobs::Sleeper;
 use super::clock::HostClock;
 use super::pool::lock;
 
@@ -44,8 +46,9 @@ use super::pool::lock;
 /// - Time stands still while a task runs. So that no code hangs, `thread::sleep`, an expired wait
 ///   on a `Condvar` and a busy loop move the host's system clocks ahead. Those then stand still
 ///   until virtual time has caught up. The wait on a `Condvar` also takes its real time.
-///   A host that sleeps outside of `spawn_blocking` and `Disk::unblock` gets a warning, because
-///   that holds up none of its tasks.
+///   Such a sleep holds up none of the host's tasks, so the host gets a warning.
+/// - A sleep in `spawn_blocking` or `Disk::unblock` does delay that job's result. But if other code
+///   waits for a lock that a sleeping job holds, the sleeps end at once, with that warning.
 /// - C's `pthread_cond_timedwait` ends at once.
 /// - Keys that are generated in a run are predictable.
 /// - A replay runs the story twice, because the first run of a process fills lazy statics.
@@ -67,7 +70,7 @@ thread_local! {
     /// Whether libc's functions answer from `SYSTEM`. It has no destructor, so it can be read while
     /// the thread ends.
     static IS_SIMULATED: Cell<bool> = const { Cell::new(false) };
-    /// Whether the thread runs a blocking job, in which a sleep is no mistake.
+    /// Whether the thread runs a job of `Disk::unblock`, in which a sleep is no mistake.
     static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
     static SYSTEM: RefCell<Option<Arc<Mutex<System>>>> = const { RefCell::new(None) };
 }
@@ -82,10 +85,14 @@ pub struct System {
     /// The number of clock readings since the last call of `enter`.
     readings: u32,
     hosts: BTreeMap<Option<u32>, Host>,
+    /// The threads of blocking jobs that sleep, in the order in which they began to.
+    sleepers: VecDeque<Sleeper>,
+    /// The time that the running job of `Disk::unblock` has slept.
+    unblocked_sleep: Duration,
     longest_sleep: Option<Sleep>,
 }
 
-/// A sleep or an expired wait of a host's thread, outside of a blocking job.
+/// A sleep or an expired wait of a host's thread that has held up nothing.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sleep {
     pub(crate) host: u32,
@@ -137,10 +144,18 @@ impl System {
     pub fn sleep(&mut self, time: Duration) {
         self.advance(time);
 
+        if MAY_BLOCK.get() {
+            self.unblocked_sleep = self.unblocked_sleep.saturating_add(time);
+        } else {
+            self.note_lost_sleep(self.current, time);
+        }
+    }
+
+    /// Records a sleep of `host` that has held up nothing.
+    fn note_lost_sleep(&mut self, host: Option<u32>, time: Duration) {
         let longest = self.longest_sleep.map_or(Duration::ZERO, |sleep| sleep.time);
-        if let Some(host) = self.current
+        if let Some(host) = host
             && time > longest
-            && !MAY_BLOCK.get()
         {
             self.longest_sleep = Some(Sleep { host, time });
         }
@@ -161,7 +176,16 @@ impl System {
     fn new(seed: u64) -> Self {
         let now = HostClock::right().read(0);
         let hosts = [(None, Host::default())].into();
-        Self { seed, current: None, now, readings: 0, hosts, longest_sleep: None }
+        Self {
+            seed,
+            current: None,
+            now,
+            readings: 0,
+            hosts,
+            sleepers: VecDeque::new(),
+            unblocked_sleep: Duration::ZERO,
+            longest_sleep: None,
+        }
     }
 
     fn advance(&mut self, time: Duration) {
@@ -187,9 +211,11 @@ pub(crate) fn unsimulated<T>(work: impl FnOnce() -> T) -> T {
     with_flag(&IS_SIMULATED, false, work)
 }
 
-/// Runs `work` as a blocking job, which may sleep.
-pub(crate) fn as_blocking_job<T>(work: impl FnOnce() -> T) -> T {
-    with_flag(&MAY_BLOCK, true, work)
+/// Runs `work` as a job of `Disk::unblock`. Returns its result, and the time that it has slept.
+pub(crate) fn as_blocking_job<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    let done = with_flag(&MAY_BLOCK, true, work);
+    let slept = System::with(|system| std::mem::take(&mut system.unblocked_sleep));
+    (done, slept.unwrap_or_default())
 }
 
 /// Returns the longest sleep of this thread's run so far.
@@ -241,6 +267,5 @@ pub(crate) fn inherit() -> impl Fn() {
     move || {
         SYSTEM.set(system.clone());
         IS_SIMULATED.set(is_simulated);
-        MAY_BLOCK.set(true);
     }
 }

@@ -197,6 +197,8 @@ impl World {
     ///   `JoinHandle`.
     /// - Jobs of `spawn_blocking` run one at a time, while nothing else runs. A job that waits for
     ///   a task fails the seed after one real minute. So use a job per request, and no worker.
+    /// - With [`simulate_system!`](crate::simulate_system), a job that sleeps lets the world go on
+    ///   for that time. If its process ends meanwhile, the job runs to its end at once.
     ///
     /// # Panics
     /// After [`World::cluster`]. The test fails if it was built without that flag.

@@ -134,7 +134,7 @@ impl Bridge {
         });
         self.has_spawned = self.has_spawned || event_loop.has_spawned();
 
-        // The engine waits for the blocking thread, so that only one thread works at a time.
+        // The engine waits for each blocking thread, so that only one thread works at a time.
         while event_loop.has_blocking_jobs() && self.failure.is_none() {
             let have_ended =
                 world.wakeups.allow_other_threads(|| event_loop.run_blocking_jobs(BLOCKS_MAX));

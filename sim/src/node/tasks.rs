@@ -16,6 +16,7 @@ use chinwag::runtime::BoxFuture;
 use super::spin::Polls;
 use super::waiting::WaitingTask;
 use crate::base::pool::lock;
+use crate::base::system::jobs::Turn;
 
 /// How many tasks at the front of a queue the scheduler picks from. A larger number would not reach
 /// more orders, because the other tasks move up next.
@@ -93,7 +94,8 @@ impl Wakeups {
     /// Records the wake-up if it is the first from a foreign thread. `who` names the woken task.
     fn check_thread(&self, who: impl FnOnce() -> String) {
         let Some(home) = self.home.get() else { return };
-        if *home == thread::current().id() || self.allows_other_threads.load(Ordering::SeqCst) {
+        let is_allowed = self.allows_other_threads.load(Ordering::SeqCst);
+        if *home == thread::current().id() || is_allowed || Turn::is_held() {
             return;
         }
 

@@ -12,10 +12,14 @@ use std::time::Duration;
 
 pub use libc::{timespec, timeval};
 
-use super::{System, unsimulated};
+use super::{System, jobs, unsimulated};
 
 pub(crate) const ADVICE: &str = "Write `chinwag_sim::simulate_system!();` once in this test binary, \
     so that std's hash maps, clocks and randomness follow the seed.";
+
+/// The real time after which a wait for a lock is blamed on a job that sleeps. Threads outside of
+/// the run hold their locks for a shorter time.
+const LOCK_PATIENCE: Duration = Duration::from_millis(50);
 
 static ARE_LINKED: AtomicBool = AtomicBool::new(false);
 
@@ -124,7 +128,7 @@ pub unsafe fn time(seconds: *mut libc::time_t) -> libc::time_t {
     now.tv_sec
 }
 
-/// Moves the current host's clocks ahead, without waiting.
+/// Sleeps as [`jobs::sleep`] does.
 pub unsafe fn clock_nanosleep(
     clock: c_int,
     flags: c_int,
@@ -137,11 +141,11 @@ pub unsafe fn clock_nanosleep(
         // SAFETY: The type is that of the manual page, and the arguments are the caller's.
         return unsafe { original!(c"clock_nanosleep" as Function)(clock, flags, time, left) };
     };
-    System::with(|system| system.sleep(span));
+    jobs::sleep(span);
     0
 }
 
-/// Moves the current host's clocks ahead, without waiting.
+/// Sleeps as [`jobs::sleep`] does.
 pub unsafe fn nanosleep(time: *const timespec, left: *mut timespec) -> c_int {
     type Function = unsafe extern "C" fn(*const timespec, *mut timespec) -> c_int;
     // SAFETY: The caller passes a pointer that is valid for reads.
@@ -149,7 +153,7 @@ pub unsafe fn nanosleep(time: *const timespec, left: *mut timespec) -> c_int {
         // SAFETY: The type is that of the manual page, and the arguments are the caller's.
         return unsafe { original!(c"nanosleep" as Function)(time, left) };
     };
-    System::with(|system| system.sleep(span));
+    jobs::sleep(span);
     0
 }
 
@@ -173,7 +177,7 @@ pub unsafe fn getentropy(bytes: *mut u8, len: usize) -> c_int {
     unsafe { original!(c"getentropy" as Function)(bytes, len) }
 }
 
-/// Handles two system calls that crates make directly: `getrandom`, and a futex's timed wait.
+/// Handles two system calls that crates make directly: `getrandom`, and a futex's wait.
 ///
 /// libc's function is variadic. On both supported targets, variadic integers travel like fixed
 /// ones, and glibc also reads six words however many were passed. Rust does not define the absent
@@ -189,7 +193,7 @@ pub unsafe fn syscall(
 ) -> c_long {
     type Function = unsafe extern "C" fn(c_long, ...) -> c_long;
     // SAFETY: The type is that of the manual page. The arguments are the caller's, except that
-    // `timed_wait` replaces one valid pointer to a time with another.
+    // `futex_wait` replaces the pointer to the timeout with a valid one.
     let call = |d: usize| unsafe { original!(c"syscall" as Function)(number, a, b, c, d, e, f) };
 
     let result = match number {
@@ -197,15 +201,17 @@ pub unsafe fn syscall(
         libc::SYS_getrandom => unsafe { fill(a as *mut u8, b) }.map(|len| len as c_long),
         #[expect(clippy::cast_possible_truncation, reason = "the caller has passed an `int`")]
         // SAFETY: These are the operation and the timeout of a futex call.
-        libc::SYS_futex => unsafe { timed_wait(b as c_int, d as *const timespec, call) },
+        libc::SYS_futex => unsafe { futex_wait(b as c_int, d as *const timespec, call) },
         _ => None,
     };
     result.unwrap_or_else(|| call(d))
 }
 
-/// If `operation` is a timed wait in a run, calls `wait` with the address of an equally long real
-/// timeout, since another thread may end the wait. If it expires, moves the host's clocks ahead.
-unsafe fn timed_wait(
+/// If `operation` is a wait in a run, calls `wait` with the address of a real timeout.
+///
+/// A timed wait gets an equally long one, since another thread may end the wait. If it expires, it
+/// counts as a sleep. A wait without a timeout is left to the system once no job sleeps.
+unsafe fn futex_wait(
     operation: c_int,
     timeout: *const timespec,
     wait: impl Fn(usize) -> c_long,
@@ -218,24 +224,48 @@ unsafe fn timed_wait(
 
     let is_wall = operation & libc::FUTEX_CLOCK_REALTIME != 0;
     let clock = if is_wall { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
-    // SAFETY: For these two operations, the timeout is null or valid for reads.
+
+    // Returns the result of a wait for the real time `span`, or `None` if that time has passed.
+    let wait_for = |span: Duration| {
+        // The caller's deadline is in simulated time, so the real one starts from the real clock.
+        let mut start = to_timespec(Duration::ZERO);
+        if is_deadline {
+            // SAFETY: `start` is valid for writes.
+            unsimulated(|| unsafe { clock_gettime(clock, &raw mut start) });
+        }
+        let real = to_timespec(to_duration(start).unwrap_or_default().saturating_add(span));
+
+        let result = wait(&raw const real as usize);
+        let error = std::io::Error::last_os_error().raw_os_error();
+        if result < 0 && error == Some(libc::ETIMEDOUT) { None } else { Some(result) }
+    };
+    if timeout.is_null() {
+        return wait_for_lock(wait_for);
+    }
+
+    // SAFETY: For these two operations, a timeout is valid for reads.
     let span = unsafe { span_of(timeout, clock, is_deadline) }?;
-
-    // The caller's deadline is in simulated time, so the real one starts from the real clock.
-    let mut start = to_timespec(Duration::ZERO);
-    if is_deadline {
-        // SAFETY: `start` is valid for writes.
-        unsimulated(|| unsafe { clock_gettime(clock, &raw mut start) });
+    if let Some(result) = wait_for(span) {
+        return Some(result);
     }
-    let real = to_timespec(to_duration(start)?.saturating_add(span));
 
-    let result = wait(&raw const real as usize);
-    if result < 0 && std::io::Error::last_os_error().raw_os_error() == Some(libc::ETIMEDOUT) {
-        System::with(|system| system.sleep(span));
-        // SAFETY: The thread's `errno` is always valid. Taking a lock may have changed it.
-        unsafe { libc::__errno_location().write(libc::ETIMEDOUT) };
+    jobs::sleep(span);
+    // SAFETY: The thread's `errno` is always valid. Taking a lock may have changed it.
+    unsafe { libc::__errno_location().write(libc::ETIMEDOUT) };
+    Some(-1)
+}
+
+/// Ends the sleeps of jobs, one after another, until `wait_for` returns a result or no job sleeps.
+fn wait_for_lock(wait_for: impl Fn(Duration) -> Option<c_long>) -> Option<c_long> {
+    let mut patience = LOCK_PATIENCE;
+    while jobs::has_sleepers() {
+        if let Some(result) = wait_for(patience) {
+            return Some(result);
+        }
+        jobs::hurry_oldest();
+        patience = Duration::ZERO;
     }
-    Some(result)
+    None
 }
 
 /// In a run, fills the `len` writable `bytes` and returns their number. An empty request, with

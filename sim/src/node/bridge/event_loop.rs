@@ -13,8 +13,10 @@ use chinwag::protocol::time::Instant;
 use tokio::runtime::{Builder, Handle, RngSeed, RuntimeMetrics, TaskMeta, event_loop};
 use tokio::task::{Id, coop};
 
+use super::BLOCKS_MAX;
 use crate::base::panics::{self, Panic};
 use crate::base::pool::{isolated, lock};
+use crate::base::system::jobs::{self, Turn};
 use crate::base::{exits, system};
 use crate::node::observer::Scope;
 use crate::node::spin::Polls;
@@ -28,10 +30,11 @@ pub(crate) struct EventLoop {
     metrics: RuntimeMetrics,
     /// The reading of the host's monotonic clock to which tokio's clock has been moved.
     now: Instant,
-    /// The sender that ends the *gate*, a job that waits on the only blocking thread. It sends the
-    /// scope of the jobs that queue behind it. While any job runs, tokio does not skip to its next
-    /// timer.
-    gate: Option<mpsc::Sender<Option<Scope>>>,
+    /// The sender of turns to new blocking threads, each with the scope of its jobs.
+    turns: mpsc::Sender<(Turn, Option<Scope>)>,
+    /// The sender whose drop ends the *anchor*, a blocking job that only waits. While any job runs,
+    /// tokio does not skip to its next timer.
+    _anchor: mpsc::Sender<()>,
     waker: Arc<Mutex<Option<Waker>>>,
     panic: Arc<Mutex<Option<Panic>>>,
     /// The operation at which the next task that is polled yields, or 0 for none.
@@ -45,22 +48,14 @@ impl EventLoop {
         let panic = Arc::new(Mutex::new(None));
         let yields_at = Arc::new(AtomicU32::new(0));
         let activity = Arc::new(Mutex::new(Activity::default()));
-        let set_quietness = panics::inherit_quietness();
-        let set_system = system::inherit();
-        let forbid_exits = exits::inherit();
 
         let mut builder = paused();
         builder
             .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
-            .max_blocking_threads(1)
             // Tasks that the engine has spawned or woken wait in the global queue. They go first,
             // or a task that yields would always run again before them.
-            .global_queue_interval(1)
-            .on_thread_start(move || {
-                set_quietness();
-                set_system();
-                forbid_exits();
-            });
+            .global_queue_interval(1);
+        let turns = Self::set_thread_hooks(&mut builder);
 
         let woken = waker.clone();
         builder.on_work_available(move || lock(&woken).iter().for_each(Waker::wake_by_ref));
@@ -71,22 +66,47 @@ impl EventLoop {
         let runtime = system::at_zero(|| builder.build_event_loop())
             .expect("a runtime without I/O needs nothing from the system");
 
-        let metrics = runtime.handle().metrics();
-        let runtime = Some(runtime);
-        let mut new = Self {
-            runtime,
-            metrics,
+        let (anchor, ended) = mpsc::channel();
+        runtime.handle().spawn_blocking(move || {
+            Turn::end();
+            _ = ended.recv();
+        });
+        Turn::lend(Duration::MAX, |turn| _ = turns.send((turn, None)));
+
+        Self {
+            metrics: runtime.handle().metrics(),
+            runtime: Some(runtime),
             now: Instant::ZERO,
-            gate: None,
+            turns,
+            _anchor: anchor,
             waker,
             panic,
             yields_at,
             activity,
-        };
+        }
+    }
 
-        // No job is queued yet, so this only starts the first gate.
-        new.run_blocking_jobs(Duration::MAX);
-        new
+    /// Makes each blocking thread wait for a turn when it starts, and returns the sender of those.
+    /// No thread stays idle, because tokio would give it the next job without a turn.
+    fn set_thread_hooks(builder: &mut Builder) -> mpsc::Sender<(Turn, Option<Scope>)> {
+        let set_quietness = panics::inherit_quietness();
+        let set_system = system::inherit();
+        let forbid_exits = exits::inherit();
+        let (sender, turns) = mpsc::channel::<(Turn, Option<Scope>)>();
+        let turns = Mutex::new(turns);
+
+        builder.thread_keep_alive(Duration::ZERO).on_thread_stop(Turn::end);
+        builder.on_thread_start(move || {
+            set_quietness();
+            forbid_exits();
+
+            // This fails if the runtime has ended first.
+            let Ok((turn, scope)) = lock(&turns).recv() else { return };
+            turn.begin();
+            Scope::replace(scope);
+            set_system();
+        });
+        sender
     }
 
     /// Adds the hooks that record each task's activity, preempt it, and keep the first panic.
@@ -180,7 +200,8 @@ impl EventLoop {
 
     /// Returns the time until the runtime has work, or `None` if it has no timer.
     pub(super) fn next_sleep(&mut self) -> Option<Duration> {
-        self.runtime().next_sleep()
+        let of_jobs = jobs::next_wake().map(|at| at.since(self.now));
+        self.runtime().next_sleep().into_iter().chain(of_jobs).min()
     }
 
     /// Takes the first panic that has ended a task or a blocking job.
@@ -193,24 +214,27 @@ impl EventLoop {
         lock(&self.activity).has_spawned || self.has_blocking_jobs()
     }
 
+    /// Returns whether a blocking thread waits for a turn.
     pub(super) fn has_blocking_jobs(&self) -> bool {
-        self.metrics.blocking_queue_depth() > 0
+        self.has_due_sleeper() || self.has_new_thread()
     }
 
-    /// Runs the queued blocking jobs in order: queues a new gate behind them, ends the old one, and
-    /// waits until the new one runs. Returns `false` if that takes more real time than `timeout`.
+    /// Lends a turn to one blocking thread. It runs the queued jobs in order, until one sleeps.
+    /// Returns `false` if that takes more real time than `timeout`.
     pub(super) fn run_blocking_jobs(&mut self, timeout: Duration) -> bool {
-        let (gate, ended) = mpsc::channel();
-        let (start, started) = mpsc::channel();
-        self.runtime().handle().spawn_blocking(move || {
-            _ = start.send(());
-            Scope::replace(ended.recv().ok().flatten());
-        });
-
-        if let Some(old_gate) = self.gate.replace(gate) {
-            _ = old_gate.send(Scope::current());
+        if self.has_due_sleeper() {
+            return jobs::wake_next(timeout);
         }
-        system::unsimulated(|| started.recv_timeout(timeout).is_ok())
+        Turn::lend(timeout, |turn| _ = self.turns.send((turn, Scope::current())))
+    }
+
+    fn has_due_sleeper(&self) -> bool {
+        jobs::next_wake().is_some_and(|at| at <= self.now)
+    }
+
+    /// Returns whether there is a thread besides those of the anchor and the sleepers.
+    fn has_new_thread(&self) -> bool {
+        self.metrics.num_blocking_threads() > 1 + jobs::sleeper_count()
     }
 
     fn runtime(&mut self) -> &mut event_loop::EventLoop {
@@ -220,9 +244,11 @@ impl EventLoop {
 
 impl Drop for EventLoop {
     fn drop(&mut self) {
-        // Remove the waker first. Dropping `gate` ends a job on the blocking thread, and the engine
+        // Remove the waker first. Dropping `_anchor` ends a job on another thread, and the engine
         // would report the resulting wake-up as one from outside the simulation.
         lock(&self.waker).take();
+        jobs::finish_all(BLOCKS_MAX);
+
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
