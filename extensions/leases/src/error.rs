@@ -1,5 +1,6 @@
 //! The errors of leases.
 
+use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
@@ -8,6 +9,9 @@ use chinwag::error::{AddServiceError, Malformed, MetadataError, MetricError};
 use chinwag::{NodeId, Status, message};
 
 use crate::limits::{NAME_LEN_MAX, NAMES_MAX, SLOTS_MAX, TERM_RANGE, VOTERS_MAX};
+
+/// The error of a program's `load`, or of its [`Checkpoints`](crate::Checkpoints). It is logged.
+pub type BoxError = Box<dyn Error + Send + Sync>;
 
 /// The reason why adding the extension or opening a lease name has failed. Nothing has changed.
 #[derive(thiserror::Error)]
@@ -44,6 +48,9 @@ pub enum LeasesError {
     /// work guards from after the extension was added.
     #[error("it is too late for leases: the node is leaving, or has ended")]
     Leaving,
+    /// The node [keeps](crate::Slots::keep) the slots of this name already.
+    #[error("this node keeps the slots of {0:?} already; clone their `Kept`")]
+    Kept(String),
     /// [`Slots::needs`](crate::Slots::needs) names a condition that the node lacks.
     #[error(
         "slots need the condition {name:?}, but the node has only {known:?}; add its part first"

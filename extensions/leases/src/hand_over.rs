@@ -12,15 +12,16 @@ use chinwag::protocol::time::Instant;
 use chinwag::runtime::BoxFuture;
 use chinwag::{Code, NodeId, Status};
 use futures_lite::future::or;
-use tracing::{debug, warn};
+use tracing::warn;
 
 use crate::error::HandOverError;
 use crate::limits::OFFERS_LEN_MAX;
 use crate::machine::Ticket;
 use crate::peers;
 use crate::service::{Candidacy, Cargo, Inheritance, Outcome, Transfer, Voting};
-use crate::set::{Set, State};
+use crate::set::Set;
 use crate::shared::LOG;
+use crate::warnings::{self, Trouble};
 
 /// After a failed move, a slot stays for this multiple of the time that its state has travelled.
 /// The first `reply_time` of an offer does not count, because an heir that is down takes it too.
@@ -121,7 +122,13 @@ impl Passing {
     /// Hands the slot over with its state, and counts and logs the end. If no heir has taken it by
     /// the deadline, returns `Failed` and goes on in a background task, unless the node leaves.
     pub(crate) async fn hand_over(mut self) -> End {
-        if let Some(end) = self.offer_until_deadline().await {
+        let end = self.offer_until_deadline().await;
+        self.conclude(end).await
+    }
+
+    /// Completes [`Passing::hand_over`] after [`Passing::offer_until_deadline`] has returned `end`.
+    pub(crate) async fn conclude(self, end: Option<End>) -> End {
+        if let Some(end) = end {
             return report(&self.set, self.transfer.ticket, end);
         }
 
@@ -148,7 +155,8 @@ impl Passing {
         Box::pin(self.hand_over())
     }
 
-    async fn offer_until_deadline(&mut self) -> Option<End> {
+    /// Offers the slot until the hand-over has ended. Returns `None` if the deadline comes first.
+    pub(crate) async fn offer_until_deadline(&mut self) -> Option<End> {
         loop {
             let end = self.offer_to_each().await;
             let shared = &self.set.shared;
@@ -385,25 +393,6 @@ pub(crate) fn report(set: &Set, ticket: Ticket, end: End) -> End {
     end
 }
 
-/// Logs that the state of `slot` is lost. A node often loses all of its slots at once, so only the
-/// first loss of each kind in a term is a warning.
 fn log_loss(set: &Set, slot: u32, error: &HandOverError) {
-    let local = set.shared.runtime.id();
-    let name = &set.name;
-    let kind = mem::discriminant(error);
-
-    let is_first = set.read(|State { loss_warnings, .. }, now| {
-        loss_warnings.retain(|(_, at)| now.mono.since(*at) < set.shared.term.0);
-        let is_first = loss_warnings.iter().all(|(other, _)| *other != kind);
-        if is_first {
-            loss_warnings.push((kind, now.mono));
-        }
-        is_first
-    });
-
-    if is_first {
-        warn!(target: LOG, %local, name, slot, "{error} (further slots are logged at DEBUG)");
-    } else {
-        debug!(target: LOG, %local, name, slot, "{error}");
-    }
+    warnings::warn(set, slot, Trouble::HandOver(mem::discriminant(error)), error);
 }

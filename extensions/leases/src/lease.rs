@@ -1,7 +1,7 @@
 //! [`Lease`]: the right to act for one slot.
 
-use std::any::type_name;
 use std::fmt;
+use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -13,8 +13,8 @@ use crate::hand_over::{Passing, report};
 use crate::machine::Ticket;
 use crate::service::{Cargo, Inheritance};
 use crate::set::Signal;
-use crate::shared::LOG;
 use crate::slots::Slots;
+use crate::warnings::{self, Trouble};
 
 /// The exclusive right to act for one slot. It is renewed until it is dropped or handed over.
 ///
@@ -103,44 +103,19 @@ impl Lease {
     /// Takes the state that the slot's previous holder has handed over. Returns `None` if there is
     /// no state, as after a crash, or if it was already taken.
     ///
-    /// Any change of the state's fields changes its layout. So keep the old type for one release,
-    /// and fall back to it. Otherwise a rollout loses the state of every slot:
-    ///
-    /// ```
-    /// # use chinwag::{Status, View, message};
-    /// # use chinwag_leases::{InheritError, Lease};
-    /// #[message]
-    /// struct OldShard { count: u64 }
-    ///
-    /// #[message]
-    /// struct Shard { count: u64, errors: u64 }
-    ///
-    /// fn inherit(lease: &mut Lease) -> Result<Option<Shard>, Status> {
-    ///     match lease.inherit::<Shard>() {
-    ///         Err(InheritError::Layout(_)) => {
-    ///             let old = lease.inherit::<OldShard>()?;
-    ///             Ok(old.map(|old| Shard { count: old.count.to_native(), errors: 0 }))
-    ///         }
-    ///         new => Ok(new?.map(View::into_owned).transpose()?),
-    ///     }
-    /// }
-    /// ```
-    ///
-    /// The old program cannot read the new type. So a slot that moves to it, as in a rollback,
-    /// loses its state.
+    /// Any change of a message's fields changes its layout, so a rollout would lose the state. To
+    /// add fields later, use [`Slots::keep`], or hand over a [`Cbor`](chinwag::messages::Cbor).
     ///
     /// # Errors
     /// [`InheritError`] if the state is not a valid `B`.
     pub fn inherit<B: Described>(&mut self) -> Result<Option<Received<B>>, InheritError> {
-        let Cargo::State { fingerprint, bytes } = &self.cargo else { return Ok(None) };
-        if *fingerprint != body::fingerprint::<B>() {
-            self.mismatch.get_or_insert(type_name::<B>());
-            return Err(InheritError::Layout(type_name::<B>()));
+        let state = self.cargo.decode::<B>();
+        match state {
+            Ok(_) => self.cargo = Cargo::Nothing,
+            Err(InheritError::Layout(wanted)) => _ = self.mismatch.get_or_insert(wanted),
+            Err(InheritError::Malformed(_)) => {}
         }
-
-        let state = body::decode::<B>(bytes.clone())?;
-        self.cargo = Cargo::Nothing;
-        Ok(Some(state))
+        state
     }
 
     /// Stops holding the slot, and gives it to the next owner with `state`. Returns the node that
@@ -182,16 +157,27 @@ impl Lease {
             return;
         }
 
-        let local = set.shared.runtime.id();
-        let name = &set.name;
-        let slot = self.ticket.slot;
         let cause = self.mismatch.map_or_else(String::new, |wanted| {
             format!(": it has another layout than `{wanted}`, so inherit the old type too")
         });
-        tracing::warn!(target: LOG, %local, name, slot, "inherited state was never taken{cause}");
+        let message = format!("inherited state was never taken{cause}");
+        warnings::warn(set, self.ticket.slot, Trouble::NeverTaken, message);
     }
 
-    fn pass(&mut self, cargo: Cargo) -> Passing {
+    pub(crate) fn ticket(&self) -> Ticket {
+        self.ticket
+    }
+
+    /// Removes and returns the inherited state as it has arrived.
+    pub(crate) fn take_cargo(&mut self) -> Cargo {
+        match mem::replace(&mut self.cargo, Cargo::Nothing) {
+            state @ Cargo::State { .. } => state,
+            Cargo::Nothing | Cargo::Pushed => Cargo::Nothing,
+        }
+    }
+
+    /// Stops holding the slot, and returns its hand-over with `cargo`.
+    pub(crate) fn pass(&mut self, cargo: Cargo) -> Passing {
         self.is_handed_over = true;
         let inheritance = Inheritance { predecessor: Some(self.ticket.token), cargo };
         Passing::new(self.slots.set().clone(), self.ticket, inheritance)

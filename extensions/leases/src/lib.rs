@@ -1,15 +1,15 @@
 #![doc = include_str!("../README.md")]
 //!
 //! ```text
-//!   Leases ---- Slots ---- Lease, SlotClient      what a program holds
+//!   Leases ---- Slots ---- Kept, Lease, SlotClient    what a program holds
 //!      |          |
-//!   service      set, task, hand_over             calls, timers and the view
+//!   service      set, task, hand_over, keep           calls, timers and the view
 //!      |          |
-//!    Voter      Holder, Quorum                    the rules, without I/O
+//!    Voter      Holder, Quorum                        the rules, without I/O
 //! ```
 //!
 //! The member list decides which node asks for a slot. Only the voters decide which node holds it.
-//! Nothing is stored or replicated: state survives a hand-over, but not the death of its holder.
+//! A slot's state survives a hand-over. It survives the death of its holder only as a checkpoint.
 #![forbid(unsafe_code)]
 
 mod batch;
@@ -19,6 +19,7 @@ mod error;
 mod extension;
 mod guest;
 mod hand_over;
+mod keep;
 mod lease;
 mod leave;
 pub mod limits;
@@ -41,12 +42,14 @@ mod shared;
 mod slots;
 mod status;
 mod task;
+mod warnings;
 
 pub use batch::Batch;
 pub use client::SlotClient;
-pub use error::{HandOverError, InheritError, LeasesError, NotHolder};
+pub use error::{BoxError, HandOverError, InheritError, LeasesError, NotHolder};
 pub use extension::{Leases, LeasesExtension};
 pub use guest::GuestSlots;
+pub use keep::{Checkpoints, Kept, LeaseInfo, Loading};
 pub use lease::Lease;
 pub use slots::{Held, Slots};
 

@@ -1,10 +1,13 @@
 //! [`Voting`]: the RPC service through which nodes request leases from voters, and hand over slots.
 
+use std::any::type_name;
 use std::sync::Arc;
 
+use chinwag::messages::{Described, Received};
 use chinwag::protocol::time::nanos;
-use chinwag::{Bytes, Code, Context, NodeId, Status, View, message, service};
+use chinwag::{Bytes, Code, Context, NodeId, Status, View, body, message, service};
 
+use crate::error::InheritError;
 use crate::machine::{Answer, Request, Ticket, VoterList};
 use crate::readiness::NO_MAJORITY;
 use crate::set::Set;
@@ -56,6 +59,17 @@ pub(crate) enum Cargo {
         fingerprint: u64,
         bytes: Bytes,
     },
+}
+
+impl Cargo {
+    /// Returns the state as a `B`, or `None` if there is no state.
+    pub(crate) fn decode<B: Described>(&self) -> Result<Option<Received<B>>, InheritError> {
+        let Self::State { fingerprint, bytes } = self else { return Ok(None) };
+        if *fingerprint != body::fingerprint::<B>() {
+            return Err(InheritError::Layout(type_name::<B>()));
+        }
+        Ok(Some(body::decode::<B>(bytes.clone())?))
+    }
 }
 
 /// The reply to a [`Transfer`].

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::iter;
-use std::mem::{self, Discriminant};
+use std::mem;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
@@ -13,13 +13,13 @@ use chinwag::{Code, Node, NodeId, Status};
 use tokio::sync::{Notify, oneshot};
 
 use crate::conflict::{self, Conflicts};
-use crate::error::HandOverError;
 use crate::machine::{Holder, Takeover, Term, Ticket};
 use crate::marks::{Competitors, Marks, Role};
 use crate::needs::Needs;
 use crate::peers::Peers;
 use crate::service::{Candidacy, Inheritance, Outcome};
 use crate::shared::{Shared, lock};
+use crate::warnings::Trouble;
 
 pub(crate) struct Set {
     pub(crate) shared: Arc<Shared>,
@@ -72,8 +72,10 @@ pub(crate) struct State {
     /// Incoming hand-overs in progress, by slot, each with a sender for its outcome. The sender is
     /// dropped if the takeover fails.
     pub(crate) offers: BTreeMap<u32, (Inheritance, oneshot::Sender<Outcome>)>,
-    /// The kinds of failed hand-overs that were recently logged as warnings, each with its time.
-    pub(crate) loss_warnings: Vec<(Discriminant<HandOverError>, Instant)>,
+    /// Whether a `Kept` takes the leases. It gets every inherited state, so that it can save it.
+    pub(crate) is_kept: bool,
+    /// The troubles that were recently logged as warnings, each with its time.
+    pub(crate) warnings: Vec<(Trouble, Instant)>,
 }
 
 /// A one-time notification that tells the application that its lease is ending.
@@ -163,7 +165,8 @@ impl Set {
             untaken: BTreeMap::new(),
             signals: BTreeMap::new(),
             offers: BTreeMap::new(),
-            loss_warnings: Vec::new(),
+            is_kept: false,
+            warnings: Vec::new(),
         });
 
         let marks = Marks::new(shared.settings, name, count);

@@ -247,7 +247,7 @@ impl Task {
             Event::Ending(ticket) => self.handle_ending(state, ticket, effects),
             Event::Lapsed(ticket) => {
                 effects.lapsed.push(ticket.slot);
-                if state.untaken.remove(&ticket).is_some() {
+                if !state.is_kept && state.untaken.remove(&ticket).is_some() {
                     effects.unused.push((ticket, Inheritance::NONE));
                 }
             }
@@ -279,6 +279,7 @@ impl Task {
             Cargo::Nothing => false,
             // The state is with the application, which must get the lease for it.
             Cargo::Pushed => !state.is_idle(),
+            Cargo::State { .. } if state.is_kept => true,
             // If no node is left to take the state, the application may want to save it.
             Cargo::State { .. } => {
                 let has_withdrawn = state.placement.is_none() || !state.needs.are_met();

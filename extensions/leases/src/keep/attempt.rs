@@ -1,0 +1,70 @@
+//! Runs the program's code for one slot, so that its failure affects no other slot.
+
+use std::any::Any;
+use std::future::pending;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use chinwag::__private::simulated::record_caught_panic;
+use futures_lite::FutureExt as _;
+use futures_lite::future::or;
+
+use super::checkpoints::LeaseInfo;
+use crate::error::BoxError;
+use crate::warnings::{Step, Trouble};
+
+/// The time after which an unfinished step is logged. By default, calls give up after as long.
+const SLOW: Duration = Duration::from_secs(10);
+
+/// Runs `work`, which is `step` for `lease`. Logs an error or a panic, and returns `None` for both.
+pub(super) async fn once<T>(
+    lease: &LeaseInfo,
+    step: Step,
+    work: impl Future<Output = Result<T, BoxError>>,
+) -> Option<T> {
+    let warn_if_slow = async {
+        lease.runtime().sleep(SLOW).await;
+        lease.warn(Trouble::Slow(step), format_args!("{step} takes over {SLOW:?}"));
+        pending().await
+    };
+
+    let caught = or(AssertUnwindSafe(work).catch_unwind(), warn_if_slow).await;
+    match caught.unwrap_or_else(|panic| Err(error_of(&*panic))) {
+        Ok(value) => Some(value),
+        Err(error) => {
+            lease.warn(Trouble::Failed(step), format_args!("{step} has failed: {error}"));
+            None
+        }
+    }
+}
+
+/// Repeats `work` as [`once`] runs it, until it succeeds.
+pub(super) async fn until_done<T, F: Future<Output = Result<T, BoxError>>>(
+    lease: &LeaseInfo,
+    step: Step,
+    work: impl Fn() -> F,
+) -> T {
+    let window = lease.term().window();
+    let mut pause = window / 4;
+    loop {
+        if let Some(value) = once(lease, step, work()).await {
+            return value;
+        }
+
+        lease.runtime().sleep(pause).await;
+        pause = (pause * 2).min(window * 2);
+    }
+}
+
+/// Runs `work`, and turns its panic into an error.
+pub(super) fn caught<T>(work: impl FnOnce() -> Result<T, BoxError>) -> Result<T, BoxError> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| Err(error_of(&*panic)))
+}
+
+fn error_of(panic: &(dyn Any + Send)) -> BoxError {
+    record_caught_panic();
+
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    let text = formatted.or_else(|| panic.downcast_ref::<&str>().copied());
+    format!("a panic: {}", text.unwrap_or("it has no message")).into()
+}

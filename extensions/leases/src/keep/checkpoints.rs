@@ -1,0 +1,158 @@
+//! [`Checkpoints`]: the place where the states of slots survive their holders.
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag::{Bytes, NodeRuntime};
+
+use crate::error::BoxError;
+use crate::machine::{Term, Ticket};
+use crate::set::Set;
+use crate::warnings::{self, Trouble};
+
+/// A place for the [checkpoints](crate::Slots::keep_with_checkpoints) of slots. With the feature
+/// `store`, the `Store` of `chinwag-store` is one.
+///
+/// A paused holder can save long after its lease has ended. So your database must keep the
+/// checkpoint with the highest pair of token and number, and not the one that arrives last:
+///
+/// ```
+/// use std::collections::BTreeMap;
+/// use std::sync::Mutex;
+///
+/// use chinwag::Bytes;
+/// use chinwag_leases::{BoxError, Checkpoints, LeaseInfo};
+///
+/// /// Stands for a table that all nodes share: the version and the state of each slot.
+/// struct Table(Mutex<BTreeMap<u32, ((u64, u64), Bytes)>>);
+///
+/// impl Checkpoints for Table {
+///     async fn save(&self, lease: &LeaseInfo, number: u64, state: Bytes) -> Result<(), BoxError> {
+///         let version = (lease.token(), number);
+///         let mut rows = self.0.lock().expect("no panic");
+///         if rows.get(&lease.slot()).is_none_or(|(saved, _)| *saved < version) {
+///             rows.insert(lease.slot(), (version, state));
+///         }
+///         Ok(())
+///     }
+///
+///     async fn load(&self, lease: &LeaseInfo) -> Result<Option<Bytes>, BoxError> {
+///         let rows = self.0.lock().expect("no panic");
+///         Ok(rows.get(&lease.slot()).map(|(_, state)| state.clone()))
+///     }
+/// }
+/// ```
+///
+/// An error or a panic is logged, and the call is repeated. Calls have no time limit, but a future
+/// is dropped if its slot has moved on.
+pub trait Checkpoints: Send + Sync + 'static {
+    /// Saves `state`, which is CBOR, as the checkpoint of the slot of `lease`. `number` counts the
+    /// saves of that lease from 1. Does nothing if the slot has a checkpoint with a higher token,
+    /// or with the same token and a higher number.
+    ///
+    /// # Errors
+    /// The state may not be durable.
+    fn save(
+        &self,
+        lease: &LeaseInfo,
+        number: u64,
+        state: Bytes,
+    ) -> impl Future<Output = Result<(), BoxError>> + Send;
+
+    /// Returns the checkpoint of the slot of `lease`, or `None` if the slot has none. It must see
+    /// each save that has succeeded, on any node.
+    ///
+    /// # Errors
+    /// The checkpoint cannot be read now. Never return `None` for that.
+    fn load(
+        &self,
+        lease: &LeaseInfo,
+    ) -> impl Future<Output = Result<Option<Bytes>, BoxError>> + Send;
+}
+
+/// The lease for which a checkpoint is saved or loaded. It may have ended.
+#[derive(Clone)]
+pub struct LeaseInfo {
+    set: Arc<Set>,
+    ticket: Ticket,
+}
+
+impl LeaseInfo {
+    pub(super) fn new(set: Arc<Set>, ticket: Ticket) -> Self {
+        Self { set, ticket }
+    }
+
+    /// Returns the name of the slots.
+    pub fn name(&self) -> &str {
+        &self.set.name
+    }
+
+    /// Returns the number of slots. With another count, a slot has other keys.
+    pub fn count(&self) -> u32 {
+        self.set.count
+    }
+
+    /// Returns the number of the slot.
+    pub fn slot(&self) -> u32 {
+        self.ticket.slot
+    }
+
+    /// Returns the [fencing token](crate::Lease::token).
+    pub fn token(&self) -> u64 {
+        self.ticket.token
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.set.held(self.ticket.slot) == Some(self.ticket)
+    }
+
+    pub(super) fn runtime(&self) -> &NodeRuntime {
+        &self.set.shared.runtime
+    }
+
+    pub(super) fn term(&self) -> Term {
+        self.set.shared.term
+    }
+
+    pub(super) fn warn(&self, trouble: Trouble, message: impl fmt::Display) {
+        warnings::warn(&self.set, self.ticket.slot, trouble, message);
+    }
+}
+
+impl fmt::Debug for LeaseInfo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LeaseInfo")
+            .field("name", &self.name())
+            .field("slot", &self.slot())
+            .field("token", &self.token())
+            .finish()
+    }
+}
+
+/// The place and the interval of the checkpoints of one name.
+#[derive(Clone)]
+pub(super) struct Checkpointing {
+    pub(super) checkpoints: Arc<dyn AnyCheckpoints>,
+    pub(super) interval: Duration,
+}
+
+type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T, BoxError>> + Send + 'a>>;
+
+/// [`Checkpoints`] as a trait object.
+pub(super) trait AnyCheckpoints: Send + Sync {
+    fn save<'a>(&'a self, lease: &'a LeaseInfo, number: u64, state: Bytes) -> Call<'a, ()>;
+
+    fn load<'a>(&'a self, lease: &'a LeaseInfo) -> Call<'a, Option<Bytes>>;
+}
+
+impl<C: Checkpoints> AnyCheckpoints for C {
+    fn save<'a>(&'a self, lease: &'a LeaseInfo, number: u64, state: Bytes) -> Call<'a, ()> {
+        Box::pin(Checkpoints::save(self, lease, number, state))
+    }
+
+    fn load<'a>(&'a self, lease: &'a LeaseInfo) -> Call<'a, Option<Bytes>> {
+        Box::pin(Checkpoints::load(self, lease))
+    }
+}
