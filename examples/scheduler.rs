@@ -2,38 +2,25 @@
 //! Three nodes run in this process, and the leader leaves.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
 use std::{error::Error, process::ExitCode, time::Duration};
 
 use chinwag::{Node, NodeRuntime, Status, View, message, service};
-use chinwag_leases::{Lease, Leases, NotHolder, Slots};
+use chinwag_leases::{Kept, Lease, Leases, Slots};
 
 /// Runs a job, and returns the number of its runs.
 #[message(name = "run", reply = u64)]
 struct Run(String);
 
-struct Worker {
-    slots: Slots,
-    /// The runs of each job, by slot.
-    runs: Mutex<BTreeMap<u32, BTreeMap<String, u64>>>,
-}
+/// The runs of each job, which move with the job's slot.
+struct Worker(Kept<BTreeMap<String, u64>>);
 
 #[service(name = "worker")]
 impl Worker {
     async fn run(&self, job: View<Run>) -> Result<u64, Status> {
-        let mut runs = self.runs.lock().expect("no panic");
-        let slot = self.slots.check(job.0.as_str())?.slot;
-        let runs = runs.get_mut(&slot).ok_or_else(NotHolder::default)?;
-        Ok(*runs.entry(job.0.to_string()).and_modify(|count| *count += 1).or_insert(1))
+        Ok(self.0.with(job.0.as_str(), |runs| {
+            *runs.entry(job.0.to_string()).and_modify(|count| *count += 1).or_insert(1)
+        })?)
     }
-}
-
-async fn work(worker: Arc<Worker>, mut lease: Lease) -> Result<(), Status> {
-    let runs = lease.inherit::<BTreeMap<String, u64>>()?.map(View::into_owned).transpose()?;
-    worker.runs.lock().expect("no panic").insert(lease.slot(), runs.unwrap_or_default());
-    lease.ending().await;
-    let runs = worker.runs.lock().expect("no panic").remove(&lease.slot());
-    Ok(lease.hand_over(&runs.unwrap_or_default()).await.map(drop)?)
 }
 
 async fn lead(lease: Lease, jobs: &Slots, report: &impl Fn(&str, u64)) {
@@ -55,15 +42,7 @@ pub(crate) async fn start(
     let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
     let leader = leases.spread("scheduler", 1)?;
     let jobs = leases.spread("jobs", 16)?;
-    let worker = Arc::new(Worker { slots: jobs.clone(), runs: Mutex::default() });
-    node.add_service(worker.clone())?;
-    node.spawn(async move {
-        while let Some(lease) = worker.slots.next().await {
-            let worked = work(worker.clone(), lease);
-            let warn = |error: &Status| tracing::warn!(%error, "a slot's counts may be lost");
-            NodeRuntime::current().spawn(async move { worked.await.inspect_err(warn) });
-        }
-    });
+    node.add_service(Worker(jobs.clone().keep(async |_| Ok(BTreeMap::new()))?))?;
     node.spawn(async move {
         while let Some(lease) = leader.next().await {
             lead(lease, &jobs, &report).await;
