@@ -8,6 +8,7 @@ mod guests;
 mod hand_over;
 mod hits;
 mod joins;
+mod keep;
 mod leave;
 mod mistakes;
 mod oracle;

@@ -1,0 +1,9 @@
+//! Slots that keep their state.
+
+mod checkpoints;
+mod handles;
+mod in_store;
+mod rig;
+mod rollouts;
+mod table;
+mod under_chaos;
