@@ -82,6 +82,20 @@ fn a_failing_checkpoint_is_repeated_and_affects_only_its_slot() {
 }
 
 #[test]
+fn a_save_that_hangs_is_logged_for_as_long_as_it_does() {
+    check(0..1, |world| async move {
+        let warnings = Log::warnings();
+        let (rig, table) = start(&world, Size::plain(1), secs(1)).await;
+        table.rows().delay = HOUR;
+        rig.add("key", 1).await;
+
+        world.run_for(secs(35)).await;
+        assert_eq!(warnings.of(1, "saving its checkpoint takes over").len(), 3);
+        assert_eq!(rig.try_add("key", 1), Some(2));
+    });
+}
+
+#[test]
 fn a_state_whose_closure_has_panicked_is_neither_saved_nor_handed_over() {
     check(0..1, |world| async move {
         let (rig, table) = start(&world, Size::plain(2), secs(1)).await;

@@ -1,7 +1,6 @@
 //! Runs the program's code for one slot, so that its failure affects no other slot.
 
 use std::any::Any;
-use std::future::pending;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use super::checkpoints::LeaseInfo;
 use crate::error::BoxError;
 use crate::warnings::{Step, Trouble};
 
-/// The time after which an unfinished step is logged. By default, calls give up after as long.
+/// The interval at which an unfinished step is logged. By default, calls give up after as long.
 const SLOW: Duration = Duration::from_secs(10);
 
 /// Runs `work`, which is `step` for `lease`. Logs an error or a panic, and returns `None` for both.
@@ -23,9 +22,12 @@ pub(super) async fn once<T>(
     work: impl Future<Output = Result<T, BoxError>>,
 ) -> Option<T> {
     let warn_if_slow = async {
-        lease.runtime().sleep(SLOW).await;
-        lease.warn(Trouble::Slow(step), format_args!("{step} takes over {SLOW:?}"));
-        pending().await
+        let mut time = Duration::ZERO;
+        loop {
+            lease.runtime().sleep(SLOW).await;
+            time += SLOW;
+            lease.warn(Trouble::Slow(step), format_args!("{step} takes over {time:?}"));
+        }
     };
 
     let caught = or(AssertUnwindSafe(work).catch_unwind(), warn_if_slow).await;

@@ -45,8 +45,8 @@ use crate::warnings::{self, Trouble};
 /// }
 /// ```
 ///
-/// An error or a panic is logged, and the call is repeated. Calls have no time limit, but a future
-/// is dropped if its slot has moved on.
+/// An error or a panic is logged, and the call is repeated. A future can be dropped when its slot
+/// moves on. Give your queries a timeout, because a slot's next save waits for the running one.
 pub trait Checkpoints: Send + Sync + 'static {
     /// Saves `state`, which is CBOR, as the checkpoint of the slot of `lease`. `number` counts the
     /// saves of that lease from 1. Does nothing if the slot has a checkpoint with a higher token,
