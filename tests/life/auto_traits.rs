@@ -42,6 +42,7 @@ fn store(node: &Node, store: &Store, keyspace: &Keyspace, level: Consistency) {
     is_send(StoreExtension::new(MemoryStorage::new()).init(node));
     is_send(store.forget(1));
     is_send(store.retire());
+    is_send(store.catch_up());
     is_send(store.export(Vec::new()));
     is_send(store.import(&[][..], level));
     is_send(keyspace.put("key", "", level));

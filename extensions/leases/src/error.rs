@@ -104,7 +104,7 @@ pub enum InheritError {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, thiserror::Error)]
 #[error("the node does not hold the slot of this key")]
 pub struct NotHolder {
-    /// Another node that may hold the slot. Without one, the caller asks the node for it.
+    /// The node to call next. Without one, the caller asks the refusing node for it.
     pub(crate) hint: Option<NodeId>,
 }
 

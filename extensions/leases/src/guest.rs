@@ -21,7 +21,8 @@ use crate::slots::slot_of;
 /// [`LeasesExtension::observe`](crate::LeasesExtension::observe). It is cheap to clone, and keeps
 /// the guest alive.
 ///
-/// The guest must reach each holder at its own address, and not only through a load balancer.
+/// The guest must reach each holder at its own address, and not only through a load balancer. It
+/// finds the holders in its [member list](Guest::members), so calls can fail while that is stale.
 #[derive(Clone)]
 pub struct GuestSlots {
     pub(crate) observer: Arc<Observer>,

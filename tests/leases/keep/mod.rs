@@ -1,5 +1,6 @@
 //! Slots that keep their state.
 
+mod calls;
 mod checkpoints;
 mod handles;
 mod in_store;

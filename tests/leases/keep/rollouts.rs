@@ -73,7 +73,9 @@ fn a_new_field_loses_no_count_in_a_canary_a_rollout_and_a_rollback() {
         assert_eq!(rig.count_at(1, sum).await, KEYS);
 
         // The canary on host 2 restarts once more, so that its slots go to the old program.
-        rig.install(|parts| Ok(adder(parts.slots.keep(empty::<Wider>)?, |it| &mut it.counts)));
+        rig.install(|parts| {
+            Ok(adder(parts.slots.keep(empty::<Wider>)?, |state| &mut state.counts))
+        });
         for (step, host) in [2, 2, 1, 0, 0, 1, 2].into_iter().enumerate() {
             if step == 4 {
                 rig.install(plain);
@@ -158,7 +160,7 @@ fn a_checkpoint_of_another_type_is_not_served_until_load_inherits_it() {
         let own = table.clone();
         rig.install(move |parts| {
             let kept = parts.slots.keep_with_checkpoints(own.clone(), secs(1), empty::<Renamed>)?;
-            Ok(adder(kept, |it| &mut it.sums))
+            Ok(adder(kept, |state| &mut state.sums))
         });
         rig.crash(0).await;
         world.run_for(secs(8)).await;
@@ -167,7 +169,7 @@ fn a_checkpoint_of_another_type_is_not_served_until_load_inherits_it() {
 
         rig.install(move |parts| {
             let kept = parts.slots.keep_with_checkpoints(table.clone(), secs(1), rename)?;
-            Ok(adder(kept, |it| &mut it.sums))
+            Ok(adder(kept, |state| &mut state.sums))
         });
         rig.crash(0).await;
         assert_eq!(rig.count_at(1, 2).await, KEYS);

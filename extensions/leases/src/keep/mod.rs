@@ -62,7 +62,8 @@ impl Slots {
     ///
     /// `load` makes the state of a slot that nobody hands over. The slot is not served meanwhile.
     /// If `load` fails or panics, that is logged, and it is called again. If the lease ends first,
-    /// its future is dropped.
+    /// its future is dropped. To use a database handle in it, write
+    /// `move |slot| load(database.clone(), slot)`.
     ///
     /// ```
     /// # use std::collections::BTreeSet;
@@ -152,8 +153,10 @@ impl<S: 'static> Kept<S> {
         cell::assert_unlocked();
 
         let held = slots.check(key)?;
-        let cell = cells.get(held).ok_or_else(NotHolder::default)?;
-        cell.with(change).ok_or_else(NotHolder::default)
+        let changed = cells.get(held).and_then(|cell| cell.with(change));
+
+        // The state is still loading, so the caller need not look for another holder.
+        changed.ok_or_else(|| NotHolder { hint: Some(slots.set().shared.runtime.id()) })
     }
 
     /// Returns the slots, for example to [call](Slots::client) their holders.
