@@ -17,11 +17,11 @@ fn hand_over(folder: &Path, from: &Build, to: &Build) -> Outcome {
     cluster.start(1, from)?;
     cluster.command(&[1], "write 0 100")?;
     cluster.start(2, to)?;
-    cluster.command(&[2], "has 100 100")?;
+    wait_for_keys(&mut cluster, to, 100)?;
     cluster.command(&[2], "restored")?;
     cluster.command(&[2], "large 100")?;
+    wait_for_keys(&mut cluster, to, 101)?;
     cluster.command(&[2], "read 101")?;
-    cluster.command(&[2], "has 101 101")?;
 
     // Each write now needs both builds.
     cluster.command(&[2], "voters 1 2")?;
@@ -45,6 +45,16 @@ fn hand_over(folder: &Path, from: &Build, to: &Build) -> Outcome {
     cluster.command(&[2], "read 109")?;
     println!("{} to {}: each continues on the other's Raft files", from.name, to.name);
     Ok(())
+}
+
+/// Waits until the replica of node 2, which runs `build`, has `keys` keys. The tree does that with
+/// `catch_up`, under a leader of the release.
+fn wait_for_keys(cluster: &mut Cluster, build: &Build, keys: u64) -> Outcome {
+    let command = match build.name {
+        "tree" => format!("caught-up {keys}"),
+        _ => format!("has {keys} {keys}"),
+    };
+    cluster.command(&[2], &command).map(drop)
 }
 
 /// The program of node 2 lacks the field `alias`. The logs stay too short for a snapshot, which

@@ -9,6 +9,7 @@
 //! | `write FIRST END` | adds the keys with these numbers, each with an alias |
 //! | `large NUMBER` | adds one in an entry that must be streamed |
 //! | `has KEYS ALIASES` | waits until its replica has just the first so many of each |
+//! | `caught-up KEYS` | checks that its replica has them after `catch_up`; only in the tree |
 //! | `read KEYS` | checks that the leader has just the first so many keys, with their aliases |
 //! | `restored` | checks that its replica has restored a snapshot |
 //! | `voters ID...` | sets the voters, and waits until they are ready |
@@ -84,6 +85,16 @@ impl Kind for Once<Keys<true>> {
     }
 }
 
+/// Stands in for the method of the same name in a release that lacks it.
+#[allow(dead_code, reason = "the tree's handle has its own")]
+trait CatchUp {
+    async fn catch_up(&self) -> Outcome {
+        Err("the release has no `catch_up`".into())
+    }
+}
+
+impl<S: StateMachine> CatchUp for Replicated<S> {}
+
 struct Group<S: Kind> {
     /// Each key begins with this name, so a key in the wrong group is noticed.
     name: String,
@@ -117,6 +128,10 @@ impl<S: Kind> Group<S> {
             ("large", &[number]) => self.write(number, LARGE_LEN).await?,
             ("has", &[keys, aliases]) => {
                 retry(async || self.compare(&own_state().await?, keys, aliases)).await?;
+            }
+            ("caught-up", &[keys]) => {
+                retry(async || Ok(self.replica.catch_up().await?)).await?;
+                self.compare(&own_state().await?, keys, keys)?;
             }
             ("read", &[keys]) => self.compare(&self.replica.read(()).await?, keys, keys)?,
             ("restored", []) => require(own_state().await?.is_restored, "it got no snapshot")?,

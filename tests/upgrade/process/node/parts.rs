@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use chinwag_leases::{Lease, Leases, Slots};
+use chinwag_leases::{Lease, Leases, NotHolder, Slots};
 use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_share::{Item, Registry, RegistryExtension, Subscription, Topics, TopicsExtension};
 use chinwag_tokio::{Node, NodeId, Status, View, message, service};
@@ -26,12 +26,25 @@ struct Tick {
 #[message(name = "holder", reply = (u64, u64))]
 struct Holder(String);
 
-struct Holders(NodeId, Slots);
+struct Holders {
+    id: NodeId,
+    slots: Slots,
+    /// The number of calls with each key whose slot this node has held.
+    calls: Mutex<BTreeMap<String, u32>>,
+}
 
 #[service(name = "holders")]
 impl Holders {
+    /// Refuses each key twice without a hint. The tree's callers then ask for one.
     async fn holder(&self, key: View<Holder>) -> Result<(u64, u64), Status> {
-        Ok((self.0.get(), self.1.check(key.0.as_str())?.token))
+        let held = self.slots.check(key.0.as_str())?;
+        let mut calls = self.calls.lock().expect("a panic ends the process");
+        let count = calls.entry(key.0.to_string()).or_default();
+        *count += 1;
+        if *count <= 2 {
+            return Err(NotHolder::default().into());
+        }
+        Ok((self.id.get(), held.token))
     }
 }
 
@@ -62,7 +75,8 @@ impl Parts {
 
         let leases = node.add_extension(Leases::voters(VOTERS)).await?;
         let slots = leases.spread("slots", SLOTS)?;
-        node.add_service(Holders(node.id(), slots.clone()))?;
+        let holders = Holders { id: node.id(), slots: slots.clone(), calls: Mutex::default() };
+        node.add_service(holders)?;
         tokio::spawn(take_leases(slots.clone(), awaits_state.clone()));
 
         Ok(Self {
@@ -95,7 +109,7 @@ impl Parts {
 
     /// Calls the holder of one slot. A slot may be vacant for a while, but its token never falls.
     pub async fn call_slot(&self, round: u64) -> Outcome {
-        let key = round.to_string();
+        let key = format!("{}.{}.{round}", self.node.id(), self.node.epoch());
         let client = self.slots.client::<Holders>(&key).timeout(10 * PAUSE);
         let Ok(reply) = client.call(&Holder(key.clone())).await else { return Ok(()) };
         let (slot, token) = (self.slots.slot_of(&key), reply.1.to_native());
