@@ -1,6 +1,6 @@
 //! A call finds a holder that is not the first-ranked node, whichever `NotHolder` it gets.
 
-use chinwag_sim::{World, millis};
+use chinwag_sim::{World, check, millis};
 use chinwag_tests::cases::{case, check_cases};
 use futures_util::future::join_all;
 
@@ -51,5 +51,27 @@ fn four_nodes_that_join_at_once_stall_no_call() {
         join_all((3..7).map(|host| world.start(host))).await;
         world.run_for(millis(1_000)).await;
         assert_no_call_stalls(&world, &cluster).await;
+    });
+}
+
+/// A holder that still loads the slot's state refuses a call in this way.
+#[test]
+fn a_refusal_by_a_distant_holder_costs_one_round_trip() {
+    check(0..1, |world| async move {
+        let cluster = Cluster::start(&world, Refusal::Default).await;
+        let slots = cluster.slots(0);
+        let key =
+            keys(100).into_iter().find(|key| slots.check(key).is_err()).expect("it is spread");
+        world.now_goes_wrong().delay(millis(50), millis(0));
+        world.run_for(millis(1)).await;
+
+        for refusals in 1..=3 {
+            cluster.ledger.lock().expect("whole").refusals.insert(key.clone(), refusals);
+            let began = world.now();
+            HitsClient(slots.client(&key)).hit(&Hit(key.clone())).await.expect("answered");
+
+            let took = world.now() - began;
+            assert!(took < millis(100) * (refusals + 2), "{refusals} refusals have taken {took:?}");
+        }
     });
 }

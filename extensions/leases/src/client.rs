@@ -1,6 +1,8 @@
 //! [`SlotClient`]: calls to the holder of a key.
 
+use std::future::pending;
 use std::marker::PhantomData;
+use std::pin::pin;
 use std::time::Duration;
 
 use chinwag::client::{CallOptions, Route, RouteViews};
@@ -8,6 +10,8 @@ use chinwag::messages::{Message, Method, Payload, Received};
 use chinwag::protocol::time::Instant;
 use chinwag::server::Handler;
 use chinwag::{Client, NodeId, Service, Status, View};
+use futures_lite::future::or;
+use futures_util::future::maybe_done;
 
 use crate::error::NotHolder;
 use crate::retries::{Retries, has_missed_holder, is_lost, timeout_default};
@@ -101,6 +105,7 @@ impl<S: Service> SlotClient<S> {
     {
         let mut retries = Retries::new(&self.router, self.timeout);
         let mut hint = None;
+        let mut lacks_hints = false;
         let mut has_run = false;
 
         let failure = loop {
@@ -110,15 +115,27 @@ impl<S: Service> SlotClient<S> {
                     Ok(client) => client.with_options(self.options.clone()).until(retries.deadline),
                     Err(ended) => break ended,
                 };
-                let status = match attempt(client).await {
+
+                // The question travels beside the attempt. Between two attempts, it would delay a
+                // call to a holder that is only loading its state.
+                let asked = (lacks_hints && may_redirect).then_some(peer);
+                let mut question = pin!(maybe_done(self.ask_hint(asked, retries.deadline)));
+                let ask = async {
+                    question.as_mut().await;
+                    pending().await
+                };
+                let status = match or(attempt(client), ask).await {
                     Ok(reply) => return Ok(reply),
                     Err(status) => status,
                 };
 
                 match status.app_error::<NotHolder>() {
-                    Some(refusal) if may_redirect => {
-                        hint = self.hint(peer, refusal, retries.deadline).await;
+                    Some(NotHolder { hint: None }) if may_redirect => {
+                        question.as_mut().await;
+                        hint = question.take_output().flatten();
+                        lacks_hints = true;
                     }
+                    Some(refusal) if may_redirect => hint = refusal.hint,
                     Some(_) => {}
                     None if is_repeated::<M>(&status) => has_run |= status.may_have_run(),
                     None => break status,
@@ -135,12 +152,9 @@ impl<S: Service> SlotClient<S> {
         Err(if has_run { failure.having_run() } else { failure })
     }
 
-    /// Returns the likely holder according to `refuser`, whose handler has returned `refusal`.
-    async fn hint(&self, refuser: NodeId, refusal: NotHolder, deadline: Instant) -> Option<NodeId> {
-        if refusal.hint.is_some() {
-            return refusal.hint;
-        }
-        self.router.hints(refuser, [self.slot].into(), deadline).await.remove(&self.slot)
+    /// Returns the likely holder according to `peer`. Without a peer, it returns `None` at once.
+    async fn ask_hint(&self, peer: Option<NodeId>, deadline: Instant) -> Option<NodeId> {
+        self.router.hints(peer?, [self.slot].into(), deadline).await.remove(&self.slot)
     }
 }
 
