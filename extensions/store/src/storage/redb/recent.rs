@@ -12,7 +12,9 @@
 //! | 4 | name, value | sets a mark |
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Included, Unbounded};
 use std::ops::Range;
+use std::sync::OnceLock;
 
 use bytes::{Buf, BufMut, Bytes};
 use chinwag::{NodeId, Timestamp};
@@ -41,6 +43,9 @@ pub(super) struct Recent {
     /// The changed keys of each keyspace. A key that was removed has `None`.
     pub(super) keyspaces: BTreeMap<String, BTreeMap<Key, Option<Document>>>,
     pub(super) marks: BTreeMap<String, Bytes>,
+    /// The keyspace and key at which each part but the first begins, so that a checkpoint resumes
+    /// there. They are found when first needed, and forgotten with each change.
+    part_starts: OnceLock<Vec<(String, Key)>>,
 }
 
 impl Recent {
@@ -51,7 +56,7 @@ impl Recent {
         let mut removals = Self::default();
         let mut rest = Self::default();
         for recent in changes {
-            latest.extend(recent.documents());
+            latest.extend(recent.documents_from(None));
             rest.marks.extend(recent.marks.clone());
         }
 
@@ -65,16 +70,43 @@ impl Recent {
         if removals.keyspaces.is_empty() { vec![rest] } else { vec![removals, rest] }
     }
 
-    /// Returns the changed keys in the order of redb's tables, so that neighbours share pages.
-    fn documents(&self) -> impl Iterator<Item = ((&str, &Key), Option<&Document>)> {
-        self.keyspaces.iter().flat_map(|(keyspace, documents)| {
-            documents.iter().map(|(key, document)| ((keyspace.as_str(), key), document.as_ref()))
+    /// Returns the changed keys in the order of redb's tables, so that neighbours share pages. They
+    /// begin at the keyspace and key `start`, or else at the first key.
+    fn documents_from<'a>(
+        &'a self,
+        start: Option<&'a (String, Key)>,
+    ) -> impl Iterator<Item = ((&'a str, &'a Key), Option<&'a Document>)> {
+        let first_keyspace = start.map_or(Unbounded, |(keyspace, _)| Included(keyspace));
+        let keyspaces = self.keyspaces.range::<String, _>((first_keyspace, Unbounded));
+
+        keyspaces.flat_map(move |(keyspace, documents)| {
+            let first_key = match start {
+                Some((name, key)) if name == keyspace => Included(key),
+                _ => Unbounded,
+            };
+            documents.range::<Key, _>((first_key, Unbounded)).map(|(key, document)| {
+                #[cfg(test)]
+                tests::count_step();
+                ((keyspace.as_str(), key), document.as_ref())
+            })
         })
+    }
+
+    /// Returns the keyspace and key at which `part` begins, or `None` for the first part.
+    fn start_of(&self, part: usize) -> Option<&(String, Key)> {
+        let position = part.checked_sub(1)?;
+        let starts = self.part_starts.get_or_init(|| {
+            let firsts = self.documents_from(None).skip(PART_KEYS).step_by(PART_KEYS);
+            firsts.map(|((keyspace, key), _)| (keyspace.to_owned(), key.clone())).collect()
+        });
+        Some(&starts[position])
     }
 }
 
 impl Changes for Recent {
     fn add(&mut self, mut body: Bytes) -> Option<()> {
+        self.part_starts.take();
+
         while let Ok(tag) = body.try_get_u8() {
             let name = field::take_text(&mut body)?;
             if tag == MARK {
@@ -109,8 +141,8 @@ impl Changes for Recent {
 
     fn save_parts(&self, parts: Range<usize>, writes: &WriteTransaction) -> Result<(), Error> {
         let mut tables = Tables::open(writes)?;
-        let documents = self.documents().take(parts.end * PART_KEYS).skip(parts.start * PART_KEYS);
-        for ((keyspace, key), document) in documents {
+        let documents = self.documents_from(self.start_of(parts.start));
+        for ((keyspace, key), document) in documents.take(parts.len() * PART_KEYS) {
             tables.set(keyspace, key, document)?;
         }
 
@@ -161,3 +193,6 @@ pub(super) fn put_mark(body: &mut Vec<u8>, name: &str, mark: &[u8]) -> Result<()
     field::put(body, name.as_bytes())?;
     field::put(body, mark)
 }
+
+#[cfg(test)]
+mod tests;
