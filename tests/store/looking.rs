@@ -178,3 +178,29 @@ fn the_error_of_a_long_batch_has_its_length() {
         assert_eq!(endless.to_string(), "a batch has at most 1024 keys, not 1000000 or more");
     });
 }
+
+#[test]
+fn an_endless_batch_is_refused_at_the_value_that_exceeds_its_limit() {
+    check(0..1, |world| async move {
+        let stores = Stores::start(&world, 1, |_| MemoryStorage::new(), quick).await;
+        let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
+        let value = chinwag::Bytes::from(vec![7; 64 << 10]);
+        let mut keys = 0_u64..;
+
+        let values = keys.by_ref().map(|key| (key, value.clone()));
+        let error = keyspace.put_many(values, Consistency::None).await.expect_err("too long");
+        assert_eq!(keys.start, 64);
+        assert_eq!(error.to_string(), "a batch has at most 4194304 bytes, not 4194816 or more");
+
+        let long = vec![7; chinwag_store::limits::VALUE_LEN_MAX + 1];
+        let errors = [
+            keyspace.put(1, long.clone(), Consistency::None).await,
+            keyspace.put_many([(1, long)], Consistency::None).await,
+        ];
+        for error in errors {
+            let text = error.expect_err("too long").to_string();
+            assert_eq!(text, "a value has at most 1048576 bytes, not 1048577");
+        }
+        assert!(keyspace.is_empty().await.expect("it has a copy"));
+    });
+}

@@ -14,8 +14,10 @@ use chinwag::{Bytes, Consistency, Status};
 use futures_util::future::BoxFuture;
 
 use crate::model::document::Document;
-use crate::model::key::{IntoKey, Key, KeyError};
-use crate::model::limits::{BATCH_COUNTED_MAX, BATCH_MAX, KEYSPACES_HELD_MAX, KEYSPACES_MAX};
+use crate::model::key::{IntoKey, Key};
+use crate::model::limits::{
+    BATCH_COUNTED_MAX, BATCH_LEN_MAX, BATCH_MAX, KEYSPACES_HELD_MAX, KEYSPACES_MAX, VALUE_LEN_MAX,
+};
 use crate::replica::error::{LimitError, ReadError, WriteError};
 use crate::sync::shared::Shared;
 
@@ -77,7 +79,8 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Written, WriteError> {
         let key = key.into_key().map_err(LimitError::from)?;
-        self.write_one_boxed((key, Some(copy_of(&value.into()))), level).await
+        let value = copy_of(&value.into())?;
+        self.write_one_boxed((key, Some(value)), level).await
     }
 
     /// Writes several values. The local replica stores them atomically; on other replicas some may
@@ -90,7 +93,17 @@ impl Keyspace {
         values: impl IntoIterator<Item = (K, V)>,
         level: Consistency,
     ) -> Result<Written, WriteError> {
-        let put = |(key, value): (K, V)| Ok((key.into_key()?, Some(copy_of(&value.into()))));
+        let mut len = 0;
+        let put = |(key, value): (K, V)| {
+            let key = key.into_key()?;
+            let value = copy_of(&value.into())?;
+
+            len += key.as_bytes().len() + value.len();
+            if len > BATCH_LEN_MAX {
+                return Err(LimitError::BatchLen(len));
+            }
+            Ok((key, Some(value)))
+        };
         self.write_boxed(limited(values.into_iter(), put)?, level).await
     }
 
@@ -163,7 +176,7 @@ impl Keyspace {
         keys: impl IntoIterator<Item = K>,
         level: Consistency,
     ) -> Result<Vec<Option<Document>>, ReadError> {
-        let keys = limited(keys.into_iter(), K::into_key)?;
+        let keys = limited(keys.into_iter(), |key| Ok(key.into_key()?))?;
         self.read_boxed(keys, level, self.shared.config.timeout).await
     }
 
@@ -196,10 +209,13 @@ impl Keyspace {
     }
 }
 
-/// Returns a copy of a value that is written. The value may be a slice of a large buffer, which
-/// the queue of writes or a storage in memory would keep alive.
-fn copy_of(value: &[u8]) -> Bytes {
-    Bytes::copy_from_slice(value)
+/// Returns a copy of a value that is written, unless it is too long. The value may be a slice of a
+/// large buffer, which the queue of writes or a storage in memory would keep alive.
+fn copy_of(value: &[u8]) -> Result<Bytes, LimitError> {
+    if value.len() > VALUE_LEN_MAX {
+        return Err(LimitError::Value(value.len()));
+    }
+    Ok(Bytes::copy_from_slice(value))
 }
 
 impl fmt::Debug for Keyspace {
@@ -212,10 +228,10 @@ fn refused(why: &str) -> Status {
     Status::new(chinwag::Code::AppError, why)
 }
 
-/// Converts `items` into a batch. Fails on the first invalid key, or beyond `BATCH_MAX` items.
+/// Converts `items` into a batch. Fails on the first invalid item, or beyond `BATCH_MAX` items.
 fn limited<I, T>(
     mut items: impl Iterator<Item = I>,
-    convert: impl Fn(I) -> Result<T, KeyError>,
+    convert: impl FnMut(I) -> Result<T, LimitError>,
 ) -> Result<Vec<T>, LimitError> {
     let batch: Vec<T> =
         items.by_ref().take(BATCH_MAX + 1).map(convert).collect::<Result<_, _>>()?;

@@ -90,8 +90,9 @@ pub enum LimitError {
     /// know its length, the count stops at a million.
     #[error(fmt = too_many_keys)]
     Batch(usize),
-    /// The keys and values of a batch exceed [`BATCH_LEN_MAX`]. Holds their total length in bytes.
-    #[error("a batch has at most {BATCH_LEN_MAX} bytes, not {0}")]
+    /// The keys and values of a batch exceed [`BATCH_LEN_MAX`]. Holds their length in bytes, up
+    /// to the value that exceeds the limit.
+    #[error("a batch has at most {BATCH_LEN_MAX} bytes, not {0} or more")]
     BatchLen(usize),
     /// A keyspace name is empty or longer than [`KEYSPACE_LEN_MAX`]. Holds its length in bytes.
     #[error("the name of a keyspace has 1 to {KEYSPACE_LEN_MAX} bytes, not {0}")]

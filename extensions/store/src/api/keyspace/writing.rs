@@ -19,11 +19,10 @@ use futures_util::future::join_all;
 use super::{Keyspace, refused};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
-use crate::model::limits::{BATCH_LEN_MAX, VALUE_LEN_MAX};
 use crate::replica::Failure;
 use crate::replica::disk::queue::Caller;
 use crate::replica::documents::batch::{Batch, Callers};
-use crate::replica::error::{LimitError, TooFew, WriteError};
+use crate::replica::error::{TooFew, WriteError};
 use crate::replica::wire::{ArchivedReplicateReply, Doc, FreshnessClaim, Replicate, Ticket};
 use crate::replica::writing::{Attempt, Kept};
 use crate::roster::badge::Badge;
@@ -89,7 +88,6 @@ impl Keyspace {
         values: Vec<(Key, Option<Bytes>)>,
         level: Consistency,
     ) -> Result<Written, WriteError> {
-        check(&values)?;
         let shared = &self.shared;
         let node = self.shared.replica.node_for_user().await?;
 
@@ -512,18 +510,4 @@ fn may_differ_by_key(common: &Result<Written, WriteError>, count: usize) -> bool
 /// Returns whether a replica has refused a batch, which may be due to only one of its keys.
 fn is_refusal(few: &TooFew) -> bool {
     few.failures.iter().any(|(_, status)| status.code == chinwag::Code::AppError)
-}
-
-/// Fails if a value or the whole batch is too long.
-fn check(values: &[(Key, Option<Bytes>)]) -> Result<(), LimitError> {
-    let len_of = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
-    for (_, value) in values {
-        let len = len_of(value);
-        if len > VALUE_LEN_MAX {
-            return Err(LimitError::Value(len));
-        }
-    }
-
-    let len = values.iter().map(|(key, value)| key.as_bytes().len() + len_of(value)).sum();
-    if len > BATCH_LEN_MAX { Err(LimitError::BatchLen(len)) } else { Ok(()) }
 }
