@@ -1,10 +1,7 @@
 //! Reads documents from the storage in parts that fit into a message.
 //!
-//! The index knows no sizes, so a read fetches a few documents at a time until it has enough bytes.
-//!
 //! The [glossary](crate::glossary) defines the terms.
 
-use chinwag::Bytes;
 use futures_lite::future::or;
 
 use super::wire::Doc;
@@ -14,9 +11,6 @@ use crate::model::key::Key;
 use crate::model::limits::{BATCH_LEN_MAX, STAMP_SENT_MAX};
 use crate::roster::claims::later;
 use crate::storage::any::StorageError;
-
-/// The most documents per storage read when their sizes are unknown: at most 16 MiB of values.
-const READ_MAX: usize = 16;
 
 impl Replica {
     /// Reads the documents of a prefix of `keys`: as many as fit into one message, and at least
@@ -39,17 +33,18 @@ impl Replica {
     ) -> Result<Vec<(Key, Option<Document>)>, StorageError> {
         let mut found = Vec::new();
         let mut len = 0;
+        let mut count = keys.len();
 
-        for part in keys.chunks(READ_MAX) {
-            let documents = self.read_part(self.disk.get(keyspace, part.to_vec())).await?;
-            for (key, document) in part.iter().zip(documents) {
-                if len >= len_max {
-                    return Ok(found);
-                }
-                let value = document.as_ref().and_then(|document| document.value.as_ref());
-                len += key.as_bytes().len() + value.map_or(0, Bytes::len);
-                found.push((key.clone(), document));
-            }
+        while found.len() < keys.len() && len < len_max {
+            let rest = &keys[found.len()..];
+            let asked = &rest[..count.min(rest.len())];
+            let read = self.documents.get_part(keyspace, asked, len_max - len);
+            let part = self.read_part(read).await?;
+
+            // If the storage takes only so many keys at once, it is not handed more again.
+            count = part.documents.len();
+            len += part.len;
+            found.extend(part.documents);
         }
         Ok(found)
     }

@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::fmt;
-use std::ops::Deref;
+use std::ops::{Deref, RangeInclusive};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
@@ -88,6 +88,12 @@ pub(crate) trait AnyStorage: Send + Sync {
     fn keyspaces(&self) -> Future<Vec<String>>;
     fn scan(&self, keyspace: String, after: Option<Key>, max: usize) -> Future<Vec<Entry>>;
     fn get(&self, keyspace: String, keys: Vec<Key>) -> Future<Vec<Option<Document>>>;
+    fn get_some(
+        &self,
+        keyspace: String,
+        keys: Vec<Key>,
+        len_max: usize,
+    ) -> Future<Vec<Option<Document>>>;
     fn merge(&self, keyspace: String, documents: Vec<(Key, Document)>) -> Future<()>;
     fn purge(&self, keyspace: String, entries: Vec<(Key, Version)>) -> Future<()>;
     fn load_mark(&self, name: &'static str) -> Future<Option<Bytes>>;
@@ -135,6 +141,21 @@ where
     }))
 }
 
+/// Fails `read` unless its number of results is `allowed`.
+fn counted(
+    read: Future<Vec<Option<Document>>>,
+    allowed: RangeInclusive<usize>,
+) -> Future<Vec<Option<Document>>> {
+    Box::pin(async move {
+        let documents = read.await?;
+        if allowed.contains(&documents.len()) {
+            Ok(documents)
+        } else {
+            Err(StorageError::new(WrongCount))
+        }
+    })
+}
+
 fn words_of(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(ToString::to_string);
     text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default()
@@ -155,15 +176,19 @@ impl<S: Storage> AnyStorage for Arc<S> {
         let storage = self.clone();
         let count = keys.len();
         let documents = guarded(async move { Storage::get(&*storage, &keyspace, &keys).await });
+        counted(documents, count..=count)
+    }
 
-        Box::pin(async move {
-            let documents = documents.await?;
-            if documents.len() == count {
-                Ok(documents)
-            } else {
-                Err(StorageError::new(WrongCount))
-            }
-        })
+    fn get_some(
+        &self,
+        keyspace: String,
+        keys: Vec<Key>,
+        len_max: usize,
+    ) -> Future<Vec<Option<Document>>> {
+        let storage = self.clone();
+        let count = keys.len();
+        let read = async move { Storage::get_some(&*storage, &keyspace, &keys, len_max).await };
+        counted(guarded(read), count.min(1)..=count)
     }
 
     fn merge(&self, keyspace: String, documents: Vec<(Key, Document)>) -> Future<()> {
@@ -197,7 +222,7 @@ struct Panicked(String);
 #[error("the store was closed")]
 pub(crate) struct Closed;
 
-/// The error for a `Storage::get` that did not return exactly one result per key.
+/// The error for a `Storage::get` or `get_some` that returned too few or too many results.
 #[derive(Debug, thiserror::Error)]
 #[error("it gave another number of documents than it was asked for keys")]
 struct WrongCount;

@@ -10,7 +10,7 @@ use chinwag::Bytes;
 
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
-use crate::storage::Storage;
+use crate::storage::{Storage, collect_within};
 
 /// A storage that keeps documents in memory, so they are lost when the process ends.
 ///
@@ -56,7 +56,16 @@ impl Storage for MemoryStorage {
     }
 
     async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, Infallible> {
-        Ok(self.documents(keyspace, keys))
+        self.documents(keyspace, keys, usize::MAX)
+    }
+
+    async fn get_some(
+        &self,
+        keyspace: &str,
+        keys: &[Key],
+        len_max: usize,
+    ) -> Result<Vec<Option<Document>>, Infallible> {
+        self.documents(keyspace, keys, len_max)
     }
 
     async fn merge(
@@ -93,10 +102,16 @@ impl MemoryStorage {
         range.take(max).map(|(key, document)| document.entry(key.clone())).collect()
     }
 
-    fn documents(&self, keyspace: &str, keys: &[Key]) -> Vec<Option<Document>> {
+    fn documents(
+        &self,
+        keyspace: &str,
+        keys: &[Key],
+        len_max: usize,
+    ) -> Result<Vec<Option<Document>>, Infallible> {
         let held = self.held();
         let documents = held.keyspaces.get(keyspace);
-        keys.iter().map(|key| documents?.get(key).cloned()).collect()
+        let found = keys.iter().map(|key| documents?.get(key).cloned());
+        collect_within(found.map(Ok), len_max)
     }
 
     fn insert_newer(&self, keyspace: &str, documents: Vec<(Key, Document)>) {

@@ -15,6 +15,9 @@ use chinwag::Bytes;
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
 
+/// The most documents per read when their sizes are unknown: at most 16 MiB of values.
+const READ_MAX: usize = 16;
+
 /// The backend in which one replica keeps its documents, such as memory, a file or a database.
 /// [`MemoryStorage`](crate::MemoryStorage) is one implementation. `chinwag_store::suite` has the
 /// tests that every implementation must pass.
@@ -57,6 +60,21 @@ pub trait Storage: Send + Sync + 'static {
         keyspace: &str,
         keys: &[Key],
     ) -> impl Future<Output = Result<Vec<Option<Document>>, Self::Error>> + Send;
+
+    /// Like [`get`](Self::get), but may return only the first results, and at least one. It should
+    /// stop after the document with which the values reach `len_max` bytes.
+    ///
+    /// The store reads pages with this method if their values may be long. The default reads 16
+    /// keys. Implement it if a call of your storage costs much more than a key.
+    fn get_some(
+        &self,
+        keyspace: &str,
+        keys: &[Key],
+        len_max: usize,
+    ) -> impl Future<Output = Result<Vec<Option<Document>>, Self::Error>> + Send {
+        let _ = len_max;
+        self.get(keyspace, &keys[..keys.len().min(READ_MAX)])
+    }
 
     /// Atomically stores each of `documents` whose version is greater than the stored version of
     /// its key. A key may occur more than once. If the versions are equal, the stored document
@@ -119,6 +137,15 @@ impl<S: Storage> Storage for Arc<S> {
         S::get(self, keyspace, keys).await
     }
 
+    async fn get_some(
+        &self,
+        keyspace: &str,
+        keys: &[Key],
+        len_max: usize,
+    ) -> Result<Vec<Option<Document>>, Self::Error> {
+        S::get_some(self, keyspace, keys, len_max).await
+    }
+
     async fn merge(
         &self,
         keyspace: &str,
@@ -138,4 +165,23 @@ impl<S: Storage> Storage for Arc<S> {
     async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), Self::Error> {
         S::save_mark(self, name, mark).await
     }
+}
+
+/// Collects `documents`, and stops after the one with which their values reach `len_max` bytes.
+fn collect_within<E>(
+    documents: impl Iterator<Item = Result<Option<Document>, E>>,
+    len_max: usize,
+) -> Result<Vec<Option<Document>>, E> {
+    let mut found = Vec::with_capacity(documents.size_hint().0);
+    let mut len = 0;
+    for document in documents {
+        let document = document?;
+        let value = document.as_ref().and_then(|document| document.value.as_ref());
+        len += value.map_or(0, Bytes::len);
+        found.push(document);
+        if len >= len_max {
+            break;
+        }
+    }
+    Ok(found)
 }

@@ -268,7 +268,16 @@ impl Storage for RedbStorage {
     }
 
     async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, RedbError> {
-        self.get_boxed(keyspace, keys).await
+        self.get_boxed(keyspace, keys, usize::MAX).await
+    }
+
+    async fn get_some(
+        &self,
+        keyspace: &str,
+        keys: &[Key],
+        len_max: usize,
+    ) -> Result<Vec<Option<Document>>, RedbError> {
+        self.get_boxed(keyspace, keys, len_max).await
     }
 
     async fn merge(
@@ -321,10 +330,15 @@ impl RedbStorage {
     }
 
     #[inline(never)]
-    fn get_boxed(&self, keyspace: &str, keys: &[Key]) -> Operation<'_, Vec<Option<Document>>> {
+    fn get_boxed(
+        &self,
+        keyspace: &str,
+        keys: &[Key],
+        len_max: usize,
+    ) -> Operation<'_, Vec<Option<Document>>> {
         let keyspace = keyspace.to_owned();
         let keys = keys.to_owned();
-        Box::pin(self.read(move |database| reads::documents(database, &keyspace, &keys)))
+        Box::pin(self.read(move |database| reads::documents(database, &keyspace, &keys, len_max)))
     }
 
     #[inline(never)]

@@ -50,6 +50,7 @@ pub trait Factory {
 pub async fn run(factory: &mut impl Factory) {
     contents::an_empty_one_is_empty(factory).await;
     contents::what_is_merged_is_there(factory).await;
+    contents::a_partial_read_gives_the_first_documents(factory).await;
     contents::keyspaces_are_apart(factory).await;
     contents::a_scan_goes_through_all_in_order(factory).await;
     contents::keys_and_values_are_any_bytes(factory).await;

@@ -1,5 +1,6 @@
 //! Counts and lists the documents of the local replica (PROTOCOL.md §6.3.7).
 
+use std::collections::BTreeSet;
 use std::ops::{Bound, RangeBounds};
 
 use futures_lite::future::yield_now;
@@ -9,6 +10,7 @@ use super::Keyspace;
 use crate::model::document::{Document, Entry};
 use crate::model::key::Key;
 use crate::model::limits::BATCH_MAX;
+use crate::replica::documents::paging::Listing;
 use crate::replica::error::ReadError;
 
 /// One page of a listing of a keyspace, in key order.
@@ -151,7 +153,7 @@ impl Keyspace {
     }
 
     /// Returns the first `max` keys between `start` and `end` that have a value, with `max` clamped
-    /// between 1 and `BATCH_MAX`. Passes tombstones in steps, between which other tasks can run.
+    /// between 1 and `BATCH_MAX`. Passes deleted keys in steps, between which other tasks can run.
     async fn live_keys(
         &self,
         mut start: Bound<Key>,
@@ -162,14 +164,13 @@ impl Keyspace {
         let max = max.clamp(1, BATCH_MAX);
 
         let mut keys = Vec::new();
-        let mut tombstones = 0;
+        let mut deleted = 0;
         loop {
-            // A few tombstones cost a few more entries, and a long run of them doubles the step.
-            let step = BATCH_MAX.min(max - keys.len() + tombstones);
-            let Page { items, next } = self.entries(start, end, step).await?;
-            tombstones += items.iter().filter(|entry| entry.is_tombstone).count();
-            let live = items.into_iter().filter(|entry| !entry.is_tombstone);
-            keys.extend(live.map(|entry| entry.key));
+            // A few deleted keys cost a few more entries, and a long run of them doubles the step.
+            let step = BATCH_MAX.min(max - keys.len() + deleted);
+            let Page { items, next } = self.live_among(start, end, step).await?;
+            deleted += step - items.len();
+            keys.extend(items);
 
             let is_full = keys.len() >= max;
             match next {
@@ -184,7 +185,49 @@ impl Keyspace {
         Ok(Page { next: keys.last().cloned(), items: keys })
     }
 
-    /// Returns one page of the local entries (keys and versions) between `start` and `end`,
+    /// Returns the keys with a value among the first `max` candidates between `start` and `end`.
+    /// The index names the candidates, so tombstones cost nothing unless the storage has failed.
+    async fn live_among(
+        &self,
+        start: Bound<Key>,
+        end: &Bound<Key>,
+        max: usize,
+    ) -> Result<Page<Key>, ReadError> {
+        let replica = &self.shared.replica;
+        drop(replica.node_for_user().await?);
+
+        let listing = replica.documents.list(&self.name, &(start.as_ref(), end.as_ref()), max);
+        let Some(Listing { mut keys, uncertain }) = listing else {
+            let Page { items, next } = self.entries(start, end, max).await?;
+            let live = items.into_iter().filter(|entry| !entry.is_tombstone);
+            return Ok(Page { items: live.map(|entry| entry.key).collect(), next });
+        };
+
+        let next = if keys.len() == max { keys.last().cloned() } else { None };
+        let absent = self.absent_among(&uncertain).await?;
+        keys.retain(|key| !absent.contains(key));
+        Ok(Page { items: keys, next })
+    }
+
+    /// Returns those of `keys` that have no value in the storage.
+    async fn absent_among(&self, mut keys: &[Key]) -> Result<BTreeSet<Key>, ReadError> {
+        let replica = &self.shared.replica;
+        let mut absent = BTreeSet::new();
+        while !keys.is_empty() {
+            let reading = replica.get_some(&self.name, keys);
+            let got = replica.disk.read_within(replica.config.timeout, reading).await?;
+            keys = &keys[got.len()..];
+
+            for (key, document) in got {
+                if document.is_none_or(|document| document.is_tombstone()) {
+                    absent.insert(key);
+                }
+            }
+        }
+        Ok(absent)
+    }
+
+    /// Returns one page of the stored entries (keys and versions) between `start` and `end`,
     /// including those of deleted keys. `max` is the page size, from 1 to `BATCH_MAX`.
     async fn entries(
         &self,
@@ -194,7 +237,6 @@ impl Keyspace {
     ) -> Result<Page<Entry>, ReadError> {
         let replica = &self.shared.replica;
         let timeout = replica.config.timeout;
-        drop(replica.node_for_user().await?);
 
         // A scan begins after a key, so an included start is read separately.
         let (mut items, after) = match start {

@@ -6,6 +6,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
+use std::vec;
 
 use chinwag::Bytes;
 use chinwag::runtime::BoxFuture;
@@ -13,8 +14,14 @@ use futures_lite::Stream;
 
 use super::Keyspace;
 use crate::model::key::Key;
-use crate::replica::documents::watchers::Interest;
+use crate::model::limits::BATCH_MAX;
+use crate::replica::documents::paging::Part;
+use crate::replica::documents::watchers::{Interest, ReadAhead, Subscription};
 use crate::replica::error::ReadError;
+
+/// The bytes of keys and values at which a watcher's page ends. Each slow watcher holds a page, so
+/// it is far smaller than that of a scan.
+const PAGE_LEN_MAX: usize = 256 << 10;
 
 /// The current value or the deletion of one key, returned by [`Watcher::next`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,17 +39,21 @@ pub struct Update {
 /// It is a [`Stream`] too, which ends where [`Watcher::next`] returns [`ReadError::Closed`].
 pub struct Watcher {
     keyspace: Keyspace,
-    prefix: Vec<u8>,
-    interest: Arc<Interest>,
+    subscription: Subscription,
     /// The key whose value `next` is reading. It stays set if that read fails or is cancelled, so
     /// that the next call retries the key.
     delivery: Option<Key>,
+    /// The updates that were read ahead, and are yet to be delivered.
+    page: vec::IntoIter<Update>,
+    /// The most keys of the next page. It doubles while pages are short, so that few long values
+    /// are read in vain.
+    page_max: usize,
     /// The step that is under way. The mutex is never locked, and makes the watcher `Sync`.
     step: Mutex<Option<Step>>,
 }
 
-/// The read of a key, or a wait for a change, which gives `None`.
-type Step = BoxFuture<Option<Result<Update, ReadError>>>;
+/// The read of one or more keys, or a wait for a change, which gives `None`.
+type Step = BoxFuture<Option<Result<Part, ReadError>>>;
 
 impl Keyspace {
     /// Watches the keys that begin with `prefix`, which may be empty.
@@ -70,9 +81,14 @@ impl Keyspace {
     /// # }
     /// ```
     pub fn watch(&self, prefix: impl AsRef<[u8]>) -> Watcher {
-        let prefix = prefix.as_ref().to_vec();
-        let interest = self.shared.replica.documents.watch(self.name.clone(), &prefix);
-        Watcher { keyspace: self.clone(), prefix, interest, delivery: None, step: Mutex::default() }
+        Watcher {
+            keyspace: self.clone(),
+            subscription: self.shared.replica.documents.watch(self.name.clone(), prefix.as_ref()),
+            delivery: None,
+            page: vec::IntoIter::default(),
+            page_max: 1,
+            step: Mutex::default(),
+        }
     }
 }
 
@@ -86,9 +102,9 @@ impl Watcher {
         self.keyspace.first_copy().await?;
         drop(self.keyspace.shared.replica.node_for_user().await?);
 
-        let mut fresh = self.keyspace.watch(&self.prefix);
+        let mut fresh = self.keyspace.watch(&self.subscription.prefix);
         let mut values = BTreeMap::new();
-        while !fresh.interest.has_passed_initial() {
+        while !fresh.subscription.interest.has_passed_initial() {
             // A key has no value if it was deleted meanwhile.
             if let Update { key, value: Some(value) } = fresh.next().await? {
                 values.insert(key, value);
@@ -110,58 +126,109 @@ impl Watcher {
     }
 
     fn poll_update(&mut self, cx: &mut Context<'_>) -> Poll<Result<Update, ReadError>> {
-        let Self { keyspace, interest, delivery, step, .. } = self;
-        let replica = &keyspace.shared.replica;
-        let step = step.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let update = ready!(self.poll_delivery(cx))?;
+        if update.value.is_none() {
+            self.subscription.interest.note_absent(&update.key);
+        }
+        Poll::Ready(Ok(update))
+    }
 
+    fn poll_delivery(&mut self, cx: &mut Context<'_>) -> Poll<Result<Update, ReadError>> {
         loop {
+            let running = self.step.get_mut().unwrap_or_else(PoisonError::into_inner).take();
+            let replica = &self.keyspace.shared.replica;
             if replica.node().is_err() {
-                *step = None;
                 return replica.runtime().poll_cooperate(cx).map(|()| Err(ReadError::Closed));
             }
 
-            let running = step.get_or_insert_with(|| {
-                if delivery.is_none() {
-                    *delivery = replica.documents.next_delivery(interest);
-                }
-                Box::pin(take_step(keyspace.clone(), interest.clone(), delivery.clone()))
-            });
-            let read = ready!(running.as_mut().poll(cx));
-            *step = None;
+            if running.is_none()
+                && self.delivery.is_none()
+                && let Some(update) = self.advance()
+            {
+                return Poll::Ready(Ok(update));
+            }
 
-            if let Some(read) = read {
-                // After a failure, the next poll reads the same key again.
-                if read.is_ok() {
-                    *delivery = None;
+            let mut step = running.unwrap_or_else(|| self.begin_step());
+            match step.as_mut().poll(cx) {
+                Poll::Pending => {
+                    self.step = Mutex::new(Some(step));
+                    return Poll::Pending;
                 }
-                return Poll::Ready(read);
+                Poll::Ready(None) => {}
+                Poll::Ready(Some(Ok(part))) => return Poll::Ready(Ok(self.finish_read(part))),
+                Poll::Ready(Some(Err(error))) => {
+                    // The next poll reads the same key alone, because a later one may be at fault.
+                    self.page_max = 1;
+                    return Poll::Ready(Err(error));
+                }
             }
         }
     }
+
+    /// Takes the next pending key. Returns its update if that was read ahead and is still current.
+    /// Otherwise the key becomes the `delivery`.
+    fn advance(&mut self) -> Option<Update> {
+        let documents = &self.keyspace.shared.replica.documents;
+        let interest = &self.subscription.interest;
+
+        for update in self.page.by_ref() {
+            match documents.take_read_ahead(interest, &update.key) {
+                ReadAhead::Current => return Some(update),
+                ReadAhead::Outdated => {
+                    self.delivery = Some(update.key);
+                    return None;
+                }
+                ReadAhead::Void => {}
+            }
+        }
+
+        // This frees the page's memory, which an idle watcher would keep.
+        self.page = vec::IntoIter::default();
+        self.delivery = documents.next_delivery(interest);
+        None
+    }
+
+    /// Returns the read of the `delivery`, and of a new page if the last one is used up. Without a
+    /// delivery, the step waits until there may be one.
+    fn begin_step(&self) -> Step {
+        let interest = &self.subscription.interest;
+        let Some(key) = &self.delivery else {
+            return Box::pin(wait_for_change(interest.clone()));
+        };
+
+        let mut keys = vec![key.clone()];
+        if self.page.as_slice().is_empty() {
+            keys.extend(interest.begin_read_ahead(key, self.page_max - 1));
+        }
+
+        let Keyspace { shared, name, .. } = self.keyspace.clone();
+        Box::pin(async move {
+            let part = shared.replica.documents.get_part(&name, &keys, PAGE_LEN_MAX).await;
+            Some(part.map_err(ReadError::from))
+        })
+    }
+
+    /// Returns the update of the `delivery`, and keeps the rest of `part` as the page.
+    fn finish_read(&mut self, Part { documents, len }: Part) -> Update {
+        let count = documents.len();
+        let mut updates = documents.into_iter().map(|(key, document)| Update {
+            key,
+            value: document.and_then(|document| document.value),
+        });
+        let first = updates.next().expect("a part has at least one key");
+        self.delivery = None;
+
+        if self.page.as_slice().is_empty() {
+            self.page = Vec::from_iter(updates).into_iter();
+            self.page_max = if 2 * len <= PAGE_LEN_MAX { BATCH_MAX.min(2 * count) } else { count };
+        }
+        first
+    }
 }
 
-/// Reads the value of `key`. Without a key it waits until there may be one.
-async fn take_step(
-    Keyspace { shared, name, .. }: Keyspace,
-    interest: Arc<Interest>,
-    key: Option<Key>,
-) -> Option<Result<Update, ReadError>> {
-    let Some(key) = key else {
-        interest.waker.notified().await;
-        return None;
-    };
-
-    let got = shared.replica.disk.get(&name, vec![key.clone()]).await;
-    let found = match got {
-        Ok(found) => found,
-        Err(error) => return Some(Err(ReadError::from(error))),
-    };
-
-    let value = found.into_iter().flatten().find_map(|document| document.value);
-    if value.is_none() {
-        interest.note_absent(&key);
-    }
-    Some(Ok(Update { key, value }))
+async fn wait_for_change(interest: Arc<Interest>) -> Option<Result<Part, ReadError>> {
+    interest.waker.notified().await;
+    None
 }
 
 impl Stream for Watcher {

@@ -138,6 +138,18 @@ impl Disk {
         self.call(move |storage| storage.get(keyspace, keys)).await
     }
 
+    /// Reads like [`Self::get`], but the storage may stop after any key. It should do so once the
+    /// values reach `len_max` bytes.
+    pub(crate) async fn get_some(
+        &self,
+        keyspace: &str,
+        keys: Vec<Key>,
+        len_max: usize,
+    ) -> Result<Vec<Option<Document>>, StorageError> {
+        let keyspace = keyspace.to_owned();
+        self.call(move |storage| storage.get_some(keyspace, keys, len_max)).await
+    }
+
     /// Reads up to `max` entries (keys and versions) after the key `after` from the storage, in key
     /// order.
     pub(crate) async fn scan(

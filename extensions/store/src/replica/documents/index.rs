@@ -10,7 +10,7 @@
 mod tree;
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 
 use crate::model::document::{Entry, Version};
 use crate::model::key::Key;
@@ -23,7 +23,7 @@ use tree::Tree;
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     tree: Tree,
-    /// The keys that have a document, for watchers of a prefix.
+    /// The keys that have a document, for listings and for watchers of a prefix.
     documents: BTreeSet<Key>,
     /// The tombstones, oldest first. They are the candidates for purging.
     tombstones: BTreeSet<(Version, Key)>,
@@ -80,6 +80,13 @@ impl Index {
     pub(crate) fn prefixed<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = &'a Key> {
         let from = self.documents.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
         from.take_while(move |key| key.as_bytes().starts_with(prefix))
+    }
+
+    /// Returns the keys in `range` that have a document, in key order.
+    pub(crate) fn within(&self, range: &impl RangeBounds<Key>) -> impl Iterator<Item = &Key> {
+        // `BTreeSet::range` would panic if the range ends before its start.
+        let from = self.documents.range::<Key, _>((range.start_bound(), Bound::Unbounded));
+        from.take_while(move |key| range.contains(*key))
     }
 
     /// Records a stored entry, unless the index already has the same or a newer version of the key.

@@ -20,8 +20,8 @@
 //! 3. `watchers`
 //! 4. the pending keys of one watcher
 //!
-//! No other lock is taken while `cache` or `arriving` is held. The disk is never called under the
-//! locks 2 to 4.
+//! No other lock is taken while `cache`, `arriving` or `merging` is held. The disk is never called
+//! under the locks 2 to 4.
 
 mod arriving;
 pub(crate) mod batch;
@@ -29,6 +29,8 @@ mod cache;
 mod changing;
 mod gate;
 pub(crate) mod index;
+mod merging;
+pub(crate) mod paging;
 mod removing;
 mod shelf;
 pub(super) mod storing;
@@ -48,7 +50,7 @@ use super::error::Failure;
 use super::wire::Ticket;
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
-use crate::model::limits::{BATCH_MAX, TAKEN_LEN_MAX};
+use crate::model::limits::{BATCH_MAX, TAKEN_LEN_MAX, VALUE_LEN_MAX};
 use crate::model::lock;
 use crate::model::range::{Range, hash_of};
 use crate::storage::any::StorageError;
@@ -58,8 +60,9 @@ use cache::ReadCache;
 use changing::Changing;
 use gate::Gate;
 use index::{Contents, Index};
+use merging::Merging;
 use shelf::Shelf;
-use watchers::{Interest, Watchers, Watching};
+use watchers::{Interest, ReadAhead, Subscription, Watchers, Watching};
 
 /// The indexes of all keyspaces, and everything that must change together with them.
 pub(crate) struct Documents {
@@ -73,6 +76,7 @@ pub(crate) struct Documents {
     has_cache: bool,
     changing: Changing,
     arriving: Arriving,
+    merging: Merging,
     watchers: Watchers,
     /// The lock that orders writes and purges. Storing holds it for reading, and removing holds it
     /// for writing.
@@ -95,6 +99,7 @@ impl Documents {
             has_cache: cache_len > 0,
             changing: Changing::new(),
             arriving: Arriving::default(),
+            merging: Merging::default(),
             watchers: Watchers::default(),
             gate: RwLock::new(Gate::new(purges)),
             purges: AtomicU64::new(purges),
@@ -155,6 +160,7 @@ impl Documents {
             watching.replace(&mut shelf.index, index);
             shelf.is_doubtful = false;
             shelf.was_rebuilt = true;
+            shelf.value_len_max = VALUE_LEN_MAX;
         });
         Ok(())
     }
@@ -345,7 +351,7 @@ impl Documents {
 
     /// Subscribes to the keys of `keyspace` that start with `prefix`. Dropping the result ends the
     /// subscription.
-    pub(crate) fn watch(&self, keyspace: Arc<str>, prefix: &[u8]) -> Arc<Interest> {
+    pub(crate) fn watch(&self, keyspace: Arc<str>, prefix: &[u8]) -> Subscription {
         // The index stays locked, so no change is missed between listing the keys and subscribing.
         self.index(&keyspace.clone(), |index| self.watchers.subscribe(keyspace, prefix, index))
     }
@@ -353,6 +359,11 @@ impl Documents {
     /// Removes and returns the next key to deliver to a watcher, or `None` if no key is pending.
     pub(crate) fn next_delivery(&self, interest: &Interest) -> Option<Key> {
         self.index(&interest.keyspace, |index| interest.next_delivery(index))
+    }
+
+    /// Takes `key`, which a watcher has read ahead, for delivery.
+    pub(crate) fn take_read_ahead(&self, interest: &Interest, key: &Key) -> ReadAhead {
+        self.index(&interest.keyspace, |index| interest.take_read_ahead(key, index))
     }
 
     /// Wakes all watchers, so that they notice that the store is closed.

@@ -191,6 +191,7 @@ impl Storing<'_> {
         // Closing the store waits for this handle, and so for the update of the index.
         let storage = disk.storage()?;
         let _change = self.documents.changing.begin(documents);
+        let _running = self.documents.merging.begin(self.keyspace, documents);
 
         let merge = storage.merge(self.keyspace.to_owned(), documents.to_vec());
         let merged = disk.tracked(documents.len(), merge).await;
@@ -201,6 +202,9 @@ impl Storing<'_> {
 
         self.documents.change_shelf(self.keyspace, |shelf, watching| {
             for (key, document) in documents {
+                let len = document.value.as_ref().map_or(0, Bytes::len);
+                shelf.value_len_max = shelf.value_len_max.max(len);
+
                 let entry = document.entry(key.clone());
                 watching.change(&mut shelf.index, key, |index| index.put(entry));
             }

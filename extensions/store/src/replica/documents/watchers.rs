@@ -1,8 +1,10 @@
 //! [`Watchers`]: tracks the changed keys that each watcher has yet to receive (PROTOCOL.md
 //! §6.3.11).
 //!
-//! - A watcher's [`Interest`] has its *pending* keys, but no values. A value is read from the
-//!   storage at the key's *delivery*, so several changes of one key are delivered as one.
+//! - A watcher's [`Interest`] has its *pending* keys, but no values. A key's *delivery* has its
+//!   value of that moment, so several changes of one key are delivered as one.
+//! - A watcher *reads ahead* the values of its next keys. They stay pending, and a change of one
+//!   outdates its value.
 //! - The *initial* keys are those that had a document when the watch began, and not a tombstone.
 //!   They come first.
 //! - The storage changes before the index does. So a watcher can read a document that the index
@@ -12,7 +14,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 
@@ -23,9 +25,29 @@ use crate::model::lock;
 
 /// The subscriptions of all watchers of a replica, by keyspace.
 #[derive(Default)]
-pub(super) struct Watchers(Mutex<BTreeMap<Arc<str>, ByPrefix>>);
+pub(super) struct Watchers(Arc<Mutex<ByKeyspace>>);
 
-type ByPrefix = BTreeMap<Vec<u8>, Vec<Weak<Interest>>>;
+type ByKeyspace = BTreeMap<Arc<str>, ByPrefix>;
+
+/// The subscriptions to each prefix, by a number that no other one to that prefix has.
+type ByPrefix = BTreeMap<Vec<u8>, BTreeMap<u64, Arc<Interest>>>;
+
+/// A guard that keeps an interest among the [`Watchers`]. Its drop does not lock the index.
+pub(crate) struct Subscription {
+    pub(crate) interest: Arc<Interest>,
+    pub(crate) prefix: Vec<u8>,
+    number: u64,
+    all: Arc<Mutex<ByKeyspace>>,
+}
+
+/// The state of a value that a watcher has read ahead, at its delivery.
+pub(crate) enum ReadAhead {
+    Current,
+    /// The key has changed, so it must be read again.
+    Outdated,
+    /// The document came and went unseen, so there is nothing to deliver.
+    Void,
+}
 
 /// One watcher's subscription to a key prefix in a keyspace, with its undelivered keys.
 pub(crate) struct Interest {
@@ -47,6 +69,8 @@ struct Pending {
     /// The keys that had no document in the index when they were delivered. The storage is updated
     /// before the index, so the watcher may still have read a document for them.
     ahead: BTreeSet<Key>,
+    /// The pending keys that have not changed since the watcher began to read them ahead.
+    unchanged: BTreeSet<Key>,
     /// The changed key that was delivered last. Delivery is round-robin from this key, so a busy
     /// key starves no other.
     last: Option<Key>,
@@ -67,21 +91,17 @@ impl Watchers {
         keyspace: Arc<str>,
         prefix: &[u8],
         index: &Index,
-    ) -> Arc<Interest> {
+    ) -> Subscription {
         let initial = index.prefixed(prefix).cloned().collect();
         let pending = Mutex::new(Pending { initial, ..Pending::default() });
         let interest = Arc::new(Interest { keyspace, pending, waker: Notify::new() });
 
-        // Dropping a watcher takes no lock, so the subscriptions that have ended are removed here.
         let mut all = lock(&self.0);
-        all.retain(|_, by_prefix| {
-            remove_ended(by_prefix);
-            !by_prefix.is_empty()
-        });
-
         let by_prefix = all.entry(interest.keyspace.clone()).or_default();
-        by_prefix.entry(prefix.to_vec()).or_default().push(Arc::downgrade(&interest));
-        interest
+        let interests = by_prefix.entry(prefix.to_vec()).or_default();
+        let number = interests.last_key_value().map_or(0, |(last, _)| last + 1);
+        interests.insert(number, interest.clone());
+        Subscription { interest, prefix: prefix.to_vec(), number, all: self.0.clone() }
     }
 
     /// Calls `change` with the subscriptions to `keyspace`. Returns its result, and the watchers
@@ -105,8 +125,8 @@ impl Watchers {
         let all: Vec<_> = lock(&self.0)
             .values()
             .flat_map(BTreeMap::values)
-            .flatten()
-            .filter_map(Weak::upgrade)
+            .flat_map(BTreeMap::values)
+            .cloned()
             .collect();
 
         for interest in &all {
@@ -115,12 +135,20 @@ impl Watchers {
     }
 }
 
-/// Removes the subscriptions whose watchers were dropped, and the prefixes that have none left.
-fn remove_ended(by_prefix: &mut ByPrefix) {
-    by_prefix.retain(|_, interests| {
-        interests.retain(|interest| interest.strong_count() > 0);
-        !interests.is_empty()
-    });
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        let mut all = lock(&self.all);
+        let by_prefix = all.get_mut(&self.interest.keyspace).expect("it lists this subscription");
+        let interests = by_prefix.get_mut(&self.prefix).expect("it lists this subscription");
+
+        interests.remove(&self.number);
+        if interests.is_empty() {
+            by_prefix.remove(&self.prefix);
+        }
+        if by_prefix.is_empty() {
+            all.remove(&self.interest.keyspace);
+        }
+    }
 }
 
 /// Returns the subscriptions whose prefix begins `key`, without visiting all prefixes.
@@ -136,7 +164,7 @@ fn interested(by_prefix: &ByPrefix, key: &Key) -> Vec<Arc<Interest>> {
         rest = &rest[..common_len];
 
         if common_len == prefix.len() {
-            found.extend(interests.iter().filter_map(Weak::upgrade));
+            found.extend(interests.values().cloned());
             // Only shorter prefixes remain to be found.
             let Some((_, shorter)) = rest.split_last() else { break };
             rest = shorter;
@@ -149,7 +177,9 @@ impl Interest {
     /// Records a change of `key`. Returns whether the watcher may be waiting for it.
     fn note_change(&self, key: &Key, had_document: bool, has_document: bool) -> bool {
         let pending = &mut *lock(&self.pending);
-        // The key is yet to be delivered, and its value is only read then.
+        pending.unchanged.remove(key);
+
+        // The key is yet to be delivered, with the value that it has then.
         if pending.initial.contains(key) {
             return false;
         }
@@ -172,16 +202,36 @@ impl Interest {
     /// `None` if no key is pending.
     pub(super) fn next_delivery(&self, index: &Index) -> Option<Key> {
         let mut pending = lock(&self.pending);
-        let key = match pending.initial.pop_first() {
-            Some(key) => key,
-            None => pending.pop_changed()?,
+        let key = pending.initial.first().or_else(|| pending.next_changed())?.clone();
+        pending.take(&key, index);
+        Some(key)
+    }
+
+    /// Returns up to `max` pending keys that follow `key`, for the watcher to read ahead. They
+    /// replace those of the previous call.
+    pub(crate) fn begin_read_ahead(&self, key: &Key, max: usize) -> Vec<Key> {
+        let mut pending = lock(&self.pending);
+        let after = (Bound::Excluded(key), Bound::Unbounded);
+        let keys: Vec<Key> = if pending.initial.is_empty() {
+            pending.changed.range::<Key, _>(after).take(max).map(|(key, _)| key.clone()).collect()
+        } else {
+            pending.initial.range::<Key, _>(after).take(max).cloned().collect()
         };
 
-        // The watcher may still read a document from the storage, and must then see it deleted.
-        if index.document(&key).is_none() {
-            pending.ahead.insert(key.clone());
+        pending.unchanged = keys.iter().cloned().collect();
+        keys
+    }
+
+    /// Removes `key`, which the watcher has read ahead, from the pending keys.
+    pub(super) fn take_read_ahead(&self, key: &Key, index: &Index) -> ReadAhead {
+        let mut pending = lock(&self.pending);
+        if !pending.take(key, index) {
+            ReadAhead::Void
+        } else if pending.unchanged.remove(key) {
+            ReadAhead::Current
+        } else {
+            ReadAhead::Outdated
         }
-        Some(key)
     }
 
     /// Records that the watcher found no document for `key` in the storage, so it needs no later
@@ -198,16 +248,28 @@ impl Interest {
 }
 
 impl Pending {
-    /// Removes and returns the changed key after the one that was delivered last. At the end,
-    /// starts again with the first.
-    fn pop_changed(&mut self) -> Option<Key> {
+    /// Returns the changed key after the one that was delivered last. At the end, starts again with
+    /// the first.
+    fn next_changed(&self) -> Option<&Key> {
         let after = self.last.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         let following = self.changed.range::<Key, _>((after, Bound::Unbounded)).next();
-        let next = following.or(self.changed.first_key_value());
-        self.last = next.map(|(key, _)| key.clone());
+        following.or(self.changed.first_key_value()).map(|(key, _)| key)
+    }
 
-        let (key, _) = self.changed.remove_entry::<Key>(self.last.as_ref()?)?;
-        Some(key)
+    /// Removes `key` for its delivery. Returns whether it was pending.
+    fn take(&mut self, key: &Key, index: &Index) -> bool {
+        // An initial key is never among the changed ones.
+        if self.changed.remove(key).is_some() {
+            self.last = Some(key.clone());
+        } else if !self.initial.remove(key) {
+            return false;
+        }
+
+        // The watcher may still read a document from the storage, and must then see it deleted.
+        if index.document(key).is_none() {
+            self.ahead.insert(key.clone());
+        }
+        true
     }
 }
 
@@ -241,8 +303,7 @@ impl Watching<'_> {
                 let before = index.document(key);
                 let after = new.document(key);
                 if before != after {
-                    let live = interests.iter().filter_map(Weak::upgrade);
-                    self.queue_change(live, key, before, after);
+                    self.queue_change(interests.values().cloned(), key, before, after);
                 }
             }
         }
@@ -266,3 +327,6 @@ impl Watching<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -10,6 +10,7 @@ use super::layout::{self, Reader};
 use super::recent::Database;
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
+use crate::storage::collect_within;
 
 /// Returns the sorted names of the keyspaces that have a key.
 pub(super) fn keyspaces(database: &Database) -> Result<Vec<String>, Error> {
@@ -71,10 +72,12 @@ pub(super) fn scan(
     Ok(entries)
 }
 
+/// Returns the documents of the first `keys`, until their values reach `len_max` bytes.
 pub(super) fn documents(
     database: &Database,
     keyspace: &str,
     keys: &[Key],
+    len_max: usize,
 ) -> Result<Vec<Option<Document>>, Error> {
     let places = Vec::from_iter(keys.iter().map(|key| (keyspace, key)));
     // A value is copied, so that a caller who keeps it does not keep its whole record.
@@ -82,7 +85,7 @@ pub(super) fn documents(
         version: document.version,
         value: document.value.as_deref().map(Bytes::copy_from_slice),
     };
-    look_up(database, &places, copy, Reader::get)
+    collect_within(look_up(database, &places, copy, Reader::get)?, len_max)
 }
 
 /// Returns the version of each key, which is given with its keyspace.
@@ -90,7 +93,7 @@ pub(super) fn versions(
     database: &Database,
     places: &[(&str, &Key)],
 ) -> Result<Vec<Option<Version>>, Error> {
-    look_up(database, places, |document| document.version, Reader::version)
+    look_up(database, places, |document| document.version, Reader::version)?.collect()
 }
 
 pub(super) fn mark(database: &Database, name: &str) -> Result<Option<Bytes>, Error> {
@@ -104,13 +107,13 @@ pub(super) fn mark(database: &Database, name: &str) -> Result<Option<Bytes>, Err
 }
 
 /// Returns a result for each of `places`: from its newest change in the journal, or else from the
-/// tables.
+/// tables, which are read as the iterator advances.
 fn look_up<T>(
     database: &Database,
     places: &[(&str, &Key)],
     from_journal: impl Fn(&Document) -> T,
     from_tables: impl Fn(&Reader, &str, &Key) -> Result<Option<T>, Error>,
-) -> Result<Vec<Option<T>>, Error> {
+) -> Result<impl Iterator<Item = Result<Option<T>, Error>>, Error> {
     let mut changes = vec![None; places.len()];
     let reads = database.read(|recent| {
         for (change, &(keyspace, key)) in changes.iter_mut().zip(places) {
@@ -122,9 +125,8 @@ fn look_up<T>(
     })?;
 
     let reader = Reader::new(&reads)?;
-    let found = changes.iter().zip(places).map(|(change, (keyspace, key))| match change {
+    Ok(changes.into_iter().zip(places).map(move |(change, (keyspace, key))| match change {
         Some(document) => Ok(document.as_ref().map(&from_journal)),
         None => from_tables(&reader, keyspace, key),
-    });
-    found.collect()
+    }))
 }

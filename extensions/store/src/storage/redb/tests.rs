@@ -560,3 +560,27 @@ fn chance() -> impl FnMut() -> u64 {
         state
     }
 }
+
+/// So a page takes one read even after a restart, when the store knows no lengths.
+#[test]
+fn a_partial_read_is_limited_by_bytes_and_not_by_keys() {
+    use crate::storage::any::AnyStorage;
+
+    let directory = directory();
+    let file = block_on(RedbStorage::open(directory.path().join("store"))).expect("a new file");
+    let shared = Arc::new(crate::MemoryStorage::new());
+    let storages: [&dyn AnyStorage; 2] = [&Arc::new(file), &Arc::new(shared)];
+
+    let version = Version { stamp: chinwag::Timestamp::from_raw(1), node: 1.into() };
+    let document = Document { version, value: Some(vec![7; 10].into()) };
+    let keys = Vec::from_iter((0..500).map(Key::from));
+    for storage in storages {
+        let documents = keys.iter().map(|key| (key.clone(), document.clone())).collect();
+        block_on(storage.merge("k".to_owned(), documents)).expect("written");
+
+        for (len_max, count) in [(1, 1), (995, 100), (1 << 20, 500)] {
+            let found = block_on(storage.get_some("k".to_owned(), keys.clone(), len_max));
+            assert_eq!(found.expect("read"), vec![Some(document.clone()); count]);
+        }
+    }
+}

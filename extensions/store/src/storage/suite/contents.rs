@@ -43,6 +43,21 @@ pub(super) async fn what_is_merged_is_there(factory: &mut impl Factory) {
     assert_eq!(contents(&storage, "a", 1_000).await, all, "after it was opened again");
 }
 
+pub(super) async fn a_partial_read_gives_the_first_documents(factory: &mut impl Factory) {
+    let storage = factory.open("partial").await;
+    let stored = (1..30).map(|key| (Key::from(key), written(key, 1, &key.to_le_bytes())));
+    merge(&storage, "a", stored.collect()).await;
+
+    let asked = Vec::from_iter((0..40).map(Key::from));
+    let all = get(&storage, "a", &asked).await;
+    for len_max in [1, 100, usize::MAX] {
+        let first = storage.get_some("a", &asked, len_max).await;
+        let first = first.unwrap_or_else(|error| panic!("get_some: {error}"));
+        assert!(!first.is_empty(), "get_some gives at least one result");
+        assert!(all.starts_with(&first), "get_some gives the first results of get");
+    }
+}
+
 pub(super) async fn keyspaces_are_apart(factory: &mut impl Factory) {
     let storage = factory.open("apart").await;
     // These names collide if a storage simply concatenates keyspace and key.

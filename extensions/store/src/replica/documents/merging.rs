@@ -1,0 +1,64 @@
+//! [`Merging`]: the keys that the storage is writing.
+//!
+//! A read of the storage can show such a write before the index has it. A listing from the index
+//! must not contradict that read, so it asks the storage about these keys.
+
+use std::collections::BTreeMap;
+use std::ops::RangeBounds;
+use std::sync::Mutex;
+
+use crate::model::document::Document;
+use crate::model::key::Key;
+use crate::model::lock;
+
+/// The running merges of all keyspaces, by a number that no other running merge has.
+#[derive(Default)]
+pub(super) struct Merging(Mutex<BTreeMap<u64, Merge>>);
+
+struct Merge {
+    keyspace: String,
+    keys: Vec<MergedKey>,
+}
+
+/// One key of a running merge.
+#[derive(Clone)]
+pub(super) struct MergedKey {
+    pub(super) key: Key,
+    pub(super) is_tombstone: bool,
+}
+
+/// A guard that keeps one merge listed.
+pub(super) struct Running<'a> {
+    merging: &'a Merging,
+    number: u64,
+}
+
+impl Merging {
+    /// Lists the keys of `documents`, until the result is dropped.
+    pub(super) fn begin(&self, keyspace: &str, documents: &[(Key, Document)]) -> Running<'_> {
+        let keys = documents.iter().map(|(key, document)| MergedKey {
+            key: key.clone(),
+            is_tombstone: document.is_tombstone(),
+        });
+        let merge = Merge { keyspace: keyspace.to_owned(), keys: keys.collect() };
+
+        let mut all = lock(&self.0);
+        let number = all.last_key_value().map_or(0, |(last, _)| last + 1);
+        all.insert(number, merge);
+        Running { merging: self, number }
+    }
+
+    /// Returns the listed keys of `keyspace` in `range`, in any order.
+    pub(super) fn within(&self, keyspace: &str, range: &impl RangeBounds<Key>) -> Vec<MergedKey> {
+        let all = lock(&self.0);
+        let merges = all.values().filter(|merge| merge.keyspace == keyspace);
+        let keys = merges.flat_map(|merge| &merge.keys);
+        keys.filter(|merged| range.contains(&merged.key)).cloned().collect()
+    }
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        lock(&self.merging.0).remove(&self.number);
+    }
+}

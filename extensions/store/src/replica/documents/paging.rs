@@ -1,0 +1,95 @@
+//! Lists keys from the index, and reads their documents with few calls of the storage.
+
+use std::collections::BTreeSet;
+use std::ops::RangeBounds;
+
+use chinwag::Bytes;
+
+use super::Documents;
+use crate::model::document::Document;
+use crate::model::key::Key;
+use crate::model::lock;
+use crate::storage::any::StorageError;
+
+/// The first keys of a range that may have a value.
+pub(crate) struct Listing {
+    /// The keys in ascending order.
+    pub(crate) keys: Vec<Key>,
+    /// Those of `keys` that a running write creates or deletes. Only the storage knows whether they
+    /// have a value.
+    pub(crate) uncertain: Vec<Key>,
+}
+
+/// The result of one read of the storage.
+pub(crate) struct Part {
+    /// The first of the requested keys, each with its document or tombstone if it has one.
+    pub(crate) documents: Vec<(Key, Option<Document>)>,
+    /// The bytes of those keys and their values.
+    pub(crate) len: usize,
+}
+
+impl Documents {
+    /// Returns the first `max` keys in `range` that may have a value. Returns `None` if the index
+    /// is doubtful, or would hide a failed storage from the user.
+    pub(crate) fn list(
+        &self,
+        keyspace: &str,
+        range: &impl RangeBounds<Key>,
+        max: usize,
+    ) -> Option<Listing> {
+        // This comes first: a merge that has ended is in the index, or has made it doubtful.
+        let mut merged = self.merging.within(keyspace, range);
+        if self.is_doubtful(keyspace) || self.disk.failure().is_some() {
+            return None;
+        }
+
+        let mut keys = self.index(keyspace, |index| {
+            let keys = Vec::from_iter(index.within(range).take(max).cloned());
+            if keys.len() == max {
+                merged.retain(|merged| Some(&merged.key) <= keys.last());
+            }
+            merged.retain(|merged| merged.is_tombstone == index.document(&merged.key).is_some());
+            keys
+        });
+
+        let uncertain = BTreeSet::from_iter(merged.into_iter().map(|merged| merged.key));
+        keys.extend(uncertain.iter().cloned());
+        keys.sort();
+        keys.dedup();
+        keys.truncate(max);
+
+        let uncertain = keys.iter().filter(|key| uncertain.contains(*key)).cloned().collect();
+        Some(Listing { keys, uncertain })
+    }
+
+    /// Reads the documents of one or more of the first `keys`, in one call of the storage. The
+    /// result ends at the latest with the document that reaches `len_max` bytes.
+    pub(crate) async fn get_part(
+        &self,
+        keyspace: &str,
+        keys: &[Key],
+        len_max: usize,
+    ) -> Result<Part, StorageError> {
+        // `get` takes all keys at once, even in a storage that has only the default `get_some`.
+        let found = if keys.len().saturating_mul(self.value_len_max(keyspace)) <= len_max {
+            self.disk.get(keyspace, keys.to_vec()).await?
+        } else {
+            self.disk.get_some(keyspace, keys.to_vec(), len_max).await?
+        };
+
+        let mut part = Part { documents: Vec::with_capacity(found.len()), len: 0 };
+        for (key, document) in keys.iter().zip(found) {
+            let value = document.as_ref().and_then(|document| document.value.as_ref());
+            part.len += key.as_bytes().len() + value.map_or(0, Bytes::len);
+            part.documents.push((key.clone(), document));
+            if part.len >= len_max {
+                break;
+            }
+        }
+        Ok(part)
+    }
+
+    fn value_len_max(&self, keyspace: &str) -> usize {
+        lock(&self.shelves).get(keyspace).map_or(0, |shelf| shelf.value_len_max)
+    }
+}
