@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use chinwag_tokio::chinwag::text;
 use chinwag_tokio::security::KeyId;
+use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
@@ -27,6 +28,9 @@ const EXIT_CODES: &str = "Exit codes: 0 done, 1 the cluster or a member refused,
 ///
 /// These commands work without it: `members`, `watch`, `why`, `ping`, `call`, `leases` and
 /// `store replicas`.
+///
+/// Give a member by its name or its id. If `2` is the id of one member and the name of another,
+/// write `id:2` or `name:2`.
 #[derive(Debug, Parser)]
 #[command(name = "chinwag", version, after_help = EXIT_CODES)]
 pub(crate) struct Args {
@@ -108,6 +112,14 @@ pub(crate) fn duration(typed: &str) -> Result<Duration, humantime::DurationError
         output::warn("a timeout of zero does not turn it off: requests time out at once");
     }
     Ok(time)
+}
+
+/// Returns the parser of a file's name. It refuses `-`, which other tools take for a stream.
+pub(crate) fn file_name() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| match path.as_os_str() == "-" {
+        true => Err("give a path: `-` stands for no stream here"),
+        false => Ok(path),
+    })
 }
 
 /// Which cluster, and how to get in.
@@ -229,6 +241,10 @@ pub(crate) enum Command {
         states: Vec<State>,
     },
     /// Print the members, and then each change
+    ///
+    /// It also prints when it loses and regains contact with the cluster, and when it has dropped
+    /// events because its reader was slow. These events have no member. In JSON, they are
+    /// `contact_lost`, `contact_regained` and `events_lost`.
     Watch,
     /// Show the members and their calls live in the terminal, until `q`
     ///
@@ -246,7 +262,7 @@ pub(crate) enum Command {
     /// Print what each member has seen of another one: why it was declared dead, for example
     ///
     /// It searches each node's last 1,000 events. Without `Admin`, it shows only the cause of a
-    /// death.
+    /// death. In JSON, each member that could not be asked gets a line with `id` and `error`.
     Why {
         /// The name or id of the member
         member: Who,
@@ -322,11 +338,13 @@ pub(crate) enum Keys {
     /// Write a new secret to a new file; needs no cluster
     Generate {
         /// The new file
+        #[arg(value_parser = file_name())]
         file: PathBuf,
     },
     /// Have every member accept the secret of a file, beside the one in use
     Install {
-        /// The file
+        /// The file, which may be a pipe such as /dev/stdin
+        #[arg(value_parser = file_name())]
         file: PathBuf,
     },
     /// Have every member encrypt with a key that all of them accept

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::gone::death;
 use crate::load::quantile;
 use crate::members::silent;
-use crate::names::{Names, title_of};
+use crate::names::Names;
 use crate::output::{self, Table, moment};
 use crate::session::{Answered, Failure, Session, any_answered, is_answer};
 use crate::status::part::Part;
@@ -31,7 +31,7 @@ pub(crate) async fn why(session: &Session, who: &Who) -> Result<(), Failure> {
     let answers = session.ask_all(&ListEvents { about: Some(member.id.get()) }).await;
     let seen = history(session, member.id, &answers);
     let names = session.names();
-    let answers = if seen.is_empty() { any_answered(answers)? } else { answers };
+    let answers = if seen.is_empty() { any_answered(session, answers)? } else { answers };
     let mut table = Table::new(&["WHEN", "SEEN BY", "EVENT", "DETAIL"]);
     for (by, event) in &seen {
         let at = moment(event.at_nanos);
@@ -45,12 +45,12 @@ pub(crate) async fn why(session: &Session, who: &Who) -> Result<(), Failure> {
             table.row([at, by, event.event.clone(), names.name_observers(&event.detail)]);
         }
     }
-    if !session.json {
-        table.print()?;
-        silent(&names, &answers)?;
-    }
+    table.print()?;
+    silent(session, &answers)?;
     if seen.is_empty() {
-        return Err(Failure::Refused(format!("no member has seen anything of node {member}")));
+        let have_all_answered = answers.iter().all(|answered| answered.result.is_ok());
+        let asked = if have_all_answered { "member" } else { "member that answers" };
+        return Err(Failure::Refused(format!("no {asked} has seen anything of node {member}")));
     }
     Ok(())
 }
@@ -88,11 +88,11 @@ pub(crate) fn history(
 pub(crate) async fn ping(session: &Session, who: &Who, count: u32) -> Result<(), Failure> {
     let member = who.live(session)?;
     let id = member.id;
-    let title = title_of(&member);
+    let title = session.title(&member);
     let names = session.names();
     // The first question opens the connection, and is not measured.
     let _ = session.ask(id, &Describe).await;
-    for number in 0..count {
+    for number in (0..count).take_while(|_| !output::is_closed()) {
         if number > 0 {
             session.guest.sleep(PING_EVERY).await;
         }
@@ -106,7 +106,10 @@ pub(crate) async fn ping(session: &Session, who: &Who, count: u32) -> Result<(),
             return Err(Failure::of(&title, &status));
         }
         if session.json {
-            let line = json!({ "id": id.get(), "round_trip_us": round_trip.as_micros() });
+            let line = json!({
+                "id": id.get(), "addr": member.addr.to_string(),
+                "round_trip_us": round_trip.as_micros(),
+            });
             output::json(&names.annotate(line, &["id"]))?;
         } else {
             output::line(&format!("node {title} at {}: {round_trip:.2?}", member.addr))?;
@@ -118,7 +121,7 @@ pub(crate) async fn ping(session: &Session, who: &Who, count: u32) -> Result<(),
 pub(crate) async fn stats(session: &Session, who: &Who) -> Result<(), Failure> {
     let member = who.live(session)?;
     let counts = session.ask(member.id, &Count).await;
-    let counts = counts.map_err(|status| Failure::of(&title_of(&member), &status))?;
+    let counts = counts.map_err(|status| Failure::of(&session.title(&member), &status))?;
     if session.json {
         return output::json(&counts_json(&counts, &session.names()));
     }
@@ -177,7 +180,7 @@ pub(crate) async fn evict(session: &Session, who: &Who, force: bool) -> Result<(
                 warnings.iter().for_each(|warning| output::warn(warning));
                 return is_gone(session, &member, session.timeout, ["was", "evicted"]).await;
             }
-            Err(status) => failure = Failure::of(&title_of(other), &status),
+            Err(status) => failure = Failure::of(&session.title(other), &status),
         }
         session.release(other.id);
     }
@@ -187,7 +190,7 @@ pub(crate) async fn evict(session: &Session, who: &Who, force: bool) -> Result<(
 
 pub(crate) async fn leave(session: &Session, who: &Who, force: bool) -> Result<(), Failure> {
     let member = who.live(session)?;
-    let member = Found { id: member.id, name: member.name().to_owned() };
+    let member = Found::new(&session.names(), member.id, member.name());
     let survey = Survey::take_briefly(session).await;
     if !force {
         keep_majorities(&survey, &member, Part::leave)?;
@@ -239,7 +242,7 @@ pub(crate) async fn call(
 ) -> Result<(), Failure> {
     let member = who.live(session)?;
     let id = member.id;
-    let title = title_of(&member);
+    let title = session.title(&member);
     let mut body = body.into_bytes();
     if body == b"-" {
         body.clear();

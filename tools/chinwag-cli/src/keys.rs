@@ -6,18 +6,17 @@ use std::path::Path;
 use std::time::Duration;
 
 use chinwag_admin::{InstallKey, Keys, ListKeys, RemoveKey, UseKey};
-use chinwag_tokio::chinwag::text;
 use chinwag_tokio::cluster::Cause;
 use chinwag_tokio::protocol::seal::KEY_ID_KEY;
 use chinwag_tokio::security::KeyId;
 use chinwag_tokio::{Member, NodeId, Secret};
 use serde_json::json;
 
+use crate::connect::read_secret;
 use crate::gone;
 use crate::members::silent;
-use crate::names::title_of;
 use crate::output::{self, Table};
-use crate::session::{Answered, Failure, Session, any_answered, read_secret, reason};
+use crate::session::{Answered, Failure, Session, any_answered, reason};
 
 /// How often a member that did not remove a key is asked again.
 const REMOVE_EVERY: Duration = Duration::from_millis(200);
@@ -45,7 +44,7 @@ pub(crate) fn generate(file: &Path, is_json: bool) -> Result<(), Failure> {
 }
 
 pub(crate) async fn list(session: &Session) -> Result<(), Failure> {
-    let answers = any_answered(session.ask_all(&ListKeys).await)?;
+    let answers = any_answered(session, session.ask_all(&ListKeys).await)?;
     let adoptions = adoptions(&answers);
     let names = session.names();
     let mut table = Table::new(&["KEY", "USED BY", "ACCEPTED BY", "LACKED BY"]);
@@ -61,13 +60,13 @@ pub(crate) async fn list(session: &Session) -> Result<(), Failure> {
         } else {
             let some = |ids: &[NodeId]| match ids.len() == answers.len() {
                 true => "all".into(),
-                false => names.list(ids).replace(", ", ","),
+                false => names.join(ids, ","),
             };
             table.row([key.to_string(), some(used_by), some(accepted_by), some(lacked_by)]);
         }
     }
     table.print()?;
-    failures(session, &answers)?;
+    silent(session, &answers)?;
     match failed(&answers)[..] {
         [] => Ok(()),
         ref ids => {
@@ -105,15 +104,21 @@ pub(crate) async fn install(session: &Session, file: &Path) -> Result<(), Failur
         return Err(Failure::Refused(why.into()));
     };
     // Install the key locally first, so that a bad file fails before any member changes.
-    let key = security.install(&read_secret(file)?);
-    let key = key.map_err(|error| Failure::Refused(error.to_string()))?;
-    let secret = text::read(file, 64 << 10).map_err(Failure::System)?;
-    let answers = session.ask_all(&InstallKey { secret }).await;
-    report(session, answers, key, ["installed", "on"])
+    let secret = read_secret(file)?;
+    let key = security.install(&secret).map_err(|error| Failure::Refused(error.to_string()))?;
+
+    let answers = session.ask_all(&InstallKey { secret: digits(&secret) }).await;
+    report(session, answers, key, ["installed", "on"], None)
+}
+
+/// Returns the secret as a file has it. The file is not read again, because it may be a pipe.
+fn digits(secret: &Secret) -> String {
+    let nibbles = secret.bytes().iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    nibbles.filter_map(|nibble| char::from_digit(nibble.into(), 16)).collect()
 }
 
 pub(crate) async fn switch(session: &Session, key: KeyId) -> Result<(), Failure> {
-    let listed = any_answered(session.ask_all(&ListKeys).await)?;
+    let listed = any_answered(session, session.ask_all(&ListKeys).await)?;
     let mut lacking = Vec::new();
     let mut unknown = Vec::new();
     let mut answers = Vec::new();
@@ -124,7 +129,9 @@ pub(crate) async fn switch(session: &Session, key: KeyId) -> Result<(), Failure>
             Err(_) if announces(&member, key) => {
                 answers.push(Answered { member, took, result: Ok(()) });
             }
-            Err(status) => unknown.push(format!("node {}: {}", title_of(&member), reason(&status))),
+            Err(status) => {
+                unknown.push(format!("node {}: {}", session.title(&member), reason(&status)))
+            }
         }
     }
     let mut why = Vec::new();
@@ -144,11 +151,8 @@ pub(crate) async fn switch(session: &Session, key: KeyId) -> Result<(), Failure>
     let command = UseKey { key: key.get() };
     let asked = session.visit(is_asked, |id| session.ask(id, &command)).await;
     answers.extend(asked);
-    report(session, answers, key, ["used", "by"])?;
-    match session.json {
-        true => Ok(()),
-        false => output::line(&format!("{GUESTS} before the old key is removed")),
-    }
+    let note = format!("{GUESTS} before the old key is removed");
+    report(session, answers, key, ["used", "by"], Some(&note))
 }
 
 /// Whether the member's metadata says that it uses `key`.
@@ -169,13 +173,13 @@ pub(crate) async fn remove(
             )));
         }
     }
-    let listed = any_answered(session.ask_all(&ListKeys).await)?;
+    let listed = any_answered(session, session.ask_all(&ListKeys).await)?;
     let KeyAdoption { mut used_by, accepted_by, .. } =
         adoptions(&listed).remove(&key).unwrap_or_default();
-    let silent = listed
+    let unasked = listed
         .iter()
         .filter(|answered| answered.result.is_err() && announces(&answered.member, key));
-    used_by.extend(silent.map(|answered| answered.member.id));
+    used_by.extend(unasked.map(|answered| answered.member.id));
     if !used_by.is_empty() {
         return Err(Failure::Refused(format!(
             "key {key} is still used by {}",
@@ -185,13 +189,13 @@ pub(crate) async fn remove(
     let answers = remove_from(session, key, accepted_by).await;
     let is_accepted = !answers.is_empty();
     if is_accepted {
-        report(session, answers, key, ["removed", "from"])?;
+        report(session, answers, key, ["removed", "from"], None)?;
         // Scripts read the one line above, and take anything on stderr for a failure.
         if io::stderr().is_terminal() {
             let _ = writeln!(io::stderr(), "{GUESTS}");
         }
     }
-    failures(session, &listed)?;
+    silent(session, &listed)?;
     let unknown = failed(&listed);
     let mut why = Vec::new();
     if !unknown.is_empty() {
@@ -209,7 +213,7 @@ pub(crate) async fn remove(
     match (is_accepted, ignores_dead) {
         (true, _) => Ok(()),
         // The option is given to repeat a command that has removed the key already.
-        (false, true) => report(session, Vec::new(), key, ["removed", "from"]),
+        (false, true) => report(session, Vec::new(), key, ["removed", "from"], None),
         (false, false) => Err(Failure::Refused(format!("no member accepts key {key}"))),
     }
 }
@@ -242,7 +246,7 @@ async fn maybe_running(
     let silent = failed(listed);
     let (gone, answers) = gone::ask(session, |id| !silent.contains(&id)).await;
     for Answered { member, result, .. } in answers {
-        result.map_err(|status| Failure::of(&title_of(&member), &status))?;
+        result.map_err(|status| Failure::of(&session.title(&member), &status))?;
     }
     let ended = [Cause::Refused, Cause::Superseded, Cause::Evicted].map(Cause::name);
     let dead = gone
@@ -252,20 +256,24 @@ async fn maybe_running(
     Ok((!dead.is_empty()).then(|| session.names().with_gone(&gone).list(&dead)))
 }
 
-/// Prints the members that succeeded, and the errors of the others.
+/// Prints the members that succeeded, the `note`, and the errors of the others.
 fn report(
     session: &Session,
     answers: Vec<Answered<()>>,
     key: KeyId,
     [done, at]: [&str; 2],
+    note: Option<&str>,
 ) -> Result<(), Failure> {
-    let mut answers = any_answered(answers)?;
+    let mut answers = any_answered(session, answers)?;
     answers.sort_by_key(|answer| answer.member.id);
     let members = answers.iter().filter(|answer| answer.result.is_ok());
     let members: Vec<NodeId> = members.map(|answer| answer.member.id).collect();
     if session.json {
         let members: Vec<u64> = members.iter().map(|id| id.get()).collect();
-        let line = json!({ "key": key.to_string(), "event": done, "members": members });
+        let mut line = json!({ "key": key.to_string(), "event": done, "members": members });
+        if let Some(note) = note {
+            line["note"] = note.into();
+        }
         output::json(&session.names().annotate(line, &["members"]))?;
     } else {
         let members = if members.is_empty() {
@@ -274,8 +282,9 @@ fn report(
             session.names().list(&members)
         };
         output::line(&format!("key {key} is {done} {at} {members}"))?;
+        note.map_or(Ok(()), output::line)?;
     }
-    failures(session, &answers)?;
+    silent(session, &answers)?;
     match failed(&answers)[..] {
         [] => Ok(()),
         ref ids => Err(Failure::Refused(format!(
@@ -290,19 +299,4 @@ fn report(
 /// Returns the members whose request failed.
 fn failed<R>(answers: &[Answered<R>]) -> Vec<NodeId> {
     answers.iter().filter(|answer| answer.result.is_err()).map(|answer| answer.member.id).collect()
-}
-
-/// Prints the error of each member whose request failed.
-fn failures<R>(session: &Session, answers: &[Answered<R>]) -> Result<(), Failure> {
-    let names = session.names();
-    if !session.json {
-        return silent(&names, answers);
-    }
-    for Answered { member, result, .. } in answers {
-        if let Err(status) = result {
-            let line = json!({ "id": member.id.get(), "error": reason(status) });
-            output::json(&names.annotate(line, &["id"]))?;
-        }
-    }
-    Ok(())
 }

@@ -6,7 +6,7 @@ use chinwag_leases::operator::{Describe, Grant, ListGrants, Operator, Report};
 use chinwag_tokio::{Code, NodeId, Status};
 use serde_json::json;
 
-use crate::output::{self, Table};
+use crate::output::{self, Table, quoted};
 use crate::session::{Failure, Session, reason, taken_out};
 
 /// The report of each voter that any member lists, or the reason why there is none.
@@ -47,7 +47,7 @@ pub(crate) async fn run(session: &Session, name: Option<&str>) -> Result<(), Fai
             }
             let holder = holder.map_or_else(|| "vacant".to_owned(), |id| names.label(id));
             let token = token.map(|token| token.to_string()).unwrap_or_default();
-            table.row([lease.clone(), slot.to_string(), holder, token]);
+            table.row([quoted(lease, &[]), slot.to_string(), holder, token]);
         }
     }
     if session.json || known.is_empty() {
@@ -102,8 +102,8 @@ fn print_voters(session: &Session, voters: &Voters) -> Result<(), Failure> {
             let line = json!({ "voter": id.get(), "state": state, "detail": detail });
             output::json(&names.annotate(line, &["voter"]))?;
         } else {
-            let name = names.get(*id).unwrap_or_default().to_owned();
-            table.row([id.get().to_string(), name, state.to_owned(), detail.unwrap_or_default()]);
+            let [id, name] = names.cells(*id);
+            table.row([id, name, state.to_owned(), detail.unwrap_or_default()]);
         }
     }
     if session.json { Ok(()) } else { table.print() }

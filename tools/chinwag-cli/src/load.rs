@@ -9,9 +9,10 @@ use chinwag_tokio::protocol::time::Instant;
 use serde::Serialize;
 
 use crate::scene::as_text;
+use crate::session::GUESTS_SERVICE;
 
 /// The services for administration and for guests' membership updates. They do not count as load.
-const QUIET: [&str; 2] = [Administration::NAME, "chinwag.guests"];
+const QUIET: [&str; 2] = [Administration::NAME, GUESTS_SERVICE];
 
 /// The number of one-second samples that rates are averaged over. A single second with few calls is
 /// too noisy.

@@ -3,6 +3,8 @@
 
 mod args;
 mod commands;
+mod connect;
+mod contact;
 mod gone;
 mod headers;
 mod keys;
@@ -39,10 +41,6 @@ fn main() -> ExitCode {
     });
     match ended {
         Ok(()) => ExitCode::SUCCESS,
-        // The reader closed the pipe early, as `head` does.
-        Err(Failure::System(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
-            ExitCode::SUCCESS
-        }
         Err(failure) => {
             // Print one line, even if a member's message has several. If stderr is closed, the exit
             // code still reports the failure.
@@ -72,7 +70,7 @@ async fn run(args: Args) -> Result<(), Failure> {
         Command::Members { states } => members::list(&session, &states).await,
         Command::Watch => watch::run(&session).await,
         Command::Top => top::run(&session).await,
-        Command::Serve { listen } => serve::run(session, listen).await,
+        Command::Serve { listen } => serve::run(&session, listen).await,
         Command::Why { member } => commands::why(&session, &member).await,
         Command::Ping { member, count } => commands::ping(&session, &member, count).await,
         Command::Stats { member } => commands::stats(&session, &member).await,

@@ -11,8 +11,8 @@ use clap::ValueEnum;
 use serde_json::{Value, json};
 
 use crate::gone::{Gone, death};
-use crate::names::{LISTED_MAX, Names, order, title_of};
-use crate::output::{self, Table, age};
+use crate::names::{LISTED_MAX, Names, order};
+use crate::output::{self, Table, age, entry, quoted};
 use crate::session::{Answered, Failure, Session, reason};
 
 /// The number of dead members, and of those that left, that the table has without `--state`.
@@ -66,11 +66,11 @@ pub(crate) async fn list(session: &Session, states: &[State]) -> Result<(), Fail
             .try_for_each(|line| output::json(&names.annotate(line, &["id", "observers"])));
     }
     let mut table = Table::new(&[
-        "ID", "NAME", "STATE", "FOR", "ADDRESS", "DC", "CHINWAG", "KEY", "CLOCK", "DETAIL",
+        "ID", "NAME", "STATE", "UPTIME", "ADDRESS", "DC", "CHINWAG", "KEY", "CLOCK", "DETAIL",
     ]);
     let now_nanos = session.guest.now().wall.as_nanos();
     live.sort_by_cached_key(|answered| order(answered.member.id, answered.member.name()));
-    live.iter().for_each(|answered| table.row(member_row(answered, now_nanos)));
+    live.iter().for_each(|answered| table.row(member_row(answered, &names, now_nanos)));
     let mut by_state = BTreeMap::<&str, Vec<_>>::new();
     gone.iter().for_each(|gone| by_state.entry(&gone.state).or_default().push(gone));
     let shown_max = if states.is_empty() { GONE_SHOWN_MAX } else { usize::MAX };
@@ -83,7 +83,7 @@ pub(crate) async fn list(session: &Session, states: &[State]) -> Result<(), Fail
         let verb = if *state == "dead" { "died" } else { state };
         output::line(&format!("{more} more {verb} earlier: `--state {state}` lists them all"))?;
     }
-    silent(&names, &live)
+    silent(session, &live)
 }
 
 /// Asks one member two questions, and stops at the first failure, so that a member which hangs
@@ -101,8 +101,9 @@ async fn details(session: &Session, gone: &Gone<'_>, id: NodeId) -> Result<Detai
     })
 }
 
-/// Prints why some members have not answered. Many members with one reason share a line.
-pub(crate) fn silent<R>(names: &Names, answers: &[Answered<R>]) -> Result<(), Failure> {
+/// Prints why some members have not answered. In text, many members with one reason share a line.
+pub(crate) fn silent<R>(session: &Session, answers: &[Answered<R>]) -> Result<(), Failure> {
+    let names = session.names();
     let mut by_reason = BTreeMap::<String, Vec<&Member>>::new();
     for Answered { member, result, .. } in answers {
         if let Err(status) = result {
@@ -110,32 +111,37 @@ pub(crate) fn silent<R>(names: &Names, answers: &[Answered<R>]) -> Result<(), Fa
         }
     }
     for (reason, members) in by_reason {
-        if members.len() > LISTED_MAX {
+        if session.json {
+            for member in members {
+                let line = json!({ "id": member.id.get(), "error": reason });
+                output::json(&names.annotate(line, &["id"]))?;
+            }
+        } else if members.len() > LISTED_MAX {
             let ids: Vec<_> = members.iter().map(|member| member.id).collect();
             output::line(&format!("each of {}: {reason}", names.list(&ids)))?;
-            continue;
-        }
-        for member in members {
-            output::line(&format!("node {}: {reason}", title_of(member)))?;
+        } else {
+            for member in members {
+                output::line(&format!("node {}: {reason}", names.title_of(member)))?;
+            }
         }
     }
     Ok(())
 }
 
-fn member_row(answered: &Answered<Details>, now_nanos: u64) -> [String; 10] {
+fn member_row(answered: &Answered<Details>, names: &Names, now_nanos: u64) -> [String; 10] {
     let member = &answered.member;
     let details = answered.result.as_ref().ok();
     let metadata = member.metadata.iter();
     let others = metadata.filter(|(key, _)| ![DATA_CENTER_KEY, NAME_KEY, KEY_ID_KEY].contains(key));
-    let others: Vec<String> = others.map(|(key, value)| format!("{key}={value}")).collect();
+    let others: Vec<String> = others.map(entry).collect();
     let run_nanos = now_nanos.saturating_sub(member.epoch.get().saturating_mul(1_000_000));
     [
-        member.id.to_string(),
-        member.name().into(),
+        names.id_word(member.id),
+        names.name_word(member.id, member.name()),
         member.state.to_string(),
         age(Duration::from_nanos(run_nanos)),
         member.addr.to_string(),
-        member.data_center().into(),
+        quoted(member.data_center(), &[]),
         details.map_or_else(String::new, |details| details.version.clone()),
         member.metadata.get(KEY_ID_KEY).unwrap_or("none").into(),
         details.and_then(|details| details.ahead_micros).map_or_else(String::new, |ahead| {
@@ -149,12 +155,12 @@ fn member_row(answered: &Answered<Details>, now_nanos: u64) -> [String; 10] {
 fn gone_row(gone: &GoneMember, names: &Names) -> [String; 10] {
     let unknown = String::new;
     [
-        gone.id.to_string(),
-        gone.name.clone(),
+        names.id_word(gone.id),
+        names.name_word(gone.id, &gone.name),
         gone.state.clone(),
-        age(Duration::from_millis(gone.ago_ms)),
+        format!("{} ago", age(Duration::from_millis(gone.ago_ms))),
         gone.addr.clone(),
-        gone.data_center.clone(),
+        quoted(&gone.data_center, &[]),
         unknown(),
         unknown(),
         unknown(),

@@ -7,15 +7,20 @@ use chinwag_tokio::cluster::Snapshot;
 use chinwag_tokio::{Member, NodeId};
 use serde_json::Value;
 
+use crate::output::{printable, quoted};
+use crate::who::{ID_PREFIX, NAME_PREFIX};
+
 /// The number of members that a list names before it only counts the rest.
 pub(crate) const LISTED_MAX: usize = 10;
 
 /// The words between the cause of a death and its observers.
 const SEEN_BY: &str = ", seen by ";
 
-/// The names of the members that the tool has heard of, live or gone.
+/// The members that the tool has heard of, live or gone. Each word that it returns for a member
+/// can be typed back, and then means no other member.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
+    /// The name of each member, which is empty if it has none.
     by_id: BTreeMap<NodeId, String>,
     /// The number of members with each name.
     counts: BTreeMap<String, usize>,
@@ -35,35 +40,96 @@ impl Names {
         self
     }
 
-    /// Adds a member, unless its name is empty or it has one already.
+    /// Adds a member, unless it has a name already.
     pub(crate) fn add(&mut self, id: NodeId, name: &str) {
-        if !name.is_empty() && !self.by_id.contains_key(&id) {
-            self.by_id.insert(id, name.to_owned());
+        let known = self.by_id.entry(id).or_default();
+        if known.is_empty() && !name.is_empty() {
+            name.clone_into(known);
             *self.counts.entry(name.to_owned()).or_default() += 1;
         }
     }
 
-    pub(crate) fn get(&self, id: impl Into<NodeId>) -> Option<&str> {
-        self.by_id.get(&id.into()).map(String::as_str)
+    /// Returns the member's name as it is, or an empty text.
+    pub(crate) fn get(&self, id: impl Into<NodeId>) -> &str {
+        self.by_id.get(&id.into()).map_or("", String::as_str)
     }
 
-    /// Returns the member's name. The id is added if the name is not unique, and stands alone if
-    /// there is no name.
+    /// Returns `2`, or `id:2` if another member has the name `2`.
+    pub(crate) fn id_word(&self, id: impl Into<NodeId>) -> String {
+        let id = id.into();
+        let digits = id.to_string();
+        if self.is_name_of_other(id, &digits) { format!("{ID_PREFIX}{digits}") } else { digits }
+    }
+
+    /// Returns the member's `name`, after `name:` if it would be taken for an id or an option.
+    pub(crate) fn name_word(&self, id: impl Into<NodeId>, name: &str) -> String {
+        let id = id.into();
+        let is_other_id = |other: NodeId| other != id && self.by_id.contains_key(&other);
+        let is_mistakable = name.parse().map(NodeId::new).is_ok_and(is_other_id)
+            || [ID_PREFIX, NAME_PREFIX, "-"].iter().any(|prefix| name.starts_with(prefix));
+
+        let prefix = if is_mistakable { NAME_PREFIX } else { "" };
+        format!("{prefix}{}", quoted(name, &[',']))
+    }
+
+    /// Returns the cells of a table's columns for the id and for the name.
+    pub(crate) fn cells(&self, id: impl Into<NodeId>) -> [String; 2] {
+        let id = id.into();
+        [self.id_word(id), self.name_word(id, self.get(id))]
+    }
+
+    /// Returns the member's name, or its id if the name does not identify it.
     pub(crate) fn label(&self, id: impl Into<NodeId>) -> String {
         let id = id.into();
-        match self.get(id) {
-            None => id.to_string(),
-            Some(name) if self.counts[name] > 1 => format!("{name} ({id})"),
-            Some(name) => name.to_owned(),
+        self.label_as(id, self.get(id))
+    }
+
+    /// Returns the words for one member in a sentence: its label, with its id if that is short.
+    pub(crate) fn title(&self, id: NodeId, name: &str) -> String {
+        let label = self.label_as(id, name);
+        if self.identifies(id, name) && is_short(id) {
+            format!("{label} ({})", self.id_word(id))
+        } else {
+            label
         }
+    }
+
+    pub(crate) fn title_of(&self, member: &Member) -> String {
+        self.title(member.id, member.name())
+    }
+
+    fn label_as(&self, id: NodeId, name: &str) -> String {
+        if name.is_empty() {
+            self.id_word(id)
+        } else if self.identifies(id, name) {
+            self.name_word(id, name)
+        } else {
+            format!("{ID_PREFIX}{id} ({})", quoted(name, &[',']))
+        }
+    }
+
+    /// Returns whether only this member has `name`, and whether that can be typed, also in a list.
+    fn identifies(&self, id: NodeId, name: &str) -> bool {
+        let can_be_typed = !name.is_empty() && !name.contains(',') && printable(name) == name;
+        can_be_typed && !self.is_name_of_other(id, name)
+    }
+
+    fn is_name_of_other(&self, id: NodeId, name: &str) -> bool {
+        let own = usize::from(self.get(id) == name);
+        self.counts.get(name).is_some_and(|count| *count > own)
     }
 
     /// Returns the labels of the first few `ids`, and the number of the others.
     pub(crate) fn list<I: Copy + Into<NodeId>>(&self, ids: &[I]) -> String {
+        self.join(ids, ", ")
+    }
+
+    /// Returns a [list](Self::list) with another `separator`.
+    pub(crate) fn join<I: Copy + Into<NodeId>>(&self, ids: &[I], separator: &str) -> String {
         let labels: Vec<_> = ids.iter().take(LISTED_MAX).map(|id| self.label(*id)).collect();
         match ids.len() - labels.len() {
-            0 => labels.join(", "),
-            more => format!("{} and {more} more", labels.join(", ")),
+            0 => labels.join(separator),
+            more => format!("{} and {more} more", labels.join(separator)),
         }
     }
 
@@ -87,7 +153,7 @@ impl Names {
             line[format!("{key}_str")] = map_ids(&ids, &|id| id.to_string().into());
             let name_key = if *key == "id" { "name".into() } else { format!("{key}_name") };
             if line.get(&name_key).is_none() {
-                line[name_key] = map_ids(&ids, &|id| self.get(id).unwrap_or_default().into());
+                line[name_key] = map_ids(&ids, &|id| self.get(id).into());
             }
         }
         line
@@ -111,19 +177,6 @@ pub(crate) fn is_short(id: NodeId) -> bool {
     id.get() < 100_000_000
 }
 
-/// Returns the words for one member in a sentence: its name, with its id if that is short.
-pub(crate) fn title(id: NodeId, name: &str) -> String {
-    match name {
-        "" => id.to_string(),
-        _ if is_short(id) => format!("{name} ({id})"),
-        _ => name.to_owned(),
-    }
-}
-
-pub(crate) fn title_of(member: &Member) -> String {
-    title(member.id, member.name())
-}
-
 /// Returns a key that sorts members by their short ids, and else by their names.
 pub(crate) fn order(id: NodeId, name: &str) -> (u64, String, NodeId) {
     (if is_short(id) { id.get() } else { u64::MAX }, name.to_owned(), id)
@@ -145,8 +198,30 @@ mod tests {
 
     #[test]
     fn a_label_tells_members_apart() {
-        assert_eq!(names().list(&[1, 2, 3, 4]), "a, twin (2), twin (3), 4");
+        assert_eq!(names().list(&[1, 2, 3, 4]), "a, id:2 (twin), id:3 (twin), 4");
         assert!(names().list(&Vec::from_iter(10..110)).ends_with("18, 19 and 90 more"));
+    }
+
+    #[test]
+    fn a_word_that_would_mean_something_else_gets_a_prefix() {
+        let members = [
+            (1, "0", "0 (id:1)"),
+            (2, "1", "name:1 (id:2)"),
+            (3, "2", "name:2 (3)"),
+            (4, "4", "4 (4)"),
+            (5, "", "id:5"),
+            (6, "5", "name:5 (6)"),
+            (7, "03", "name:03 (7)"),
+            (8, "id:1", "name:id:1 (8)"),
+            (9, "-v", "name:-v (9)"),
+            (10, "my db", "\"my db\" (10)"),
+            (11, "a,b", "id:11 (\"a,b\")"),
+        ];
+        let mut names = Names::default();
+        members.iter().for_each(|(id, name, _)| names.add(NodeId::new(*id), name));
+        for (id, name, title) in members {
+            assert_eq!(names.title(NodeId::new(id), name), title);
+        }
     }
 
     #[test]

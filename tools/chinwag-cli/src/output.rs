@@ -1,6 +1,7 @@
 //! Output formatting: tables, JSON lines and times.
 
 use std::io::{self, Write as _};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 pub(crate) use chinwag_tokio::chinwag::text::printable;
@@ -8,6 +9,9 @@ use ratatui::text::Span;
 use serde_json::Value;
 
 use crate::session::Failure;
+
+/// Whether the reader of stdout has closed the pipe, as `head` does.
+static IS_CLOSED: AtomicBool = AtomicBool::new(false);
 
 /// Columns under headings, as wide as their widest cell. A column without any text is left out.
 pub(crate) struct Table {
@@ -55,14 +59,38 @@ pub(crate) fn line(line: &str) -> Result<(), Failure> {
     bytes(format!("{}\n", printable(line)).as_bytes())
 }
 
+/// Prints `bytes`. A closed pipe is no error, so the command goes on to its own exit code.
 pub(crate) fn bytes(bytes: &[u8]) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
-    out.write_all(bytes).and_then(|()| out.flush()).map_err(Failure::System)
+    match out.write_all(bytes).and_then(|()| out.flush()) {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+            IS_CLOSED.store(true, Ordering::Relaxed);
+            Ok(())
+        }
+        written => written.map_err(Failure::System),
+    }
+}
+
+/// Returns whether a print has found the pipe closed. A command that repeats itself then stops.
+pub(crate) fn is_closed() -> bool {
+    IS_CLOSED.load(Ordering::Relaxed)
 }
 
 /// Prints a warning on stderr. A closed stderr must not stop the command.
 pub(crate) fn warn(warning: &str) {
     let _ = writeln!(io::stderr(), "warning: {}", printable(warning));
+}
+
+/// Returns `value`, in quotes if white space or one of the `separators` would split it.
+pub(crate) fn quoted(value: &str, separators: &[char]) -> String {
+    let value = printable(value);
+    let splits = |char: char| char.is_whitespace() || char == '"' || separators.contains(&char);
+    if value.contains(splits) { format!("{value:?}") } else { value }
+}
+
+/// Formats an entry of metadata as `role=db` or `note="two words"`.
+pub(crate) fn entry((key, value): (&str, &str)) -> String {
+    format!("{}={}", quoted(key, &['=']), quoted(value, &[]))
 }
 
 /// Cuts the middle out of a name that is wider than `width_max`. Pods differ only at their ends.

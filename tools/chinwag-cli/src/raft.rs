@@ -10,7 +10,7 @@ use clap::Subcommand;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use crate::args::duration;
+use crate::args::{duration, file_name};
 use crate::output::{self, Table};
 use crate::scene::interrupted;
 use crate::session::{Failure, Session, taken_out};
@@ -36,6 +36,7 @@ pub(crate) enum Raft {
         #[command(flatten)]
         group: Group,
         /// The new file
+        #[arg(value_parser = file_name())]
         file: PathBuf,
     },
 }
@@ -122,7 +123,8 @@ fn list(session: &Session, part: &Part) -> Result<(), Failure> {
         if session.json {
             output::json(&names.annotate(json!({ "voter": id, "state": state }), &["voter"]))?;
         } else {
-            table.row([id.to_string(), names.get(id).unwrap_or_default().into(), state.into()]);
+            let [id, name] = names.cells(id);
+            table.row([id, name, state.into()]);
         }
     }
     table.print()
@@ -176,7 +178,10 @@ async fn set_voters(session: &Session, group: &Group, wanted: &[Who]) -> Result<
 
 async fn backup(session: &Session, group: &Group, path: &Path) -> Result<(), Failure> {
     if path.symlink_metadata().is_ok() {
-        return Err(of_file(path, &io::Error::other("it exists already; name a new file")));
+        return Err(Failure::of_file(
+            path,
+            &io::Error::other("it exists already; name a new file"),
+        ));
     }
     let part = group.find_for_command(session, &[]).await?;
     let names = session.names();
@@ -213,7 +218,7 @@ async fn download(
     path: &Path,
 ) -> Result<BackupTaken, Failure> {
     let remote = |status| Failure::of(&session.names().label(id), &status);
-    let local = |error| of_file(path, &error);
+    let local = |error| Failure::of_file(path, &error);
     let mut file = NamedTempFile::new_in(path.parent().unwrap_or(path)).map_err(local)?;
     let client = session.guest.client::<Administration>(id).timeout(timeout);
     let mut call = client.open(&TakeBackup { part: part.name.clone() }).await.map_err(remote)?;
@@ -232,8 +237,4 @@ async fn download(
     file.persist_noclobber(path).map_err(|failed| local(failed.error))?;
     sync_folder_of(path).map_err(local)?;
     Ok(taken)
-}
-
-fn of_file(path: &Path, error: &io::Error) -> Failure {
-    Failure::System(io::Error::other(format!("{}: {error}", path.display())))
 }

@@ -12,11 +12,12 @@ use chinwag_tokio::{Event, Member};
 use serde::{Serialize, Serializer};
 use tokio::signal;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::gone::{self, death};
 use crate::load::{Flow, Load, Looks};
 use crate::names::{Names, order};
+use crate::output::entry;
 use crate::session::{Answered, Session, is_answer, reason};
 use crate::status::screen::Screen;
 use crate::status::survey::Survey;
@@ -25,6 +26,8 @@ use crate::status::survey::Survey;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The timeout of a poll. It is short because one hung member delays the figures of all.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest pause between two scenes, so that the page can tell a slow poll from a stopped tool.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// The maximum number of events kept.
 const EVENTS_MAX: usize = 100;
 /// The maximum number of former members shown. The most recent are kept.
@@ -39,6 +42,8 @@ pub(crate) struct Scene {
     pub(crate) version: u64,
     /// Whether any member answered the last poll. If none did, `members` is the last known list.
     pub(crate) is_reached: bool,
+    /// The start of the last poll that a member answered, in milliseconds since 1970.
+    pub(crate) reached_ms: u64,
     pub(crate) cluster: String,
     /// The time of this host, in milliseconds since 1970.
     pub(crate) now_ms: u64,
@@ -52,6 +57,8 @@ pub(crate) struct Scene {
     pub(crate) calls: Vec<Flow>,
     /// The events since the view was opened, the latest first.
     pub(crate) events: VecDeque<Change>,
+    /// The number of events that were dropped, because they came too fast.
+    pub(crate) events_lost: u64,
 }
 
 /// A member, live or gone.
@@ -60,12 +67,19 @@ pub(crate) struct SceneMember {
     #[serde(serialize_with = "as_text")]
     pub(crate) id: u64,
     pub(crate) name: String,
+    /// The id as [`Names::id_word`] prints it.
+    pub(crate) id_word: String,
+    /// The name as [`Names::name_word`] prints it.
+    pub(crate) name_word: String,
+    /// The member as [`Names::title`] prints it.
+    pub(crate) title: String,
     pub(crate) state: String,
     /// The member's state in `chinwag status`, or `None` if it is gone or has not been polled.
     pub(crate) status: Option<&'static str>,
     pub(crate) addr: String,
     pub(crate) data_center: String,
-    pub(crate) metadata: BTreeMap<String, String>,
+    /// The entries of its metadata, each as `key=value`.
+    pub(crate) metadata: Vec<String>,
     /// The start of its run, or its end if it is gone, in milliseconds since 1970.
     pub(crate) since_ms: u64,
     /// The member's load, or `None` until it has answered two polls.
@@ -84,6 +98,8 @@ pub(crate) struct Change {
     #[serde(serialize_with = "as_text")]
     pub(crate) id: u64,
     pub(crate) name: String,
+    /// The member as [`Names::title`] prints it.
+    pub(crate) title: String,
     /// Why a member died.
     pub(crate) death: String,
 }
@@ -103,11 +119,16 @@ struct Look {
 pub(crate) fn observe(session: &Session) -> watch::Receiver<Arc<Scene>> {
     let (publisher, scenes) = watch::channel(Arc::default());
     let (sender, looks) = mpsc::channel(1);
-    let mut impatient = session.clone();
-    impatient.timeout = session.timeout.min(LOOK_TIMEOUT);
-    tokio::spawn(look(impatient, sender));
+    tokio::spawn(look(impatient(session), sender));
     tokio::spawn(publish(session.clone(), looks, publisher));
     scenes
+}
+
+/// Returns `session` with the short timeout of the live views.
+pub(crate) fn impatient(session: &Session) -> Session {
+    let mut impatient = session.clone();
+    impatient.timeout = session.timeout.min(LOOK_TIMEOUT);
+    impatient
 }
 
 /// Returns when this process is asked to end: by ctrl-C, or by SIGTERM on Unix.
@@ -169,6 +190,7 @@ async fn publish(
                 Some(look) => observer.add_look(look),
                 None => return,
             },
+            () = sleep(PAUSE_MAX) => {}
             () = publisher.closed() => return,
         }
         let members = session.guest.members();
@@ -191,7 +213,8 @@ struct Observer {
 impl Observer {
     fn new(session: &Session) -> Self {
         let cluster = session.cluster.clone();
-        let scene = Scene { cluster, is_reached: true, ..Scene::default() };
+        let reached_ms = session.guest.now().wall.as_millis();
+        let scene = Scene { cluster, is_reached: true, reached_ms, ..Scene::default() };
         let guest = session.guest.id().get();
         Self {
             guest,
@@ -203,12 +226,16 @@ impl Observer {
     }
 
     fn add_event(&mut self, now: Now, event: &Event) {
+        if let Event::Lost(count) = event {
+            self.scene.events_lost += count;
+        }
         let Some(member) = event.member() else { return };
         let change = Change {
             at_ms: now.wall.as_millis(),
             event: event.name(),
             id: member.id.get(),
             name: member.name().into(),
+            title: String::new(),
             death: death_of(member),
         };
         if !member.state.is_live() {
@@ -229,6 +256,9 @@ impl Observer {
             Ok(_) => true,
             Err(status) => is_answer(status),
         });
+        if self.scene.is_reached {
+            self.scene.reached_ms = begun.wall.as_millis();
+        }
         let runs: Vec<_> = answers.iter().map(|answer| run(&answer.member)).collect();
         self.looks.retain(|run| runs.contains(run));
         for Answered { member, took, result } in answers {
@@ -281,12 +311,25 @@ impl Observer {
         });
         scene.members = members.collect();
         scene.members.sort_by_cached_key(|member| order(member.id.into(), &member.name));
-        let names = Names::of(view);
-        let deaths = scene.gone.iter_mut().map(|gone| &mut gone.death);
-        for death in deaths.chain(scene.events.iter_mut().map(|change| &mut change.death)) {
-            *death = names.name_observers(death);
-        }
+        scene.name_members(Names::of(view));
         scene
+    }
+}
+
+impl Scene {
+    /// Sets the words for each member, which depend on the names of all the others.
+    fn name_members(&mut self, mut names: Names) {
+        self.gone.iter().for_each(|gone| names.add(gone.id.into(), &gone.name));
+        for member in self.members.iter_mut().chain(&mut self.gone) {
+            member.id_word = names.id_word(member.id);
+            member.name_word = names.name_word(member.id, &member.name);
+            member.title = names.title(member.id.into(), &member.name);
+            member.death = names.name_observers(&member.death);
+        }
+        for change in &mut self.events {
+            change.title = names.title(change.id.into(), &change.name);
+            change.death = names.name_observers(&change.death);
+        }
     }
 }
 
@@ -306,16 +349,10 @@ impl SceneMember {
             state: member.state.to_string(),
             addr: member.addr.to_string(),
             data_center: member.data_center().into(),
-            metadata: member
-                .metadata
-                .iter()
-                .map(|(key, value)| (key.into(), value.into()))
-                .collect(),
+            metadata: member.metadata.iter().map(entry).collect(),
             since_ms,
-            status: None,
-            load: None,
-            error: None,
             death: death_of(member),
+            ..Self::default()
         }
     }
 }

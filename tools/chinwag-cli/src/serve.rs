@@ -20,8 +20,8 @@ use tokio::sync::watch;
 
 use crate::commands::history;
 use crate::output::{self, moment};
-use crate::scene::{Scene, interrupted, observe};
-use crate::session::{Failure, Session};
+use crate::scene::{Scene, impatient, interrupted, observe};
+use crate::session::{Failure, Session, reason};
 
 const PAGE: &str = include_str!("serve/page.html");
 
@@ -40,7 +40,7 @@ struct Server {
     is_open: bool,
 }
 
-pub(crate) async fn run(session: Session, listen: SocketAddr) -> Result<(), Failure> {
+pub(crate) async fn run(session: &Session, listen: SocketAddr) -> Result<(), Failure> {
     let listener = TcpListener::bind(listen).await;
     let listener = listener
         .map_err(|error| Failure::Refused(format!("cannot listen on {listen}: {error}")))?;
@@ -50,9 +50,9 @@ pub(crate) async fn run(session: Session, listen: SocketAddr) -> Result<(), Fail
         true => output::json(&json!({ "url": url }))?,
         false => output::line(&format!("the page is at {url}"))?,
     }
-    let mut scenes = observe(&session);
+    let mut scenes = observe(session);
     let is_open = !addr.ip().is_loopback();
-    let server = Arc::new(Server { session, scenes: scenes.clone(), is_open });
+    let server = Arc::new(Server { session: impatient(session), scenes: scenes.clone(), is_open });
     let ended = async { while scenes.changed().await.is_ok() {} };
     tokio::select! {
         () = accept(listener, server) => Ok(()),
@@ -117,7 +117,8 @@ impl Server {
         }
     }
 
-    /// Returns the events that members have recorded about `id`, the latest first.
+    /// Returns the events that members have recorded about `id`, the latest first, and the members
+    /// that could not be asked.
     async fn why(&self, id: u64) -> Answer {
         let answers = self.session.ask_all(&ListEvents { about: Some(id) }).await;
         let seen = history(&self.session, id.into(), &answers);
@@ -125,13 +126,24 @@ impl Server {
         let seen = seen.into_iter().rev().map(|(by, event)| {
             json!({
                 "at": moment(event.at_nanos),
-                "seen_by": by.map(|by| by.to_string()),
-                "seen_by_name": by.and_then(|by| names.get(by)),
+                "seen_by": by.map(|by| names.title(by, names.get(by))),
                 "event": event.event,
                 "detail": names.name_observers(&event.detail),
             })
         });
-        answer(StatusCode::OK, "application/json", seen.collect::<Value>().to_string())
+
+        let failed = answers.iter().filter_map(|answered| {
+            let status = answered.result.as_ref().err()?;
+            Some((answered.member.id, reason(status)))
+        });
+        let (unasked, reasons): (Vec<_>, Vec<_>) = failed.unzip();
+        let history = json!({
+            "events": seen.collect::<Value>(),
+            "answered": answers.len() - unasked.len(),
+            "unasked": names.list(&unasked),
+            "reason": reasons.first(),
+        });
+        answer(StatusCode::OK, "application/json", history.to_string())
     }
 }
 

@@ -7,24 +7,22 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use chinwag_admin::Administration;
-use chinwag_tokio::cluster::GuestBuilder;
-use chinwag_tokio::error::{ConnectError, SecretError};
-use chinwag_tokio::limits::FOLLOW_TIMEOUT;
+use chinwag_tokio::error::ConnectError;
 use chinwag_tokio::messages::{Message, Payload};
-use chinwag_tokio::protocol::rpc;
-use chinwag_tokio::security::Certificates;
 use chinwag_tokio::server::Handler;
-use chinwag_tokio::{Code, Guest, Member, NodeId, Secret, Status, Tokio, View};
+use chinwag_tokio::{Code, Guest, Member, NodeId, Status, View};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use rkyv::api::high::HighDeserializer;
 use rkyv::rancor::Error;
 use rkyv::{Archive, Deserialize};
-use tokio::time::Instant;
 
-use crate::args::{Args, Certificate, Cluster};
-use crate::headers::SendHeaders;
-use crate::names::{Names, title_of};
+use crate::args::Args;
+use crate::connect::connect;
+use crate::names::Names;
+
+/// The service by which a member streams its member list to a guest.
+pub(crate) const GUESTS_SERVICE: &str = "chinwag.guests";
 
 /// File descriptors that the process needs beside its connections to members.
 const DESCRIPTORS_RESERVED: u64 = 16;
@@ -88,6 +86,11 @@ impl Session {
         Names::of(&self.guest.members())
     }
 
+    /// Returns the words for `member` in a sentence.
+    pub(crate) fn title(&self, member: &Member) -> String {
+        self.names().title_of(member)
+    }
+
     /// Asks one member.
     pub(crate) async fn ask<M, R>(&self, id: NodeId, question: &M) -> Result<R, Status>
     where
@@ -144,52 +147,6 @@ impl Session {
     }
 }
 
-/// Connects to a seed. A guest gives each one only `FOLLOW_TIMEOUT`, so silent seeds are asked
-/// again until the tool's timeout has passed. If all refuse, it fails at once.
-async fn connect(cluster: &Cluster) -> Result<Guest, Failure> {
-    let headers = SendHeaders::parse(&cluster.headers)?;
-    let certificates = certificates(&cluster.certificate)?;
-    // The files are read once, because they may be pipes.
-    let secrets = cluster.secrets.iter().map(|file| read_secret(file));
-    let mut secrets: Vec<Secret> = secrets.collect::<Result<_, _>>()?;
-    if secrets.is_empty() && certificates.is_some() {
-        // With certificates, the secret protects only datagrams. A guest sends none, so any secret
-        // works.
-        secrets.push(Secret::generate().map_err(|error| Failure::Refused(error.to_string()))?);
-    }
-    let begun = Instant::now();
-    loop {
-        let attempt = Instant::now();
-        let builder = builder(cluster, &secrets, certificates.clone());
-        match builder.interceptor(headers.clone()).connect().await {
-            Err(ConnectError::Unreachable(_))
-                if attempt.elapsed() >= FOLLOW_TIMEOUT && begun.elapsed() < cluster.timeout => {}
-            connected => return connected.map_err(Failure::Connect),
-        }
-    }
-}
-
-fn builder(
-    cluster: &Cluster,
-    secrets: &[Secret],
-    certificates: Option<Certificates>,
-) -> GuestBuilder<Tokio> {
-    let mut builder = Guest::builder(cluster.seeds.iter().cloned()).cluster(&cluster.name);
-    if let Some((first, others)) = secrets.split_first() {
-        builder =
-            others.iter().cloned().fold(builder.secret(first.clone()), GuestBuilder::also_accept);
-    }
-    if let Some(certificates) = certificates {
-        builder = builder.certificates(certificates);
-    }
-    if let Some(id) = cluster.certificate.own_id {
-        builder = builder.id(id);
-    }
-    let mut rpc = rpc::Config::default();
-    rpc.hello_timeout = rpc.hello_timeout.max(cluster.timeout);
-    builder.rpc(rpc)
-}
-
 /// Raises the limit on file descriptors as far as the system allows, and returns it.
 #[cfg(unix)]
 fn descriptors_max() -> u64 {
@@ -209,39 +166,21 @@ fn descriptors_max() -> u64 {
     10_240
 }
 
-fn certificates(given: &Certificate) -> Result<Option<Certificates>, Failure> {
-    let Certificate { cert, private_key, ca, crl, trust_domain, .. } = given;
-    let certificates = match (cert, private_key, ca) {
-        (Some(cert), Some(key), Some(ca)) => Certificates::new(trust_domain, cert, key, ca),
-        (None, None, None) if crl.is_none() => return Ok(None),
-        _ => return Err(Failure::Usage("a certificate needs `--cert`, `--key` and `--ca`")),
-    };
-    Ok(Some(match crl {
-        Some(crl) => certificates.revocation_lists(crl),
-        None => certificates,
-    }))
-}
-
-/// Reads a secret as nodes read it.
-pub(crate) fn read_secret(file: &Path) -> Result<Secret, Failure> {
-    Secret::from_file(file).map_err(|error| match error {
-        SecretError::Format => Failure::Refused(format!("{}: {error}", file.display())),
-        _ => Failure::Refused(error.to_string()),
-    })
-}
-
 pub(crate) fn taken_out<R: Answer>(answer: &View<R>) -> Result<R, Status> {
     rkyv::deserialize(&**answer)
         .map_err(|error: Error| Status::new(Code::Internal, error.to_string()))
 }
 
 /// Returns the answers, or the first member's error if all of them failed.
-pub(crate) fn any_answered<R>(answers: Vec<Answered<R>>) -> Result<Vec<Answered<R>>, Failure> {
+pub(crate) fn any_answered<R>(
+    session: &Session,
+    answers: Vec<Answered<R>>,
+) -> Result<Vec<Answered<R>>, Failure> {
     match answers.first() {
         Some(Answered { member, result: Err(status), .. })
             if answers.iter().all(|answered| answered.result.is_err()) =>
         {
-            Err(Failure::of(&title_of(member), status))
+            Err(Failure::of(&session.title(member), status))
         }
         _ => Ok(answers),
     }
@@ -251,6 +190,12 @@ pub(crate) fn any_answered<R>(answers: Vec<Answered<R>>) -> Result<Vec<Answered<
 pub(crate) fn is_answer(status: &Status) -> bool {
     use Code::{AppError, SchemaMismatch, UnknownMethod, UnknownService};
     matches!(status.code, AppError | SchemaMismatch | UnknownMethod | UnknownService)
+}
+
+/// Returns whether the error means that the member is silent or gone, and not that it has refused.
+pub(crate) fn is_silence(status: &Status) -> bool {
+    use Code::{Cancelled, ConnectionLost, DeadlineExceeded, PeerGone, Unavailable};
+    matches!(status.code, Cancelled | ConnectionLost | DeadlineExceeded | PeerGone | Unavailable)
 }
 
 /// Returns a readable reason for a failed request.
@@ -283,9 +228,14 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// Creates the error for a failed request to the member with this [title](crate::names::title).
+    /// Creates the error for a failed request to the member with this [title](Names::title).
     pub(crate) fn of(title: &str, status: &Status) -> Self {
         Self::Refused(format!("node {title}: {}", reason(status)))
+    }
+
+    /// Creates the error for a failed access to the local file at `path`.
+    pub(crate) fn of_file(path: &Path, error: &io::Error) -> Self {
+        Self::System(io::Error::other(format!("{}: {error}", path.display())))
     }
 
     pub(crate) fn exit_code(&self) -> ExitCode {

@@ -19,22 +19,22 @@ use crate::who::{Found, Who};
 
 pub(crate) async fn run(session: &Session, without: &[Who]) -> Result<(), Failure> {
     let Verdict { survey, parts, screen, failure } = Verdict::reach(session, without).await?;
-    let printed = if session.json {
+    if session.json {
         let names = session.names();
         let members = survey.members.iter().map(|(id, state)| member_json(*id, state, &names));
         let parts = parts.iter().map(|part| part_json(part, &names));
-        members.chain(parts).try_for_each(|line| output::json(&line))
+        members.chain(parts).try_for_each(|line| output::json(&line))?;
     } else {
-        screen.print()
-    };
-    // A closed pipe counts as success, so a failed check takes priority over a failed print.
+        screen.print()?;
+    }
+
     if let Some(why) = failure {
         return Err(Failure::Refused(why));
     }
     if let Some(warning) = &screen.warning {
         output::warn(warning);
     }
-    printed
+    Ok(())
 }
 
 /// The result of the command, before it is printed.
@@ -157,7 +157,7 @@ fn part_json(part: &Part, names: &Names) -> Value {
         "kind": "part", "part": part.name, "state": part.state().name(),
         "can_serve": part.state().can_serve(), "leader": part.leader, "voters": part.voters(),
         "answering": part.answering, "unknown": part.unknown, "spare": part.spare(),
-        "lag": part.lag, "detail": screen::detail(part, names),
+        "voters_expected": part.size(), "lag": part.lag, "detail": screen::detail(part, names),
     });
     names.annotate(line, &["leader", "voters", "answering", "unknown"])
 }

@@ -10,7 +10,6 @@ use chinwag_tokio::{Code, Member, NodeId, Status};
 use clap::Subcommand;
 use serde_json::json;
 
-use crate::names::title_of;
 use crate::output::{self, Table};
 use crate::session::{Failure, Session, reason, taken_out};
 use crate::who::{Found, Who};
@@ -142,9 +141,10 @@ fn list(session: &Session, reports: &Reports, pending: &Pending) -> Result<(), F
         let note = pending.needs_note(reports, id).then(|| "hand-over pending".to_owned());
         let detail: Vec<String> = others.chain(note).chain(error.cloned()).collect();
         let number = |count: Option<u64>| count.map(|count| count.to_string()).unwrap_or_default();
+        let [id, name] = names.cells(id);
         table.row([
-            id.to_string(),
-            names.get(id).unwrap_or_default().to_owned(),
+            id,
+            name,
             state.to_owned(),
             number(documents),
             number(tombstones),
@@ -152,7 +152,12 @@ fn list(session: &Session, reports: &Reports, pending: &Pending) -> Result<(), F
             detail.join("; "),
         ]);
     }
-    table.print()
+    table.print()?;
+
+    if reports.values().all(Result::is_err) {
+        return Err(Failure::Refused("no replica has reported its state".into()));
+    }
+    Ok(())
 }
 
 async fn forget(
@@ -183,7 +188,11 @@ async fn forget(
         match answered.result {
             Ok(()) => done.push(answered.member.id.get()),
             Err(status) => {
-                failures.push(format!("node {}: {}", title_of(&answered.member), reason(&status)));
+                failures.push(format!(
+                    "node {}: {}",
+                    names.title_of(&answered.member),
+                    reason(&status)
+                ));
             }
         }
     }

@@ -15,7 +15,6 @@ use ratatui::widgets::{Paragraph, TableState};
 use ratatui::{DefaultTerminal, Frame};
 use tokio::sync::watch;
 
-use crate::names::title;
 use crate::output::{moment, printable};
 use crate::scene::{Scene, interrupted, observe};
 use crate::session::{Failure, Session};
@@ -122,12 +121,15 @@ impl Screen {
         frame.render_widget(Paragraph::new(status), verdict);
         let mut state = TableState::new().with_offset(self.offset);
         frame.render_stateful_widget(table::of(&self.scene, table.width.into()), table, &mut state);
-        let heading = Line::from("EVENTS, UTC").style(heading());
+        let mut heading = Line::from("EVENTS, UTC").style(heading());
+        if self.scene.events_lost > 0 {
+            heading.push_span(format!(": {} lost", self.scene.events_lost).red());
+        }
         let lines = self.scene.events.iter().map(|change| {
             let at = moment(change.at_ms * 1_000_000);
             let time = at.get(11..19).unwrap_or_default().to_owned();
             let death = if change.death.is_empty() { "" } else { ": " };
-            let who = printable(&title(change.id.into(), &change.name));
+            let who = printable(&change.title);
             Line::from(vec![
                 Span::from(time).dim(),
                 Span::from(format!("  node {who} ")),
@@ -141,8 +143,9 @@ impl Screen {
 
     fn draw_head(&self, frame: &mut Frame<'_>, area: Rect, can_scroll: bool) {
         let Scene { version, cluster, members, gone, is_reached, .. } = &*self.scene;
-        let calls: f64 =
-            members.iter().filter_map(|member| member.load).map(|load| load.inbound).sum();
+        // The `sum` of no numbers is -0.
+        let loads = members.iter().filter_map(|member| member.load);
+        let calls = loads.fold(0.0, |calls, load| calls + load.inbound);
         let gone = if gone.is_empty() { String::new() } else { format!(", {} gone", gone.len()) };
         let live = match members.len() {
             1 => "1 member".to_owned(),
@@ -178,7 +181,7 @@ fn heading() -> Style {
 /// Returns the style of a state or an event. The text is clear without the colour too.
 fn style(word: &str) -> Style {
     match word {
-        "alive" | "joined" | "recovered" => Style::new().fg(Color::Green),
+        "ok" | "alive" | "joined" | "recovered" => Style::new().fg(Color::Green),
         "suspect" | "suspected" | "unready" | "waiting" | "degraded" | "unknown" => {
             Style::new().fg(Color::Yellow)
         }

@@ -1,12 +1,21 @@
 //! `watch`: the members, and then each change.
 
-use chinwag_tokio::{Member, NodeId};
+use chinwag_tokio::{Event, Member, NodeId};
 use serde_json::{Value, json};
 
+use crate::contact::Contact;
 use crate::members::fields;
-use crate::names::{Names, title_of};
-use crate::output::{self, moment};
+use crate::names::Names;
+use crate::output::{self, moment, quoted};
 use crate::session::{Failure, Session};
+
+/// News about the watch itself.
+#[derive(Clone, Copy)]
+enum Notice {
+    ContactLost(&'static str),
+    ContactRegained,
+    EventsLost(u64),
+}
 
 pub(crate) async fn run(session: &Session) -> Result<(), Failure> {
     let mut events = session.guest.watch();
@@ -14,12 +23,63 @@ pub(crate) async fn run(session: &Session) -> Result<(), Failure> {
     for member in events.members().members() {
         print_change(session, &names, "present", member)?;
     }
-    while let Some(event) = events.next().await {
-        if let Some(member) = event.member() {
-            print_change(session, &session.names(), event.name(), member)?;
+
+    let mut contact = Contact::new(session);
+    let mut is_in_contact = true;
+    while !output::is_closed() {
+        tokio::select! {
+            biased;
+            event = events.next() => {
+                let ended = || Failure::Refused("the connection to the cluster has ended".into());
+                let event = event.ok_or_else(ended)?;
+                // An event proves contact, and must not appear before the line that says so.
+                if !is_in_contact {
+                    is_in_contact = true;
+                    print_notice(session, Notice::ContactRegained)?;
+                }
+                print_event(session, &event)?;
+            }
+            notice = next_change(&mut contact, is_in_contact) => {
+                is_in_contact = !is_in_contact;
+                print_notice(session, notice)?;
+            }
         }
     }
     Ok(())
+}
+
+async fn next_change(contact: &mut Contact<'_>, is_in_contact: bool) -> Notice {
+    if is_in_contact {
+        return Notice::ContactLost(contact.lost().await);
+    }
+    contact.regained().await;
+    Notice::ContactRegained
+}
+
+fn print_event(session: &Session, event: &Event) -> Result<(), Failure> {
+    match (event, event.member()) {
+        (Event::Lost(count), _) => print_notice(session, Notice::EventsLost(*count)),
+        (_, Some(member)) => print_change(session, &session.names(), event.name(), member),
+        (_, None) => Ok(()),
+    }
+}
+
+fn print_notice(session: &Session, notice: Notice) -> Result<(), Failure> {
+    let at = moment(session.guest.now().wall.as_nanos());
+    let (line, text) = match notice {
+        Notice::ContactLost(reason) => (
+            json!({ "at": at, "event": "contact_lost", "reason": reason }),
+            format!("contact lost: {reason}, so changes go unseen"),
+        ),
+        Notice::ContactRegained => {
+            (json!({ "at": at, "event": "contact_regained" }), "contact regained".into())
+        }
+        Notice::EventsLost(count) => (
+            json!({ "at": at, "event": "events_lost", "count": count }),
+            format!("events lost: {count}; `chinwag members` shows the present state"),
+        ),
+    };
+    if session.json { output::json(&line) } else { output::line(&format!("{at}  {text}")) }
 }
 
 fn print_change(
@@ -43,10 +103,10 @@ fn print_change(
     }
     let place = match member.data_center() {
         "" => String::new(),
-        name => format!(" in {name}"),
+        name => format!(" in {}", quoted(name, &[])),
     };
     let why = death.map_or_else(String::new, |death| names.name_observers(&format!(": {death}")));
-    let title = title_of(member);
+    let title = names.title_of(member);
     let addr = member.addr;
     output::line(&format!("{at}  {event:9}  node {title} at {addr}{place}{why}"))
 }

@@ -21,6 +21,7 @@ const NAME_WIDTH_MAX: usize = 20;
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Screen {
+    pub(crate) headline: Headline,
     /// The number of members in each state, as a sentence.
     pub(crate) summary: String,
     /// The reason for the exit code 1, if there is one.
@@ -30,6 +31,27 @@ pub(crate) struct Screen {
     pub(super) members: Section,
     pub(super) conditions: Section,
     pub(super) parts: Section,
+}
+
+/// The verdict in one line, for the live views.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(crate) struct Headline {
+    /// The name of a part's state: `ok`, `degraded` or `down`.
+    pub(crate) state: &'static str,
+    pub(crate) text: String,
+}
+
+impl Headline {
+    fn new(failure: Option<&str>, parts: &[Part]) -> Self {
+        let degraded = parts.iter().filter(|part| part.state() == State::Degraded);
+        let degraded = titles(degraded.map(|part| &*part.name));
+        let (state, text) = match failure {
+            Some(failure) => (State::Down, failure.to_owned()),
+            None if degraded.is_empty() => (State::Ok, "every reported part can serve".to_owned()),
+            None => (State::Degraded, format!("degraded, but serving: {degraded}")),
+        };
+        Self { state: state.name(), text }
+    }
 }
 
 /// A table whose second column is a state, and whose last one is free text.
@@ -58,9 +80,11 @@ impl Screen {
         let warning = (!absent.is_empty()).then(|| {
             format!("any part that runs only on {} is down, and not shown", names.list(&absent))
         });
+        let failure = failure(survey, parts);
         Self {
+            headline: Headline::new(failure.as_deref(), parts),
             summary: format!("members: {}", counts.join(", ")),
-            failure: failure(survey, parts),
+            failure,
             warning,
             members: members(survey, names),
             conditions: conditions(survey, names),
@@ -124,7 +148,7 @@ fn failure(survey: &Survey, parts: &[Part]) -> Option<String> {
 fn members(survey: &Survey, names: &Names) -> Section {
     let mut all = Vec::from_iter(&survey.members);
     all.sort_by_cached_key(|(id, state)| {
-        let place = order((**id).into(), names.get(**id).unwrap_or_default());
+        let place = order((**id).into(), names.get(**id));
         (state.is_ready(), matches!(state, MemberState::Dead(_)), place)
     });
     let rows = all.into_iter().map(|(id, member)| {

@@ -128,6 +128,22 @@ fn absent_members_may_hide_a_part() {
 }
 
 #[test]
+fn the_verdict_names_the_degraded_parts() {
+    let up = || reports([raft(&[&[1, 2, 3]])]);
+    let dead = || MemberState::Dead("refused".into());
+    for (members, state, text) in [
+        (vec![up(), up(), up()], "ok", "every reported part can serve"),
+        (vec![up(), up(), dead()], "degraded", "degraded, but serving: raft kv"),
+        // The third voter has left.
+        (vec![up(), up()], "degraded", "degraded, but serving: raft kv"),
+        (vec![up(), dead(), dead()], "down", "raft kv cannot serve"),
+    ] {
+        let headline = screen(members, &Names::default()).headline;
+        assert_eq!((headline.state, &*headline.text), (state, text));
+    }
+}
+
+#[test]
 fn a_departure_causes_a_warning_beside_voters_that_do_not_report() {
     let up = || reports([raft(&[&[1, 2, 3]])]);
     let dead = || MemberState::Dead("refused".into());
@@ -139,7 +155,7 @@ fn a_departure_causes_a_warning_beside_voters_that_do_not_report() {
         ([silent(), reports([]), dead()], "the votes of node 1 are unknown"),
     ] {
         let survey = survey(members);
-        let warnings = losses(&survey, &Found { id: 1.into(), name: String::new() }, Part::leave);
+        let warnings = losses(&survey, &Found::new(&Names::default(), 1.into(), ""), Part::leave);
         assert!(matches!(&warnings[..], [only] if only.contains(text)), "{warnings:?}");
     }
 }
@@ -163,7 +179,7 @@ fn a_departure_is_refused_only_if_it_certainly_ends_a_majority() {
         ("no known majority before", [up(), silent(), dead()], 1, false),
     ] {
         let survey = survey(members);
-        let member = Found { id: id.into(), name: String::new() };
+        let member = Found::new(&Names::default(), id.into(), "");
         for depart in [Part::leave, Part::lose] {
             assert_eq!(objection(&survey, &member, depart).is_some(), is_refused, "{case}");
         }

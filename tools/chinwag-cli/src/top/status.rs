@@ -5,15 +5,13 @@ use ratatui::text::{Line, Span};
 
 use super::style;
 use crate::output::printable;
-use crate::status::screen::Screen;
+use crate::status::screen::{Headline, Screen};
 
-/// Returns at most `room` lines: the verdict, the number of ready members, and the faults.
+/// Returns at most `room` lines: the verdict, the number of ready members, the faults, and the
+/// warning.
 pub(super) fn lines(status: &Screen, room: usize) -> Vec<Line<'static>> {
-    let verdict = match (&status.failure, &status.warning) {
-        (Some(failure), _) => printable(failure).red().bold(),
-        (None, Some(warning)) => printable(warning).yellow(),
-        (None, None) => "every reported part can serve".green(),
-    };
+    let Headline { state, text } = &status.headline;
+    let verdict = Span::styled(printable(text), style(state)).bold();
     let mut lines = vec![Line::from(verdict), Line::from(status.summary.clone())];
     lines.extend(status.faults().map(|[name, state, detail]| {
         Line::from(vec![
@@ -22,6 +20,7 @@ pub(super) fn lines(status: &Screen, room: usize) -> Vec<Line<'static>> {
             Span::from(format!("  {}", printable(detail))),
         ])
     }));
+    lines.extend(status.warning.iter().map(|warning| Line::from(printable(warning).yellow())));
     if lines.len() > room && room > 1 {
         lines[room - 1] = "`chinwag status` shows more".dim().into();
     }

@@ -12,7 +12,7 @@ use ratatui::widgets::{Row, Table};
 use super::{heading, style};
 use crate::load::Load;
 use crate::names::is_short;
-use crate::output::{age, printable, width};
+use crate::output::{age, printable, quoted, width};
 use crate::scene::{Scene, SceneMember};
 
 /// Names are shortened to this width before a column with figures is dropped.
@@ -39,7 +39,7 @@ const COLUMNS: [(Kind, &str, usize); 10] = [
     (Kind::Name, "NAME", 4),
     (Kind::DataCenter, "DC", 2),
     (Kind::State, "STATE", 7),
-    (Kind::Age, "FOR", 8),
+    (Kind::Age, "UPTIME", 8),
     (Kind::Inbound, "IN/s", 7),
     (Kind::Outbound, "OUT/s", 7),
     (Kind::Failed, "FAILED/s", 8),
@@ -131,16 +131,18 @@ fn shorten(name: &str, room: usize, head: usize) -> String {
 }
 
 fn cell(kind: Kind, member: &SceneMember, now_ms: u64) -> Span<'static> {
-    let SceneMember { id, name, data_center, since_ms, load, .. } = member;
+    let SceneMember { id_word, name_word, data_center, since_ms, load, .. } = member;
+    let age = || age(Duration::from_millis(now_ms.saturating_sub(*since_ms)));
     let state = member.shown_state();
     match (kind, *load) {
-        (Kind::Id, _) => id.to_string().into(),
+        (Kind::Id, _) => id_word.clone().into(),
         // The column of ids may be dropped.
-        (Kind::Name, _) if name.is_empty() => id.to_string().dim(),
-        (Kind::Name, _) => printable(name).into(),
-        (Kind::DataCenter, _) => printable(data_center).into(),
+        (Kind::Name, _) if name_word.is_empty() => id_word.clone().dim(),
+        (Kind::Name, _) => printable(name_word).into(),
+        (Kind::DataCenter, _) => quoted(data_center, &[]).into(),
         (Kind::State, _) => Span::styled(printable(state), style(state)),
-        (Kind::Age, _) => age(Duration::from_millis(now_ms.saturating_sub(*since_ms))).into(),
+        (Kind::Age, _) if matches!(state, "dead" | "left") => format!("{} ago", age()).into(),
+        (Kind::Age, _) => age().into(),
         (_, None) => "-".dim(),
         (Kind::Inbound, Some(load)) => rate(load.inbound).into(),
         (Kind::Outbound, Some(load)) => rate(load.outbound).into(),

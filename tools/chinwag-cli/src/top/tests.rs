@@ -24,7 +24,8 @@ fn drawn_within(screen: &mut Screen, width: u16, height: u16) -> Vec<String> {
 fn member(id: u64, load: Option<Load>) -> SceneMember {
     SceneMember {
         id,
-        name: format!("db-{id}"),
+        id_word: id.to_string(),
+        name_word: format!("db-{id}"),
         state: if load.is_some() { "alive" } else { "suspect" }.into(),
         addr: "10.0.0.1:7000".into(),
         data_center: "eu".into(),
@@ -39,7 +40,8 @@ fn eighty_columns_show_members_their_load_and_events() {
     let load = Load { inbound: 1_203.4, outbound: 3.5, failed: 2.0, open: 4, p99_us: Some(15_000) };
     let gone = SceneMember {
         id: 3,
-        name: "db-3\u{1b}[2J".into(),
+        id_word: "3".into(),
+        name_word: "db-3\u{1b}[2J".into(),
         state: "dead".into(),
         since_ms: 60_000,
         ..SceneMember::default()
@@ -49,6 +51,7 @@ fn eighty_columns_show_members_their_load_and_events() {
         event: "died",
         id: 3,
         name: "db-3".into(),
+        title: "db-3 (3)".into(),
         death: "refused, seen by 1 and 2".into(),
     };
     let scene = Scene {
@@ -65,10 +68,10 @@ fn eighty_columns_show_members_their_load_and_events() {
     let lines = drawn(&mut screen);
     let expected =
         "\x20shop   2 members, 1 gone   1203 calls/s                                 q quits
-ID NAME     DC STATE   FOR         IN/s   OUT/s FAILED/s  OPEN      P99
+ID NAME     DC STATE   UPTIME      IN/s   OUT/s FAILED/s  OPEN      P99
 1  db-1     eu alive   1m 1s       1203     3.5      2.0     4   15.0ms
 2  db-2     eu suspect 1m 1s          -       -        -     -        -
-3  db-3�[2J    dead    2s             -       -        -     -        -
+3  db-3�[2J    dead    2s ago         -       -        -     -        -
 
 EVENTS, UTC
 00:01:00  node db-3 (3) died: refused, seen by 1 and 2";
@@ -77,6 +80,15 @@ EVENTS, UTC
     let scene = Scene { is_reached: false, ..Scene::clone(&screen.scene) };
     screen.scene = scene.into();
     assert!(drawn(&mut screen)[0].contains("no member answers; the last known state is:"));
+}
+
+#[test]
+fn no_calls_are_zero_and_lost_events_are_counted() {
+    let members = vec![member(1, None)];
+    let scene = Scene { version: 1, is_reached: true, events_lost: 7, members, ..Scene::default() };
+    let lines = drawn(&mut Screen { scene: scene.into(), ..Screen::default() });
+    assert!(lines[0].contains("1 member   0 calls/s"), "{}", lines[0]);
+    assert!(lines.contains(&"EVENTS, UTC: 7 lost".to_owned()), "{lines:#?}");
 }
 
 #[test]
@@ -105,7 +117,8 @@ fn named(name: impl Fn(u64) -> String) -> Screen {
         Load { inbound: 12_345.0, outbound: 678.0, failed: 9.5, open: 432, p99_us: Some(101) };
     let members = (100..200).map(|at| {
         let name = name(at);
-        SceneMember { id: NodeId::from_name(&name).get(), name, ..member(at, Some(load)) }
+        let id = NodeId::from_name(&name).get();
+        SceneMember { id, id_word: id.to_string(), name_word: name, ..member(at, Some(load)) }
     });
     let members = members.collect();
     let scene = Scene { version: 1, is_reached: true, now_ms: 2_000, members, ..Scene::default() };
@@ -117,7 +130,7 @@ fn a_narrow_screen_drops_whole_columns_and_keeps_names_apart() {
     let cells = [
         ("DC", "eu"),
         ("STATE", "alive"),
-        ("FOR", "1s"),
+        ("UPTIME", "1s"),
         ("IN/s", "12345"),
         ("OUT/s", "678"),
         ("FAILED/s", "9.5"),

@@ -1,7 +1,9 @@
 //! [`Cluster`]: three nodes in this process, and the tool as a process that connects to them.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Output, Stdio};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use chinwag_admin::Admin;
@@ -45,7 +47,7 @@ impl Cluster {
     pub(crate) async fn start(is_secured: bool, admin: Option<Admin>) -> Self {
         let mut cluster = Self::empty(is_secured);
         for id in 1..=3 {
-            let node = cluster.start_node(id).await;
+            let node = cluster.start_node(id, &format!("db-{id}"), any_port()).await;
             if let Some(admin) = admin {
                 node.add_extension(admin).await.expect("it is new");
             }
@@ -58,12 +60,13 @@ impl Cluster {
         cluster
     }
 
-    async fn start_node(&self, id: u64) -> Node {
-        let node = Node::builder(id, "127.0.0.1:0".parse().expect("an address"));
+    /// Starts a node whose seed is the first of `nodes`, if there is one.
+    pub(crate) async fn start_node(&self, id: u64, name: &str, addr: SocketAddr) -> Node {
+        let node = Node::builder(id, addr);
         // No test needs a death by timeout, so long pauses are tolerated.
         let config = Config { pause_forgiven: GENEROUS, ..Config::local() };
         let node = node.cluster("shop").config(config).rpc(patient_rpc()).data_center("eu");
-        let node = node.name(&format!("db-{id}")).metadata_entry("role", "db");
+        let node = node.name(name).metadata_entry("role", "db");
         let seeds = self.nodes.first().map(|first| first.local_addr().to_string());
         let mut node = node.seeds(seeds);
         if let Some(file) = &self.secret {
@@ -101,6 +104,19 @@ impl Cluster {
     pub(crate) async fn fails(&self, args: &[&str]) -> (i32, String) {
         failure(self.command(args)).await
     }
+}
+
+pub(crate) fn any_port() -> SocketAddr {
+    ([127, 0, 0, 1], 0).into()
+}
+
+/// Returns an address that no other test takes, even while its node is down. Its port lies below
+/// those that the system assigns. On Linux, its IP address belongs to this process.
+pub(crate) fn unused_addr() -> SocketAddr {
+    static NEXT_PORT: AtomicU16 = AtomicU16::new(23_700);
+    let [_, high, middle, low] = std::process::id().to_be_bytes();
+    let ip = if cfg!(target_os = "linux") { [127, high + 1, middle, low] } else { [127, 0, 0, 1] };
+    (ip, NEXT_PORT.fetch_add(1, Ordering::Relaxed)).into()
 }
 
 /// Returns a command for the tool with `args`, without inherited `CHINWAG_*` variables.

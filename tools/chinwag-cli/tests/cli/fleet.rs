@@ -10,7 +10,7 @@ use chinwag_tokio::{Context, NodeId, Secret, Service, Status, View};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::cluster::{Cluster, GENEROUS, ended, tool};
+use crate::cluster::{Cluster, GENEROUS, ended, eventually, tool};
 use crate::pods::{assert_no_ids, fleet, pod, sees, start};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,6 +75,38 @@ async fn metadata_forges_no_row() {
     sees(&cluster.nodes[0], 2).await;
     let table = cluster.prints(&["members"]).await;
     assert!(table.lines().count() == 3 && table.contains("a�7  forged  alive�"), "{table}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_with_spaces_is_quoted() {
+    let mut cluster = fleet(1, false).await;
+    let node = start(&cluster, "my db").await;
+    node.set_metadata_entry("note", "was role=db").expect("it fits");
+    node.set_metadata_entry("x=y", "\"z\"").expect("it fits");
+    cluster.nodes.push(node);
+    eventually(async || {
+        let table = cluster.prints(&["members"]).await;
+        let parts = [r#"  "my db"  "#, r#"note="was role=db""#, r#""x=y"="\"z\"""#];
+        parts.iter().all(|part| table.contains(part)).then_some(()).ok_or(table)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn json_says_what_the_text_says() {
+    let cluster = fleet(3, true).await;
+    let key = cluster.json(&["keys", "list"]).await.remove(0)["key"].take();
+    let used = cluster.json(&["keys", "use", key.as_str().expect("text")]).await;
+    assert!(used[0]["note"].to_string().contains("running guests need"), "{used:?}");
+    let pinged = cluster.json(&["ping", &pod(0), "-c", "1"]).await;
+    assert_eq!(pinged[0]["addr"], cluster.nodes[0].local_addr().to_string());
+
+    assert!(cluster.nodes[2].remove_service::<Administration>());
+    let text = cluster.prints(&["why", &pod(1)]).await;
+    let lines = cluster.json(&["why", &pod(1)]).await;
+    let unasked = lines.iter().find(|line| line["name"] == pod(2)).expect("it is named");
+    let error = unasked["error"].as_str().expect("a reason");
+    assert!(text.contains(&format!("node {}: {error}", pod(2))), "{text}");
 }
 
 /// Stands in for `Admin` on one node.

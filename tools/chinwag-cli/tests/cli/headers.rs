@@ -6,7 +6,7 @@ use chinwag_tokio::{Code, Status};
 
 use crate::cluster::{Cluster, ended, failure, texts, tool};
 
-struct RequireToken;
+pub(crate) struct RequireToken;
 
 impl Interceptor for RequireToken {
     fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
@@ -26,7 +26,8 @@ async fn headers_come_from_the_command_line_or_the_environment() {
     }
 
     let (exit, line) = cluster.fails(&["members"]).await;
-    assert_eq!((exit, line.contains("the token is missing or unknown")), (3, true), "{line}");
+    let refusal = "a member refused the tool: AppError: the token is missing or unknown";
+    assert_eq!((exit, &*line), (1, refusal));
 
     let flags = ["--header", "token=Bearer a,b==", "--header", "tenant=acme"];
     assert_eq!(cluster.json(&[&["members"][..], &flags].concat()).await.len(), 3);

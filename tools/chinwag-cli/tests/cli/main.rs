@@ -11,6 +11,11 @@ mod golden;
 mod headers;
 mod keys;
 mod leases;
+mod ordinals;
+#[cfg(unix)]
+mod outages;
+#[cfg(unix)]
+mod pipes;
 mod pods;
 mod raft;
 mod serve;
@@ -20,6 +25,7 @@ mod terminal;
 mod timeouts;
 mod top;
 mod typed;
+mod watch;
 
 use std::process::Stdio;
 
@@ -38,7 +44,7 @@ async fn questions_are_answered() {
 
     let table = cluster.prints(&["members"]).await;
     let rows: Vec<Vec<&str>> = table.lines().map(|row| row.split_whitespace().collect()).collect();
-    assert_eq!(rows[0][..4], ["ID", "NAME", "STATE", "FOR"], "{table}");
+    assert_eq!(rows[0][..4], ["ID", "NAME", "STATE", "UPTIME"], "{table}");
     assert_eq!((rows.len(), &rows[1][..3]), (4, &["1", "db-1", "alive"][..]), "{table}");
     assert!(table.contains(env!("CARGO_PKG_VERSION")) && table.contains("role=db"), "{table}");
     let members = cluster.json(&["members"]).await;

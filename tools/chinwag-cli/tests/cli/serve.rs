@@ -14,9 +14,10 @@ use tokio::time::{sleep, timeout};
 use crate::browser::Browser;
 use crate::cluster::{Back, Cluster, Echo, GENEROUS};
 use crate::pods::{fleet, pod};
+use crate::store::two_of_three;
 
 /// Starts `serve` on a free port, and returns the process and the page's URL.
-async fn serve(cluster: &Cluster) -> (Child, String) {
+pub(crate) async fn serve(cluster: &Cluster) -> (Child, String) {
     serve_with(|args| cluster.command(args)).await
 }
 
@@ -59,6 +60,8 @@ async fn the_page_shows_members_their_calls_and_what_happens_to_them() {
     browser.shows("document.getElementById('events').innerText.includes('db-3 (3)')").await;
     browser.evaluate("document.querySelector('#gone button').click()").await;
     browser.shows("document.getElementById('why').innerText.includes('died')").await;
+
+    fits_each_screen(&mut browser).await;
 
     let mut backs = Vec::new();
     for (scheme, width) in [("light", 1_300), ("dark", 400)] {
@@ -125,17 +128,82 @@ async fn an_unready_member_does_not_look_healthy_in_the_table_or_the_graph() {
     browser.shows(&format!("{states}.join() === 'alive,alive,alive' && {colours} === 1")).await;
 }
 
-/// Checks that no name is cut off, and that neither the page nor a table scrolls sideways.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_headline_names_a_degraded_part() {
+    let Some(mut browser) = Browser::start() else { return };
+    let cluster = Cluster::start(true, Some(Admin::default())).await;
+    let _stores = two_of_three(&cluster).await;
+    cluster.nodes[0].evict(3).expect("it is there");
+    let (_server, url) = serve(&cluster).await;
+    browser.open(&url).await;
+    browser.shows("document.getElementById('verdict')?.innerText.endsWith('serving: store')").await;
+    browser.shows("document.getElementById('warning').innerText.includes('only on db-3')").await;
+    browser.shows("document.getElementById('members-head').innerText.includes('Uptime')").await;
+    fits_each_screen(&mut browser).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_click_and_a_selection_survive_a_redraw() {
+    let Some(mut browser) = Browser::start() else { return };
+    let cluster = Cluster::start(true, Some(Admin::default())).await;
+    let (_server, url) = serve(&cluster).await;
+    browser.open(&url).await;
+    browser.shows("document.querySelectorAll('.member circle').length === 3").await;
+    browser.shows("!document.getElementById('health').hidden").await;
+    let redraw = async |browser: &mut Browser| {
+        let version = browser.evaluate("scene.version").await;
+        browser.shows(&format!("scene.version > {version}")).await;
+    };
+
+    let circle = "document.querySelector('.member circle')";
+    browser.evaluate(&format!("{circle}.scrollIntoView()")).await;
+    for kind in ["mousePressed", "mouseReleased"] {
+        let place = browser.evaluate(&format!("{circle}.getBoundingClientRect().toJSON()")).await;
+        let [x, y] = ["x", "y"].map(|axis| place[axis].as_f64().expect("a number") + 20.0);
+        let mouse = json!({ "type": kind, "x": x, "y": y, "button": "left", "clickCount": 1 });
+        browser.call("Input.dispatchMouseEvent", mouse).await;
+        redraw(&mut browser).await;
+    }
+    assert_eq!(browser.evaluate("document.getElementById('who').innerText").await, "db-1 (1)");
+
+    for (selector, text) in [("#facts dd:last-child", "role=db"), ("#cluster", "shop")] {
+        let place = format!("document.querySelector('{selector}').firstChild");
+        let select =
+            format!("getSelection().setBaseAndExtent({place}, 0, {place}, {place}.length)");
+        browser.evaluate(&select).await;
+        redraw(&mut browser).await;
+        assert_eq!(browser.evaluate("String(getSelection())").await, text);
+    }
+}
+
+/// Checks that no name is cut off, that neither the page nor a table scrolls sideways, and that no
+/// word breaks on a phone.
 pub(crate) async fn fits_each_screen(browser: &mut Browser) {
-    for width in [1_300, 1_000, 400] {
+    for width in [1_300, 1_000, 600, 360] {
         let screen =
             json!({ "width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false });
         browser.call("Emulation.setDeviceMetricsOverride", screen).await;
         let boxes = "[...document.querySelectorAll('html, section, .scroll, button')]";
         let fit = format!("{boxes}.every(box => box.scrollWidth <= box.clientWidth)");
         browser.shows(&format!("innerWidth === {width} && {fit}")).await;
+        if width == 360 {
+            assert_eq!(browser.evaluate(BROKEN_WORDS).await, json!([]));
+        }
     }
 }
+
+/// JavaScript that returns the words of ordinary length that lie on more than one line.
+const BROKEN_WORDS: &str = r"
+    [...document.querySelectorAll('main :not(svg *)')].flatMap(box => [...box.childNodes])
+        .filter(node => node instanceof Text)
+        .flatMap(text => [...text.data.matchAll(/\w+/g)].filter(word => {
+            const range = new Range();
+            range.setStart(text, word.index);
+            range.setEnd(text, word.index + word[0].length);
+            return word[0].length <= 20 && range.getClientRects().length > 1;
+        }).map(word => word[0]))";
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]

@@ -1,12 +1,9 @@
 //! `chinwag status`, and the refusals of `leave` and `evict`.
 
-use std::process::Stdio;
-
 use chinwag_admin::Admin;
 use chinwag_tokio::service;
-use tokio::time::timeout;
 
-use crate::cluster::{Cluster, GENEROUS, ended, texts};
+use crate::cluster::{Cluster, ended, texts};
 use crate::store::two_of_three;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,14 +56,4 @@ async fn members_that_cannot_report_are_unknown() {
     assert!(lines[1]["reason"].to_string().contains("another version"), "{lines:?}");
     let (code, why) = cluster.fails(&["status", "--without", "2"]).await;
     assert!(code == 1 && why.contains("the votes of db-2 are unknown"), "{why}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_closed_pipe_hides_no_failure() {
-    let cluster = Cluster::start(true, None).await;
-    let (reader, writer) = std::io::pipe().expect("a pipe");
-    drop(reader);
-    let mut command = cluster.command(&["status"]);
-    let status = timeout(GENEROUS, command.stdout(writer).stderr(Stdio::null()).status()).await;
-    assert_eq!(status.expect("it ends").expect("it starts").code(), Some(1));
 }

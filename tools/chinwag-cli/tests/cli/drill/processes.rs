@@ -5,7 +5,6 @@ use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::atomic::{AtomicU16, Ordering};
 
 use chinwag_tokio::{Guest, Secret};
 use rustix::process::{Pid, Signal, kill_process};
@@ -16,7 +15,7 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 use super::prometheus::Scrape;
-use crate::cluster::{GENEROUS, PATIENT, eventually, tool};
+use crate::cluster::{GENEROUS, PATIENT, eventually, tool, unused_addr};
 
 pub(super) const IDS: [usize; 5] = [1, 2, 3, 4, 5];
 
@@ -153,15 +152,6 @@ impl Drop for Queues {
             println!("node {id} has ended with {status}: {stderr}");
         }
     }
-}
-
-/// Returns an address that no other test takes, even while its node is down. Its port lies below
-/// those that the system assigns. On Linux, its IP address belongs to this process.
-fn unused_addr() -> SocketAddr {
-    static NEXT_PORT: AtomicU16 = AtomicU16::new(23_700);
-    let [_, high, middle, low] = std::process::id().to_be_bytes();
-    let ip = if cfg!(target_os = "linux") { [127, high + 1, middle, low] } else { [127, 0, 0, 1] };
-    (ip, NEXT_PORT.fetch_add(1, Ordering::Relaxed)).into()
 }
 
 fn compile_faults(library: &Path) {
