@@ -4,6 +4,8 @@
 use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};
 
+use super::der::fields;
+
 const SEQUENCE: u8 = 0x30;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
@@ -50,27 +52,6 @@ pub(super) fn date(time: u64) -> impl fmt::Display {
 fn signed(der: &[u8]) -> Option<impl Iterator<Item = (u8, &[u8])>> {
     let (_, whole) = fields(der).next()?;
     Some(fields(fields(whole).next()?.1))
-}
-
-/// Returns the tag and contents of each consecutive DER value in `der`. Stops at the first
-/// malformed one.
-fn fields(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
-    std::iter::from_fn(move || {
-        let (&[tag, first], rest) = der.split_first_chunk()?;
-        // A length below 128 is the byte itself. Otherwise the low bits count the bytes of the
-        // length that follow.
-        let (len, rest) = match first {
-            0..=0x7f => (usize::from(first), rest),
-            0x81..=0x84 => {
-                let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-                (digits.iter().fold(0, |len, digit| len << 8 | usize::from(*digit)), rest)
-            }
-            _ => return None,
-        };
-        let content;
-        (content, der) = rest.split_at_checked(len)?;
-        Some((tag, content))
-    })
 }
 
 /// Parses a DER time as seconds since 1970. Returns `None` for any other field.

@@ -54,6 +54,7 @@
 pub(crate) mod certificates;
 mod cipher;
 mod dates;
+mod der;
 mod dial;
 pub(crate) mod fault;
 #[cfg(feature = "fuzzing")]

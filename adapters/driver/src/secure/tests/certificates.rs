@@ -239,6 +239,56 @@ fn s5_14_2_roots_of_one_name_have_lists_of_their_own() {
     assert!(send(&mut connect(&new.security(2), &old.careful(1)), b"hello").is_err());
 }
 
+/// In a rollover, the old root signs a certificate for the new key, under the same name.
+#[test]
+fn s5_14_2_each_key_of_a_rollover_has_its_own_list() {
+    const ROLLOVER: u64 = 7;
+    let old = Authority::new("one");
+    let new = Authority::new("one");
+
+    let mut params = CertificateParams::new(Vec::new()).expect("no names");
+    params.distinguished_name.push(rcgen::DnType::CommonName, "one");
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.serial_number = Some(SerialNumber::from(ROLLOVER));
+    let rollover = params.signed_by(new.issuer.key(), &old.issuer).expect("signed").pem();
+
+    old.issue_to(1);
+    new.issue_to(2);
+    let chain = fs::read_to_string(new.path("2.pem")).expect("read") + &rollover;
+    fs::write(new.path("2.pem"), chain).expect("written");
+    fs::copy(old.path("roots.pem"), new.path("roots.pem")).expect("copied");
+
+    let with = |lists: &[String]| {
+        fs::write(old.path("revoked.pem"), lists.concat()).expect("written");
+        old.careful(1)
+    };
+    for (of_old, of_new, is_refused) in
+        [(0, 0, false), (2, ROLLOVER, false), (ROLLOVER, 0, true), (0, 2, true)]
+    {
+        let mut lists = [old.list(&[of_old], 2_100), new.list(&[of_new], 2_100)];
+        assert_eq!(is_revoked(&with(&lists), &new.security(2)), is_refused, "{of_old} {of_new}");
+        lists.reverse();
+        assert_eq!(is_revoked(&with(&lists), &new.security(2)), is_refused, "{of_old} {of_new}");
+    }
+
+    // Neither key's list stands in for the other's.
+    let careful = with(&[old.list(&[], 2_100)]);
+    assert!(send(&mut connect(&new.security(2), &careful), b"hello").is_err());
+
+    let other = Authority::new("two");
+    other.issue_to(1);
+    let roots = [&old, &other].map(|of| fs::read_to_string(of.path("roots.pem")).expect("read"));
+    for authority in [&new, &other] {
+        fs::write(authority.path("roots.pem"), roots.concat()).expect("written");
+    }
+    for (of_old, is_let_in) in [(String::new(), false), (old.list(&[], 2_100), true)] {
+        let lists = other.list(&[], 2_100) + &new.list(&[], 2_100) + &of_old;
+        fs::write(other.path("revoked.pem"), lists).expect("written");
+        let sent = send(&mut connect(&new.security(2), &other.careful(1)), b"hello");
+        assert_eq!(sent.is_ok(), is_let_in, "{}", says(&sent));
+    }
+}
+
 /// The refused end learns the reason and counts it, even if its part of the handshake was complete.
 #[test]
 fn s5_14_2_both_ends_name_the_reason() {
