@@ -180,8 +180,8 @@ pub mod __private {
     pub use crate::message::width::{Check, TooWide, Widths, check_field, check_named};
     pub use crate::node::simulated;
     pub use crate::serve::signature::{
-        Answers, Borrowed, IntoReply, Is, Otherwise, Output, Parameter, is_output, is_request,
-        is_value,
+        Answers, Borrowed, IntoReply, Is, Otherwise, Output, Parameter, ReturnedError, Signature,
+        is_output, is_request, is_value,
     };
 }
 

@@ -38,6 +38,8 @@ pub(super) struct Call {
     /// The item that infers the reply, if one does.
     inference: Option<TokenStream>,
     output: Span,
+    /// The function's return type, if the handler can name it.
+    returned: Option<Type>,
 }
 
 impl Call {
@@ -65,6 +67,7 @@ impl Call {
             arguments: Vec::new(),
             inference: None,
             output: signature.ident.span(),
+            returned: None,
         };
         call.read_options(&case.options)?;
         call.read_parameters(&block.root, signature)?;
@@ -153,6 +156,10 @@ impl Call {
 
     fn read_output(&mut self, block: &Block, output: &Type) {
         self.output = output.span();
+        if !reply::is_bound_to_function(output) {
+            self.returned = Some(output.clone());
+        }
+
         if self.wire.reply.is_some() {
             return;
         }
@@ -234,6 +241,7 @@ impl Call {
         let result = placed(result, self.output);
         let serial = self.is_serial.then(|| quote! { const IS_SERIAL: bool = true; });
         let needs = self.needs.as_ref().map(needs_constant);
+        let signature = self.signature(root, &reply);
         let deprecated = self.is_deprecated.then(|| quote!(#[allow(deprecated)]));
         let handle = Ident::new("handle", ident.span());
         quote! {
@@ -244,6 +252,7 @@ impl Call {
                 const IS_LONG: bool = #is_long;
                 #serial
                 #needs
+                #signature
                 async fn #handle(
                     &self,
                     __cx: &#root::Context,
@@ -255,6 +264,25 @@ impl Call {
                     #result
                 }
             }
+        }
+    }
+
+    /// The handler's constant from which `check_layouts` learns the function's signature.
+    fn signature(&self, root: &Path, reply: &TokenStream) -> TokenStream {
+        let private = quote!(#root::__private);
+        let names = self.request.names();
+        let error = match &self.returned {
+            // The sender of a one-way message never gets the error.
+            Some(returned) if !self.is_one_way => quote!({
+                #[allow(unused_imports)]
+                use #private::Otherwise as _;
+                #private::Is::<(#returned, #reply)>::ERROR
+            }),
+            _ => quote!(::core::option::Option::None),
+        };
+        quote! {
+            const __SIGNATURE: #private::Signature =
+                #private::Signature { parameters: &[#(#names),*], error: #error };
         }
     }
 }

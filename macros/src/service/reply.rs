@@ -25,9 +25,7 @@ impl Reply {
         let is_status = |error: &&Type| name(error) == "Status";
         let is_usual = name(output) == "Result" && arguments(output).get(1).is_some_and(is_status);
         // The generated method stands outside of the block, where these have no meaning.
-        let is_local = is_generic(output, generics)
-            || ["Self", "impl"].iter().any(|word| mentions(output, word))
-            || has_lifetime(output.to_token_stream());
+        let is_local = is_generic(output, generics) || is_bound_to_function(output);
         match is_usual || is_local {
             true => Self::Evident(likely(output).clone()),
             false => Self::Inferred(output.clone()),
@@ -71,6 +69,12 @@ pub(super) fn infer(root: &Path, method: &Type, output: &Type) -> (TokenStream, 
     };
     let reply = placed(quote!(<#method as #private::Answers>::Reply), output.span());
     (item, Type::Verbatim(reply))
+}
+
+/// Whether `output` may have another meaning, or none, outside of its function's signature.
+pub(super) fn is_bound_to_function(output: &Type) -> bool {
+    ["Self", "impl"].iter().any(|word| mentions(output, word))
+        || has_lifetime(output.to_token_stream())
 }
 
 fn is_called_result(output: &Type) -> bool {

@@ -68,6 +68,13 @@ impl Request {
         format_ident!("__value_{at}")
     }
 
+    /// The names of the parameters if there are several, without the `_` that marks an unused one.
+    pub(super) fn names(&self) -> Vec<String> {
+        let Self::Many(values) = self else { return Vec::new() };
+        let bare = |value: &Value| value.name.unraw().to_string().trim_start_matches('_').into();
+        values.iter().map(bare).collect()
+    }
+
     /// The type of the body.
     pub(super) fn body(&self, root: &Path) -> TokenStream {
         match self {

@@ -31,6 +31,7 @@ use crate::serve::pace::Pace;
 use crate::serve::registry::{About, RegisteredMethod};
 use crate::serve::service::{Handler, StreamHandler};
 use crate::serve::shared::SharedRef;
+use crate::serve::signature::Signature;
 use crate::stats::meter::Meter;
 
 /// A service, with its type erased.
@@ -48,6 +49,7 @@ pub(crate) struct Enrolment {
     pub(crate) name: &'static str,
     pub(crate) fingerprint: Fingerprint,
     pub(crate) layouts: Layouts,
+    pub(crate) signature: Signature,
     /// As [`Handler::NEEDS`].
     pub(crate) needs: &'static [&'static str],
     /// Returns `fingerprint` with the hashes of `layouts`.
@@ -70,6 +72,7 @@ impl Enrolment {
             name: M::NAME,
             fingerprint: M::FINGERPRINT,
             layouts: Layouts::in_call::<M>(),
+            signature: <S as Handler<M>>::__SIGNATURE,
             needs: <S as Handler<M>>::NEEDS,
             full_fingerprint: call_fingerprint::<M>,
             path: Vec::new(),
@@ -89,6 +92,7 @@ impl Enrolment {
             name: M::NAME,
             fingerprint: M::STREAM_FINGERPRINT,
             layouts: Layouts::in_stream::<M>(),
+            signature: <S as StreamHandler<M>>::__SIGNATURE,
             needs: <S as StreamHandler<M>>::NEEDS,
             full_fingerprint: stream_fingerprint::<M>,
             path: Vec::new(),

@@ -5,16 +5,28 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use chinwag_core::layout::TypeLayout;
 use chinwag_core::rpc::CallPart;
 
 use crate::base::debug_as_display;
 use crate::serve::service::{AddServiceError, Declaration, Service};
+use crate::serve::signature::Signature;
 
 /// The environment variable that makes [`check_layouts`] write its file.
 const WRITE: &str = "CHINWAG_WRITE_LAYOUTS";
 
+/// The words after a method's name in the path of the entry that lists its parameters.
+const PARAMETERS: &str = " (parameters)";
+
+/// The words after a method's name in the paths of the error that its function returns.
+const RETURNED_ERROR: &str = " returned error";
+
 /// Compares the layouts (the structure of the message types) of `S` with the file at `path`. Call
 /// it in a test, to catch an incompatible change to a message before it is deployed.
+///
+/// For a function of `#[service]`, it also fails if the `app_error` type in its signature changes,
+/// or if parameters swap places. A new name for a parameter passes. A file from before 0.2 lacks
+/// these lines, and is not checked for them until you write it again.
 ///
 /// If the environment variable `CHINWAG_WRITE_LAYOUTS` is `1`, it writes the file instead. Check
 /// the file in. A relative path starts at the package, where cargo runs tests.
@@ -59,23 +71,44 @@ fn text_of(service: &Declaration) -> String {
         let name = format!("{}.{name}", service.name);
         text += &format!("\n{name}: fingerprint {:016x}\n", method.fingerprint.get());
 
+        let mut entries = Vec::new();
         for (part, layout) in method.layouts.parts() {
             let root = format!("{name} {part}");
-            let lines = match layout {
-                Some(layout) => {
-                    let hash = (format!("{root} (hash)"), layout.hash().to_string());
-                    [hash].into_iter().chain(layout.lines(&root)).collect()
-                }
+            match layout {
+                Some(layout) => entries.extend(layout_entries(&root, layout)),
                 // Every method has a request and a reply, but only a stream has chunks.
                 None if matches!(part, CallPart::Request | CallPart::Reply) => {
-                    vec![(root, "unchecked".to_owned())]
+                    entries.push((root, "unchecked".to_owned()));
                 }
-                None => Vec::new(),
-            };
-            text.extend(lines.into_iter().map(|(path, value)| format!("{path}: {value}\n")));
+                None => {}
+            }
         }
+        entries.extend(signature_entries(&name, method.signature));
+        text.extend(entries.into_iter().map(|(path, value)| format!("{path}: {value}\n")));
     }
     text
+}
+
+fn layout_entries(root: &str, layout: TypeLayout) -> Vec<(String, String)> {
+    let hash = (format!("{root} (hash)"), layout.hash().to_string());
+    [hash].into_iter().chain(layout.lines(root)).collect()
+}
+
+fn signature_entries(method: &str, signature: Signature) -> Vec<(String, String)> {
+    let mut entries = Vec::new();
+    if !signature.parameters.is_empty() {
+        entries.push((format!("{method}{PARAMETERS}"), signature.parameters.join(", ")));
+    }
+
+    if let Some(error) = signature.error {
+        let root = format!("{method}{RETURNED_ERROR}");
+        entries.push((format!("{root} (name)"), error.name.to_owned()));
+        match error.layout {
+            Some(layout) => entries.extend(layout_entries(&root, layout)),
+            None => entries.push((root, format!("{} unchecked bytes", error.size))),
+        }
+    }
+    entries
 }
 
 /// Returns one sentence for each entry that was changed, removed or added between two layout files.
@@ -89,8 +122,18 @@ fn differences(recorded: &str, current: &str) -> Vec<String> {
         lines.map(|line| line.split_once(": ").unwrap_or((line, ""))).collect()
     }
 
-    let recorded = entries(recorded);
-    let current = entries(current);
+    let mut recorded = entries(recorded);
+    let mut current = entries(current);
+
+    // A list of parameters is compared only if some have swapped places.
+    recorded.retain(|path, was| {
+        !path.ends_with(PARAMETERS) || current.get(path).is_some_and(|now| are_swapped(was, now))
+    });
+    // A signature is compared only as far as the file has recorded it.
+    current.retain(|path, _| match path.split_once(RETURNED_ERROR) {
+        Some((method, _)) => recorded.contains_key(&*format!("{method}{RETURNED_ERROR} (name)")),
+        None => !path.ends_with(PARAMETERS) || recorded.contains_key(path),
+    });
 
     let changed = recorded.iter().filter_map(|(path, was)| match current.get(path) {
         Some(now) if now == was => None,
@@ -104,6 +147,23 @@ fn differences(recorded: &str, current: &str) -> Vec<String> {
         changed.chain(new).partition(|(path, _)| path.ends_with("(hash)"));
     let reported = if fields.is_empty() { hashes } else { fields };
     reported.into_iter().map(|(_, sentence)| sentence).collect()
+}
+
+/// Returns whether some names of the list `was` have only exchanged their places in `now`. A name
+/// that takes the place of a name which is gone counts as a rename.
+fn are_swapped(was: &str, now: &str) -> bool {
+    let was = Vec::from_iter(was.split(", "));
+    let new_place = |&place: &usize| {
+        let name = *was.get(place)?;
+        now.split(", ").position(|other| other == name)
+    };
+
+    // Follow each name to its new place, and then the name that stood there. A swap leads back.
+    (0..was.len()).any(|start| {
+        let first = new_place(&start);
+        let mut places = std::iter::successors(first, new_place).take(was.len());
+        first != Some(start) && places.any(|place| place == start)
+    })
 }
 
 /// Why [`check_layouts`] failed.

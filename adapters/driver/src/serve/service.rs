@@ -15,6 +15,7 @@ use crate::link::stream_halves::{Incoming, Outgoing};
 use crate::message::method::{Method, Received, Streaming};
 use crate::serve::context::Context;
 use crate::serve::enrolment::{Enrolment, Inner};
+use crate::serve::signature::Signature;
 
 /// A named group of methods.
 ///
@@ -204,6 +205,10 @@ pub trait Handler<M: Method>: Service {
     /// The names of the conditions that this method needs, beside [`Service::NEEDS`].
     const NEEDS: &'static [&'static str] = &[];
 
+    /// The signature of the function for which `#[service]` has written this handler.
+    #[doc(hidden)]
+    const __SIGNATURE: Signature = Signature::UNKNOWN;
+
     /// Answers `request`.
     fn handle(
         &self,
@@ -234,6 +239,10 @@ pub trait StreamHandler<M: Streaming>: Service {
 
     /// The names of the conditions that this method needs, beside [`Service::NEEDS`].
     const NEEDS: &'static [&'static str] = &[];
+
+    /// The signature of the function for which `#[service]` has written this handler.
+    #[doc(hidden)]
+    const __SIGNATURE: Signature = Signature::UNKNOWN;
 
     /// Answers `request`.
     fn handle(

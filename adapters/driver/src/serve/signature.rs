@@ -4,7 +4,8 @@
 use std::marker::PhantomData;
 
 use bytes::Bytes;
-use chinwag_core::rpc::{Code, Status};
+use chinwag_core::layout::TypeLayout;
+use chinwag_core::rpc::{AppError, Code, Status};
 use rkyv::Deserialize;
 use rkyv::api::high::HighDeserializer;
 use rkyv::rancor::Error;
@@ -13,6 +14,30 @@ use crate::message::codec::Encoded;
 use crate::message::method::{Body, Described, Never, Payload, Raw, Received};
 use crate::message::view::View;
 use crate::serve::context::Context;
+
+/// The facts about a service function that callers rely on, but that the wire does not check. Only
+/// [`check_layouts`](crate::messages::check_layouts) reads them.
+#[derive(Clone, Copy, Debug)]
+pub struct Signature {
+    /// The names of the parameters that are sent, in order, if there are several.
+    pub parameters: &'static [&'static str],
+    /// The error that the function returns, if that is an [`AppError`].
+    pub error: Option<ReturnedError>,
+}
+
+impl Signature {
+    /// The signature of a hand-written handler.
+    pub const UNKNOWN: Self = Self { parameters: &[], error: None };
+}
+
+/// The properties in which an [`AppError`] must match for a caller to read it.
+#[derive(Clone, Copy, Debug)]
+pub struct ReturnedError {
+    pub(super) name: &'static str,
+    pub(super) layout: Option<TypeLayout>,
+    /// The size of the archived type, in bytes.
+    pub(super) size: usize,
+}
 
 /// Compile-time tests on the type `T`, as constants that are `true`. If a test does not apply to
 /// `T`, its name resolves to the `false` constant of [`Otherwise`].
@@ -33,7 +58,13 @@ impl<T, E: Into<Status>> Is<Result<T, E>> {
     pub const FALLIBLE: bool = true;
 }
 
-/// The fallback constants, all `false`, for the tests of [`Is`] that a type does not pass.
+impl<R, E: AppError> Is<(Result<R, E>, R)> {
+    /// The error in a pair of a function's return type and its reply.
+    pub const ERROR: Option<ReturnedError> =
+        Some(ReturnedError { name: E::NAME, layout: E::LAYOUT, size: size_of::<E::Archived>() });
+}
+
+/// The fallback constants for the tests of [`Is`] that a type does not pass.
 pub trait Otherwise {
     /// The type is not [`Bytes`].
     const BYTES: bool = false;
@@ -41,6 +72,8 @@ pub trait Otherwise {
     const BODY: bool = false;
     /// The type is not a `Result` whose error converts into `Status`.
     const FALLIBLE: bool = false;
+    /// The function returns no [`AppError`].
+    const ERROR: Option<ReturnedError> = None;
 }
 
 impl<T: ?Sized> Otherwise for Is<T> {}

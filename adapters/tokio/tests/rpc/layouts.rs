@@ -358,6 +358,95 @@ fn the_file_of_layouts_names_the_changed_field() {
     assert_eq!(named, ["  worker.job request.readings[] was `f64`, and is `i64`"]);
 }
 
+/// Declares one build of a bank, with the parameters of `pay` and the error that it returns.
+macro_rules! bank {
+    ($build:ident: ($($parameter:ident),*), $name:literal { $($variant:ident),* }) => {
+        mod $build {
+            use super::*;
+
+            #[message(app_error = $name)]
+            #[derive(Debug)]
+            pub(super) enum Refusal { $($variant),* }
+
+            impl std::fmt::Display for Refusal {
+                fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                    write!(f, "{self:?}")
+                }
+            }
+
+            type BankResult<T> = Result<T, Refusal>;
+
+            pub(super) struct Bank;
+
+            #[service(name = "bank")]
+            impl Bank {
+                #[method(name = "pay")]
+                async fn pay(&self, $($parameter: u64),*) -> BankResult<u64> {
+                    Ok(0 $(+ $parameter)*)
+                }
+
+                #[method(name = "history")]
+                async fn history(&self, _: Outgoing<u64>) -> Result<(), Refusal> {
+                    Err(Refusal::Closed)
+                }
+            }
+        }
+    };
+}
+
+bank!(first: (from, to, cents), "bank" { Closed });
+bank!(renamed: (payer, from, sum), "bank" { Closed });
+bank!(swapped: (to, from, cents), "bank" { Closed });
+bank!(swapped_and_renamed: (_to, _from, sum), "bank" { Closed });
+bank!(more_variants: (from, to, cents), "bank" { Closed, Poor });
+bank!(other_error_name: (from, to, cents), "till" { Closed });
+
+/// Returns the complaint of `check_layouts` about `S` and a file with `recorded`, if it has one.
+fn complaint<S: Service>(recorded: &str) -> Option<String> {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("bank.layouts");
+    std::fs::write(&path, recorded).expect("written");
+    check_layouts::<S>(&path).err().map(|error| error.to_string())
+}
+
+#[test]
+fn the_file_of_layouts_notices_swapped_parameters_but_no_new_names() {
+    let recorded = layouts_text::<first::Bank>().expect("a valid service");
+    assert_eq!(complaint::<first::Bank>(&recorded), None);
+    assert_eq!(complaint::<renamed::Bank>(&recorded), None);
+
+    let swapped = complaint::<swapped::Bank>(&recorded).expect("callers would pay in reverse");
+    assert!(swapped.contains("was `from, to, cents`, and is `to, from, cents`"), "{swapped}");
+    assert!(complaint::<swapped_and_renamed::Bank>(&recorded).is_some());
+}
+
+#[test]
+fn the_file_of_layouts_notices_another_error_in_a_signature() {
+    let recorded = layouts_text::<first::Bank>().expect("a valid service");
+    let grown = complaint::<more_variants::Bank>(&recorded).expect("callers cannot read it");
+    for part in ["bank.pay returned error", "bank.history returned error", "Poor"] {
+        assert!(grown.contains(part), "{grown}");
+    }
+
+    let renamed = complaint::<other_error_name::Bank>(&recorded).expect("callers cannot read it");
+    assert!(renamed.contains("was `bank`, and is `till`"), "{renamed}");
+}
+
+#[test]
+fn a_file_without_signatures_is_not_checked_for_them() {
+    let text = layouts_text::<first::Bank>().expect("a valid service");
+    let recorded = without_signatures(&text);
+    assert_eq!(complaint::<swapped::Bank>(&recorded), None);
+    assert_eq!(complaint::<more_variants::Bank>(&recorded), None);
+}
+
+/// Returns a layouts file without its lines about the handlers' signatures.
+pub(crate) fn without_signatures(text: &str) -> String {
+    let is_kept =
+        |line: &&str| !line.contains(" returned error") && !line.contains(" (parameters):");
+    text.split_inclusive('\n').filter(is_kept).collect()
+}
+
 /// Hashes are part of the wire format.
 #[test]
 fn hashes_do_not_change() {

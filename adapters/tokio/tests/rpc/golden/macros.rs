@@ -146,6 +146,7 @@ fn layouts_keep_their_hashes_and_their_file() {
     let file = golden("344bef83/shop.layouts");
     // Read the file first, because `check_layouts` overwrites it if `CHINWAG_WRITE_LAYOUTS` is set.
     let recorded = std::fs::read_to_string(&file).expect("golden");
-    assert_eq!(layouts_text::<ShopService>().expect("a service"), recorded);
+    let text = layouts_text::<ShopService>().expect("a service");
+    assert_eq!(crate::layouts::without_signatures(&text), recorded);
     check_layouts::<ShopService>(file).expect("nothing has changed");
 }
