@@ -81,30 +81,13 @@ fn settings(file: &str) -> Result<Settings, Box<dyn Error + Send + Sync>> {
 
 /// Reads the TOML file `name`, whose ending `.toml` may be left out.
 fn read_toml(name: &str) -> Result<config::Config, Box<dyn Error>> {
-    let builder = config::Config::builder;
-    if let Ok(read) = builder().add_source(config::File::with_name(name)).build() {
-        return Ok(read);
-    }
-    // `config` reads only UTF-8. `text::read` also takes UTF-16, and drops invisible characters.
     let with_ending = format!("{name}.toml");
     let lacks_ending = !Path::new(name).is_file() && Path::new(&with_ending).is_file();
     let path = if lacks_ending { &with_ending } else { name };
-    let text = chinwag::text::read(path, SETTINGS_LEN_MAX)?;
-    if text.contains('\0') {
-        return Err("it has zero bytes, as in UTF-32 or a mix with UTF-16; save it as UTF-8".into());
-    }
-    // A pipe cannot be read a second time.
-    if Path::new(path).is_file() && has_utf_8_after_utf_16(&std::fs::read(path)?) {
-        return Err("it begins in UTF-16 and ends in another encoding; save it as UTF-8".into());
-    }
-    Ok(builder().add_source(config::File::from_str(&text, config::FileFormat::Toml)).build()?)
-}
 
-/// Recognises a line that a shell has appended to a file in UTF-16. Pure UTF-16 has an even length,
-/// and each line feed in it includes a zero byte.
-fn has_utf_8_after_utf_16(bytes: &[u8]) -> bool {
-    let has_utf_16 = bytes.contains(&0);
-    has_utf_16 && (bytes.len() % 2 == 1 || matches!(bytes, [.., 1..=255, b'\n']))
+    let text = chinwag::text::read(path, SETTINGS_LEN_MAX)?;
+    let file = config::File::from_str(&text, config::FileFormat::Toml);
+    Ok(config::Config::builder().add_source(file).build()?)
 }
 
 /// The reason why a node rejected a request.

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::membership::{self, Planes};
 use crate::rpc;
+use crate::time::parse_duration;
 
 /// A duration that is serialised as readable text, such as `"1s 500ms"`.
 #[derive(Clone, Copy)]
@@ -54,8 +55,7 @@ impl<'de> Deserialize<'de> for Human {
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<Human, E> {
-                let wrong = |why| E::custom(format_args!("`{text}` is no duration: {why}"));
-                humantime::parse_duration(text).map(Human).map_err(wrong)
+                parse_duration(text).map(Human).map_err(E::custom)
             }
         }
         from.deserialize_str(Text)

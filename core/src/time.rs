@@ -126,6 +126,20 @@ pub fn nanos(of: Duration) -> u64 {
     u64::try_from(of.as_nanos()).unwrap_or(u64::MAX)
 }
 
+/// Parses a duration as people write it, such as `1m 30s` or `1.5s`.
+///
+/// # Errors
+/// A message for the user. The unit `M` is refused, because it is usually meant as minutes.
+#[cfg(feature = "serde")]
+#[doc(hidden)]
+pub fn parse_duration(text: &str) -> Result<Duration, alloc::string::String> {
+    let wrong = |why: &dyn fmt::Display| alloc::format!("`{text}` is no duration: {why}");
+    if text.split(|char: char| !char.is_alphabetic()).any(|unit| unit == "M") {
+        return Err(wrong(&"`M` means months, so write `m` for minutes, or `month`"));
+    }
+    humantime::parse_duration(text).map_err(|error| wrong(&error))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -137,3 +137,13 @@ fn events_are_written_under_the_names_that_logs_have() {
         }
     }
 }
+
+#[test]
+fn a_month_must_be_spelt_out() {
+    let read = |text| toml::from_str::<rpc::Config>(&format!("drain_timeout = '{text}'"));
+    for text in ["1M", "1M 30s", "2h 5 M"] {
+        let error = read(text).unwrap_err().to_string();
+        assert!(error.contains("`m` for minutes, or `month`"), "{error}");
+    }
+    assert_eq!(read("1month").unwrap().drain_timeout, Duration::from_secs(2_630_016));
+}

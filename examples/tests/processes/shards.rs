@@ -244,19 +244,18 @@ fn first_line(settings: &[u8], variables: &[(&str, &str)]) -> String {
 }
 
 #[test]
-fn settings_in_utf_16_are_read() {
-    for start in ["", "\u{feff}", "#ü\n"] {
-        for order in [u16::to_le_bytes, u16::to_be_bytes] {
-            let text = format!("{start}{SETTINGS}");
-            let bytes = Vec::from_iter(text.encode_utf16().flat_map(order));
-            let line = first_line(&bytes, &[]);
-            assert!(line.starts_with("node 1 is at"), "{line}");
-            let line = first_line(&[b"# UTF-8\n", &bytes[..]].concat(), &[]);
-            assert!(line.contains("a mix with UTF-16"), "{line}");
-            for appended in ["a = 1\n", "a = 12\n", "a = 1"] {
-                let line = first_line(&[&bytes[..], appended.as_bytes()].concat(), &[]);
-                assert!(line.contains("ends in another encoding"), "{line}");
-            }
+fn settings_in_utf_16_are_read_only_with_a_mark_and_unmixed() {
+    for order in [u16::to_le_bytes, u16::to_be_bytes] {
+        let bytes = Vec::from_iter(format!("\u{feff}{SETTINGS}").encode_utf16().flat_map(order));
+        let line = first_line(&bytes, &[]);
+        assert!(line.starts_with("node 1 is at"), "{line}");
+
+        let line = first_line(&bytes[2..], &[]);
+        assert!(line.contains("save it as UTF-8"), "{line}");
+
+        for mixed in [[b"# UTF-8\n", &bytes[..]], [&bytes, b"a = 1\n"], [&bytes, b"a = 12\n"]] {
+            let line = first_line(&mixed.concat(), &[]);
+            assert!(line.contains("cannot read"), "{line}");
         }
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod pool;
 pub mod progress;
 pub mod queue;
 pub mod repeat;
+pub(crate) mod shell;
 pub mod span;
 pub mod system;
 pub mod trace;

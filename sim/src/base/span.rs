@@ -2,27 +2,25 @@
 
 use std::time::Duration;
 
-/// Parses a duration such as `120s`, `1.5s`, `250ms` or `2m`.
+use chinwag_core::time::parse_duration;
+
+/// Parses a duration such as `1m 30s`, `1.5s` or `250ms`.
 ///
 /// # Errors
 /// A message for the user if `text` is not such a duration.
 pub fn span(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("`{text}` is not a span of time such as 120s, 250ms or 2m");
-    let at = text.find(|letter: char| letter.is_ascii_alphabetic()).ok_or_else(wrong)?;
-    let (number, unit) = text.split_at(at);
+    parse_duration(text).or_else(|error| of_float(text).ok_or(error))
+}
 
-    let unit = match unit {
-        "ns" => 1e-9,
-        "us" => 1e-6,
-        "ms" => 0.001,
-        "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3_600.0,
-        _ => return Err(wrong()),
-    };
+/// Parses a float with one unit, and rounds it to nanoseconds. Scripts write plans with values such
+/// as `0.30000000000000004s`, which humantime refuses.
+fn of_float(text: &str) -> Option<Duration> {
+    let number = text.trim_end_matches(char::is_alphabetic);
+    let unit = &text[number.len()..];
 
-    let number: f64 = number.parse().map_err(|_| wrong())?;
-    Duration::try_from_secs_f64(number * unit).map_err(|_| wrong())
+    let count: f64 = number.parse().ok()?;
+    let unit = parse_duration(&format!("1{unit}")).ok()?;
+    Duration::try_from_secs_f64(count * unit.as_secs_f64()).ok()
 }
 
 /// Formats `span` in the largest of the units s, ms, us and ns that gives a whole number.

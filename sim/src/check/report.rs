@@ -18,6 +18,7 @@ use super::story::RunInput;
 use super::token::{Chance, Token};
 use crate::base::pool::lock;
 use crate::base::repeat::{causes, difference};
+use crate::base::shell::quoted;
 use crate::base::trace::timeline::Heading;
 use crate::base::trace::{TraceHash, short_digest, write_timeline, write_trace};
 use crate::fault::{Concern, Scheduled};
@@ -265,13 +266,14 @@ impl Test {
     /// them.
     fn command(&self, variables: &str, option: &str) -> String {
         if self.is_example {
-            let arguments: Vec<_> = std::env::args_os().skip(1).collect();
-            let arguments = arguments.join(" ".as_ref());
-            return format!("{variables} cargo run{} -- {}", self.target, arguments.display());
+            let arguments = Vec::from_iter(std::env::args_os().skip(1).map(quoted)).join(" ");
+            return format!("{variables} cargo run{} -- {arguments}", self.target);
         }
 
-        let name =
-            if self.name == "story" { String::new() } else { format!(" --exact {}", self.name) };
+        let name = match &*self.name {
+            "story" => String::new(),
+            name => format!(" --exact {}", quoted(name)),
+        };
 
         // Without this flag, the command would skip a test that has `#[ignore]`.
         let runs_ignored = std::env::args_os()

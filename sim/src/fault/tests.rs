@@ -23,6 +23,25 @@ fn a_plan_is_read_as_people_write_it() {
 }
 
 #[test]
+fn a_plan_takes_durations_as_the_settings_do() {
+    let start = |at: &str| {
+        let json =
+            format!(r#"{{ "faults": [ {{ "at": "{at}", "fault": {{ "full_pause": 2 }} }} ] }}"#);
+        Plan::parse(&json, 5).map(|plan| plan.faults[0].at).map_err(|wrong| wrong.to_string())
+    };
+    for (text, seconds) in [("1m 30s", 90), ("2min", 120), ("1.5m", 90), ("0.25h", 900)] {
+        assert_eq!(start(text), Ok(seconds * SECOND), "{text}");
+    }
+    for (text, nanos) in [("0.0015s", 1_500_000), ("2.5us", 2_500), ("1000000001ns", SECOND + 1)] {
+        assert_eq!(start(text), Ok(nanos), "{text}");
+    }
+    for text in [".3s", "0.30000000000000004s", "300.0000001ms"] {
+        assert_eq!(start(text), Ok(300_000_000), "{text}");
+    }
+    assert!(start("1M").is_err_and(|error| error.contains("`m` for minutes")));
+}
+
+#[test]
 fn what_makes_no_sense_is_said() {
     let of = |fault: &str| format!(r#"{{ "faults": [ {{ "at": "1s", "fault": {fault} }} ] }}"#);
     for (fault, says) in [

@@ -185,7 +185,7 @@ mod tests {
         {
             assert_eq!(span(text), Ok(Duration::from_millis(millis)), "{text}");
         }
-        for text in ["", "5", "s", "5d", "-1s", "1s2", "infs", "1e999s"] {
+        for text in ["", "5", "s", "5x", "-1s", "1s2", "infs", "1e999s"] {
             assert!(span(text).is_err(), "{text}");
         }
     }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::choices::{Choices, Recorder, Seeded, Tape};
 use crate::base::minimise::{Minimised, Parts, TimeLimit, minimise_while};
+use crate::base::shell::quoted;
 use crate::base::span::span_text;
 use crate::base::trace::timeline::Heading;
 use crate::base::trace::{write_timeline, write_trace};
@@ -394,7 +395,7 @@ pub fn leave(case: &Case, preset: &str, folder: &Path) -> io::Result<Files> {
     fs::create_dir_all(folder)?;
     let [tape, trace, timeline] =
         ["tape.json", "trace.jsonl", "timeline.html"].map(|name| folder.join(name));
-    let replay = format!("{REPLAY} {}", tape.display());
+    let replay = format!("{REPLAY} {}", quoted(&tape));
     fs::write(&tape, case.to_json(preset))?;
 
     let outcome = case.traced();

@@ -98,12 +98,9 @@ fn empty_variables() -> Vec<(String, String)> {
     described.collect()
 }
 
-/// Parses a timeout, and warns if it is in months or zero.
-pub(crate) fn duration(typed: &str) -> Result<Duration, humantime::DurationError> {
-    let time = humantime::parse_duration(typed)?;
-    if let Some(warning) = text::month_warning(typed, time) {
-        output::warn(&warning);
-    }
+/// Parses a timeout, and warns if it is zero.
+pub(crate) fn duration(typed: &str) -> Result<Duration, String> {
+    let time = chinwag_tokio::protocol::time::parse_duration(typed)?;
     if time.is_zero() {
         output::warn("a timeout of zero does not turn it off: requests time out at once");
     }

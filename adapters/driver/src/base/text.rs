@@ -2,23 +2,24 @@
 //!
 //! Secrets, keyrings, certificates, member files and fault plans are all read by [`read`].
 
+use std::borrow::Cow;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::path::Path;
-use std::time::Duration;
 
 /// The quotation marks that shells, files and word processors leave in a value.
 pub(crate) const QUOTES: [char; 7] = ['"', '\'', '`', '“', '”', '‘', '’'];
 
 /// Reads a text file, whichever editor or shell has saved it.
 ///
-/// The file may be UTF-8 or UTF-16. Byte order marks are dropped anywhere in it, because files get
-/// concatenated. Line endings become `\n`. Invalid bytes become U+FFFD, so that a comment in
-/// another encoding does no harm.
+/// The file may be UTF-8, or UTF-16 with a byte order mark. Such marks are dropped anywhere in it,
+/// because files get concatenated. Line endings become `\n`. Invalid bytes become U+FFFD, so that a
+/// comment in another encoding does no harm.
 ///
 /// # Errors
-/// The operating system's errors, and [`ErrorKind::FileTooLarge`] for more than `len_max` bytes.
-/// They do not name the path, so the caller should add it.
+/// The operating system's errors, [`ErrorKind::FileTooLarge`] for more than `len_max` bytes, and
+/// [`ErrorKind::InvalidData`] for UTF-16 without a mark. They do not name the path, so the caller
+/// should add it.
 pub fn read(path: impl AsRef<Path>, len_max: usize) -> io::Result<String> {
     let too_large = || {
         let limit = match len_max {
@@ -40,37 +41,40 @@ pub fn read(path: impl AsRef<Path>, len_max: usize) -> io::Result<String> {
     // the limit shows that the file is too large.
     let mut bytes = Vec::with_capacity(reported_len + 1);
     let len = file.take((len_max as u64).saturating_add(1)).read_to_end(&mut bytes)?;
-    let text = if len > len_max { Err(too_large()) } else { Ok(decode(&bytes)) };
-
-    // Overwrite the bytes, because they may be a secret.
-    bytes.fill(0);
-    std::hint::black_box(&bytes);
+    let text = if len > len_max { Err(too_large()) } else { decode(&bytes) };
+    erase(bytes);
     text
 }
 
-/// Decodes UTF-16 or UTF-8, and tidies the result.
-fn decode(bytes: &[u8]) -> String {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let units = bytes.chunks_exact(2).map(move |pair| unit([pair[0], pair[1]]));
-        let chars =
-            char::decode_utf16(units).map(|decoded| decoded.unwrap_or(char::REPLACEMENT_CHARACTER));
-        tidy(chars, bytes.len())
-    };
-
-    // UTF-16 shows by its byte order mark, or by the zero byte of a first ASCII character.
-    match bytes {
-        [0xff, 0xfe, ..] | [1..0x80, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..0x80, ..] => utf16(u16::from_be_bytes),
-        _ => tidy(String::from_utf8_lossy(bytes).chars(), bytes.len()),
+/// Decodes `bytes` as their byte order mark says, or else as UTF-8, and tidies the result.
+fn decode(bytes: &[u8]) -> io::Result<String> {
+    let (decoded, ..) = encoding_rs::UTF_8.decode(bytes);
+    let text = tidy(&decoded);
+    if let Cow::Owned(copy) = decoded {
+        erase(copy.into_bytes());
     }
+
+    // Read as UTF-8, such a file would lose every line, some of them silently.
+    if matches!(text.as_bytes(), [0, 1..=255, ..] | [1..=255, 0, ..]) {
+        erase(text.into_bytes());
+        let why = "it has zero bytes, as in UTF-16 without a byte order mark: save it as UTF-8";
+        return Err(io::Error::new(ErrorKind::InvalidData, why));
+    }
+    Ok(text)
 }
 
-/// Collects `chars` without invisible characters, with LF line endings, and with non-breaking
-/// spaces as plain ones. `len` is the capacity to allocate.
-fn tidy(chars: impl Iterator<Item = char>, len: usize) -> String {
-    let mut text = String::with_capacity(len);
+/// Overwrites `bytes`, because they may be a secret.
+fn erase(mut bytes: Vec<u8>) {
+    bytes.fill(0);
+    std::hint::black_box(&bytes);
+}
+
+/// Copies `decoded` without invisible characters, with LF line endings, and with non-breaking
+/// spaces as plain ones.
+fn tidy(decoded: &str) -> String {
+    let mut text = String::with_capacity(decoded.len());
     let mut follows_return = false;
-    for char in chars.filter(|char| !is_invisible(*char)) {
+    for char in decoded.chars().filter(|char| !is_invisible(*char)) {
         match char {
             '\n' if follows_return => {}
             '\r' => text.push('\n'),
@@ -156,18 +160,6 @@ pub fn seed_warnings(list: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// Returns a warning if `time` was probably written with `M`, which means months, for minutes.
-#[doc(hidden)]
-pub fn month_warning(setting: &str, time: Duration) -> Option<String> {
-    /// Half of humantime's month of 30.44 days, in seconds.
-    const HALF_MONTH: u64 = 1_315_008;
-    let seconds = time.as_secs();
-    (seconds >= HALF_MONTH && seconds % HALF_MONTH < 60).then(|| {
-        let days = seconds / 86_400;
-        format!("`{setting}` is {days} days: `M` means months, and `m` means minutes")
-    })
-}
-
 /// Returns a warning for each setting that is zero. An entry has the setting's name, whether it is
 /// zero, and the effect of a zero.
 #[doc(hidden)]
@@ -243,8 +235,6 @@ pub(crate) mod tests {
             ("with the end mark of DOS", format!("{text}\u{1a}").into()),
             ("as UTF-16 LE", marked.encode_utf16().flat_map(u16::to_le_bytes).collect()),
             ("as UTF-16 BE", marked.encode_utf16().flat_map(u16::to_be_bytes).collect()),
-            ("as unmarked UTF-16", windows.encode_utf16().flat_map(u16::to_le_bytes).collect()),
-            ("as unmarked UTF-16 BE", windows.encode_utf16().flat_map(u16::to_be_bytes).collect()),
         ]
     }
 
@@ -252,9 +242,21 @@ pub(crate) mod tests {
     fn a_text_is_the_same_however_it_is_saved() {
         let text = "one\n\ntw\u{f6}\n";
         for (way, bytes) in as_saved(text) {
-            assert_eq!(decode(&bytes), text, "{way}");
+            assert_eq!(decode(&bytes).expect(way), text, "{way}");
         }
-        assert_eq!(decode(b"# M\xfcller\none"), "# M\u{fffd}ller\none");
+        assert_eq!(decode(b"# M\xfcller\none").expect("text"), "# M\u{fffd}ller\none");
+    }
+
+    #[test]
+    fn utf_16_without_a_mark_is_refused() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("members");
+        for order in [u16::to_le_bytes, u16::to_be_bytes] {
+            let bytes = Vec::from_iter("10.0.0.1:7000".encode_utf16().flat_map(order));
+            fs::write(&path, bytes).expect("written");
+            let error = read(&path, 1 << 10).expect_err("its encoding is unknown");
+            assert!(error.to_string().contains("save it as UTF-8"), "{error}");
+        }
     }
 
     #[test]

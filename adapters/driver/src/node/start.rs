@@ -64,7 +64,7 @@ impl Builder {
         if let Some(cluster) = self.cluster.take() {
             self.config.cluster = cluster;
         }
-        super::typos::warn_of(&self.config, &self.rpc);
+        super::typos::warn_of_name(&self.config.cluster);
         super::typos::warn_of_zeros(&self);
 
         let mut metadata = self.metadata.map_err(StartError::Metadata)?;

@@ -67,6 +67,20 @@ fn a_failure_leaves_its_files() {
     fs::remove_dir_all(folder).expect("its own");
 }
 
+#[cfg(unix)]
+#[test]
+fn a_shell_passes_the_path_of_a_tape_as_it_is() {
+    let parent = tempfile::tempdir().expect("a folder");
+    let scenario = Scenario { nodes: 2, span: 1_000_000_000, ..Scenario::default() };
+    let folder = parent.path().join("Ada's runs $HOME *");
+    let files = leave(&Case::new(&scenario), "lan", &folder).expect("a folder of its own");
+
+    let (_, argument) = files.replay.split_once(" replay ").expect("a command");
+    let mut shell = std::process::Command::new("sh");
+    let output = shell.args(["-c", &format!("printf %s {argument}")]).output().expect("a shell");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), files.tape.to_string_lossy());
+}
+
 #[test]
 #[ignore = "slow"]
 fn files_that_are_no_case_are_refused() {

@@ -130,7 +130,8 @@ fn a_list_that_is_appended_in_another_form_fails_the_reload() {
     for (parts, why) in [
         ([first.as_bytes(), &der], "is binary"),
         ([first.as_bytes(), &utf16(&second)], "another encoding"),
-        ([&utf16(&first), second.as_bytes()], "another encoding"),
+        ([&utf16(&format!("\u{feff}{first}")), second.as_bytes()], "another encoding"),
+        ([&utf16(&first), second.as_bytes()], "save it as UTF-8"),
         ([first.as_bytes(), second.replace("X509 CRL", "PKCS7").as_bytes()], "PKCS7"),
     ] {
         write(&authority.path("revoked.pem"), parts.concat());
