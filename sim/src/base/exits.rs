@@ -8,37 +8,40 @@ use std::cell::Cell;
 use std::ffi::c_int;
 use std::io::Write as _;
 use std::sync::Once;
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+
+/// The number of runs in progress. A thread that a story starts inherits no thread-local value, so
+/// only this count shows that its exit cuts a run short.
+static RUNS: AtomicUsize = AtomicUsize::new(0);
+
+/// The id of the real process. A forked child has another one, and may exit.
+static PROCESS_ID: AtomicU32 = AtomicU32::new(0);
 
 thread_local! {
-    static RUN: Cell<Option<Run>> = const { Cell::new(None) };
+    /// The seed of the run to which the thread belongs.
+    static SEED: Cell<Option<u64>> = const { Cell::new(None) };
     /// The host whose code the thread runs, or `None` for the story.
     static HOST: Cell<Option<u32>> = const { Cell::new(None) };
 }
 
-/// The run to which a thread belongs.
-#[derive(Clone, Copy)]
-struct Run {
-    seed: u64,
-    /// The id of the real process. A forked child has another one, and may exit.
-    process_id: u32,
-}
-
-/// A guard that forbids exits on its thread until it is dropped.
+/// A guard that forbids exits until it is dropped.
 pub(crate) struct NoExit {
-    previous: Option<Run>,
+    previous: Option<u64>,
 }
 
 impl NoExit {
     pub(crate) fn begin(seed: u64) -> Self {
         install_handler();
-        let run = Run { seed, process_id: std::process::id() };
-        Self { previous: RUN.replace(Some(run)) }
+        PROCESS_ID.store(std::process::id(), Ordering::SeqCst);
+        RUNS.fetch_add(1, Ordering::SeqCst);
+        Self { previous: SEED.replace(Some(seed)) }
     }
 }
 
 impl Drop for NoExit {
     fn drop(&mut self) {
-        RUN.set(self.previous);
+        SEED.set(self.previous);
+        RUNS.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -50,8 +53,8 @@ pub(crate) fn attribute_to(host: Option<u32>) {
 /// Returns a function that forbids exits on another thread, if they are forbidden on this one.
 #[cfg(runs_tokio)]
 pub(crate) fn inherit() -> impl Fn() {
-    let run = RUN.get();
-    move || RUN.set(run)
+    let seed = SEED.get();
+    move || SEED.set(seed)
 }
 
 #[expect(unsafe_code, reason = "std has no hook for the exit of a process")]
@@ -69,18 +72,45 @@ fn install_handler() {
 }
 
 extern "C" fn abort_in_run() {
-    let Some(Run { seed, process_id }) = RUN.get() else { return };
-    if process_id != std::process::id() {
+    if PROCESS_ID.load(Ordering::SeqCst) != std::process::id() {
         return;
     }
 
-    let caller = HOST.get().map_or("the story".to_owned(), |host| format!("host {host}"));
+    let culprit = match (SEED.get(), HOST.get()) {
+        (Some(seed), Some(host)) => format!("seed {seed} fails: host {host}"),
+        (Some(seed), None) => format!("seed {seed} fails: the story"),
+        // No story has started the main thread, so it may end a run that it has abandoned.
+        (None, _) if RUNS.load(Ordering::SeqCst) == 0 || may_be_main_thread() => return,
+        (None, _) => "a run fails: a thread".to_owned(),
+    };
     let line = format!(
-        "chinwag-sim: seed {seed} fails: {caller} calls `std::process::exit`, which ends all tests \
-         of this binary. Return a result instead, and exit only in the real `main`.\n"
+        "chinwag-sim: {culprit} calls `std::process::exit`, which ends all tests of this binary. \
+         Return a result instead, and exit only in the real `main`.\n"
     );
     _ = std::io::stderr().write_all(line.as_bytes());
 
     // A fuzzer saves its input at an abort, but not at `_exit`.
     std::process::abort();
+}
+
+/// Returns `false` if the system says that this is not the main thread. `std::thread::current` may
+/// panic during an exit.
+#[allow(unsafe_code, reason = "std cannot identify the main thread")]
+fn may_be_main_thread() -> bool {
+    #[cfg(target_os = "linux")]
+    {
+        // SAFETY: This system call takes no arguments, and always succeeds.
+        let thread_id = unsafe { libc::syscall(libc::SYS_gettid) };
+        u32::try_from(thread_id) == Ok(std::process::id())
+    }
+    #[cfg(target_os = "macos")]
+    {
+        // SAFETY: This is the signature in `pthread.h`.
+        unsafe extern "C" {
+            safe fn pthread_main_np() -> c_int;
+        }
+        pthread_main_np() != 0
+    }
+    #[cfg(not(any(target_os = "linux", target_os = "macos")))]
+    true
 }

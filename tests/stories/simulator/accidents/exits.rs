@@ -41,6 +41,31 @@ fn an_exit_of_the_story_fails_before_and_after_the_hosts_start() {
     });
 }
 
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the test is about a thread of the story")]
+fn an_exit_of_a_thread_that_the_story_starts_fails() {
+    assert_fails("a thread", || check(0..1, async |_| _ = std::thread::spawn(|| exit(0)).join()));
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the test is about a run on another thread")]
+fn the_harness_may_end_while_an_abandoned_run_goes_on() {
+    let abandon_a_run = || {
+        let (begin, has_begun) = std::sync::mpsc::channel();
+        std::thread::spawn(move || {
+            check_bytes(&[], async |_| {
+                begin.send(()).expect("the test waits");
+                loop {
+                    std::thread::park();
+                }
+            });
+        });
+        has_begun.recv().expect("it begins");
+    };
+    let Some(output) = output_of("abandoned", &[], abandon_a_run) else { return };
+    assert!(output.has_passed, "{}", output.shown);
+}
+
 #[cfg(tokio_unstable)]
 #[test]
 fn an_exit_of_a_blocking_job_fails() {
