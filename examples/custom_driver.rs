@@ -4,7 +4,8 @@
 //! `4 127.0.0.1:7004 127.0.0.1:7001 --cluster demo --secret target/quickstart.key`.
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
-use std::net::{Shutdown, ToSocketAddrs as _};
+use std::net::{Shutdown, SocketAddr, ToSocketAddrs as _};
+use std::sync::mpsc;
 use std::{collections::BTreeMap, error::Error, process::ExitCode, sync::LazyLock};
 
 use chinwag::cluster::{Epoch, Metadata};
@@ -46,7 +47,7 @@ pub(crate) fn main() -> ExitCode {
     ExitCode::FAILURE
 }
 
-#[expect(clippy::disallowed_methods, reason = "mio cannot wait for stdin, so a thread does")]
+#[expect(clippy::disallowed_methods, reason = "mio cannot wait for stdin or a name server")]
 fn run(Args { id, addr, seeds, cluster, secret }: Args) -> Result<()> {
     chinwag_examples::warnings::start(&cluster, &seeds);
     let cannot_listen = |why| format!("cannot listen on {addr}: {why}");
@@ -61,9 +62,13 @@ fn run(Args { id, addr, seeds, cluster, secret }: Args) -> Result<()> {
     poll.registry().register(&mut udp, other, Interest::READABLE)?;
 
     let waker: &Waker = Box::leak(Box::new(Waker::new(poll.registry(), other)?));
-    let (hang_up, has_hung_up) = std::sync::mpsc::channel();
+    let (hang_up, has_hung_up) = mpsc::channel();
     let wait_for_end = || io::copy(&mut io::stdin(), &mut io::sink());
     std::thread::spawn(move || hang_up.send(wait_for_end()).map(|()| waker.wake()));
+
+    let (look_up, look_ups) = mpsc::sync_channel(1);
+    let (answer, answers) = mpsc::channel();
+    std::thread::spawn(move || resolve(&seeds, &look_ups, &answer, waker));
 
     let id = NodeId::new(id);
     let wall = now().wall;
@@ -85,15 +90,18 @@ fn run(Args { id, addr, seeds, cluster, secret }: Args) -> Result<()> {
         _ = poll.poll(&mut ready, wait); // a signal only ends the wait early
 
         let now = now();
-        while let Ok((len, from)) = udp.recv_from(&mut buf) {
+        while let Some((len, from)) = next(|| udp.recv_from(&mut buf)) {
             _ = node.handle_datagram(now, from, &mut buf[..len]);
         }
-        while let Ok((tcp, from)) = listener.accept() {
+        while let Some((tcp, from)) = next(|| listener.accept()) {
             let Ok(id) = node.handle_accepted(now, from) else { continue };
             streams.insert(id, Stream::new(&poll, id, tcp, tls.as_ref().map(Tls::accept))?);
         }
         for id in ready.iter().map(|event| SocketId(event.token().0 as u64)) {
             streams.entry(id).and_modify(|ready| ready.handle_ready(now, &mut node, id, &mut buf));
+        }
+        for addrs in answers.try_iter() {
+            node.handle_seeds(now, &addrs);
         }
         node.handle_timeout(now);
         if has_hung_up.try_recv().is_ok() {
@@ -113,10 +121,7 @@ fn run(Args { id, addr, seeds, cluster, secret }: Args) -> Result<()> {
                 Output::Write(id) => _ = streams.get_mut(&id).map(|s| s.write(now, &mut node, id)),
                 Output::Shutdown(id) => _ = streams.get_mut(&id).map(Stream::shut_down),
                 Output::Close(id) => _ = streams.remove(&id),
-                Output::LookUp => {
-                    let found = seeds.iter().filter_map(|seed| seed.to_socket_addrs().ok());
-                    node.handle_seeds(now, &found.flatten().collect::<Vec<_>>());
-                }
+                Output::LookUp => _ = look_up.try_send(()), // a queued look-up answers this one too
                 Output::Random => node.handle_random(now, Secret::generate()?.bytes()),
                 Output::Event(Event::Membership(event)) => {
                     event.member().map(|member| say(event.name(), member)).transpose()?;
@@ -133,6 +138,37 @@ fn run(Args { id, addr, seeds, cluster, secret }: Args) -> Result<()> {
                 Output::Event(_) | Output::Verify(..) => {} // `Verify` is for certificates
                 Output::Exit => return Ok(()),
             }
+        }
+    }
+}
+
+/// Answers each look-up with the seeds' addresses. A name that fails keeps its earlier ones.
+fn resolve(
+    seeds: &[String],
+    look_ups: &mpsc::Receiver<()>,
+    answer: &mpsc::Sender<Vec<SocketAddr>>,
+    waker: &Waker,
+) {
+    let mut known = vec![Vec::new(); seeds.len()];
+    for () in look_ups {
+        for (seed, addrs) in seeds.iter().zip(&mut known) {
+            if let Ok(found) = seed.to_socket_addrs() {
+                *addrs = found.collect();
+            }
+        }
+        _ = answer.send(known.concat());
+        _ = waker.wake();
+    }
+}
+
+/// Returns the next datagram or connection. It skips errors that concern only one peer, because mio
+/// reports a socket again only after `WouldBlock`. The next turn retries after any other error.
+fn next<T>(mut take: impl FnMut() -> io::Result<T>) -> Option<T> {
+    use ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, Interrupted};
+    loop {
+        match take().map_err(|error| error.kind()) {
+            Err(ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted) => {}
+            taken => return taken.ok(),
         }
     }
 }
@@ -155,7 +191,6 @@ impl Stream {
     fn new(poll: &Poll, id: SocketId, mut tcp: TcpStream, tls: Option<Session>) -> Result<Self> {
         let interest = Interest::READABLE | Interest::WRITABLE;
         poll.registry().register(&mut tcp, Token(id.0.try_into()?), interest)?;
-        _ = tcp.set_nodelay(true);
         Ok(Self { tcp, tls, is_connected: false, is_closing: false })
     }
 
@@ -169,6 +204,7 @@ impl Stream {
                 Ok(None) if self.tcp.peer_addr().is_err() => return, // not connected yet
                 Ok(None) => self.is_connected = true,
             }
+            _ = self.tcp.set_nodelay(true); // Windows refuses this while the stream connects
             node.handle_dialed(now, id, Dialed::Connected); // ignored if the stream was accepted
         }
         loop {
@@ -180,6 +216,7 @@ impl Stream {
                 Ok(0) | Err(ErrorKind::UnexpectedEof) => return node.handle_end_of_stream(now, id),
                 Ok(len) => node.handle_received(now, id, &buf[..len]),
                 Err(ErrorKind::WouldBlock) => return self.write(now, node, id),
+                Err(ErrorKind::Interrupted) => {}
                 Err(_) => return node.handle_error(now, id),
             }
         }

@@ -115,7 +115,8 @@ impl AsyncIo {
     /// The system's.
     pub async fn connect(addr: SocketAddr) -> io::Result<Box<dyn Stream>> {
         let stream = Async::<std::net::TcpStream>::connect(addr).await?;
-        stream.get_ref().set_nodelay(true)?;
+        // macOS refuses this for a stream that was reset. The first read reports the reset.
+        _ = stream.get_ref().set_nodelay(true);
         limit_tcp_backoff(&stream);
         Ok(Box::new(TcpStream(Socket::new(stream))))
     }
@@ -228,7 +229,8 @@ struct Tcp(Socket<std::net::TcpListener>);
 impl Listener for Tcp {
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>> {
         let (stream, _from) = ready!(self.0.poll_in(cx, std::net::TcpListener::accept))?;
-        stream.set_nodelay(true)?;
+        // macOS refuses this for a stream that was reset. The first read reports the reset.
+        _ = stream.set_nodelay(true);
         limit_tcp_backoff(&stream);
         Poll::Ready(Ok(Box::new(TcpStream(Socket::new(Async::new(stream)?)))))
     }

@@ -91,7 +91,8 @@ pub(crate) async fn connect(home: Home, addr: SocketAddr) -> io::Result<Box<dyn 
 
 fn stream(home: Home, tcp: net::TcpStream) -> io::Result<Box<dyn Stream>> {
     tcp.set_nonblocking(true)?;
-    tcp.set_nodelay(true)?;
+    // macOS refuses this for a stream that was reset. The first read reports the reset.
+    _ = tcp.set_nodelay(true);
     limit_tcp_backoff(&tcp);
     Ok(Box::new(Socket::new(home, tcp, None)))
 }

@@ -133,7 +133,8 @@ impl Runtime for Tokio {
     fn connect(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn Stream>>> {
         Box::pin(async move {
             let stream = tokio::net::TcpStream::connect(addr).await?;
-            stream.set_nodelay(true)?;
+            // macOS refuses this for a stream that was reset. The first read reports the reset.
+            _ = stream.set_nodelay(true);
             limit_tcp_backoff(&stream);
             Ok(Box::new(TcpStream { stream, is_stale: false }) as _)
         })
@@ -261,7 +262,8 @@ struct Tcp(tokio::net::TcpListener);
 impl Listener for Tcp {
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>> {
         let (stream, _from) = ready!(self.0.poll_accept(cx))?;
-        stream.set_nodelay(true)?;
+        // macOS refuses this for a stream that was reset. The first read reports the reset.
+        _ = stream.set_nodelay(true);
         limit_tcp_backoff(&stream);
         Poll::Ready(Ok(Box::new(TcpStream { stream, is_stale: false })))
     }

@@ -20,8 +20,12 @@ pub const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// The timeout of a dial that only tests whether a host refuses connections. It allows for one lost
 /// first packet, which is resent after a second.
+///
+/// Windows resends the first packet after a reset too, and reports the refusal only after 2 s. The
+/// timeout there still leaves half a second of a crash check for its pings and votes.
 #[doc(hidden)]
-pub const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
+pub const PROBE_TIMEOUT: Duration =
+    Duration::from_millis(if cfg!(windows) { 2_500 } else { 1_500 });
 
 /// The default limit on the bytes that all peers together can make a node hold. It is sixteen times
 /// the limit of one peer, and small for a host that serves more peers.

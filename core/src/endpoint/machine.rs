@@ -88,7 +88,7 @@ pub enum Output {
     /// Dial, route or close a connection.
     Action(Action),
     /// Dial this address without encryption, close the stream at once, and report
-    /// [`Report::Probed`] within 1.5 s (`docs/protocol.md` §4.15.2).
+    /// [`Report::Probed`] within 1.5 s, or 2.5 s on Windows (`docs/protocol.md` §4.15.2).
     Probe(SocketAddr),
     /// Supply random bytes with [`Report::Random`] before the next poll.
     Random,

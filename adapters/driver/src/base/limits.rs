@@ -118,7 +118,8 @@ pub const BACKOFF_MAX: Duration = endpoint::BACKOFF_MAX;
 pub const BALANCED_DIAL_WAIT: Duration = Duration::from_secs(1);
 
 /// The timeout of a dial that only tests whether a host refuses connections: 1.5 s. It allows for
-/// one lost first packet, which is resent after a second.
+/// one lost first packet, which is resent after a second. It is 2.5 s on Windows, which reports a
+/// refusal only after 2 s.
 pub const DIAL_TIMEOUT: Duration = endpoint::PROBE_TIMEOUT;
 
 /// The time without calls or gossip after which the dialler closes a connection: 60 s.
@@ -154,6 +155,10 @@ pub const CALL_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 /// The maximum number of datagrams that the node task reads, or sends, per iteration of its loop
 /// before it turns to other work.
 pub(crate) const DATAGRAMS_PER_TURN_MAX: usize = 64;
+
+/// The maximum number of datagrams that wait for a full socket. Later ones are dropped. They take
+/// under 2 MB at the default size.
+pub(crate) const DATAGRAMS_WAITING_MAX: usize = 1_024;
 
 /// The maximum number of connections that the node task accepts per iteration of its loop.
 pub(crate) const ACCEPTS_PER_TURN_MAX: usize = 16;

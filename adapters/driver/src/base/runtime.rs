@@ -260,7 +260,8 @@ pub trait UdpSocket: Send {
 /// A listening TCP socket.
 pub trait Listener: Send {
     /// Accepts one connection. An error concerns that connection, or means that the process is out
-    /// of file descriptors. The caller pauses briefly before it tries again.
+    /// of file descriptors. The caller pauses briefly before it tries again, unless the error is
+    /// `ConnectionAborted` or `ConnectionReset`.
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>>;
 
     /// Returns the bound address, with the actual port if port 0 was requested.

@@ -25,6 +25,7 @@ pub(crate) mod connections;
 mod critical_task;
 mod cut_work;
 mod data_centers;
+mod datagram_queue;
 mod dial;
 mod drain;
 pub(crate) mod extension;

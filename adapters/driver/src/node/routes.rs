@@ -56,6 +56,6 @@ impl HttpResponse {
     }
 
     pub(super) fn line(status: u16, text: &dyn Display) -> Self {
-        Self { status, content_type: "text/plain", body: format!("{text}\n") }
+        Self { status, content_type: "text/plain; charset=utf-8", body: format!("{text}\n") }
     }
 }

@@ -6,6 +6,7 @@
 //! followed by its events. Each step is bounded, so that none starves another.
 
 use std::future::Future;
+use std::io::ErrorKind::{ConnectionAborted, ConnectionReset};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
@@ -31,6 +32,7 @@ use crate::life::inbox::DialFailure;
 use crate::life::leave::LeaveReport;
 use crate::life::lifecycle::Alive;
 use crate::node::data_centers::NameWarnings;
+use crate::node::datagram_queue::DatagramQueue;
 use crate::node::report::{report, report_clock};
 use crate::node::seeds::{self, Seeds};
 use crate::node::stall::{CatchUp, Stall};
@@ -59,8 +61,7 @@ pub(crate) struct NodeTask {
     /// The send buffer, with the latest datagram or gossip frame that the state machine has
     /// written.
     transmit: Vec<u8>,
-    /// The destination of the datagram in `transmit`, until the socket has taken the datagram.
-    unsent: Option<SocketAddr>,
+    datagrams: DatagramQueue,
     alarm: Alarm,
     stall: Stall,
     /// The time at which to resume accepting connections after an accept error.
@@ -90,7 +91,7 @@ impl NodeTask {
             was_joined: false,
             has_announced_answer: false,
             transmit: Vec::new(),
-            unsent: None,
+            datagrams: DatagramQueue::default(),
             alarm: Alarm::new(&*shared.node.runtime),
             stall: Stall::new(&*shared.node.runtime),
             accept_at: None,
@@ -118,12 +119,16 @@ impl NodeTask {
                 // Dropping the stream closes it, before this node's hello invites any call.
                 Poll::Ready(Ok(_)) if self.shared.node.life.leave.has_reached(Phase::Closing) => {}
                 Poll::Ready(Ok(stream)) => self.shared.links.accept(now, stream),
+                // The peer has given up before the accept, which says nothing about this node.
+                Poll::Ready(Err(error))
+                    if matches!(error.kind(), ConnectionAborted | ConnectionReset) => {}
                 Poll::Ready(Err(error)) => {
-                    if let Some(repeats) = self.warned.admit(now.mono, &error.to_string()) {
+                    let error = error.to_string();
+                    if let Some(repeats) = self.warned.admit(now.mono, &error) {
                         tracing::warn!(
                             target: "chinwag::node",
-                            local = %self.shared.node.id,
-                            "a connection was not accepted: {error}{repeats}"
+                            local = %self.shared.node.id, error,
+                            "a connection was not accepted{repeats}"
                         );
                     }
                     self.shared.links.counters.accepts_failed.add(1);
@@ -245,7 +250,9 @@ impl NodeTask {
                 // reports that this one was too long, so grow the buffer.
                 Poll::Ready(Err(error)) => {
                     self.received.resize(DATAGRAM_LEN_MAX, 0);
-                    tracing::trace!(target: "chinwag::node", %error, "receiving failed");
+                    tracing::trace!(
+                        target: "chinwag::node", error = error.to_string(), "receiving failed"
+                    );
                 }
             }
         }
@@ -290,20 +297,11 @@ impl NodeTask {
     /// progress.
     fn send(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
         for count in 0..DATAGRAMS_PER_TURN_MAX {
-            // The next output would overwrite `transmit`, so the socket must take this datagram
-            // first.
-            if let Some(to) = self.unsent {
-                if !self.send_datagram(cx, to) {
-                    return count > 0;
-                }
-                continue;
-            }
-
             let output = endpoint(&self.shared).poll_output(now, &mut self.transmit);
             self.shared.links.run_deferred();
             match output {
                 None => return count > 0,
-                Some(Output::Datagram(to)) => self.unsent = Some(to),
+                Some(Output::Datagram(to)) => self.send_datagram(cx, to),
                 Some(Output::Gossip(id, to)) => self.send_frame(now, id, to),
                 Some(Output::Probe(addr)) => dial::spawn(&self.shared.node, addr, now.mono),
                 Some(Output::Random) => self.draw_random(now),
@@ -322,25 +320,18 @@ impl NodeTask {
         }
     }
 
-    /// Sends the datagram in `transmit` to `to`. Returns `false` if the socket is not ready and the
-    /// send must be retried, and `true` if the datagram was sent or dropped.
-    fn send_datagram(&mut self, cx: &mut Context<'_>, to: SocketAddr) -> bool {
-        if let Some(udp) = &mut self.sockets.udp {
-            let to = Address::from(to).seen_from(self.sockets.addr);
-            match udp.poll_send_to(cx, &self.transmit, to) {
-                Poll::Pending => return false,
-                Poll::Ready(Ok(())) => {}
-                Poll::Ready(Err(error)) => {
-                    tracing::trace!(
-                        target: "chinwag::node",
-                        %to, %error, "a datagram was not sent"
-                    );
-                    self.shared.links.counters.datagrams_unsent.add(1);
-                }
-            }
-        }
-        self.unsent = None;
-        true
+    /// Sends the datagram in `transmit` to `to`, or queues it while the socket is full.
+    fn send_datagram(&mut self, cx: &mut Context<'_>, to: SocketAddr) {
+        let Some(udp) = &mut self.sockets.udp else { return };
+        let to = Address::from(to).seen_from(self.sockets.addr);
+        let unsent = &self.shared.links.counters.datagrams_unsent;
+        self.datagrams.send(cx, &mut **udp, &self.transmit, to, unsent);
+    }
+
+    /// Sends the datagrams that wait for the socket. Returns whether it has made progress.
+    fn flush_datagrams(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(udp) = &mut self.sockets.udp else { return false };
+        self.datagrams.flush(cx, &mut **udp, &self.shared.links.counters.datagrams_unsent)
     }
 
     /// Sends the gossip frame in `transmit` on the connection `id`, or reports it as undelivered.
@@ -470,6 +461,7 @@ impl NodeTask {
             has_progressed |= self.take_inbox(now);
             has_progressed |= self.receive(cx, now);
             has_progressed |= self.tick(cx, now);
+            has_progressed |= self.flush_datagrams(cx);
             has_progressed |= self.send(cx, now);
             has_progressed |= self.publish(now);
             self.announce_first_answer();

@@ -52,7 +52,7 @@ pub struct Stats {
     pub handlers_spawned: u64,
     /// Gossip frames dropped because the node task could not keep up.
     pub gossip_shed: u64,
-    /// Datagrams that the operating system refused to send.
+    /// Datagrams that the operating system refused to send, or had no room for.
     pub datagrams_unsent: u64,
     /// Datagrams encrypted, decrypted, and refused (by reason). All zero without a cluster secret.
     pub seal: seal::Stats,

@@ -136,6 +136,7 @@ impl Membership {
     /// connection, and report the outcome to [`handle_dialed`](Self::handle_dialed).
     ///
     /// Report a dial as failed after 1.5 s, which leaves time to resend a lost first packet.
+    /// Wait 2.5 s on Windows, which reports a refusal only after 2 s.
     #[inline]
     pub fn poll_dial(&mut self) -> Option<SocketAddr> {
         self.crashes.dials.pop()

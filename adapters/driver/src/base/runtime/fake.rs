@@ -27,6 +27,8 @@ pub(crate) struct FakeRuntime {
     pub(crate) udp: Arc<Datagrams>,
     /// The errors for the next attempts to bind the UDP socket, popped from the end.
     pub(crate) refusals: Mutex<Vec<io::ErrorKind>>,
+    /// The errors of the next accepts, popped from the end.
+    pub(crate) accept_errors: Arc<Mutex<Vec<io::ErrorKind>>>,
     /// Addresses of other hosts, to which no socket can be bound.
     pub(crate) foreign: Mutex<Vec<IpAddr>>,
     /// The addresses of this host. Each has a route to the addresses with the same first byte.
@@ -54,6 +56,8 @@ pub(crate) struct Datagrams {
     /// Whether the next read returns `Pending` despite queued datagrams, as it can before a real
     /// runtime has polled the operating system.
     pub(crate) seems_empty: Mutex<bool>,
+    /// Whether sends return `Pending`, as with a full socket buffer.
+    pub(crate) is_full: Mutex<bool>,
     pub(crate) to_node: Mutex<VecDeque<(Vec<u8>, SocketAddr)>>,
     pub(crate) from_node: Mutex<Vec<(Vec<u8>, SocketAddr)>>,
 }
@@ -142,7 +146,8 @@ impl Runtime for FakeRuntime {
         if addr.port() == 0 {
             addr.set_port(9);
         }
-        Box::pin(async move { Ok(Box::new(FakeListener(addr)) as Box<dyn Listener>) })
+        let listener = FakeListener { addr, errors: self.accept_errors.clone() };
+        Box::pin(async move { Ok(Box::new(listener) as Box<dyn Listener>) })
     }
 
     fn connect(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn Stream>>> {
@@ -220,6 +225,9 @@ impl UdpSocket for FakeUdp {
         datagram: &[u8],
         to: SocketAddr,
     ) -> Poll<io::Result<()>> {
+        if *lock(&self.datagrams.is_full) {
+            return Poll::Pending;
+        }
         lock(&self.datagrams.from_node).push((datagram.to_vec(), to));
         Poll::Ready(Ok(()))
     }
@@ -230,15 +238,18 @@ impl UdpSocket for FakeUdp {
 }
 
 /// A listener that never accepts a connection. Tests pass streams to the node directly.
-struct FakeListener(SocketAddr);
+struct FakeListener {
+    addr: SocketAddr,
+    errors: Arc<Mutex<Vec<io::ErrorKind>>>,
+}
 
 impl Listener for FakeListener {
     fn poll_accept(&mut self, _: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>> {
-        Poll::Pending
+        lock(&self.errors).pop().map_or(Poll::Pending, |kind| Poll::Ready(Err(kind.into())))
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.0)
+        Ok(self.addr)
     }
 }
 

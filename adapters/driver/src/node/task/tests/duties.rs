@@ -3,10 +3,10 @@
 use std::task::{Context, Waker};
 
 use chinwag_core::drain::Drain;
-use chinwag_core::membership::TimeoutReason;
+use chinwag_core::membership::{Event, TimeoutReason};
 
 use super::*;
-use crate::base::limits::{DATAGRAMS_PER_TURN_MAX, TURNS_MAX};
+use crate::base::limits::{DATAGRAMS_PER_TURN_MAX, DATAGRAMS_WAITING_MAX, TURNS_MAX};
 use crate::base::logged::logged;
 use crate::life::inbox::DialFailure;
 use crate::node::drain;
@@ -106,4 +106,58 @@ fn a_panic_in_the_node_task_ends_the_node() {
     registration.register(&waker);
     assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| runtime.run())).is_err());
     assert!(node.shared().node.life.is_closed());
+}
+
+#[test]
+fn a_full_udp_socket_holds_up_no_dial_and_loses_no_datagram() {
+    let mut pair = Pair::new();
+    *lock(&pair.runtime.udp.is_full) = true;
+    for text in ["first", "second"] {
+        pair.node.send(2, text.as_bytes()).expect("accepted");
+    }
+    pair.runtime.run();
+
+    let seed = "10.0.0.3:3";
+    pair.node.add_seed(seed).expect("a seed");
+    pair.runtime.run();
+    assert!(dialed(&pair.runtime).contains(&seed.into()), "the join goes over TCP");
+
+    *lock(&pair.runtime.udp.is_full) = false;
+    pair.runtime.run();
+    pair.hear_node();
+    let events = std::iter::from_fn(|| pair.other.poll_event());
+    let messages = events.filter(|event| matches!(event, Event::Message { .. }));
+    assert_eq!((messages.count(), pair.node.stats().datagrams_unsent), (2, 0));
+}
+
+#[test]
+fn datagrams_beyond_the_queue_of_a_full_socket_are_counted_as_unsent() {
+    let pair = Pair::new();
+    *lock(&pair.runtime.udp.is_full) = true;
+    for _ in 0..DATAGRAMS_WAITING_MAX + 5 {
+        pair.node.send(2, b"hello").expect("accepted");
+        pair.runtime.run();
+    }
+    assert_eq!(pair.node.stats().datagrams_unsent, 5);
+}
+
+#[test]
+fn a_connection_that_ends_before_its_accept_is_no_lack_of_descriptors() {
+    use std::io::ErrorKind::{ConnectionAborted, ConnectionReset, OutOfMemory};
+    let runtime = Arc::<FakeRuntime>::default();
+    let node = start(&runtime, 1, &[]);
+
+    lock(&runtime.accept_errors).extend([OutOfMemory, ConnectionReset, ConnectionAborted]);
+    runtime.run();
+    assert_eq!(*lock(&runtime.accept_errors), [], "the listener has not paused");
+    assert_eq!(node.stats().accepts_failed, 1);
+}
+
+#[test]
+fn a_health_check_names_its_charset() {
+    let node = start(&Arc::default(), 1, &[]);
+    for path in ["/live", "/health", "/ready"] {
+        let answer = node.http_response(path).expect("a route");
+        assert_eq!(answer.content_type, "text/plain; charset=utf-8");
+    }
 }
