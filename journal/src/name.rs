@@ -39,9 +39,9 @@ impl Name {
             return None;
         }
         Some(format!(
-            "the file {} was deleted, moved or replaced while it is open: the next start will not \
-             find this replica's data",
-            self.path.display()
+            "the file {:?} was deleted, moved or replaced while it is open: the next start will \
+             not find this replica's data",
+            self.path
         ))
     }
 }

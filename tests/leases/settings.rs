@@ -86,7 +86,7 @@ fn a_rolling_update_to_another_term_stops_at_its_first_node() {
         );
         assert!(readiness(&world, 2).contains("lease settings differ"));
         assert_eq!(readiness(&world, 0), "ready");
-        assert_eq!(warnings.of(3, "refuses this node: ").len(), 2);
+        assert_eq!(warnings.of(3, "refuses this node local=3 status=").len(), 2);
     });
 }
 

@@ -13,6 +13,7 @@ mod last_flush;
 mod late_guards;
 mod leave;
 mod member_faults;
+mod monitoring;
 mod own_work;
 mod raised_settings;
 mod readiness;

@@ -274,8 +274,11 @@ impl Passing {
         let stays = outcome == Outcome::Taken && time > set.shared.term.0;
         if stays && let Some((heir, status)) = &self.failure {
             set.update(|state, now| state.holder.keep(slot, now.mono + time));
-            let why = format!("its state has not reached node {heir}: {status}");
-            warn!(target: LOG, %local, name, slot, "a slot stays here for {time:.0?}: {why}");
+            let why = format!("its state has not reached node {heir}");
+            let status = status.to_string();
+            warn!(
+                target: LOG, %local, name, slot, status, "a slot stays here for {time:.0?}: {why}"
+            );
         }
         Ok(outcome)
     }
@@ -401,6 +404,7 @@ fn log_loss(set: &Set, slot: u32, error: &HandOverError) {
         is_first
     });
 
+    let error = chinwag::text::printable(&error.to_string());
     if is_first {
         warn!(target: LOG, %local, name, slot, "{error} (further slots are logged at DEBUG)");
     } else {

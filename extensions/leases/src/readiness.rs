@@ -325,13 +325,17 @@ impl Monitor {
             }
             (Err(status), _) if refusal(answer).is_some() => {
                 if known != Some(Problem::Refuses) {
-                    error!(target: LOG, %local, "voter {id} refuses this node: {status}");
+                    let status = status.to_string();
+                    error!(target: LOG, %local, status, "voter {id} refuses this node");
                 }
                 Some(Problem::Refuses)
             }
             (Err(status), Some(Problem::SilentSince(at))) if now.since(at) >= term.0 * 3 => {
-                let why = format!("so fewer of the others may fail: {status}");
-                warn!(target: LOG, %local, "voter {id} has been silent for three terms, {why}");
+                let why = "so fewer of the others may fail";
+                let status = status.to_string();
+                warn!(
+                    target: LOG, %local, status, "voter {id} has been silent for three terms, {why}"
+                );
                 Some(Problem::Silent)
             }
             // The silence is too short for a warning, or has had one.

@@ -172,9 +172,11 @@ impl Task {
         let name = &self.set.name;
         match change {
             Change::Met => info!(target: LOG, name, "this node competes for its slots again"),
-            Change::Starting(reason) => info!(target: LOG, name, %reason, "the slots wait"),
+            Change::Starting(reason) => {
+                info!(target: LOG, name, reason = reason.to_string(), "the slots wait");
+            }
             Change::Unmet(error) => {
-                warn!(target: LOG, name, %error, "this node gives up its slots");
+                warn!(target: LOG, name, error = error.to_string(), "this node gives up its slots");
             }
         }
     }
@@ -405,7 +407,7 @@ impl Task {
         let said = |id| replies.get(&id).map_or("has not answered", String::as_str);
 
         let parts: Vec<_> = quorum.voters().map(|id| format!("voter {id} {}", said(id))).collect();
-        parts.join("; ")
+        chinwag::text::printable(&parts.join("; "))
     }
 }
 

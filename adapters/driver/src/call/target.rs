@@ -544,8 +544,10 @@ impl Target {
         }
 
         let &OutboundRequest { service, method, fingerprint, .. } = request;
+        let name = MethodName { service, method, fingerprint };
+        let found = shared.registry.find(name).and_then(|method| shaped(method, shape));
         let registered =
-            shaped(shared.registry.find(MethodName { service, method, fingerprint })?, shape)?;
+            found.inspect_err(|status| shared.registry.count_refused_call(name, status.code))?;
         registered.about().meter.received(request.len());
 
         let node = &shared.node;

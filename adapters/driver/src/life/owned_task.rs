@@ -88,8 +88,8 @@ fn report_panic(place: &Location<'_>, panic: &(dyn Any + Send)) {
     tracing::error!(
         target: "chinwag::node",
         local = %scope.id,
-        "the task that was spawned at {place} has panicked: {}",
-        panic_message(panic)
+        panic = panic_message(panic),
+        "the task that was spawned at {place} has panicked"
     );
 }
 

@@ -390,7 +390,7 @@ impl Link {
 
 #[cold]
 fn log_unsent(error: RespondError) {
-    tracing::debug!(target: "chinwag::call", %error, "an answer was not sent");
+    tracing::debug!(target: "chinwag::call", error = error.to_string(), "an answer was not sent");
 }
 
 /// The ids of a call that [`Link::begin`] has queued. Turn it into a [`Call`](super::call::Call) at

@@ -104,7 +104,7 @@ impl NodeRuntime {
                 let reason = describe(error);
                 tracing::error!(
                     target: "chinwag::node",
-                    local = %scope.id, %place, "the task {name:?} has failed: {reason}"
+                    local = %scope.id, %place, reason, "the task {name:?} has failed"
                 );
                 if let Some(node) = Node::current() {
                     node.handle_task_failure(&name, reason);

@@ -134,7 +134,10 @@ impl Follower {
             let local = self.shared.node.id;
             let now = self.shared.node.runtime.now().mono;
             if now >= warn_at {
-                tracing::warn!(target: "chinwag::guest", %local, "{error}");
+                let error = error.to_string();
+                tracing::warn!(
+                    target: "chinwag::guest", %local, error, "the guest follows no member"
+                );
                 warn_at = now + warning_interval;
                 warning_interval = (warning_interval * 2).min(SEED_WARNING_MAX);
             }

@@ -78,11 +78,12 @@ impl MemberFile {
                     Ok(()) => written = addrs,
                     // `written` stays as it is, so the next event causes another attempt.
                     Err(error) => {
-                        let Some(repeats) = warned.admit(now, &error.to_string()) else { continue };
+                        let error = error.to_string();
+                        let Some(repeats) = warned.admit(now, &error) else { continue };
                         tracing::warn!(
                             target: "chinwag::join",
-                            path = %self.0.display(),
-                            "the known members were not written: {error}{repeats}"
+                            path = ?self.0, error,
+                            "the known members were not written{repeats}"
                         );
                     }
                 }

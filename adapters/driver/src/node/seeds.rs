@@ -21,6 +21,7 @@ use crate::base::limits::{
 };
 use crate::base::runtime::Alarm;
 use crate::base::sync::lock;
+use crate::base::text::printable;
 use crate::life::owned_task::OwnedTask;
 use crate::life::seeds::{SeedList, Source};
 use crate::life::state::NodeState;
@@ -83,7 +84,7 @@ impl Seeds {
     /// limited rate.
     pub(super) fn begin_round(&mut self, now: Instant, is_alone: bool, local: NodeId) {
         if let Some(text) = self.warning(now, is_alone) {
-            tracing::warn!(target: "chinwag::join", %local, "{text}");
+            tracing::warn!(target: "chinwag::join", %local, "{}", printable(&text));
         }
         self.has_begun = true;
         for seed in &mut self.all {
@@ -134,6 +135,7 @@ impl Seeds {
         let remote_seed = self.all.iter().find(|seed| !seed.addrs.iter().all(is_local));
         let Some(Seed { name, .. }) = remote_seed else { return };
         self.has_warned_of_address = true;
+        let name = printable(name);
         tracing::warn!(
             target: "chinwag::node", %local,
             "the node tells others to find it at {addr}, which the seed {name} cannot reach: \

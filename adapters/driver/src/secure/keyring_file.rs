@@ -77,16 +77,16 @@ impl KeyringFile {
             file.save(keys.iter().copied().zip(&secrets))?;
         }
 
-        let path = file.path.display();
+        let path = &file.path;
         if !keys.starts_with(&saved) {
             tracing::warn!(
                 target: "chinwag::security",
-                "the node is started with a new secret, which replaces the keys in {path}"
+                "the node is started with a new secret, which replaces the keys in {path:?}"
             );
         } else if !given.is_empty() && keys != ids(given) {
             tracing::warn!(
                 target: "chinwag::security",
-                "the node starts with the keys {keys:?} of {path}, not with the {:?} that it was \
+                "the node starts with the keys {keys:?} of {path:?}, not with the {:?} that it was \
                  given: only `use_key` and `remove` change those", ids(given)
             );
         }
@@ -126,8 +126,8 @@ fn close_to_group(path: &Path) {
     if is_open_to_group && fs::set_permissions(path, Permissions::from_mode(0o600)).is_ok() {
         tracing::info!(
             target: "chinwag::security",
-            "the group of {} could write it, as after a mount with `fsGroup`: its mode is 600 again",
-            path.display()
+            "the group of {path:?} could write it, as after a mount with `fsGroup`: its mode is \
+             600 again"
         );
     }
 }

@@ -70,7 +70,10 @@ impl Security {
             // Unlock before logging, because a log subscriber is user code.
             drop(identities);
             let local = self.id;
-            tracing::error!(target: "chinwag::security", %local, "the keys stay as they are: {error}");
+            tracing::error!(
+                target: "chinwag::security",
+                %local, error = error.to_string(), "the keys stay as they are"
+            );
             return Err(KeyError::Unsaved);
         }
 

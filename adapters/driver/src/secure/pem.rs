@@ -84,8 +84,8 @@ impl<'a> PemFile<'a> {
         if let Some(label) = self.labels().find(|label| skipped.contains(label)) {
             tracing::warn!(
                 target: "chinwag::security",
-                "a block {label} in {} is skipped: convert it to a plain CERTIFICATE",
-                self.path.display()
+                "a block {label} in {:?} is skipped: convert it to a plain CERTIFICATE",
+                self.path
             );
         }
         self.all("certificate")

@@ -12,6 +12,7 @@ use rustls::{AlertDescription as Alert, CertificateError, Error, OtherError, Pee
 
 use crate::base::runtime::Runtime;
 use crate::base::sync::lock;
+use crate::base::text::printable;
 use crate::base::warned::Warned;
 
 /// The first byte of a plaintext hello (§5.1). In place of a TLS record, it shows that the peer
@@ -208,6 +209,7 @@ impl Refusals {
         let repeats = lock(&self.warned).admit(now, why);
         let from = from.map_or_else(|| "an unknown address".into(), |addr| addr.to_string());
         let local = self.local;
+        let why = printable(why);
         if let Some(repeats) = repeats {
             tracing::warn!(
                 target: "chinwag::security", %local, "no connection with {from}: {why}{repeats}"

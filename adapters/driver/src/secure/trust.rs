@@ -63,6 +63,7 @@ impl Security {
 
         // An error would block the renewal, and the certificate in use would expire.
         if let Err(fault) = certificates.check_key_mode() {
+            let fault = crate::base::text::printable(&fault.to_string());
             tracing::warn!(target: "chinwag::security", local = %self.id, "{fault}");
         }
 

@@ -233,8 +233,14 @@ impl InboundCalls {
         depth > 0 && self.caller.is_some_and(is_served)
     }
 
+    /// Answers the call `id` with `status`, and counts that as a failure of its method.
     #[cold]
-    fn refuse(&self, now: Now, id: InboundId, status: Status) {
+    fn refuse(&self, now: Now, id: InboundId, method_id: u16, status: Status) {
+        if let Some(meter) = self.known.meter(method_id) {
+            meter.refused(status.code);
+        } else if let Some(method) = self.link.method(method_id) {
+            self.shared.registry.count_refused_call(method.name(), status.code);
+        }
         self.link.respond(now, id, &status.into());
     }
 
@@ -286,12 +292,14 @@ impl InboundCalls {
 
         self.calls_in += 1;
         let registered = match self.refusal(request.depth) {
-            Some((code, why)) => return self.refuse(now, id, Status::never_ran(code, why)),
+            Some((code, why)) => {
+                return self.refuse(now, id, method_id, Status::never_ran(code, why));
+            }
             None => match self.registered_method(method_id, shape) {
                 Ok(registered) => registered,
                 Err(status) => match self.handle_unmatched(now, method_id, shape, status) {
                     Ok(registered) => registered,
-                    Err(status) => return self.refuse(now, id, status),
+                    Err(status) => return self.refuse(now, id, method_id, status),
                 },
             },
         };

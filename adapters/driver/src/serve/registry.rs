@@ -23,7 +23,8 @@ use crate::message::mismatch;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::enrolment::{Enrolment, Instance};
 use crate::serve::limited::{HandlerLimit, Limited};
-use crate::serve::needs::Conditional;
+use crate::serve::needs::{CHECK_FINGERPRINT, Conditional};
+use crate::serve::notices::NOTICE_FINGERPRINT;
 use crate::serve::pace::Pace;
 use crate::serve::service::{AddServiceError, Declaration, Service};
 use crate::serve::shared::SharedRef;
@@ -273,6 +274,28 @@ impl Registry {
     /// Returns the method with these names, whatever its fingerprint.
     pub(super) fn named(&self, service: &str, method: &str) -> Option<Arc<dyn RegisteredMethod>> {
         self.services.load().get(service)?.get(method).cloned()
+    }
+
+    /// Counts a refused call as a failure of the method that it names, if the node serves that.
+    #[cold]
+    pub(crate) fn count_refused_call(&self, call: MethodName<'_>, code: Code) {
+        // Checks and notices are no calls. A refusal is their regular answer.
+        let is_call = |other: Fingerprint| other.get() != call.fingerprint.get();
+        if is_call(CHECK_FINGERPRINT)
+            && is_call(NOTICE_FINGERPRINT)
+            && let Some(method) = self.named(call.service, call.method)
+        {
+            method.about().meter.refused(code);
+        }
+    }
+
+    /// Like [`count_refused_call`](Self::count_refused_call), for a one-way message.
+    #[cold]
+    pub(crate) fn count_refused_one_way(&self, message: MethodName<'_>, code: Code) {
+        if let Some(method) = self.named(message.service, message.method) {
+            method.about().meter.one_way();
+            method.about().meter.failed(code);
+        }
     }
 
     pub(crate) fn read(&self, into: &mut Vec<MethodStats>) {

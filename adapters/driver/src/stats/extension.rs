@@ -77,7 +77,8 @@ pub enum MetricError {
          counter, but no gauge, with `_total`"
     )]
     BadName(&'static str),
-    /// The name collides with a built-in metric, or with an added metric of another kind.
+    /// The name collides with a built-in metric, or with another added one. A counter `jobs_total`
+    /// also reserves `jobs` and `jobs_created`.
     #[error("the metric {0:?} collides with one that the node has: choose another name")]
     Taken(&'static str),
 }
@@ -130,12 +131,19 @@ impl ExtensionMetrics {
         check_names(&metric, labels)?;
 
         let mut all = lock(&self.0);
+        let collides = |Added { metric: other, .. }: &Added| {
+            other.name != name && share_a_name(other.name, name)
+        };
+        if all.values().any(collides) {
+            return Err(MetricError::Taken(name));
+        }
+
         let plain = labels.is_empty().then(Arc::default);
         let series = BTreeMap::new();
         let known = all.entry(family(name)).or_insert(Added { metric, plain, series });
 
-        // A family has one kind, which shows in its name, and either always has labels or never.
-        if known.metric.name != name || known.plain.is_some() != labels.is_empty() {
+        // A family either always has labels or never.
+        if known.plain.is_some() != labels.is_empty() {
             return Err(MetricError::Taken(name));
         }
         if let Some(value) = &known.plain {
@@ -195,12 +203,26 @@ fn check_names(
     let collides = |built_in: &Metric| match built_in.kind {
         // A histogram's series add suffixes, such as `_sum`, to its name.
         MetricKind::Histogram => name.starts_with(built_in.name),
-        _ => family(built_in.name) == family(name),
+        _ => share_a_name(built_in.name, name),
     };
     if Metric::ALL.iter().any(collides) {
         return Err(MetricError::Taken(name));
     }
     Ok(())
+}
+
+/// Returns whether two counters or gauges would claim the same name on an OpenMetrics page.
+fn share_a_name(one: &str, other: &str) -> bool {
+    reserves(one, family(other)) || reserves(other, family(one))
+}
+
+/// Returns whether `metric` reserves `name`. A gauge reserves its own name. A counter reserves the
+/// name of its family, also with `_total` or `_created`.
+fn reserves(metric: &str, name: &str) -> bool {
+    match metric.strip_suffix("_total") {
+        Some(family) => matches!(name.strip_prefix(family), Some("" | "_total" | "_created")),
+        None => metric == name,
+    }
 }
 
 fn is_valid_name(name: &str) -> bool {
@@ -263,6 +285,29 @@ mod tests {
         assert_eq!(metrics.gauge("a_total", "", &[]).err(), Some(MetricError::BadName("a_total")));
         for name in ["jobs", "chinwag_members", "chinwag_method_duration_seconds_sum"] {
             assert_eq!(metrics.gauge(name, "", &[]).err(), Some(MetricError::Taken(name)));
+        }
+    }
+
+    /// OpenMetrics reserves `_total` and `_created` after the name of a counter's family.
+    #[test]
+    fn a_name_that_a_counter_reserves_is_refused_in_either_order() {
+        let add = |metrics: &ExtensionMetrics, name: &'static str| match name.ends_with("_total") {
+            true => metrics.counter(name, "", &[]).map(drop),
+            false => metrics.gauge(name, "", &[("queue", "a")]).map(drop),
+        };
+        for other in ["jobs_created", "jobs_created_total", "jobs_total_total"] {
+            for [first, second] in [["jobs_total", other], [other, "jobs_total"]] {
+                let metrics = ExtensionMetrics::default();
+                add(&metrics, first).expect("a good name");
+                assert_eq!(add(&metrics, second), Err(MetricError::Taken(second)));
+            }
+        }
+
+        let metrics = ExtensionMetrics::default();
+        let name = "chinwag_probes_created";
+        assert_eq!(add(&metrics, name), Err(MetricError::Taken(name)));
+        for name in ["jobs", "jobs_created", "jobs_count", "chinwag_members_created"] {
+            add(&metrics, name).expect("a gauge reserves no other name");
         }
     }
 }

@@ -95,6 +95,12 @@ impl Meter {
         shard.bytes_out.add(len as u64);
     }
 
+    /// Counts an inbound call that is refused on arrival.
+    pub(crate) fn refused(&self, code: Code) {
+        self.arrived(0);
+        self.end(Some(code), Duration::ZERO);
+    }
+
     pub(crate) fn one_way(&self) {
         self.shard().one_ways.add(1);
     }

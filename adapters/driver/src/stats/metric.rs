@@ -295,6 +295,9 @@ metrics! {
     METHOD_BYTES_IN: Counter "chinwag_method_in_bytes_total" Bytes = Method(|m| m.bytes_in);
     /// Bytes of bodies sent.
     METHOD_BYTES_OUT: Counter "chinwag_method_out_bytes_total" Bytes = Method(|m| m.bytes_out);
+    /// Calls that failed, with any code. A served method has this series before its first failure.
+    METHOD_FAILURES: Counter "chinwag_method_failures_total" Count =
+        Method(|m| m.errors.iter().map(|(_, count)| count).sum());
     /// Calls that failed, by the label `code`.
     METHOD_ERRORS: Counter "chinwag_method_errors_total" Count = Errors;
     /// How long calls took.

@@ -26,6 +26,10 @@ const TRACESTATE: &str = "tracestate";
 /// The bytes in a version 0 header: `00-<32 digits of trace>-<16 of span>-<2 of flags>`.
 const TRACEPARENT_LEN: usize = 55;
 
+/// The flags that W3C's Trace Context defines: sampled, and random trace id. A new span must set
+/// all others to zero.
+const KNOWN_FLAGS: u8 = 0b11;
+
 /// A position in a distributed trace: the trace's id, the span's id, and whether it is sampled.
 ///
 /// With the `tracing` target `chinwag::call` at DEBUG, a call has the span `call` at its caller and
@@ -185,7 +189,9 @@ impl TraceIds {
 
     fn child(&self, parent: Option<TraceContext>) -> TraceContext {
         match parent {
-            Some(parent) => TraceContext { span_id: self.next(), ..parent },
+            Some(parent) => {
+                TraceContext { span_id: self.next(), flags: parent.flags & KNOWN_FLAGS, ..parent }
+            }
             None => {
                 let trace_id = u128::from(self.next()) << 64 | u128::from(self.next());
                 TraceContext { trace_id, span_id: self.next(), flags: 1 }
@@ -344,5 +350,14 @@ mod tests {
         let child = ids.child(Some(one));
         assert_eq!((child.trace_id(), child.is_sampled()), (one.trace_id(), true));
         assert_ne!(child.span_id(), one.span_id());
+    }
+
+    #[test]
+    fn a_child_keeps_only_the_known_flags() {
+        for (flags, kept) in [("ff", "03"), ("fd", "01"), ("80", "00"), ("02", "02")] {
+            let header = format!("{}{flags}", &EXAMPLE[..TRACEPARENT_LEN - 2]);
+            let child = TraceIds::new(1).child(TraceContext::parse(header.as_bytes()));
+            assert!(child.to_string().ends_with(kept), "{flags} gives {child}");
+        }
     }
 }

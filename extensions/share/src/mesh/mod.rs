@@ -147,6 +147,7 @@ impl<P: Protocol> Mesh<P> {
 
     pub(crate) fn warn(&self, warning: &str) {
         let local = self.runtime.id();
+        let warning = chinwag::text::printable(warning);
         tracing::warn!(target: "chinwag::share", %local, service = P::NAME, "{warning}");
     }
 }

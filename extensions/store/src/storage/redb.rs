@@ -188,7 +188,7 @@ impl RedbStorage {
         if file.is_merely_full() {
             tracing::warn!(
                 target: "chinwag::store",
-                file = %path.display(),
+                file = ?path,
                 "the disk is full: puts fail until you free space",
             );
         }

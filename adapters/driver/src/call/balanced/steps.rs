@@ -81,7 +81,7 @@ fn count_retry(shared: &Shared, attempts: &Attempts, member: NodeId) {
         shared.links.counters.retries.add(1);
         tracing::debug!(
             target: "chinwag::call",
-            %member, %status, "the call is tried on another member"
+            %member, status = status.to_string(), "the call is tried on another member"
         );
     }
 }

@@ -206,7 +206,9 @@ impl Target {
         let name = MethodName { service, method, fingerprint };
         if node.is_at(self.peer) {
             self.check_local(&request)?;
-            shaped(self.shared.registry.find(name)?, Shape::UNARY)?;
+            let registry = &self.shared.registry;
+            let found = registry.find(name).and_then(|method| shaped(method, Shape::UNARY));
+            found.inspect_err(|status| registry.count_refused_one_way(name, status.code))?;
         }
 
         request.prepare_for_queue(&self.shared);

@@ -252,7 +252,7 @@ impl LinkTask {
         if self.link.peer().is_none() && self.dial_error.is_none() {
             self.dial_error = Some(error);
         }
-        tracing::debug!(target: "chinwag::link", link = self.link.key, "{why}");
+        tracing::debug!(target: "chinwag::link", link = self.link.key, why, "the stream failed");
     }
 
     fn reject_peer(&mut self, now: Now) {

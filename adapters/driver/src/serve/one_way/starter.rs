@@ -125,7 +125,10 @@ impl HandlerStarter {
             let found = self.method.find(&self.shared.registry, name);
             let registered = match found.and_then(|registered| shaped(registered, Shape::UNARY)) {
                 Ok(registered) => registered,
-                Err(status) => return Some(refused(&status)),
+                Err(status) => {
+                    self.shared.registry.count_refused_one_way(name, status.code);
+                    return Some(refused(&status));
+                }
             };
             let &About { service, method, is_serial, .. } = registered.about();
             self.note_service(service);
@@ -338,7 +341,9 @@ pub(super) fn start(
 
 /// Logs the refusal of a one-way message, and returns its code. The sender reports the loss.
 fn refused(status: &Status) -> Code {
-    tracing::debug!(target: "chinwag::call", %status, "a one-way message is refused");
+    tracing::debug!(
+        target: "chinwag::call", status = status.to_string(), "a one-way message is refused"
+    );
     status.code
 }
 
@@ -351,10 +356,11 @@ fn warn_of_failure(shared: &SharedRef, (service, method): Names, status: &Status
     let reason = format!("{service}.{method} {:?}", status.code);
     let repeats = lock(&shared.mailboxes.warned).admit(now, &reason);
 
-    let text = format!("the one-way handler {service}.{method} has failed: {status}");
+    let text = format!("the one-way handler {service}.{method} has failed");
+    let status = status.to_string();
     match repeats {
-        Some(repeats) => tracing::warn!(target: "chinwag::call", %local, "{text}{repeats}"),
-        None => tracing::debug!(target: "chinwag::call", %local, "{text}"),
+        Some(repeats) => tracing::warn!(target: "chinwag::call", %local, status, "{text}{repeats}"),
+        None => tracing::debug!(target: "chinwag::call", %local, status, "{text}"),
     }
 }
 

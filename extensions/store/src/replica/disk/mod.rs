@@ -218,6 +218,7 @@ impl Disk {
         let is_first_in_a_row = !self.has_failed.swap(true, Ordering::Relaxed);
         if is_first_in_a_row {
             let local = self.me;
+            let error = chinwag::text::printable(&error.to_string());
             tracing::warn!(target: "chinwag::store", %local, "{error}");
         }
     }

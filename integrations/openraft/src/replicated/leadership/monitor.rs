@@ -151,9 +151,9 @@ impl Monitor {
 
         let GroupName { machine: group, shard } = self.shared.name;
         if facts.is_disk_hung {
-            let file = self.shared.log.path().display();
+            let file = self.shared.log.path();
             let text = Unready::HungDisk(self.shared.timing.stall_max);
-            tracing::warn!(target: TARGET, group, shard, %file, "{text}");
+            tracing::warn!(target: TARGET, group, shard, ?file, "{text}");
         } else {
             tracing::info!(target: TARGET, group, shard, "the replica's disk works again");
         }
@@ -168,9 +168,9 @@ impl Monitor {
         self.seen.slow_syncs = Some(Warning { at: now, transactions: log.transactions() });
 
         let GroupName { machine: group, shard } = self.shared.name;
-        let file = log.path().display();
+        let file = log.path();
         let text = slow_disk(timing.sync_time_max);
-        tracing::warn!(target: TARGET, group, shard, %file, ?sync_time, "{text}");
+        tracing::warn!(target: TARGET, group, shard, ?file, ?sync_time, "{text}");
     }
 
     /// Returns whether slow syncs may be logged again. Without a new transaction, the warning would

@@ -126,6 +126,7 @@ impl Life {
         let Err(end) = or(stop, self.serve(state, config, series)).await;
 
         if !matches!(end, ReplicaError::Stopped) {
+            let end = chinwag::text::printable(&end.to_string());
             tracing::error!(target: TARGET, group, shard, "{end}");
             self.replica.shared.metrics.failures.add(1);
         }

@@ -118,8 +118,8 @@ impl Snapshots {
 
         let GroupName { machine: group, shard } = name;
         tracing::error!(
-            target: TARGET, group, shard, index,
-            "the replica's snapshot does not encode, so its log grows until one does: {why}"
+            target: TARGET, group, shard, index, error = why.to_string(),
+            "the replica's snapshot does not encode, so its log grows until one does"
         );
     }
 
