@@ -3,7 +3,7 @@
 use std::task::{Context, Waker};
 
 use chinwag_core::drain::Drain;
-use chinwag_core::membership::{Event, TimeoutReason};
+use chinwag_core::membership::TimeoutReason;
 
 use super::*;
 use crate::base::limits::{DATAGRAMS_PER_TURN_MAX, DATAGRAMS_WAITING_MAX, TURNS_MAX};
@@ -110,7 +110,7 @@ fn a_panic_in_the_node_task_ends_the_node() {
 
 #[test]
 fn a_full_udp_socket_holds_up_no_dial_and_loses_no_datagram() {
-    let mut pair = Pair::new();
+    let pair = Pair::new();
     *lock(&pair.runtime.udp.is_full) = true;
     for text in ["first", "second"] {
         pair.node.send(2, text.as_bytes()).expect("accepted");
@@ -124,10 +124,12 @@ fn a_full_udp_socket_holds_up_no_dial_and_loses_no_datagram() {
 
     *lock(&pair.runtime.udp.is_full) = false;
     pair.runtime.run();
-    pair.hear_node();
-    let events = std::iter::from_fn(|| pair.other.poll_event());
-    let messages = events.filter(|event| matches!(event, Event::Message { .. }));
-    assert_eq!((messages.count(), pair.node.stats().datagrams_unsent), (2, 0));
+    let sent = std::mem::take(&mut *lock(&pair.runtime.udp.from_node));
+    let place = |text: &str| {
+        sent.iter().position(|(datagram, _)| String::from_utf8_lossy(datagram).contains(text))
+    };
+    assert!(place("first").expect("it is sent") < place("second").expect("it is sent"));
+    assert_eq!(pair.node.stats().datagrams_unsent, 0);
 }
 
 #[test]
