@@ -11,3 +11,4 @@ mod runtimes;
 mod slow_members;
 mod swarms;
 mod topics;
+mod waiters;

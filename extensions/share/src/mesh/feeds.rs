@@ -104,6 +104,7 @@ impl<P: Protocol> Feeds<P> {
             let how = if has_left { Detached::Left } else { Detached::Gone };
             self.remove(run.id, how, effects);
         }
+        effects.note_progress();
     }
 
     /// Returns the members that have left the cluster, and whose streams are still read.

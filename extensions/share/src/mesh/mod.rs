@@ -14,10 +14,12 @@ mod server;
 mod sessions;
 mod ticket;
 mod wait;
+mod waiters;
 mod wire;
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
+use std::iter::from_fn;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
 
@@ -34,6 +36,8 @@ use self::protocol::{Effects, Protocol, Run, TaskWaker};
 pub(crate) use self::server::Server;
 use self::sessions::Sessions;
 pub(crate) use self::wait::Probing;
+pub(crate) use self::waiters::ANY_VERSION;
+use self::waiters::Waiters;
 use crate::error::InitError;
 
 /// One extension's streams to and from all other members. The extension's handles, tasks and RPC
@@ -43,7 +47,7 @@ pub(crate) struct Mesh<P: Protocol> {
     pub(crate) runtime: NodeRuntime,
     started_at: Instant,
     state: Mutex<State<P>>,
-    /// Wakes the callers of `Mesh::wait`, so that they check again which members are missing.
+    /// Wakes all callers of `Mesh::wait`, so that they check again which members are missing.
     progress: Notify,
 }
 
@@ -52,6 +56,7 @@ pub(crate) struct Mesh<P: Protocol> {
 pub(crate) struct State<P: Protocol> {
     pub(crate) sessions: Sessions<P>,
     pub(crate) feeds: Feeds<P>,
+    waiters: Waiters,
     /// The members that have not answered whether they run the extension, while this node was
     /// starting it. Frequent waits do not ask them again.
     silent: BTreeSet<Run>,
@@ -73,6 +78,7 @@ impl<P: Protocol> Mesh<P> {
         let state = State {
             sessions: Sessions::new(source),
             feeds: Feeds::new(sink, broken),
+            waiters: Waiters::default(),
             silent: BTreeSet::new(),
             is_closed: false,
             is_finished: false,
@@ -109,7 +115,12 @@ impl<P: Protocol> Mesh<P> {
         let mut effects = Effects::default();
         let result = {
             let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-            work(&mut state, &mut effects)
+            let result = work(&mut state, &mut effects);
+
+            for &(member, version) in &effects.acks {
+                effects.wakers.extend(from_fn(|| state.waiters.pop(member, version)));
+            }
+            result
         };
 
         effects.wakers.iter().for_each(TaskWaker::wake);

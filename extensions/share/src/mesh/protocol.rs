@@ -152,6 +152,7 @@ pub(crate) struct Effects {
     pub(super) wakers: Vec<TaskWaker>,
     pub(super) warnings: Vec<String>,
     pub(super) has_progress: bool,
+    pub(super) acks: Vec<(Run, u64)>,
 }
 
 impl Effects {
@@ -163,9 +164,15 @@ impl Effects {
         self.warnings.push(warning);
     }
 
-    /// Schedules a wake-up for the callers of `Mesh::wait`, so that they check their conditions
-    /// again.
+    /// Schedules a wake-up for all callers of `Mesh::wait`, so that they check their conditions
+    /// again. It is for changes of a member or a stream, which are rare.
     pub(crate) fn note_progress(&mut self) {
         self.has_progress = true;
+    }
+
+    /// Schedules a wake-up for the callers of `Mesh::wait` that need at most `version` from
+    /// `member`.
+    pub(crate) fn note_ack(&mut self, member: Run, version: u64) {
+        self.acks.push((member, version));
     }
 }

@@ -8,10 +8,12 @@ use chinwag::cluster::Snapshot;
 use chinwag::monitoring::{Condition, Health};
 use chinwag::protocol::time::Instant;
 use chinwag::{Code, Member};
+use futures_lite::future::or;
 use futures_util::future::join_all;
 
 use super::feeds::announces;
-use super::protocol::{Protocol, Run};
+use super::protocol::{Protocol, Run, TaskWaker};
+use super::waiters::{ANY_VERSION, WaiterId};
 use super::wire::Probe;
 use super::{Mesh, State};
 use crate::error::SyncError;
@@ -50,7 +52,8 @@ impl<P: Protocol> Mesh<P> {
         self.until_joined().await;
 
         let late = loop {
-            let Some(late) = self.wait(probing, TIMEOUT_DEFAULT, is_done).await else { return };
+            let late = self.wait(probing, TIMEOUT_DEFAULT, ANY_VERSION, is_done).await;
+            let Some(late) = late else { return };
             let Some(view) = self.node.upgrade().map(|node| node.members()) else { return };
 
             // A node that hears none of several members is at fault itself.
@@ -82,7 +85,7 @@ impl<P: Protocol> Mesh<P> {
         }
 
         let remaining = deadline.since(self.runtime.now().mono);
-        let missing = self.wait(Probing::Always, remaining, is_done).await;
+        let missing = self.wait(Probing::Always, remaining, ANY_VERSION, is_done).await;
         synced(missing, timeout)
     }
 
@@ -98,17 +101,19 @@ impl<P: Protocol> Mesh<P> {
         &self,
         probing: Probing,
         timeout: Duration,
+        version: u64,
         is_done: impl Fn(&State<P>, Run) -> bool,
     ) -> Result<(), SyncError> {
-        synced(self.wait(probing, timeout, is_done).await, timeout)
+        synced(self.wait(probing, timeout, version, is_done).await, timeout)
     }
 
     /// Waits up to `timeout` until `is_done` holds for each member that runs the extension and
-    /// has not finished its stream. Returns the same as [`Mesh::wait_for_none`].
+    /// has not finished its stream. `version` and the result are as for [`Mesh::wait_for_none`].
     pub(crate) async fn wait(
         &self,
         probing: Probing,
         timeout: Duration,
+        version: u64,
         is_done: impl Fn(&State<P>, Run) -> bool,
     ) -> Option<Vec<Run>> {
         let deadline = self.runtime.now().mono + timeout;
@@ -116,14 +121,18 @@ impl<P: Protocol> Mesh<P> {
         let missing = |state: &State<P>, view: &Snapshot| {
             state.members(view, &unannounced).filter(|run| !is_done(state, *run)).collect()
         };
-        self.wait_for_none(deadline, missing).await
+        self.wait_for_none(deadline, version, missing).await
     }
 
     /// Waits until `missing` returns no member, or until `deadline`. Returns the members that are
     /// still missing then, or `None` if this node has left or ended.
+    ///
+    /// `missing` is called again after a change of a member or a stream, and when one chosen
+    /// missing member acknowledges `version` or a later one.
     pub(crate) async fn wait_for_none(
         &self,
         deadline: Instant,
+        version: u64,
         missing: impl Fn(&State<P>, &Snapshot) -> Vec<Run>,
     ) -> Option<Vec<Run>> {
         self.runtime.cooperate().await;
@@ -131,17 +140,25 @@ impl<P: Protocol> Mesh<P> {
             // Created before the state is read, so that no notification is missed.
             let progress = self.progress.notified();
             let view = self.node.upgrade()?.members();
-            let missing = self.with(|state, _| {
+            let waker = TaskWaker::default();
+
+            // One lock covers the check and the entry, so that no acknowledgement is missed.
+            let (missing, id) = self.with(|state, _| {
                 if state.is_closed {
                     return None;
                 }
-                Some(missing(state, &view))
+                let missing = missing(state, &view);
+                let id =
+                    missing.last().map(|run| state.waiters.insert(*run, version, waker.clone()));
+                Some((missing, id))
             })?;
 
-            if missing.is_empty() || self.runtime.now().mono >= deadline {
+            let Some(id) = id else { return Some(missing) };
+            let waiter = Waiter { mesh: self, id, waker };
+            if self.runtime.now().mono >= deadline {
                 return Some(missing);
             }
-            _ = self.runtime.timeout_at(deadline, progress).await;
+            _ = self.runtime.timeout_at(deadline, or(progress, waiter.acked())).await;
         }
     }
 
@@ -172,6 +189,29 @@ impl<P: Protocol> Mesh<P> {
             if answer.is_ok() { Some(run) } else { None }
         });
         join_all(answers).await.into_iter().flatten().collect()
+    }
+}
+
+/// A call's entry among those that wait for an acknowledgement. Dropping it removes the entry.
+struct Waiter<'a, P: Protocol> {
+    mesh: &'a Mesh<P>,
+    id: WaiterId,
+    waker: TaskWaker,
+}
+
+impl<P: Protocol> Waiter<'_, P> {
+    /// Waits until the acknowledgement has removed the entry.
+    async fn acked(&self) {
+        let is_removed = |state: &mut State<P>, _: &mut _| {
+            if state.waiters.has(self.id) { None } else { Some(()) }
+        };
+        self.mesh.until(&self.waker, is_removed).await;
+    }
+}
+
+impl<P: Protocol> Drop for Waiter<'_, P> {
+    fn drop(&mut self) {
+        self.mesh.with(|state, _| state.waiters.remove(self.id));
     }
 }
 

@@ -177,8 +177,9 @@ impl Source<Entries> for Journal {
         ack: &View<Ack>,
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
-        self.readers.entry(reader).and_modify(|reader| reader.acked = Some(ack.0.to_native()));
-        effects.note_progress();
+        let version = ack.0.to_native();
+        self.readers.entry(reader).and_modify(|reader| reader.acked = Some(version));
+        effects.note_ack(reader, version);
         Ok(())
     }
 

@@ -108,11 +108,13 @@ impl Sink<Entries> for Mirrors {
         }
         self.table.set_stale(source.id, false, effects);
 
+        if !stream.has_first_cut {
+            stream.has_first_cut = true;
+            effects.note_progress();
+        }
         stream.staged_len = 0;
-        stream.has_first_cut = true;
         stream.unsent_ack = Some(version.to_native());
         effects.wake(&stream.waker);
-        effects.note_progress();
         Ok(())
     }
 

@@ -288,7 +288,7 @@ impl Registry {
             let version = self.mesh.with(|state, _| state.sessions.source.version());
             let is_done =
                 |state: &State<Entries>, run| state.sessions.source.is_acked(run, version);
-            self.mesh.sync(Probing::WhileStarting, self.timeout, is_done).await
+            self.mesh.sync(Probing::WhileStarting, self.timeout, version, is_done).await
         })
     }
 
@@ -349,7 +349,7 @@ impl Protocol for Entries {
             let runs = view.members().iter().map(Run::of);
             runs.filter(|run| journal.has_begun(*run) && !journal.is_acked(*run, version)).collect()
         };
-        mesh.wait_for_none(mesh.runtime.now().mono + timeout, behind).await;
+        mesh.wait_for_none(mesh.runtime.now().mono + timeout, version, behind).await;
     }
 }
 

@@ -36,7 +36,7 @@ use crate::limits::{
     TOPIC_LEN_MAX,
 };
 use crate::mesh::protocol::{Protocol, Run, Source, TaskWaker};
-use crate::mesh::{Mesh, Probing, Server, State, announces};
+use crate::mesh::{ANY_VERSION, Mesh, Probing, Server, State, announces};
 
 /// The settings of [`Topics`], for [`Node::add_extension`].
 #[derive(Clone, Copy, Debug)]
@@ -218,7 +218,7 @@ impl Topics {
                 let publishers = state.members(view, &unannounced).chain(state.feeds.leavers());
                 publishers.filter(|run| !state.feeds.sink.is_settled(id, *run)).collect()
             };
-            let late = self.mesh.wait_for_none(deadline, unsettled).await;
+            let late = self.mesh.wait_for_none(deadline, id.topic, unsettled).await;
             let late = late.ok_or(SubscribeError::Closed)?;
 
             // Members that have ended before now are no loss to this subscription.
@@ -359,7 +359,7 @@ impl Protocol for Messages {
         let is_settled = |state: &State<Self>, run| {
             state.sessions.source.has_begun(run) && !state.sessions.is_parked(run)
         };
-        mesh.wait(Probing::Never, timeout, is_settled).await;
+        mesh.wait(Probing::Never, timeout, ANY_VERSION, is_settled).await;
     }
 
     fn add_methods(methods: &mut Methods<Server<Self>>) {

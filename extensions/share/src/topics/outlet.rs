@@ -16,7 +16,7 @@ use super::{Messages, TopicsExtension};
 use crate::error::PublishError;
 use crate::limits::MEMBER_WAIT_MAX;
 use crate::mesh::protocol::{Effects, Run, Source, TaskWaker};
-use crate::mesh::{Mesh, Probing, State};
+use crate::mesh::{ANY_VERSION, Mesh, Probing, State};
 
 /// The number of bytes published after which `publish` yields to other tasks. Otherwise a
 /// publishing loop could fill a local subscription's queue before its task can read.
@@ -119,7 +119,7 @@ impl Outlet {
             let left = deadline.since(now);
 
             let has_attached = |state: &State<Messages>, run| state.sessions.source.has_begun(run);
-            _ = self.mesh.wait(Probing::WhileStarting, left, has_attached).await;
+            _ = self.mesh.wait(Probing::WhileStarting, left, ANY_VERSION, has_attached).await;
             self.is_introduced.store(true, Ordering::Relaxed);
         })
     }

@@ -167,7 +167,10 @@ impl Source<Messages> for Publisher {
                 self.by_topic.entry(topic).or_insert_with(|| Vec::with_capacity(1)).push(run);
             }
         }
-        reader.has_named_all |= request.is_complete;
+        if request.is_complete && !reader.has_named_all {
+            reader.has_named_all = true;
+            effects.note_progress();
+        }
 
         let confirmed = Record::Confirmed { number, published };
         reader.backlog.push(SharedRecord::new(confirmed, WhenFull::Wait));
@@ -177,7 +180,6 @@ impl Source<Messages> for Publisher {
         if !request.dropped.is_empty() {
             reader.waiters.wake(usize::MAX, effects);
         }
-        effects.note_progress();
         Ok(())
     }
 

@@ -15,6 +15,7 @@ use super::item::GapReason;
 use super::wire::{ALIGN, Added, ArchivedRecord, Message, OVERHEAD_LEN, Request, Update};
 use crate::error::SubscribeError;
 use crate::limits::TOPICS_MAX;
+use crate::mesh::ANY_VERSION;
 use crate::mesh::protocol::{Detached, Effects, Refusal, Run, Sink, TaskWaker};
 
 /// The size in bytes at which a subscription request is full. Further topic names go into the next
@@ -40,7 +41,7 @@ pub(crate) struct Subscribers {
 /// The key of one subscription: the number of its topic, and the number of its queue.
 #[derive(Clone, Copy)]
 pub(super) struct InboxId {
-    topic: u64,
+    pub(super) topic: u64,
     inbox: u64,
 }
 
@@ -123,6 +124,11 @@ impl Subscribers {
             self.numbers.remove(&topic.name);
             self.topics.remove(&id.topic);
             self.topic_count.set(self.topics.len() as u64);
+
+            // Without its newest topic, this node may have all confirmations that it needs.
+            if self.topics.range(id.topic..).next().is_none() {
+                self.streams.keys().for_each(|run| effects.note_ack(*run, ANY_VERSION));
+            }
         }
         inbox
     }
@@ -266,7 +272,7 @@ impl Sink<Messages> for Subscribers {
                     if stream.is_complete && stream.confirmed >= stream.sent {
                         self.late.remove(&source);
                     }
-                    effects.note_progress();
+                    effects.note_ack(source, number.to_native());
                 }
             }
         }
