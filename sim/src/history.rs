@@ -14,13 +14,16 @@
 //! history.check().expect("linearizable");
 //! ```
 //!
-//! The search is that of Wing and Gong, with Lowe's cache of visited states. Its cost grows with
-//! the number of overlapping operations, so it suits short histories of few clients: hundreds of
-//! operations, with a dozen open at once. If a model has independent parts ([`Model::part`]), such
-//! as the keys of a store, each part is searched separately.
+//! The search is that of Wing and Gong, with Lowe's cache of visited states. Its cost grows in
+//! proportion to the length of the history, but doubles with each overlapping operation. So it
+//! suits few clients, with a dozen operations open at once. Dozens of unknown outcomes are cheap if
+//! each write has a value of its own, and replaces the earlier ones. If a model has independent
+//! parts ([`Model::part`]), such as the keys of a store, each part is searched separately.
 
 mod models;
 mod search;
+mod subsets;
+mod window;
 
 use std::fmt;
 use std::hash::Hash;

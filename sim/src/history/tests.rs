@@ -1,5 +1,8 @@
 //! Histories whose verdict is known.
 
+mod reference;
+mod work;
+
 use super::KeyValueOp::{Delete, Get, Put};
 use super::RegisterOp::{CompareAndSet, Read, Write};
 use super::{History, KeyValue, Register};

@@ -6,6 +6,7 @@ mod burst;
 mod churn;
 mod common;
 mod dialer;
+mod history;
 mod idle;
 mod relay;
 mod unread;
