@@ -15,6 +15,9 @@ impl Node {
     /// [`Metric`](crate::monitoring::Metric), with the label `node_id`. Call it after installing
     /// the recorder. A second call does nothing.
     ///
+    /// The recorder must use version 0.25 of `metrics`. Each version has its own global recorder,
+    /// so any other gets nothing. `cargo tree -i metrics` shows the versions in a program.
+    ///
     /// `metrics-exporter-prometheus` writes durations as a summary, unless you pass
     /// [`Metric::duration_buckets`](crate::monitoring::Metric::duration_buckets) to its
     /// `set_buckets_for_metric`.
@@ -27,10 +30,12 @@ impl Node {
         let mut facade = Facade::new(self.id());
         facade.record(&self.stats());
         self.spawn(async move {
+            facade.finish().await;
             while let Some(sleep) = node.upgrade().map(|node| node.sleep(every)) {
                 sleep.await;
-                let Some(node) = node.upgrade() else { return };
-                facade.record(&node.stats());
+                let Some(stats) = node.upgrade().map(|node| node.stats()) else { return };
+                facade.record(&stats);
+                facade.finish().await;
             }
         });
     }

@@ -1,15 +1,20 @@
 //! [`Facade`]: exports [`Stats`] to the recorder that a program has installed for the crate
 //! `metrics`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use chinwag_core::id::NodeId;
-use metrics::{Label, Unit, counter, gauge, histogram};
+use metrics::{Histogram, Label, Unit, counter, gauge, histogram};
 
+use crate::base::streak::yield_now;
 use crate::stats::counters::{MethodStats, Role, Stats};
 use crate::stats::extension::LabelledMetric;
 use crate::stats::metric::{Metric, MetricKind, MetricUnit, Source};
+
+/// The most durations that one call of the facade records. Most recorders take them one by one, in
+/// some tens of nanoseconds each.
+const BATCH_MAX: u64 = 2_048;
 
 /// An exporter of a node's statistics to the recorder of the crate `metrics`, under the names of
 /// [`Metric`].
@@ -30,6 +35,16 @@ pub(crate) struct Facade {
     gauges: BTreeSet<(&'static str, Vec<Label>)>,
     /// The count of each latency bucket at the last export, by role, service and method.
     recorded: BTreeMap<(Role, &'static str, &'static str), BTreeMap<Duration, u64>>,
+    /// The durations of the last export that the recorder does not have yet.
+    unrecorded: VecDeque<Samples>,
+}
+
+/// A number of equal durations for one histogram.
+#[derive(Debug)]
+struct Samples {
+    histogram: Histogram,
+    took: Duration,
+    count: u64,
 }
 
 impl Facade {
@@ -42,11 +57,14 @@ impl Facade {
             counted: BTreeMap::new(),
             gauges: BTreeSet::new(),
             recorded: BTreeMap::new(),
+            unrecorded: VecDeque::new(),
         }
     }
 
     /// Exports all metrics of `stats`: the built-in ones, and those that the program has added with
     /// `Node::counter`, `Node::gauge` or their labelled forms. The two sets never share a name.
+    ///
+    /// It records only one batch of the durations. [`Facade::finish`] records the rest.
     pub(crate) fn record(&mut self, stats: &Stats) {
         // `set` refills `self.gauges` with the gauges of this export.
         let earlier_gauges = std::mem::take(&mut self.gauges);
@@ -69,6 +87,33 @@ impl Facade {
         // A recorder cannot remove a gauge, so those that no longer exist are set to NaN.
         for (name, labels) in earlier_gauges.difference(&self.gauges) {
             gauge!(*name, labels.clone()).set(f64::NAN);
+        }
+        self.record_batch();
+    }
+
+    /// Records the remaining durations of the last export, and yields before each batch.
+    pub(crate) async fn finish(&mut self) {
+        while !self.unrecorded.is_empty() {
+            yield_now().await;
+            self.record_batch();
+        }
+    }
+
+    /// Passes up to [`BATCH_MAX`] durations to the recorder.
+    fn record_batch(&mut self) {
+        let mut room = BATCH_MAX;
+        while room > 0
+            && let Some(samples) = self.unrecorded.front_mut()
+        {
+            let count = samples.count.min(room);
+            let times = usize::try_from(count).expect("a batch is small");
+            samples.histogram.record_many(samples.took.as_secs_f64(), times);
+
+            room -= count;
+            samples.count -= count;
+            if samples.count == 0 {
+                self.unrecorded.pop_front();
+            }
         }
     }
 
@@ -106,22 +151,25 @@ impl Facade {
             }
             Source::Durations => {
                 for method in &stats.methods {
-                    self.record_durations(metric, method);
+                    self.queue_durations(metric, method);
                 }
             }
         }
     }
 
-    /// Adds the call durations of `method` that are new since the last export to its histogram.
-    fn record_durations(&mut self, metric: &Metric, method: &MethodStats) {
+    /// Queues the call durations of `method` that are new since the last export.
+    fn queue_durations(&mut self, metric: &Metric, method: &MethodStats) {
         let histogram = histogram!(metric.name, self.labels(method));
         let key = (method.role, method.service, method.method);
         let recorded = self.recorded.entry(key).or_default();
         for (took, count) in method.latency.buckets() {
             let new = rise(recorded.entry(took).or_default(), count);
             if new > 0 {
-                let new = usize::try_from(new).unwrap_or(usize::MAX);
-                histogram.record_many(took.as_secs_f64(), new);
+                self.unrecorded.push_back(Samples {
+                    histogram: histogram.clone(),
+                    took,
+                    count: new,
+                });
             }
         }
     }

@@ -10,6 +10,7 @@ use metrics::{
 
 use super::*;
 use crate::base::runtime::fake::FakeRuntime;
+use crate::base::streak::yield_now;
 use crate::base::sync::lock;
 use crate::node::handle::Node;
 use crate::stats::latency::Histogram;
@@ -202,4 +203,47 @@ fn a_node_records_for_as_long_as_it_runs() {
             assert!(take() > 0);
         }
     });
+}
+
+/// A task beside the recording one sees how many durations each poll has added.
+#[test]
+fn many_durations_are_recorded_in_short_polls() {
+    const CALLS: usize = 50_000;
+    const POLL_MAX: usize = 5_000;
+
+    let kept = Arc::new(Kept::default());
+    let runtime = Arc::<FakeRuntime>::default();
+    let listen: SocketAddr = "10.0.0.1:1".parse().expect("an address");
+    let start = Node::builder(1, listen).cluster("test").insecure().start_on(runtime.clone());
+    let node = runtime.block_on(start).expect("it starts");
+    let meter = node.shared().meters.of("shop").of("buy");
+    let series = "chinwag_method_duration_seconds node_id=1 role=outbound service=shop method=buy";
+
+    let watch = |from: usize| {
+        let kept = kept.clone();
+        node.spawn(async move {
+            let mut count = from;
+            while count < from + CALLS {
+                let before = std::mem::replace(&mut count, kept.get(series).len());
+                assert!(count - before <= POLL_MAX, "{} in one poll", count - before);
+                yield_now().await;
+            }
+        });
+        runtime.run();
+    };
+
+    metrics::with_local_recorder(&*kept, || {
+        meter.answered(CALLS as u64, 0, Duration::from_millis(1));
+        node.record_metrics(Duration::from_secs(1));
+        watch(0);
+
+        meter.answered(CALLS as u64 - 7, 0, Duration::from_millis(1));
+        meter.answered(7, 0, Duration::from_secs(1));
+        runtime.advance(Duration::from_secs(1));
+        watch(CALLS);
+    });
+
+    let recorded = kept.get(series);
+    assert_eq!(recorded.len(), 2 * CALLS);
+    assert_eq!(recorded.iter().filter(|took| **took >= 1.0).count(), 7);
 }
