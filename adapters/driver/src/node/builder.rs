@@ -296,6 +296,9 @@ impl<R> Builder<R> {
     /// [`Overloaded`](crate::Code::Overloaded). The default is [`HELD_MAX_DEFAULT`].
     /// [`Builder::rpc`] sets the limits for a single peer.
     ///
+    /// Only encoded bytes count. A decoded value, such as that of a `Json` request, can be many
+    /// times as large. To bound those, give the service a `handlers_max`.
+    ///
     /// The value also limits the handlers that wait at once, for all peers together. Each may hold
     /// a small request, so there is one per 16 KiB: 65,536 by default, and at least 1,024.
     /// So all peers together make a node hold at most this (`docs/protocol.md` §5.12.9):
