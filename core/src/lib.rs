@@ -107,6 +107,7 @@ pub mod address;
 pub mod clock;
 pub mod drain;
 pub mod endpoint;
+mod excerpt;
 mod failure;
 #[cfg(test)]
 mod golden;
@@ -127,3 +128,6 @@ mod slots;
 pub mod stack;
 pub mod time;
 pub mod wire;
+
+#[doc(hidden)]
+pub use excerpt::excerpt;

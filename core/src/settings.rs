@@ -18,6 +18,7 @@ use serde::de::{Deserializer, Error, IgnoredAny, Visitor};
 use serde::ser::{SerializeStruct, Serializer};
 use serde::{Deserialize, Serialize};
 
+use crate::excerpt;
 use crate::membership::{self, Planes};
 use crate::rpc;
 
@@ -54,7 +55,9 @@ impl<'de> Deserialize<'de> for Human {
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<Human, E> {
-                let wrong = |why| E::custom(format_args!("`{text}` is no duration: {why}"));
+                let wrong = |why| {
+                    E::custom(format_args!("`{}` is no duration: {}", excerpt(text), excerpt(why)))
+                };
                 humantime::parse_duration(text).map(Human).map_err(wrong)
             }
         }
@@ -128,6 +131,7 @@ fn one_of<'de, D: Deserializer<'de>, T: Copy>(
     found.map(|(_, value)| *value).ok_or_else(|| {
         let names: Vec<&str> = known.iter().map(|(name, _)| *name).collect();
         let names = names.join("`, `");
+        let given = excerpt(&given);
         D::Error::custom(format_args!("unknown {what} `{given}`, expected one of `{names}`"))
     })
 }

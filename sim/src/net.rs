@@ -70,6 +70,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll, Waker, ready};
 
 use chinwag::runtime::{Listener, Runtime, Stream};
+use chinwag_core::excerpt;
 
 use self::tcp::{OwnedReadHalf, OwnedWriteHalf, ReadHalf, WriteHalf};
 use crate::node::bridge::Owner;
@@ -298,6 +299,7 @@ impl<S> Socket<S> {
             None => name,
         };
         let addrs = process.lookup(&name).await.map_err(|error| {
+            let name = excerpt(&name);
             let text = format!(
                 "cannot resolve {name:?}, which should be like \"node0:80\", or have a name \
                  from `World::name`: {error}"

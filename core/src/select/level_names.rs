@@ -5,6 +5,7 @@ use core::fmt;
 use core::str::FromStr;
 
 use super::Consistency;
+use crate::excerpt;
 
 /// The error for a text that is not the name of a [`Consistency`] level.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
@@ -30,7 +31,7 @@ impl FromStr for Consistency {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let is_named = |level: &Self| letters(name(*level)).eq(letters(text));
         let level = Self::EVERY.into_iter().find(is_named);
-        level.ok_or_else(|| ParseConsistencyError { text: text.into() })
+        level.ok_or_else(|| ParseConsistencyError { text: excerpt(text) })
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chinwag::body::EncodeError;
 use chinwag::error::{AddServiceError, Malformed, MetadataError, MetricError};
+use chinwag::protocol::excerpt;
 use chinwag::{NodeId, Status, message};
 
 use crate::limits::{NAME_LEN_MAX, NAMES_MAX, SLOTS_MAX, TERM_RANGE, VOTERS_MAX};
@@ -14,7 +15,10 @@ use crate::limits::{NAME_LEN_MAX, NAMES_MAX, SLOTS_MAX, TERM_RANGE, VOTERS_MAX};
 #[non_exhaustive]
 pub enum LeasesError {
     /// The list of voters is empty or too long, or has an id twice.
-    #[error("leases need 1 to {VOTERS_MAX} different voters, not {0:?}")]
+    #[error(
+        "leases need 1 to {VOTERS_MAX} different voters, not {}",
+        excerpt(format_args!("{:?}", .0))
+    )]
     Voters(Vec<u64>),
     /// The term is too short or too long.
     #[error("the term of leases must be within {TERM_RANGE:?}, not {0:?}")]
@@ -46,7 +50,8 @@ pub enum LeasesError {
     Leaving,
     /// [`Slots::needs`](crate::Slots::needs) names a condition that the node lacks.
     #[error(
-        "slots need the condition {name:?}, but the node has only {known:?}; add its part first"
+        "slots need the condition {:?}, but the node has only {known:?}; add its part first",
+        excerpt(.name)
     )]
     #[non_exhaustive]
     UnknownCondition {

@@ -10,6 +10,8 @@
 //! The sender is a handle that calls the leader, or the leader that calls a follower. A caller
 //! without the header cannot check fields, and gets a plain refusal.
 
+use chinwag::protocol::excerpt;
+
 use crate::network::Header;
 
 pub(crate) const KEY: &str = "raft harmless";
@@ -21,7 +23,7 @@ pub(crate) fn header(checksum: Option<u64>) -> Header {
 
 /// Returns the reason for refusing a value with `field`, which the replica on `node` ignores.
 pub(crate) fn refusal(node: u64, field: &str) -> String {
-    let field = field.escape_debug();
+    let field = excerpt(field.escape_debug());
     format!(
         "node {node} does not know the field `{field}`; send a field only while the programs of \
          all replicas have it"

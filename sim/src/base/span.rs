@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use chinwag_core::excerpt;
+
 /// Parses a duration such as `120s`, `1.5s`, `250ms` or `2m`.
 ///
 /// # Errors
 /// A message for the user if `text` is not such a duration.
 pub fn span(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("`{text}` is not a span of time such as 120s, 250ms or 2m");
+    let wrong = || format!("`{}` is not a span of time such as 120s, 250ms or 2m", excerpt(text));
     let at = text.find(|letter: char| letter.is_ascii_alphabetic()).ok_or_else(wrong)?;
     let (number, unit) = text.split_at(at);
 

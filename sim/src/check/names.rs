@@ -1,5 +1,7 @@
 //! [`World::name`]: the DNS names of hosts.
 
+use chinwag_core::excerpt;
+
 use super::world::World;
 
 impl World {
@@ -15,7 +17,8 @@ impl World {
             |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '.' | '_');
         assert!(
             name.chars().all(is_allowed) && name.contains(char::is_alphabetic),
-            "`World::name` takes a host name without a port, such as \"db\", and not {name:?}"
+            "`World::name` takes a host name without a port, such as \"db\", and not {:?}",
+            excerpt(name)
         );
 
         let hosts = Vec::from_iter(hosts);

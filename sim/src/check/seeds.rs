@@ -5,6 +5,7 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use chinwag_core::excerpt;
 use chinwag_core::rng::mix;
 use tracing::subscriber::{NoSubscriber, with_default};
 
@@ -75,7 +76,8 @@ where
 fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
     let test = Test::here();
     if let Some(token) = variable("SIM_REPLAY") {
-        let token = Token::parse(&token).unwrap_or_else(|why| panic!("SIM_REPLAY={token} {why}"));
+        let token = Token::parse(&token)
+            .unwrap_or_else(|why| panic!("SIM_REPLAY={} {why}", excerpt(&token)));
         test.notify(&format!("SIM_REPLAY replaces the seeds {seeds:?} with one run"));
         return replay(&test, &RunInput { token, traces: true }, story);
     }
@@ -102,7 +104,10 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
 /// Returns the seeds that `SIM_SEEDS` names, if it is set.
 fn seeds_from_environment() -> Option<Range<u64>> {
     let text = variable("SIM_SEEDS")?;
-    Some(parse_seeds(&text).unwrap_or_else(|| panic!("SIM_SEEDS={text} are no seeds: 0..100")))
+    Some(
+        parse_seeds(&text)
+            .unwrap_or_else(|| panic!("SIM_SEEDS={} are no seeds: 0..100", excerpt(&text))),
+    )
 }
 
 /// Returns the number of threads that `SIM_JOBS` names, or else that of the processors.
@@ -110,7 +115,7 @@ fn jobs_from_environment() -> usize {
     let Some(text) = variable("SIM_JOBS") else {
         return std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     };
-    text.parse().unwrap_or_else(|_| panic!("SIM_JOBS={text} is no number of threads"))
+    text.parse().unwrap_or_else(|_| panic!("SIM_JOBS={} is no number of threads", excerpt(&text)))
 }
 
 /// Returns the seeds that run twice, according to `SIM_TWICE`.
@@ -118,7 +123,7 @@ fn twice_from_environment() -> Twice {
     match variable("SIM_TWICE").as_deref() {
         None => Twice::Some,
         Some("all") => Twice::All,
-        Some(text) => panic!("SIM_TWICE={text} is not known: all"),
+        Some(text) => panic!("SIM_TWICE={} is not known: all", excerpt(text)),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Parsers for command-line arguments: durations, groups of nodes, faults and replay tokens.
 
+use chinwag_core::excerpt;
 use chinwag_core::membership::Config;
 
 use crate::base::clock::nanos;
@@ -28,7 +29,8 @@ pub fn preset(name: &str) -> Option<Config> {
 pub fn nodes(text: &str, count: usize) -> Result<Nodes, String> {
     let wrong = || {
         format!(
-            "`{text}` are not nodes such as 3, 0,2 or 10-19, out of 0 to {}",
+            "`{}` are not nodes such as 3, 0,2 or 10-19, out of 0 to {}",
+            excerpt(text),
             count.saturating_sub(1)
         )
     };
@@ -55,8 +57,9 @@ pub fn nodes(text: &str, count: usize) -> Result<Nodes, String> {
 /// # Errors
 /// A message for the user if `text` is malformed, or an index is not below `count`.
 pub fn stops(text: &str, count: usize, fault: impl Fn(u32) -> Fault) -> Result<Vec<Timed>, String> {
-    let (who, when) =
-        text.split_once('@').ok_or_else(|| format!("`{text}` is not NODES@T or NODES@T+D"))?;
+    let (who, when) = text
+        .split_once('@')
+        .ok_or_else(|| format!("`{}` is not NODES@T or NODES@T+D", excerpt(text)))?;
     let (at, until) = when_of(when)?;
     let nodes = nodes(who, count)?;
     Ok(nodes.into_iter().map(|node| Timed { at, until, fault: fault(node) }).collect())
@@ -67,7 +70,7 @@ pub fn stops(text: &str, count: usize, fault: impl Fn(u32) -> Fault) -> Result<V
 /// # Errors
 /// A message for the user if `text` is malformed, or an index is not below `count`.
 pub fn partition(text: &str, count: usize) -> Result<Timed, String> {
-    let wrong = || format!("`{text}` is not A|B@T+D");
+    let wrong = || format!("`{}` is not A|B@T+D", excerpt(text));
     let (sides, when) = text.split_once('@').ok_or_else(wrong)?;
     let (from, to) = sides.split_once('|').ok_or_else(wrong)?;
     let (at, until) = when_of(when)?;
@@ -141,7 +144,8 @@ pub fn is_token(text: &str) -> bool {
 /// # Errors
 /// A message for the user if `text` is not a valid token.
 pub fn parse_token(text: &str) -> Result<(Scenario, &'static str), String> {
-    let wrong = || format!("`{text}` is not a replay token such as v1.lan.5.42.60000.all");
+    let wrong =
+        || format!("`{}` is not a replay token such as v1.lan.5.42.60000.all", excerpt(text));
     scenario_of(text).ok_or_else(wrong)
 }
 

@@ -7,6 +7,8 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
+use chinwag_core::excerpt;
+
 /// The quotation marks that shells, files and word processors leave in a value.
 pub(crate) const QUOTES: [char; 7] = ['"', '\'', '`', '“', '”', '‘', '’'];
 
@@ -126,16 +128,17 @@ pub fn printable(text: &str) -> String {
 /// Returns a warning if a cluster's name has characters that a shell or a file has probably added.
 #[doc(hidden)]
 pub fn cluster_warning(name: &str) -> Option<String> {
+    let quoted = excerpt(name);
     if name.contains(char::REPLACEMENT_CHARACTER) {
         return Some(format!(
-            "the cluster name {name:?} has a character that could not be decoded: save the file \
+            "the cluster name {quoted:?} has a character that could not be decoded: save the file \
              that holds it as UTF-8"
         ));
     }
     let bare = trim(name).trim_matches(QUOTES);
     (bare != name || name.contains(char::is_control)).then(|| {
         format!(
-            "the cluster name {name:?} has white space, quotes or invisible characters, and they \
+            "the cluster name {quoted:?} has white space, quotes or invisible characters, and they \
              count: nodes whose name lacks them are in another cluster"
         )
     })
@@ -150,6 +153,7 @@ pub fn seed_warnings(list: &str) -> impl Iterator<Item = String> {
         let stray =
             host.chars().find(|char| !char.is_alphanumeric() && !"-._:[]".contains(*char))?;
         let kind = if QUOTES.contains(&stray) { "quote" } else { "character" };
+        let seed = excerpt(seed);
         Some(format!(
             "the seed {seed:?} has the stray {kind} {stray:?}, so its host will not be found"
         ))

@@ -6,6 +6,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use chinwag_core::excerpt;
+
 use crate::base::runtime::{BoxFuture, Runtime};
 use crate::base::text;
 
@@ -44,7 +46,7 @@ where
 
 /// The error for a seed that is not `host:port`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the seed {seed:?} is not `host:port`: {fault}")]
+#[error("the seed {:?} is not `host:port`: {fault}", excerpt(.seed))]
 #[non_exhaustive]
 pub struct SeedError {
     /// The seed as it was given.

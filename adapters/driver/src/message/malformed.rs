@@ -3,11 +3,9 @@
 use std::error::Error;
 use std::fmt;
 
-use crate::base::limits::DEPTH_MAX;
+use chinwag_core::excerpt;
 
-/// The most characters of a codec's error that are sent to the peer. The full error may quote the
-/// whole body.
-const CODEC_ERROR_LEN_MAX: usize = 300;
+use crate::base::limits::DEPTH_MAX;
 
 const NO_ARCHIVE: &str = "its bytes are no archive of the type that is expected";
 
@@ -59,7 +57,8 @@ impl Malformed {
     }
 
     pub(crate) fn undecodable(codec: &'static str, why: &dyn fmt::Display) -> Self {
-        let why = why.to_string().chars().take(CODEC_ERROR_LEN_MAX).collect();
+        // The full error may quote the whole body.
+        let why = excerpt(why);
         Self { fault: Fault::Undecodable { codec, why }, found: None }
     }
 }

@@ -6,6 +6,7 @@ use std::future::{Future, poll_fn};
 use std::sync::Arc;
 
 use chinwag_core::endpoint::{Reach, Table};
+use chinwag_core::excerpt;
 use chinwag_core::guest::sources::SilentMajority;
 use chinwag_core::guest::{View, is_isolated};
 use chinwag_core::id::NodeId;
@@ -248,7 +249,8 @@ fn attempts(tried: &[(String, String)]) -> String {
     if tried.is_empty() {
         return "the guest does not know of any member: give it a seed, as `host:port`".into();
     }
-    let tried: Vec<_> = tried.iter().map(|(place, why)| format!("{place}: {why}")).collect();
+    let tried: Vec<_> =
+        tried.iter().map(|(place, why)| format!("{}: {why}", excerpt(place))).collect();
     format!("no member answered: {}", tried.join("; "))
 }
 

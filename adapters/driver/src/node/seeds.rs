@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag_core::address::Address;
+use chinwag_core::excerpt;
 use chinwag_core::id::NodeId;
 use chinwag_core::time::Instant;
 
@@ -246,7 +247,7 @@ impl Seeds {
         let others = || self.all.iter().filter(|seed| !self.is_own(seed));
         for (at, seed) in others().take(SEEDS_NAMED_MAX).enumerate() {
             let separator = if at == 0 { "" } else { "; " };
-            let _ = write!(text, "{separator}{}: {}", seed.name, self.outcome(seed));
+            let _ = write!(text, "{separator}{}: {}", excerpt(&seed.name), self.outcome(seed));
         }
         match others().count() {
             0 => return None,

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag_core::excerpt;
 use chinwag_core::id::NodeId;
 use rustls::crypto::{CryptoProvider, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -216,8 +217,8 @@ impl Certificates {
             return Err(CertificateFault::OtherName(match self.takes_any_id {
                 false => format!("{prefix}{id}"),
                 true => format!(
-                    "{prefix}ID, but it has {:?}: check the trust domain and the cluster's name",
-                    uris(own)
+                    "{prefix}ID, but it has {}: check the trust domain and the cluster's name",
+                    excerpt(format_args!("{:?}", uris(own)))
                 ),
             }));
         }

@@ -4,12 +4,14 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use chinwag_core::excerpt;
+
 /// The reason why certificates cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CertificateFault {
     /// A file could not be read, or is too large.
-    #[error("{path}: {error}")]
+    #[error("{}: {error}", excerpt(.path.display()))]
     File {
         /// The path of the file.
         path: PathBuf,
@@ -56,5 +58,5 @@ pub enum CertificateFault {
 }
 
 pub(super) fn malformed(path: &Path, why: impl fmt::Display) -> CertificateFault {
-    CertificateFault::Malformed { path: path.to_owned(), why: why.to_string() }
+    CertificateFault::Malformed { path: path.to_owned(), why: excerpt(why) }
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use chinwag_core::clock::Timestamp;
+use chinwag_core::excerpt;
 use chinwag_core::id::NodeId;
 use chinwag_core::seal::{KeyId, Seal};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -33,7 +34,7 @@ pub struct Secret(Zeroizing<[u8; LEN]>);
 #[non_exhaustive]
 pub enum SecretError {
     /// The file could not be read or written, is empty or too large, or is of another kind.
-    #[error("the secret in {path}: {error}")]
+    #[error("the secret in {}: {error}", excerpt(.path.display()))]
     File {
         /// The path of the file, or `<hidden>` if there is none and the path looks like a secret.
         path: PathBuf,

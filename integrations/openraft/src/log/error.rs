@@ -4,12 +4,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fmt, io};
 
+use chinwag::protocol::excerpt;
 use chinwag_journal::Error;
 
 /// Why a [`RedbLog`](super::RedbLog) did not open, or has failed.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
-#[error("the Raft log {}: {fault}", path.display())]
+#[error("the Raft log {}: {fault}", excerpt(path.display()))]
 pub struct LogError {
     /// The file of the log.
     pub path: PathBuf,

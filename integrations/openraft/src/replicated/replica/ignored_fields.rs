@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use chinwag::__private::IgnoredFields;
+use chinwag::protocol::excerpt;
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, Code, Context, Status};
 use openraft::raft::AppendEntriesRequest;
@@ -136,7 +137,7 @@ impl Refusals {
 
         let GroupName { machine: group, shard } = name;
         let local = cx.runtime().id();
-        let field = field.escape_debug();
+        let field = excerpt(field.escape_debug());
         tracing::warn!(
             target: TARGET, %local, group, shard, index,
             "the replica stops at a command with the unknown field `{field}`, until it runs the \
