@@ -6,6 +6,7 @@ mod backup;
 mod bare;
 mod calls;
 mod costs;
+mod encodings;
 mod failover;
 mod founding;
 mod golden;

@@ -170,7 +170,7 @@ pub mod __private {
     pub use crate::message::archive::{explain_payload, payload_to_bytes};
     pub use crate::message::cause::in_wrapped_field;
     #[cfg(feature = "cbor")]
-    pub use crate::message::codec::cbor::ignored::IgnoredFields;
+    pub use crate::message::codec::cbor::{CborEncoding, ignored::IgnoredFields};
     pub use crate::message::depth::Level;
     pub use crate::message::field::{Checked, is_field, is_field_with, tags};
     pub use crate::message::member_fault::blame_part;

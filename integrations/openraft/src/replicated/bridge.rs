@@ -64,6 +64,8 @@ pub struct Machine<S: StateMachine> {
     /// The id of the last applied entry, and the last applied membership.
     applied: SnapshotMetaOf<Types<S>>,
     log: RedbLog,
+    /// It refuses to encode a snapshot that does not decode. The entries are purged next, so such a
+    /// snapshot would lose the state.
     codec: CodecFns<S::Snapshot>,
     /// The replica that runs this machine, or `None` under [`start`](crate::start).
     replica: Option<Arc<Shared>>,
@@ -77,7 +79,7 @@ pub struct Machine<S: StateMachine> {
 impl<S: StateMachine> Machine<S> {
     /// Wraps the state before the first command. openraft restores the snapshot when it starts.
     pub fn new(state: S, log: RedbLog) -> Self {
-        Self::with_codec(state, log, CodecFns::SERDE)
+        Self::with_codec(state, log, CodecFns::DECODABLE)
     }
 
     pub(crate) fn with_codec(state: S, log: RedbLog, codec: CodecFns<S::Snapshot>) -> Self {
@@ -226,12 +228,7 @@ impl<S: StateMachine> SnapshotBuilder<S> {
         let copy = copy.ok_or_else(|| io::Error::other("this snapshot was built already"))??;
 
         let codec = self.codec;
-        let checked = move || {
-            let data = codec.encode_to_save(copy)?;
-            // The entries are purged next, so a snapshot that does not decode would lose the state.
-            codec.decode_saved(data.clone()).map(|_| data)
-        };
-        self.log.unblock(checked).await
+        self.log.unblock(move || codec.encode_to_save(copy)).await
     }
 }
 

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use cbor4ii::core::dec::{self, Read as _, Reference};
 use cbor4ii::core::error::Never;
 use cbor4ii::serde::DecodeError;
+use chinwag_core::excerpt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -42,17 +43,37 @@ impl<T: Serialize + DeserializeOwned> Codec<T> for CborCodec {
     const NAME: &'static str = "CBOR";
 
     fn encode(value: &T) -> Result<Vec<u8>, CodecError> {
-        let sent = survey(value)?;
-        let plain = cbor4ii::serde::to_vec(Vec::new(), value).map_err(|why| why.to_string())?;
-        if !is_fragile(&sent) {
-            return Ok(plain);
-        }
-        let exact = |style| Ok(write::to_vec(value, style)?);
-        choose_form(&sent, plain, &exact, |bytes| survey(&decode::<T>(bytes)?))
+        Ok(CborEncoding::of(value)?.bytes)
     }
 
     fn decode(bytes: Bytes) -> Result<T, CodecError> {
         decode(&bytes)
+    }
+}
+
+/// The result of [`CborCodec::encode`], for a caller that must know that the bytes decode.
+pub struct CborEncoding {
+    /// The CBOR of the value.
+    pub bytes: Vec<u8>,
+    /// Whether the codec has decoded `bytes` already, to choose their form.
+    pub is_read_back: bool,
+}
+
+impl CborEncoding {
+    /// Encodes `value`.
+    ///
+    /// # Errors
+    /// The value would not arrive equal.
+    pub fn of<T: Serialize + DeserializeOwned>(value: &T) -> Result<Self, CodecError> {
+        let sent = survey(value)?;
+        let plain = cbor4ii::serde::to_vec(Vec::new(), value).map_err(|why| why.to_string())?;
+        if !is_fragile(&sent) {
+            return Ok(Self { bytes: plain, is_read_back: false });
+        }
+
+        let exact = |style| Ok(write::to_vec(value, style)?);
+        let bytes = choose_form(&sent, plain, &exact, |bytes| survey(&decode::<T>(bytes)?))?;
+        Ok(Self { bytes, is_read_back: true })
     }
 }
 
@@ -127,7 +148,7 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
 fn describe(why: DecodeError<Never>) -> String {
     match why {
         DecodeError::Core(dec::Error::DepthOverflow { .. }) => "it is nested too deeply".into(),
-        DecodeError::Custom(why) => why.into(),
+        DecodeError::Custom(why) => excerpt(why),
         why => why.to_string(),
     }
 }

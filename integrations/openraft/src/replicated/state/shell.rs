@@ -22,7 +22,7 @@ use openraft::type_config::alias::EntryOf;
 use openraft::{Entry, EntryPayload};
 
 use super::erased::{AnyMachine, AnyTypes, AnyValue};
-use crate::log::{CodecFns, decode, encode};
+use crate::log::{CodecFns, encode, encode_decodable};
 use crate::replicated::bridge::{Proposal, Types};
 use crate::replicated::replica::Replica;
 use crate::shards::ServiceNames;
@@ -63,11 +63,11 @@ impl Shell {
                 names: ServiceNames::of::<Types<S>>(),
                 is_in_once: S::IS_IN_ONCE,
                 entries: CodecFns {
-                    encode: |entry| CborCodec::encode(&typed::<S>(entry)),
+                    encode: |entry| encode(&typed::<S>(entry)),
                     decode: |bytes| CborCodec::decode(bytes).map(erased::<S>),
                 },
                 snapshots: CodecFns {
-                    encode: |copy| CborCodec::encode(&copy.downcast::<S::Snapshot>()),
+                    encode: |copy| encode_decodable::<S::Snapshot>(copy.downcast::<S::Snapshot>()),
                     decode: |bytes| {
                         CborCodec::decode(bytes)
                             .map(|snapshot: S::Snapshot| AnyValue::new(snapshot))
@@ -110,10 +110,8 @@ fn receive_entry<S: StateMachine>(bytes: &Bytes) -> Result<ReceivedEntry, CodecE
 fn check_command<S: StateMachine>(command: AnyValue) -> io::Result<(AnyValue, usize)> {
     // The four arrays nest the command as deep as it is nested in a request to a follower.
     let nested = [[[[command.downcast::<S::Command>()]]]];
-    let bytes = encode(&nested)?;
-    let len = bytes.len();
+    let len = encode_decodable::<[[[[S::Command; 1]; 1]; 1]; 1]>(&nested)?.len();
 
-    decode::<[[[[S::Command; 1]; 1]; 1]; 1]>(bytes)?;
     let [[[[command]]]] = nested;
     Ok((AnyValue::new(command), len))
 }
