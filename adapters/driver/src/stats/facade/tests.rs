@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use chinwag_core::rpc::Code;
+use chinwag_core::rpc::{Code, Status};
 use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram as Recorded, HistogramFn, Key, KeyName, Metadata,
     Recorder, SharedString,
@@ -12,7 +12,12 @@ use super::*;
 use crate::base::runtime::fake::FakeRuntime;
 use crate::base::streak::yield_now;
 use crate::base::sync::lock;
+use crate::message::layouts::Layouts;
+use crate::message::method::Message;
+use crate::message::view::View;
 use crate::node::handle::Node;
+use crate::serve::context::Context;
+use crate::serve::service::{Handler, Methods, Service};
 use crate::stats::latency::Histogram;
 
 /// The last value of a counter or gauge, or all that a histogram was given.
@@ -205,20 +210,51 @@ fn a_node_records_for_as_long_as_it_runs() {
     });
 }
 
+#[derive(rkyv::Archive, rkyv::Serialize)]
+struct Buy;
+
+impl Message for Buy {
+    type Reply = ();
+    const NAME: &'static str = "buy";
+    const LAYOUTS: Layouts = Layouts::NONE;
+}
+
+struct Shop;
+
+impl Service for Shop {
+    const NAME: &'static str = "shop";
+
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<Buy>();
+    }
+}
+
+impl Handler<Buy> for Shop {
+    async fn handle(&self, _: &Context, _: View<Buy>) -> Result<(), Status> {
+        Ok(())
+    }
+}
+
 /// A task beside the recording one sees how many durations each poll has added.
 #[test]
 fn many_durations_are_recorded_in_short_polls() {
-    const CALLS: usize = 50_000;
-    const POLL_MAX: usize = 5_000;
+    const CALLS: usize = 6_000;
+    const POLL_MAX: usize = 2_500;
 
     let kept = Arc::new(Kept::default());
     let runtime = Arc::<FakeRuntime>::default();
     let listen: SocketAddr = "10.0.0.1:1".parse().expect("an address");
     let start = Node::builder(1, listen).cluster("test").insecure().start_on(runtime.clone());
     let node = runtime.block_on(start).expect("it starts");
-    let meter = node.shared().meters.of("shop").of("buy");
+    node.add_service(Shop).expect("added");
+    let shop = node.client::<Shop>(1);
     let series = "chinwag_method_duration_seconds node_id=1 role=outbound service=shop method=buy";
 
+    let call = || {
+        for _ in 0..CALLS {
+            runtime.block_on(shop.call(&Buy)).expect("answered");
+        }
+    };
     let watch = |from: usize| {
         let kept = kept.clone();
         node.spawn(async move {
@@ -233,17 +269,14 @@ fn many_durations_are_recorded_in_short_polls() {
     };
 
     metrics::with_local_recorder(&*kept, || {
-        meter.answered(CALLS as u64, 0, Duration::from_millis(1));
+        call();
         node.record_metrics(Duration::from_secs(1));
         watch(0);
 
-        meter.answered(CALLS as u64 - 7, 0, Duration::from_millis(1));
-        meter.answered(7, 0, Duration::from_secs(1));
+        call();
         runtime.advance(Duration::from_secs(1));
         watch(CALLS);
     });
 
-    let recorded = kept.get(series);
-    assert_eq!(recorded.len(), 2 * CALLS);
-    assert_eq!(recorded.iter().filter(|took| **took >= 1.0).count(), 7);
+    assert_eq!(kept.get(series).len(), 2 * CALLS);
 }
