@@ -18,6 +18,7 @@ use serde::de::{Deserializer, Error, IgnoredAny, Visitor};
 use serde::ser::{SerializeStruct, Serializer};
 use serde::{Deserialize, Serialize};
 
+use crate::excerpt;
 use crate::membership::{self, Planes};
 use crate::rpc;
 use crate::time::parse_duration;
@@ -128,6 +129,7 @@ fn one_of<'de, D: Deserializer<'de>, T: Copy>(
     found.map(|(_, value)| *value).ok_or_else(|| {
         let names: Vec<&str> = known.iter().map(|(name, _)| *name).collect();
         let names = names.join("`, `");
+        let given = excerpt(&given);
         D::Error::custom(format_args!("unknown {what} `{given}`, expected one of `{names}`"))
     })
 }

@@ -133,7 +133,11 @@ pub fn nanos(of: Duration) -> u64 {
 #[cfg(feature = "serde")]
 #[doc(hidden)]
 pub fn parse_duration(text: &str) -> Result<Duration, alloc::string::String> {
-    let wrong = |why: &dyn fmt::Display| alloc::format!("`{text}` is no duration: {why}");
+    use crate::excerpt;
+
+    let quoted = excerpt(text);
+    let wrong =
+        |why: &dyn fmt::Display| alloc::format!("`{quoted}` is no duration: {}", excerpt(why));
     if text.split(|char: char| !char.is_alphabetic()).any(|unit| unit == "M") {
         return Err(wrong(&"`M` means months, so write `m` for minutes, or `month`"));
     }

@@ -7,6 +7,7 @@ mod bare;
 mod calls;
 mod catching_up;
 mod costs;
+mod encodings;
 mod failover;
 mod founding;
 mod golden;
