@@ -52,11 +52,7 @@ fn a_node_that_was_paused_alone_warns_once_of_its_lost_states() {
         world.now_goes_wrong().lasting(secs(7)).pause(3);
         world.run_for(secs(12)).await;
         assert!(held > Some(1) && count("chinwag_leases_hand_overs_failed_total") == held);
-
-        // The guide's program logs each slot, and the library only the first.
-        let lines = warnings.of(4, "the state was not handed over");
-        let of_program = lines.iter().filter(|line| line.contains("counters may be lost")).count();
-        assert_eq!((Some(of_program as u64), lines.len() - of_program), (held, 1));
+        assert_eq!(warnings.of(4, "the state was not handed over").len(), 1);
     });
 }
 
