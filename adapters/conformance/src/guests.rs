@@ -232,7 +232,7 @@ pub async fn a_guest_that_reaches_nobody_says_why(host: &dyn Host) {
         None => foreign,
     };
     let error = foreign.connect_on(host.runtime()).await.expect_err("another cluster");
-    let ConnectError::Unreachable(tried) = &error else { panic!("{error}") };
+    let ConnectError::Refused(tried) = &error else { panic!("{error}") };
     assert_eq!(tried.len(), 1);
     assert!(tried[0].0 == addr, "{error}");
     if host.secret().is_none() {

@@ -4,56 +4,50 @@ mod certificates;
 mod former;
 
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use chinwag_tokio::cluster::GuestBuilder;
 use chinwag_tokio::error::{ConnectError, SecretError};
 use chinwag_tokio::limits::FOLLOW_TIMEOUT;
 use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::security::Certificates;
-use chinwag_tokio::server::{CallInfo, Interceptor};
-use chinwag_tokio::{Guest, Secret, Status, Tokio};
+use chinwag_tokio::{Guest, Secret, Tokio};
 use tokio::time::Instant;
 
 use self::certificates::CertificateFiles;
 use self::former::FormerMembers;
 use crate::args::Cluster;
 use crate::headers::SendHeaders;
-use crate::session::{Failure, is_silence};
+use crate::session::Failure;
 
 /// Connects to a seed. A guest gives each one only `FOLLOW_TIMEOUT`, so silent seeds are asked
-/// again until the tool's timeout has passed. If a member refuses, or no seed accepts the
-/// connection, it fails at once.
+/// again until the tool's timeout has passed. If all refuse, it fails at once.
 pub(crate) async fn connect(cluster: &Cluster) -> Result<Guest, Failure> {
     let headers = SendHeaders::parse(&cluster.headers)?;
     let files = CertificateFiles::of(&cluster.certificate)?;
     let secrets = secrets(cluster, files.certificates.is_some())?;
     let former = FormerMembers::default();
-    let refusal = FirstRefusal::default();
 
     let begun = Instant::now();
     loop {
         let attempt = Instant::now();
         let builder = builder(cluster, &secrets, files.certificates.clone());
-        let builder = builder.interceptor(headers.clone()).interceptor(refusal.clone());
-        let mut tried = match former.add_to(builder).connect().await {
+        let mut error = match former.add_to(builder).interceptor(headers.clone()).connect().await {
             Ok(guest) => {
                 former.follow(guest.clone());
                 return Ok(guest);
             }
-            Err(ConnectError::Unreachable(tried)) => tried,
-            Err(error) => return Err(Failure::Connect(error)),
+            Err(error) => error,
         };
 
-        if let Some(status) = refusal.0.get() {
-            return Err(Failure::Refused(format!("a member refused the tool: {status}")));
-        }
+        let (ConnectError::Unreachable(tried) | ConnectError::Refused(tried)) = &mut error else {
+            return Err(Failure::Connect(error));
+        };
+        // The operator has not given this seed, and it has no address yet.
+        tried.retain(|(seed, _)| seed != FormerMembers::NAME);
+
         let has_time = attempt.elapsed() >= FOLLOW_TIMEOUT && begun.elapsed() < cluster.timeout;
         if !has_time || !files.can_be_read_again {
-            // The operator has not given this seed, and it has no address yet.
-            tried.retain(|(seed, _)| seed != FormerMembers::NAME);
-            return Err(Failure::Connect(ConnectError::Unreachable(tried)));
+            return Err(Failure::Connect(error));
         }
     }
 }
@@ -96,19 +90,4 @@ fn builder(
     let mut rpc = rpc::Config::default();
     rpc.hello_timeout = rpc.hello_timeout.max(cluster.timeout);
     builder.rpc(rpc)
-}
-
-/// An interceptor that keeps the first refusal of a member, such as that of a wrong token.
-/// `ConnectError` has only the text of each failure.
-#[derive(Clone, Default)]
-struct FirstRefusal(Arc<OnceLock<Status>>);
-
-impl Interceptor for FirstRefusal {
-    fn after(&self, _: &CallInfo, result: Result<(), &Status>, _: Duration) {
-        if let Err(status) = result
-            && !is_silence(status)
-        {
-            self.0.get_or_init(|| status.clone());
-        }
-    }
 }

@@ -215,7 +215,7 @@ pub(crate) fn reason(status: &Status) -> String {
 /// Why a command failed: one line, and an exit code.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// No member was reached, or the connection options are invalid.
+    /// No member answered or accepted the tool, or the connection options are invalid.
     Connect(ConnectError),
     /// The cluster or a member refused, or an argument does not fit the cluster.
     Refused(String),
@@ -244,8 +244,10 @@ impl Failure {
             Self::Connect(ConnectError::Start(_)) | Self::Usage(_) | Self::RepeatedHeader(_) => {
                 ExitCode::from(2)
             }
+            Self::Connect(ConnectError::Refused(_)) | Self::Refused(_) | Self::System(_) => {
+                ExitCode::FAILURE
+            }
             Self::Connect(_) => ExitCode::from(3),
-            Self::Refused(_) | Self::System(_) => ExitCode::FAILURE,
         }
     }
 }

@@ -23,8 +23,18 @@ pub(crate) struct DialFailure {
     /// The text of the operating system's error, or of the reason why the connection closed before
     /// the peer's hello.
     pub(crate) why: String,
-    /// Whether the host refused the connection, which is evidence that nothing listens there.
-    pub(crate) is_refused: bool,
+    pub(crate) kind: DialFailureKind,
+}
+
+/// The evidence that a failed dial gives about its address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DialFailureKind {
+    /// The host refused the connection, so nothing listens there.
+    NoListener,
+    /// A peer answered, but its credentials, cluster or protocol do not fit those of this node.
+    Mismatch,
+    /// The dial timed out, or the connection ended without a reason.
+    Unknown,
 }
 
 /// The contents of an [`Inbox`].
@@ -131,7 +141,7 @@ mod tests {
             inbox.report(Report::Undelivered(Destination::new(addr, None)));
             inbox.report(Report::Foreign(addr, "other".into()));
             let why = String::from("refused");
-            inbox.post_dial_failure(DialFailure { addr, why, is_refused: true });
+            inbox.post_dial_failure(DialFailure { addr, why, kind: DialFailureKind::NoListener });
         }
         let taken = inbox.take();
         let lens = [0, 0, INBOX_FRAMES_MAX, INBOX_FAILURES_MAX, INBOX_FAILURES_MAX];

@@ -172,7 +172,7 @@ impl Follower {
         {
             return Ok(self.accept(offer));
         }
-        self.follow_any(&unreachable, &mut tried).await.ok_or(ConnectError::Unreachable(tried))
+        self.follow_any(&unreachable, &mut tried).await.ok_or_else(|| ConnectError::of(tried))
     }
 
     /// Returns whether `member` is in the view, and dials to it are neither slow nor failing.
@@ -188,14 +188,14 @@ impl Follower {
     async fn follow_any(
         &mut self,
         members: &[NodeId],
-        tried: &mut Vec<(String, String)>,
+        tried: &mut Vec<(String, SourceError)>,
     ) -> Option<StreamCall<Follow>> {
         let runtime = self.shared.node.runtime.clone();
         // Try only a few: the whole cluster may have moved, and then only the seeds can find it.
         for &member in members.iter().take(MEMBERS_TRIED_MAX) {
             match within(&*runtime, FOLLOW_TIMEOUT, Offer::of(&self.shared, member)).await {
                 Ok(offer) => return Some(self.accept(offer)),
-                Err(why) => tried.push((format!("node {member}"), why.to_string())),
+                Err(why) => tried.push((format!("node {member}"), why)),
             }
         }
         None
@@ -238,18 +238,34 @@ pub enum ConnectError {
     Start(StartError),
     /// No member answered. Each pair is one attempt: the seed, address or node id, and why it
     /// failed.
-    #[error("{}", attempts(.0))]
+    #[error("{}", unanswered(.0))]
     Unreachable(Vec<(String, String)>),
+    /// At least one peer answered, but the secret, a certificate, the cluster's name or the protocol
+    /// did not fit, or an interceptor refused the guest. The pairs are as in `Unreachable`.
+    #[error("refused: {}", attempts(.0))]
+    Refused(Vec<(String, String)>),
 }
 
 debug_as_display!(ConnectError);
 
-fn attempts(tried: &[(String, String)]) -> String {
+impl ConnectError {
+    fn of(tried: Vec<(String, SourceError)>) -> Self {
+        let is_refused = tried.iter().any(|(_, why)| why.is_refusal());
+        let tried = tried.into_iter().map(|(place, why)| (place, why.to_string())).collect();
+        if is_refused { Self::Refused(tried) } else { Self::Unreachable(tried) }
+    }
+}
+
+fn unanswered(tried: &[(String, String)]) -> String {
     if tried.is_empty() {
         return "the guest does not know of any member: give it a seed, as `host:port`".into();
     }
+    format!("no member answered: {}", attempts(tried))
+}
+
+fn attempts(tried: &[(String, String)]) -> String {
     let tried: Vec<_> = tried.iter().map(|(place, why)| format!("{place}: {why}")).collect();
-    format!("no member answered: {}", tried.join("; "))
+    tried.join("; ")
 }
 
 #[cfg(test)]

@@ -59,7 +59,7 @@ impl Attempt {
 pub(super) async fn best_offer(
     shared: &Arc<Shared>,
     rng: &mut Rng,
-    tried: &mut Vec<(String, String)>,
+    tried: &mut Vec<(String, SourceError)>,
 ) -> Option<Offer> {
     let runtime = &*shared.node.runtime;
     let dialer = Dialer::new(shared);
@@ -97,10 +97,10 @@ pub(super) async fn best_offer(
                         best = Some(better_offer(best, offer));
                         deadline.get_or_insert(runtime.now().mono + BETTER_SEED_TIMEOUT);
                     }
-                    Err(why) => tried.push((addr.to_string(), why.to_string())),
+                    Err(why) => tried.push((addr.to_string(), why)),
                 }
             }
-            Some(Outcome::Failed { target, why }) => tried.push((target, why.to_string())),
+            Some(Outcome::Failed { target, why }) => tried.push((target, why)),
             None => {}
         }
     }

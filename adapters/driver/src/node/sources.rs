@@ -16,7 +16,7 @@ use chinwag_core::guest::{Malformed, View, is_isolated};
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rng::Rng;
-use chinwag_core::rpc::Status;
+use chinwag_core::rpc::{Code, Status};
 
 use crate::base::limits::{BACKOFF_MAX, BACKOFF_MIN, FOLLOW_TIMEOUT, LOOKUP_TIMEOUT};
 use crate::base::runtime::{Alarm, Runtime};
@@ -24,6 +24,7 @@ use crate::base::sync::lock;
 use crate::call::client::Client;
 use crate::call::stream_call::StreamCall;
 use crate::call::target::Target;
+use crate::life::inbox::{DialFailure, DialFailureKind};
 use crate::life::seeds::Source;
 use crate::serve::guests::{Follow, Guests};
 use crate::serve::shared::Shared;
@@ -43,8 +44,8 @@ pub(super) enum SourceError {
     #[error("there is no connection: {0:?}")]
     NoConnection(NoConnection),
     /// The dial has failed, with this report from the connection's task.
-    #[error("{0}")]
-    Dial(String),
+    #[error("{why}")]
+    Dial { why: String, kind: DialFailureKind },
     #[error(transparent)]
     Call(Status),
     #[error(transparent)]
@@ -57,6 +58,23 @@ pub(super) enum SourceError {
     Isolated,
     #[error("no answer in {0:?}")]
     Timeout(Duration),
+}
+
+impl SourceError {
+    /// Returns whether a peer has answered, and a second attempt would get the same answer.
+    pub(super) fn is_refusal(&self) -> bool {
+        use Code::{
+            Cancelled, ConnectionLost, DeadlineExceeded, Overloaded, PeerGone, Unavailable,
+        };
+        match self {
+            Self::Dial { kind, .. } => *kind == DialFailureKind::Mismatch,
+            Self::Call(status) => !matches!(
+                status.code,
+                Cancelled | ConnectionLost | DeadlineExceeded | Overloaded | PeerGone | Unavailable
+            ),
+            _ => false,
+        }
+    }
 }
 
 /// The whole view of a member, which a guest has received and not yet applied.
@@ -193,8 +211,8 @@ pub(super) async fn look_up(
 /// the guest's inbox reports each failure only once.
 pub(super) struct Dialer<'a> {
     shared: &'a Shared,
-    /// The reasons of the failed dials that have left the inbox, and that nobody has taken yet.
-    failures: Mutex<BTreeMap<SocketAddr, String>>,
+    /// The failed dials that have left the inbox, and that nobody has taken yet.
+    failures: Mutex<BTreeMap<SocketAddr, DialFailure>>,
 }
 
 impl<'a> Dialer<'a> {
@@ -215,16 +233,18 @@ impl<'a> Dialer<'a> {
             if let Some(member) = member.filter(|member| links.find(*member).is_some()) {
                 return Poll::Ready(Ok(member));
             }
-            let failure = self.take_failure(addr);
-            failure.map_or(Poll::Pending, |why| Poll::Ready(Err(SourceError::Dial(why))))
+            let Some(DialFailure { why, kind, .. }) = self.take_failure(addr) else {
+                return Poll::Pending;
+            };
+            Poll::Ready(Err(SourceError::Dial { why, kind }))
         })
         .await
     }
 
-    fn take_failure(&self, addr: SocketAddr) -> Option<String> {
+    fn take_failure(&self, addr: SocketAddr) -> Option<DialFailure> {
         let reported = self.shared.node.inbox.take().dial_failures;
         let mut failures = lock(&self.failures);
-        failures.extend(reported.into_iter().map(|failure| (failure.addr, failure.why)));
+        failures.extend(reported.into_iter().map(|failure| (failure.addr, failure)));
         failures.remove(&addr)
     }
 }

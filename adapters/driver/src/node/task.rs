@@ -27,7 +27,7 @@ use crate::base::limits::{
 use crate::base::runtime::{Alarm, Listener, UdpSocket};
 use crate::base::sync::lock;
 use crate::base::warned::Warned;
-use crate::life::inbox::DialFailure;
+use crate::life::inbox::{DialFailure, DialFailureKind};
 use crate::life::leave::LeaveReport;
 use crate::life::lifecycle::Alive;
 use crate::node::data_centers::NameWarnings;
@@ -202,8 +202,8 @@ impl NodeTask {
     fn take_inbox(&mut self, now: Now) -> bool {
         let inbox = self.shared.node.inbox.take();
         let has_any = !inbox.is_empty();
-        for DialFailure { addr, why, is_refused } in inbox.dial_failures {
-            if is_refused {
+        for DialFailure { addr, why, kind } in inbox.dial_failures {
+            if kind == DialFailureKind::NoListener {
                 endpoint(&self.shared).handle_report(now, Report::Refused(addr));
             }
             let is_seed = self.seeds.dial_failed(addr, why);

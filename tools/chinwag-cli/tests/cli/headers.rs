@@ -26,8 +26,9 @@ async fn headers_come_from_the_command_line_or_the_environment() {
     }
 
     let (exit, line) = cluster.fails(&["members"]).await;
-    let refusal = "a member refused the tool: AppError: the token is missing or unknown";
-    assert_eq!((exit, &*line), (1, refusal));
+    let seed = cluster.nodes[0].local_addr();
+    let refusal = format!("refused: {seed}: AppError: the token is missing or unknown");
+    assert_eq!((exit, line), (1, refusal));
 
     let flags = ["--header", "token=Bearer a,b==", "--header", "tenant=acme"];
     assert_eq!(cluster.json(&[&["members"][..], &flags].concat()).await.len(), 3);

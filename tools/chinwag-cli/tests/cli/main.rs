@@ -18,6 +18,7 @@ mod outages;
 mod pipes;
 mod pods;
 mod raft;
+mod refusals;
 mod serve;
 mod status;
 mod store;
@@ -139,13 +140,9 @@ async fn what_cannot_be_is_one_line_and_an_exit_code() {
         (&["members", "-s", "db-1"], 2, "the seed \"db-1\" is not `host:port`"),
         (&["members", "-s", &silent], 3, "no member answered"),
         (&["members", "-s", "no.such.host.invalid:7000"], 3, "no.such.host.invalid:7000"),
-        (
-            &["members", "-s", seed, "--cluster", "bank", "--secret", &secret],
-            3,
-            "no member answered",
-        ),
-        (&["members", "-s", seed, "--cluster", "shop", "--secret", &other], 3, "secret"),
-        (&["members", "-s", seed, "--cluster", "shop"], 3, "secret"),
+        (&["members", "-s", seed, "--cluster", "bank", "--secret", &secret], 1, "refused: "),
+        (&["members", "-s", seed, "--cluster", "shop", "--secret", &other], 1, "secret"),
+        (&["members", "-s", seed, "--cluster", "shop"], 1, "secret"),
         (&["members", "-s", seed, "--secret", "no-such-file"], 1, "no-such-file"),
     ] {
         let patience = if args.contains(&seed) { &PATIENT[..] } else { &[] };
@@ -242,5 +239,5 @@ async fn without_the_extension_the_members_are_seen_all_the_same() {
         failure(tool(&[&["members", "--seed", &seed, "--cluster", "bank"][..], &PATIENT].concat()))
             .await;
     let names = "the peer is in cluster \"shop\", this node in \"bank\"";
-    assert_eq!((exit, line.contains(names)), (3, true), "{line}");
+    assert_eq!((exit, line.contains(names)), (1, true), "{line}");
 }

@@ -40,7 +40,7 @@ use super::state::State;
 use super::table::{Links, Origin};
 use crate::base::limits::{CALL_ATTEMPTS_MAX, TURNS_MAX, WAKE_GROUP_MIN, WAKE_GROUPS};
 use crate::base::runtime::{Alarm, BoxFuture, Stream};
-use crate::life::inbox::DialFailure;
+use crate::life::inbox::{DialFailure, DialFailureKind};
 use crate::life::lifecycle::Alive;
 use crate::life::state::NodeState;
 
@@ -86,6 +86,8 @@ pub(crate) struct LinkTask {
     ended: Option<CloseReason>,
     /// The text of the first error that occurred before the peer's hello.
     dial_error: Option<String>,
+    /// Whether TLS has failed, because one end does not accept the other.
+    has_tls_failed: bool,
     /// How the socket ended, if it did so after the hello, while neither side was going away.
     broken: Option<Break>,
     activity: Activity,
@@ -186,6 +188,7 @@ impl LinkTask {
             wakers: Vec::new(),
             ended: None,
             dial_error: None,
+            has_tls_failed: false,
             broken: None,
             activity: Activity::Busy,
             _alive: Alive::new(&node.life),
@@ -221,7 +224,7 @@ impl LinkTask {
                     // A refusal shows that no process listens at the address.
                     let is_refused = error.kind() == std::io::ErrorKind::ConnectionRefused;
                     self.link.state.lock().was_refused = is_refused;
-                    self.fail(now, &error);
+                    self.fail_stream(now, &error);
                     true
                 }
             },
@@ -233,6 +236,13 @@ impl LinkTask {
     fn fail(&mut self, now: Now, error: &dyn Display) {
         self.note_failure(error);
         self.disconnect(now);
+    }
+
+    /// Does the same as [`fail`](Self::fail), for an error of the stream. Only TLS, and no socket,
+    /// reports `InvalidData`.
+    fn fail_stream(&mut self, now: Now, error: &std::io::Error) {
+        self.has_tls_failed = error.kind() == std::io::ErrorKind::InvalidData;
+        self.fail(now, error);
     }
 
     /// Does the same as [`fail`](Self::fail), for a stream that has ended in an orderly way.
@@ -295,7 +305,7 @@ impl LinkTask {
                 0
             }
             Poll::Ready(Err(error)) => {
-                self.fail(now, &error);
+                self.fail_stream(now, &error);
                 0
             }
         }
@@ -642,8 +652,24 @@ impl LinkTask {
         // The first error of the socket says more than the reason of the close that followed it.
         let reason = self.ended.as_ref().map(ToString::to_string).unwrap_or_default();
         let why = self.dial_error.take().unwrap_or(reason);
-        let is_refused = self.link.state.lock().was_refused;
-        self.node.inbox.post_dial_failure(DialFailure { addr: target.addr, why, is_refused });
+        let kind = self.dial_failure_kind();
+        self.node.inbox.post_dial_failure(DialFailure { addr: target.addr, why, kind });
+    }
+
+    fn dial_failure_kind(&self) -> DialFailureKind {
+        use CloseReason::{ForeignCluster, Format, NotChinwag, TooOld, Version};
+        let is_hello_unfit = matches!(
+            self.ended,
+            Some(ForeignCluster { .. } | Format { .. } | NotChinwag | TooOld | Version { .. })
+        );
+
+        if self.link.state.lock().was_refused {
+            DialFailureKind::NoListener
+        } else if self.has_tls_failed || is_hello_unfit {
+            DialFailureKind::Mismatch
+        } else {
+            DialFailureKind::Unknown
+        }
     }
 
     /// Reports to membership if the socket to a member has ended unexpectedly, because that member

@@ -78,7 +78,7 @@ impl LinkTask {
                 false
             }
             Poll::Ready(Err(error)) => {
-                self.fail(now, &error);
+                self.fail_stream(now, &error);
                 true
             }
         }
@@ -141,7 +141,7 @@ impl LinkTask {
                 true
             }
             Poll::Ready(Err(error)) => {
-                self.fail(now, &error);
+                self.fail_stream(now, &error);
                 true
             }
         }

@@ -8,7 +8,7 @@ use chinwag_core::membership::TimeoutReason;
 use super::*;
 use crate::base::limits::{DATAGRAMS_PER_TURN_MAX, TURNS_MAX};
 use crate::base::logged::logged;
-use crate::life::inbox::DialFailure;
+use crate::life::inbox::{DialFailure, DialFailureKind};
 use crate::node::drain;
 
 fn start(runtime: &Arc<FakeRuntime>, id: u16, seeds: &[&str]) -> Node {
@@ -64,7 +64,8 @@ fn s4_11_a_leave_does_not_wait_for_a_member_whose_host_refuses() {
             pair.runtime.run();
         }
         let addr = pair.other.local().addr;
-        shared.node.inbox.post_dial_failure(DialFailure { addr, why: String::new(), is_refused });
+        let kind = if is_refused { DialFailureKind::NoListener } else { DialFailureKind::Unknown };
+        shared.node.inbox.post_dial_failure(DialFailure { addr, why: String::new(), kind });
         pair.runtime.run();
         assert_eq!(shared.membership(|it| it.poll_timeout().is_none()), Some(is_refused));
     }
