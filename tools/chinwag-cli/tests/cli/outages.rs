@@ -4,6 +4,7 @@ use std::process::Stdio;
 
 use chinwag_admin::Admin;
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::process::Child;
 
@@ -38,6 +39,11 @@ async fn old_data_is_called_old() {
     browser.open(&url).await;
     browser.shows(&format!("{IS_LIVE} && {VERDICT} === 'Every reported part can serve'")).await;
 
+    // After the host has slept for an hour, no request has failed, and yet the data is old.
+    let title = browser.evaluate("arrived -= 3600000; drawVerdict(); document.title").await;
+    assert!(title.as_str().is_some_and(|title| title.starts_with("Not live, 1h")), "{title}");
+    browser.shows(IS_LIVE).await;
+
     signal(&tool, Signal::STOP);
     is_old(&mut browser, "does not answer").await;
     signal(&tool, Signal::CONT);
@@ -55,6 +61,26 @@ async fn old_data_is_called_old() {
 
     tool.kill().await.expect("it runs");
     is_old(&mut browser, "does not answer").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn scenes_pass_a_thin_link() {
+    let Some(mut browser) = Browser::start() else { return };
+    let cluster = Cluster::start(true, Some(Admin::default())).await;
+    let (_tool, url) = serve(&cluster).await;
+    browser.open(&url).await;
+    browser.shows(&format!("{IS_LIVE} && scene.status !== null")).await;
+
+    // The link takes 8 s for a scene, and so longer than the page waits for an answer to begin.
+    let rate = browser.evaluate("JSON.stringify(scene).length / 8").await;
+    let link = json!({ "offline": false, "latency": 0, "downloadThroughput": rate, "uploadThroughput": -1 });
+    browser.call("Network.enable", json!({})).await;
+    browser.call("Network.emulateNetworkConditions", link).await;
+    for _ in 0..2 {
+        let version = browser.evaluate("scene.version").await;
+        browser.shows(&format!("scene.version > {version}")).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
