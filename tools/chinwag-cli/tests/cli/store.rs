@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use chinwag_admin::Admin;
+use chinwag_store::operator::Operator;
 use chinwag_store::{Consistency, MemoryStorage, ReplicaState, Store, StoreExtension};
+use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{Cluster, GENEROUS};
+use crate::cluster::{Cluster, GENEROUS, ended, texts};
 use crate::terminal::Terminal;
 
 /// Opens a store on each node, writes one document, and closes the third store.
@@ -83,6 +85,31 @@ async fn a_replica_that_has_left_without_a_hand_over_is_named() {
     assert!(cluster.prints(&["store", "replicas"]).await.contains("hand-over pending"));
     assert!(cluster.prints(&["store", "forget", "3"]).await.contains("only it holds are lost"));
     assert_eq!(cluster.json(&["store", "replicas"]).await[2]["hand_over_pending"], false);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_list_fails_only_if_no_replica_reports() {
+    let cluster = Cluster::start(true, Some(Admin::default())).await;
+    let _stores = two_of_three(&cluster).await;
+    assert!(cluster.nodes[0].remove_service::<Operator>());
+    assert!(cluster.prints(&["store", "replicas"]).await.contains("does not answer this tool"));
+
+    assert!(cluster.nodes[1].remove_service::<Operator>());
+    for args in [&["store", "replicas"][..], &["store", "replicas", "--json"]] {
+        assert_eq!(cluster.fails(args).await, (1, "no replica has reported its state".into()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn json_counts_the_replicas_that_have_not_started() {
+    let cluster = Cluster::start(true, Some(Admin::default())).await;
+    let extension = StoreExtension::new(MemoryStorage::new()).replicas_at_least(3);
+    let _store = cluster.nodes[0].add_extension(extension).await.expect("it opens");
+
+    let (text, _) = texts(&ended(cluster.command(&["status", "--json"])).await);
+    let mut lines = text.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+    let store = lines.find(|line| line["part"] == "store").expect("it is reported");
+    assert_eq!((&store["voters"], &store["voters_expected"]), (&json!([1]), &json!(3)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
