@@ -2,15 +2,17 @@
 
 use std::net::SocketAddr;
 use std::process::Stdio;
+use std::time::Duration;
 
-use chinwag_tokio::Guest;
 use chinwag_tokio::limits::WATCH_EVENTS_MAX;
 use chinwag_tokio::server::Role;
-use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
-use tokio::process::{Child, ChildStdout};
-use tokio::time::timeout;
+use chinwag_tokio::{Guest, Node};
+use tokio::io::{self, AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::process::{Child, ChildStdout, Command};
+use tokio::time::{sleep, timeout};
 
-use crate::cluster::{Cluster, GENEROUS, any_port, unused_addr};
+use crate::cluster::{Cluster, GENEROUS, PATIENT, any_port, eventually, tool, unused_addr};
 use crate::headers::RequireToken;
 use crate::pods::sees;
 
@@ -22,7 +24,11 @@ struct Watcher {
 impl Watcher {
     /// Runs the tool with `args`, and waits for its first line.
     async fn start(cluster: &Cluster, args: &[&str]) -> Self {
-        let mut process = cluster.command(args).stdout(Stdio::piped()).spawn().expect("started");
+        Self::run(cluster.command(args)).await
+    }
+
+    async fn run(mut command: Command) -> Self {
+        let mut process = command.stdout(Stdio::piped()).spawn().expect("started");
         let lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
         let mut watcher = Self { lines, _process: process };
         watcher.prints("present").await;
@@ -76,6 +82,47 @@ async fn lost_and_regained_contact_get_a_line() {
     text.prints("joined     node db-1 (1)").await;
 }
 
+/// Returns the address of a proxy that delays each answer of `node` by more than a probe's pause.
+async fn far_from(node: SocketAddr) -> SocketAddr {
+    let listener = TcpListener::bind(any_port()).await.expect("a free port");
+    let addr = listener.local_addr().expect("it is bound");
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let (mut requests, mut to_tool) = stream.into_split();
+            let far = TcpStream::connect(node).await.expect("it listens");
+            let (answers, mut to_node) = far.into_split();
+            tokio::spawn(async move { io::copy(&mut requests, &mut to_node).await });
+            tokio::spawn(async move {
+                let mut answers = BufReader::new(answers);
+                while let Ok(bytes @ [_, ..]) = answers.fill_buf().await {
+                    let len = bytes.len();
+                    sleep(Duration::from_millis(1_500)).await;
+                    _ = to_tool.write_all(bytes).await;
+                    answers.consume(len);
+                }
+            });
+        }
+    });
+    addr
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_far_cluster_stays_in_contact() {
+    let cluster = cluster_at(&[any_port()]).await;
+    let node = &cluster.nodes[0];
+    let seed = far_from(node.local_addr()).await.to_string();
+    let mut watch = tool(&["watch", "-s", &seed, "--cluster", "shop"]);
+    watch.args(PATIENT);
+    let mut watcher = Watcher::run(watch).await;
+
+    let probed = node.stats().calls_in + 4;
+    eventually(async || (node.stats().calls_in >= probed).then_some(()).ok_or("no probe".into()))
+        .await;
+    node.set_metadata_entry("role", "cache").expect("it fits");
+    assert_eq!(watcher.prints("updated").await, "");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_member_that_refuses_its_list_is_no_contact() {
@@ -102,6 +149,27 @@ async fn a_restart_without_the_seed_is_found_after_all_have_left() {
 
     let _restarted = Cluster::empty(false).start_node(3, "db-3", addrs[2]).await;
     watcher.prints("joined     node db-3 (3)").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn another_cluster_at_a_former_address_is_not_followed() {
+    let addrs = [unused_addr(), unused_addr()];
+    let cluster = cluster_at(&addrs).await;
+    let mut watcher = Watcher::start(&cluster, &["watch"]).await;
+    for (id, node) in (1..3).zip(&cluster.nodes).rev() {
+        node.leave().await.expect("it runs");
+        node.shutdown().await;
+        watcher.prints(&format!("left       node db-{id}")).await;
+    }
+    watcher.prints("contact lost").await;
+
+    let bank = Node::builder(2, addrs[1]).cluster("bank").start().await.expect("a free port");
+    eventually(async || (bank.stats().accepted > 0).then_some(()).ok_or("no dial".into())).await;
+
+    let _restarted = cluster_at(&addrs[..1]).await;
+    assert_eq!(watcher.prints("contact regained").await, "");
+    assert_eq!(watcher.prints("joined     node db-1 (1)").await, "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
