@@ -240,8 +240,9 @@ pub enum ConnectError {
     /// failed.
     #[error("{}", unanswered(.0))]
     Unreachable(Vec<(String, String)>),
-    /// At least one peer answered, but the secret, a certificate, the cluster's name or the protocol
-    /// did not fit, or an interceptor refused the guest. The pairs are as in `Unreachable`.
+    /// At least one peer answered, but the secret, a certificate, the cluster's name or the
+    /// protocol did not fit, or an interceptor refused the guest. The pairs are as in
+    /// `Unreachable`.
     #[error("refused: {}", attempts(.0))]
     Refused(Vec<(String, String)>),
 }

@@ -74,7 +74,9 @@ async fn scenes_pass_a_thin_link() {
 
     // The link takes 8 s for a scene, and so longer than the page waits for an answer to begin.
     let rate = browser.evaluate("JSON.stringify(scene).length / 8").await;
-    let link = json!({ "offline": false, "latency": 0, "downloadThroughput": rate, "uploadThroughput": -1 });
+    let link = json!({
+        "offline": false, "latency": 0, "downloadThroughput": rate, "uploadThroughput": -1,
+    });
     browser.call("Network.enable", json!({})).await;
     browser.call("Network.emulateNetworkConditions", link).await;
     for _ in 0..2 {
