@@ -1,11 +1,13 @@
 //! Replicas with empty logs: new groups, late starters and lost disks.
 
+use std::sync::atomic::Ordering::SeqCst;
+
 use chinwag::Node;
 use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_sim::{check, millis, secs};
 use chinwag_tests::cases::{case, check_cases, in_turn};
 
-use crate::group::{Group, VOTERS, drop_entries, restart_empty};
+use crate::group::{Group, VOTERS, drop_entries, id, limit_batches, restart_empty};
 use crate::machine::{Map, put};
 
 #[test]
@@ -69,6 +71,36 @@ fn an_admitted_replica_elects_no_leader_below_its_floor() {
         assert_eq!(group.map(emptied).get("a"), None, "it has copied already");
         let refused = group.on(late).read("a".into()).await.expect_err("it would miss the write");
         assert!(!refused.message.contains("waits for"), "it was not admitted: {refused}");
+    });
+}
+
+/// Only the old leader has the entry that begins to remove a voter. The others elect a leader and
+/// take a write. Then one of them loses its disk, and reaches only the old leader.
+#[test]
+#[ignore = "slow"]
+fn an_uncommitted_change_of_one_voter_admits_no_replica_that_has_lost_a_write() {
+    check(0..1, |world| async move {
+        let (group, [old, emptied, removed]) = Group::formed(&world).await;
+        // A change first commits an entry for its new replicas, even if it has none.
+        let limit = |host| limit_batches(&world.node(host).expect("it runs"), 1);
+        let limits = [emptied, removed].map(limit);
+        let changed = group.on(old).timeout(secs(1)).set_voters([id(old), id(emptied)]).await;
+        assert!(changed.expect_err("no follower gets the entry").may_have_run());
+
+        world.now_goes_wrong().lasting(secs(4)).partition([old], [emptied, removed]);
+        world.run_for(secs(1)).await;
+        limits.iter().for_each(|remaining| remaining.store(u32::MAX, SeqCst));
+        world.run_for(secs(2)).await;
+        group.on(removed).timeout(millis(500)).write(put("a", "1")).await.expect("two of three");
+
+        world.now_goes_wrong().kill(removed);
+        restart_empty(&world, emptied).await;
+        let read = group.on(old).timeout(secs(15)).read("a".into()).await;
+        read.expect_err("it would miss the write");
+
+        world.start(removed).await;
+        let read = group.on(old).timeout(secs(30)).read("a".into()).await;
+        assert_eq!(read.expect("all are back").as_deref(), Some("1"));
     });
 }
 

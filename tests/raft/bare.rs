@@ -13,9 +13,9 @@ use chinwag_tests::cases::{Case, case, check_cases, combine};
 use chinwag_tokio::Guest;
 use openraft::async_runtime::WatchReceiver;
 use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use openraft::raft::AppendEntriesRequest;
 use openraft::testing::log_id;
-use openraft::type_config::alias::{EntryOf, SnapshotMetaOf};
+use openraft::type_config::alias::{EntryOf, SnapshotMetaOf, VoteOf};
 use openraft::{Config, Membership, ReadPolicy, Snapshot, StoredMembership, Vote};
 
 use crate::group::{FILE, VOTERS, restart_empty};
@@ -138,7 +138,7 @@ fn a_snapshot_installs_over_conflicting_entries_after_a_restart() {
         let (vote, leader_commit) = (Vote::new_committed(1, 2), knows_commit.then(|| at(1)));
         let raft = members.get(0).expect("it runs").0;
         let append = AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit };
-        assert!(raft.append_entries(append).await.expect("it runs").is_success());
+        raft.append_entries(append).await.expect("it runs").expect("appended");
         if knows_commit {
             chinwag_openraft::stop(&world.node(0).expect("it runs"), &raft).await;
         }
@@ -170,6 +170,8 @@ fn a_member_stops_and_starts_again_on_its_node() {
         assert!(matches!(twice, StartError::Service(_)), "{twice}");
         let invalid = refusal(Config { election_timeout_max: 1, ..config() }).await;
         assert!(invalid.to_string().contains("election timeout"), "{invalid}");
+        let no_room = refusal(Config { api_channel_size: Some(0), ..config() }).await;
+        assert!(matches!(no_room, StartError::Config(_)), "{no_room}");
 
         chinwag_openraft::stop(&node, &raft).await;
         world.run_for(millis(1)).await;
@@ -184,12 +186,19 @@ fn a_member_stops_and_starts_again_on_its_node() {
 
 #[tokio::test]
 async fn a_guest_cannot_stand_for_election() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct VoteRequest {
+        vote: VoteOf<Types>,
+        leadership_transfer: bool,
+    }
+
     let node =
         chinwag_tokio::Node::builder(1, ([127, 0, 0, 1], 0).into()).cluster("test").start().await;
     let node = node.expect("starts");
     start(&node, config(), RedbLog::in_memory()).await.expect("starts");
     let guest = Guest::builder([node.local_addr().to_string()]).cluster("test").connect().await;
-    let request = CborCodec::encode(&VoteRequest::<Types>::new(Vote::new(9, 2), None));
+    let request =
+        CborCodec::encode(&VoteRequest { vote: Vote::new(9, 2), leadership_transfer: false });
     let (guest, request) = (guest.expect("connects"), request.expect("encoded"));
     let refused = guest.call_raw(1, ("map", "vote"), request, secs(60)).await;
     assert!(refused.expect_err("a guest").message.contains("a guest cannot take part"));

@@ -9,7 +9,7 @@ use chinwag_sim::{World, check, millis};
 use chinwag_tests::cases::{case, check_cases};
 use openraft::Vote;
 use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
 use openraft::testing::log_id;
 use openraft::type_config::alias::{EntryOf, SnapshotMetaOf, VoteOf};
 
@@ -29,7 +29,8 @@ impl Service for Member {
 
 impl Method for Append {
     type Request = Cbor<AppendEntriesRequest<Types>>;
-    type Reply = Cbor<AppendEntriesResponse<Types>>;
+    /// The name of a reply without fields, such as `Success`.
+    type Reply = Cbor<String>;
     const NAME: &'static str = "append";
     const LAYOUTS: Layouts = Layouts::NONE;
 }
@@ -89,17 +90,6 @@ fn append(index: u64) -> AppendEntriesRequest<Types> {
     }
 }
 
-#[test]
-fn an_old_vote_with_the_commit_of_a_later_term_is_refused() {
-    check(0..1, |world| async move {
-        let (_raft, leader) = follower(&world).await;
-        let leader_commit = Some(log_id::<Types>(3, 2, 1));
-        let mixed = AppendEntriesRequest { leader_commit, ..append(1) }.into();
-        let refused = leader.call_method::<Append>(&mixed).await.expect_err("entry 1 was replaced");
-        assert!(refused.message.contains("a later leader"), "{refused}");
-    });
-}
-
 /// While the follower still syncs an entry, the leader sends a snapshot that ends at that entry,
 /// or a heartbeat. A reply to either confirms the entry, so it must wait for the sync.
 #[test]
@@ -118,9 +108,8 @@ fn an_entry_is_confirmed_only_when_it_is_synced() {
             let call = leader.open_with::<Install>(&(vote, meta).into(), &[]).await;
             assert_eq!(call.expect("opened").reply().await.expect("skipped").body.vote, vote);
         } else {
-            assert!(
-                leader.call_method::<Append>(&heartbeat.into()).await.expect("ok").is_success()
-            );
+            let reply = leader.call_method::<Append>(&heartbeat.into()).await.expect("answered");
+            assert_eq!(*reply, "Success");
         }
         assert_eq!(
             raft.watch_log_progress().get().expect("it has synced").last_log_id,

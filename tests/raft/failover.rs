@@ -155,7 +155,7 @@ fn a_leader_that_reaches_only_one_follower_is_replaced() {
 /// If `election_timeout` is set, a failover takes three to four times that value.
 #[test]
 #[ignore = "slow"]
-fn a_silent_leader_is_replaced_within_two_seconds() {
+fn a_silent_leader_is_replaced_after_the_documented_time() {
     #[derive(Clone)]
     struct Setup {
         settings: Settings,
@@ -167,7 +167,7 @@ fn a_silent_leader_is_replaced_within_two_seconds() {
         case(
             "the default timeout",
             0..3,
-            Setup { settings: Settings::default(), expected: millis(1_500)..secs(2) },
+            Setup { settings: Settings::default(), expected: millis(1_300)..millis(1_400) },
         ),
         case(
             "a longer timeout",
@@ -186,7 +186,66 @@ fn a_silent_leader_is_replaced_within_two_seconds() {
         while let Err(status) = group.on(one).write(put("a", "2")).await {
             assert!(status.may_have_run(), "{status}");
         }
-        assert!(expected.contains(&(world.now() - paused)), "{:?}", world.now() - paused);
+        let time = world.now() - paused;
+        println!("writes resume after {time:?}");
+        assert!(expected.contains(&time), "{time:?}");
+    });
+}
+
+/// A replica reads by no lease, so it need not wait for one that it gave before its restart.
+#[test]
+#[ignore = "slow"]
+fn a_group_that_restarts_elects_a_leader_within_one_election_timeout() {
+    check(0..3, |world| async move {
+        let (group, _) = Group::formed(&world).await;
+        (0..3).for_each(|host| world.now_goes_wrong().kill(host));
+        world.run_for(millis(10)).await;
+        for host in 0..3 {
+            world.start(host).await;
+        }
+
+        let started = world.now();
+        world.run_for(millis(100)).await;
+        group.on(0).write(put("a", "1")).await.expect("written");
+        let time = world.now() - started;
+        println!("writes resume after {time:?}");
+        assert!(time < secs(1), "{time:?}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn entries_for_a_follower_whose_disk_hangs_do_not_delay_the_leaders_leave() {
+    check(0..1, |world| async move {
+        let group = Group::start(&world, 4, Settings::default().learner(true)).await;
+        let [leader, ..] = group.hosts().await;
+        world.run_for(secs(2)).await;
+        world.now_goes_wrong().lasting(secs(20)).disk(3, DiskFault::SlowSyncs(Duration::MAX));
+        world.run_for(millis(1)).await;
+        group.on(leader).write(put("a", "1")).await.expect("written");
+
+        let began = world.now();
+        world.node(leader).expect("it runs").leave().await.expect("it leaves");
+        let time = world.now() - began;
+        println!("the leave takes {time:?}");
+        assert!(time < secs(2), "{time:?}");
+    });
+}
+
+/// Some of the pauses begin just before a heartbeat is due.
+#[test]
+#[ignore = "slow"]
+fn no_pause_of_a_second_deposes_an_idle_leader() {
+    check(0..1, |world| async move {
+        let (group, [leader, one, _]) = Group::formed(&world).await;
+        let term = group.on(one).report().await.expect("a leader").term;
+        // A leader sends a heartbeat when it resumes.
+        for since_heartbeat in [1, 280, 290, 295, 300, 305, 310, 315] {
+            world.run_for(millis(since_heartbeat)).await;
+            world.now_goes_wrong().lasting(secs(1)).pause(leader);
+            world.run_for(secs(1)).await;
+        }
+        assert_eq!(group.on(one).report().await.expect("a leader").term, term);
     });
 }
 

@@ -1,18 +1,12 @@
-//! Tests that bugs of the pinned openraft, which its release 0.10.2 fixes, do not affect a group.
+//! Rare cases in which a group relies on openraft, and which each new version of it must pass.
 //! `calls` covers a snapshot that ends inside the log, and `shards::leaders` covers a leadership
-//! transfer that never expires.
+//! transfer whose target dies.
 
 use chinwag::server::{CallInfo, Role};
 use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_sim::fault::{DiskFault, Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
-use openraft::RaftLogReader;
-use openraft::entry::RaftEntry;
-use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
-use openraft::testing::log_id;
-use openraft::type_config::alias::EntryOf;
 
-use crate::bare::Types;
 use crate::founding::nodes;
 use crate::group::{FILE, Group, Refuse, drop_entries};
 use crate::machine::{Map, put};
@@ -24,7 +18,7 @@ async fn start(world: &World, host: u32, voter_count: u64, settings: Settings) -
     started.await.expect("it starts")
 }
 
-/// A follower that restarts forgets the lease, so a read that relied on it could be stale.
+/// A replica that restarts forgets the lease, so a read that relied on it could be stale.
 #[test]
 fn a_leader_that_is_cut_off_answers_no_read_by_its_lease() {
     check(0..1, |world| async move {
@@ -59,26 +53,8 @@ fn one_quick_refusal_does_not_cancel_a_pre_vote() {
     });
 }
 
-/// If the read returned the later entries, openraft would send them as if they followed entry 0.
-#[test]
-fn a_read_for_a_follower_that_a_purge_has_overtaken_returns_nothing() {
-    check(0..1, |world| async move {
-        nodes(&world, 1).await;
-        let mut log = RedbLog::open_simulated(&world.disk(0), FILE).expect("it opens");
-        let id = |index| log_id::<Types>(1, 1, index);
-        let entries = (0..5).map(|index| EntryOf::<Types>::new_blank(id(index)));
-        RaftLogStorageExt::<Types>::blocking_append(&mut log, entries).await.expect("appended");
-        RaftLogStorage::<Types>::purge(&mut log, id(2)).await.expect("purged");
-        world.run_for(secs(1)).await;
-        for (start, count) in [(1, 0), (3, 2)] {
-            let read = RaftLogReader::<Types>::limited_get_log_entries(&mut log, start, 5).await;
-            assert_eq!(read.expect("read").len(), count);
-        }
-    });
-}
-
-/// While openraft waits for its vote to be saved, its timer ticks fill a queue of 65,536 slots.
-/// That takes 66 minutes with the default election timeout, so the test sets a short one.
+/// openraft waits for its vote to be saved. The election timeout is short, so that a periodic timer
+/// would meanwhile fill its queue of 65,536 slots.
 #[test]
 #[ignore = "slow"]
 fn a_replica_works_again_after_its_disk_has_hung_for_very_long() {

@@ -1,5 +1,6 @@
 //! Raft groups (`process/voter.rs`) whose replicas run different builds. Where it matters which
-//! node leads, that node is the only voter, so a busy host cannot change the leader.
+//! node leads, that node is the only voter, or the election timeout is very long. So a busy host
+//! cannot change the leader.
 
 use std::path::Path;
 
@@ -7,6 +8,7 @@ use super::{Build, Cluster, Outcome};
 
 pub(super) fn roll(folder: &Path, from: &Build, to: &Build) -> Outcome {
     hand_over(&folder.join(format!("groups-from-{}", from.name)), from, to)?;
+    vote_for_successor(&folder.join(format!("successor-from-{}", from.name)), from, to)?;
     keep_unknown_field(&folder.join(format!("field-from-{}", from.name)), from, to)
 }
 
@@ -44,6 +46,35 @@ fn hand_over(folder: &Path, from: &Build, to: &Build) -> Outcome {
     cluster.start(2, to)?;
     cluster.command(&[2], "read 109")?;
     println!("{} to {}: each continues on the other's Raft files", from.name, to.name);
+    Ok(())
+}
+
+/// Each of two voters stops in turn, and hands over first. The successor needs the vote of the
+/// leader, which grants it only if it understands that the request belongs to a hand-over.
+fn vote_for_successor(folder: &Path, from: &Build, to: &Build) -> Outcome {
+    std::fs::create_dir(folder)?;
+    let mut cluster = Cluster::new(folder.into());
+    let first = Build { role: "patient-voter", ..*from };
+    let second = Build { role: "patient-voter", ..*to };
+    cluster.start(1, &first)?;
+    cluster.start(2, &second)?;
+    cluster.command(&[1], "voters 1 2")?;
+    cluster.command(&[2], "write 0 1")?;
+    cluster.command(&[2], "leader 1")?;
+
+    cluster.stop(1)?;
+    cluster.start(1, &first)?;
+    cluster.command(&[1], "write 1 2")?;
+    cluster.command(&[1], "leader 2")?;
+
+    // This changes no voter, and waits until node 1 is ready to lead.
+    cluster.command(&[2], "voters 1 2")?;
+    cluster.stop(2)?;
+    cluster.start(2, &second)?;
+    cluster.command(&[2], "write 2 3")?;
+    cluster.command(&[2], "leader 1")?;
+    cluster.command(&[1, 2], "has 3 3")?;
+    println!("{} to {}: a Raft leader hands over, and takes over again", from.name, to.name);
     Ok(())
 }
 

@@ -4,8 +4,12 @@
 //! 2. It asks for pre-votes, taking turns with the other voters, until an election begins.
 //!
 //! The election itself is Raft's own, so a wrong report cannot harm the log. But openraft never
-//! renews an ended lease within its term. So a leader that is only silent is left to Raft's
-//! timeouts: otherwise two followers that were cut off on different days would depose it.
+//! renews an ended lease within its term. So the lease of a leader that is only silent must run
+//! out: otherwise two followers that were cut off on different days would depose it. A replica then
+//! asks for pre-votes once, in its turn and sooner than openraft would.
+
+#[cfg(feature = "redb")]
+mod silence;
 
 use std::time::Duration;
 
@@ -15,6 +19,8 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::raft::TransferLeaderRequest;
 
+#[cfg(feature = "redb")]
+pub(crate) use self::silence::watch_silence;
 use crate::group::RaftGroup;
 use crate::member::{Machine, Member};
 use crate::shards::preferred;
@@ -62,8 +68,7 @@ async fn replace<C: RaftGroup, M: Machine<C>>(
         return Ok(());
     }
 
-    let mut voters = preferred(before.membership_config.voter_ids(), member.shard);
-    voters.retain(|&id| id != gone);
+    let voters = candidates(member, gone);
     let Some(rank) = voters.iter().position(|&id| id == before.id) else {
         // This member is no voter, so it takes no part in the election.
         return Ok(());
@@ -85,6 +90,15 @@ async fn replace<C: RaftGroup, M: Machine<C>>(
         round *= 2;
     }
     Ok(())
+}
+
+/// Returns the voters other than `leader`, in the order of their turns.
+fn candidates<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>, leader: u64) -> Vec<u64> {
+    let metrics = member.raft.server_metrics();
+    let mut voters =
+        preferred(metrics.borrow_watched().membership_config.voter_ids(), member.shard);
+    voters.retain(|&id| id != leader);
+    voters
 }
 
 /// Returns how long it takes until `count` voters have each had their first turn.

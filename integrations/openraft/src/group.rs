@@ -13,8 +13,8 @@ pub trait RaftGroup: RaftTypeConfig<NodeId = u64> {
     /// member with `Config::enable_elect` off lets others stand early, and does not stand itself.
     ///
     /// The report may be wrong. The log and reads with `ReadPolicy::ReadIndex` are safe all the
-    /// same. `ReadPolicy::LeaseRead` is unsafe with either value: followers end the leader's lease
-    /// early, and in this version of openraft a follower also forgets the lease when it restarts.
+    /// same. `ReadPolicy::LeaseRead` is unsafe, because followers end the leader's lease early.
+    /// Even with `false`, a follower that loses its log forgets the lease.
     const ELECTS_EARLY: bool = true;
 
     /// Bytes of entries in one message; a larger entry is streamed. Default 1 MiB.

@@ -56,7 +56,7 @@ pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>
 /// Returns whether a member that was the leader `before` has nothing more to wait for.
 fn is_hand_over_complete<C: RaftGroup>(before: &RaftMetrics<C>, now: &RaftMetrics<C>) -> bool {
     // No leader calls a member that was removed from the group, so it can only step down.
-    if now.membership_config.membership().get_node(&now.id).is_none() {
+    if now.membership_config.get_node(&now.id).is_none() {
         return !now.state.is_leader();
     }
 
@@ -65,40 +65,13 @@ fn is_hand_over_complete<C: RaftGroup>(before: &RaftMetrics<C>, now: &RaftMetric
     now.last_applied.as_ref().is_some_and(|entry| *entry.committed_leader_id() > own)
 }
 
-/// Transfers the leadership to `target`. If no election has begun after an election timeout, this
-/// member steps down and stands again. openraft never ends a transfer, during which the leader
-/// takes no writes and sends no heartbeats.
+/// Transfers the leadership to `target`, and waits until this member no longer leads. If no
+/// election begins within an election timeout, openraft stands again by itself.
 #[cfg(feature = "redb")]
-pub(crate) async fn transfer_or_resume<C: RaftGroup<Term = u64>, M: Machine<C>>(
-    member: &Member<C, M>,
-    target: u64,
-) -> Result<(), openraft::errors::RaftError<C>> {
-    let raft = &member.raft;
-    let before = raft.metrics().borrow_watched().clone();
-    if !before.state.is_leader() {
-        return Ok(());
-    }
-    raft.trigger().transfer_leader(target).await?;
-
-    let timeout = Duration::from_millis(raft.config().election_timeout_min);
-    // Only a greater vote makes a leader step down, so this one takes the target's. That is safe:
-    // the answer goes to no candidate, and a real request has its log checked as usual.
-    let candidate = C::LeaderId::new(before.current_term + 1, target);
-    let mut metrics = raft.server_metrics();
-
-    loop {
-        let election = metrics.wait_until(|metrics| metrics.vote != before.vote);
-        if member.node.runtime().timeout(timeout, election).await.is_ok() {
-            return Ok(());
-        }
-
-        let vote = C::Vote::from_leader_id(candidate.clone(), false);
-        let last_log_id = raft.data_metrics().borrow_watched().last_log.clone();
-        let request = openraft::raft::VoteRequest { vote, last_log_id, leadership_transfer: true };
-        // The vote is refused if the metrics were behind the log, and is then repeated.
-        if raft.vote(request).await?.vote_granted && member.may_stand() {
-            raft.trigger().elect(true).await?;
-        }
+pub(crate) async fn transfer<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>, target: u64) {
+    let before = member.raft.server_metrics().borrow_watched().clone();
+    if before.state.is_leader() && member.raft.trigger().transfer_leader(target).await.is_ok() {
+        member.roles.clone().deposed(&before.vote).await;
     }
 }
 

@@ -24,10 +24,12 @@ mod harmless;
 #[cfg(feature = "redb")]
 mod log;
 mod member;
+mod messages;
 mod methods;
 mod network;
 #[cfg(feature = "redb")]
 mod replicated;
+mod roles;
 pub mod runtime;
 mod service;
 mod shards;
@@ -40,7 +42,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use chinwag::Node;
 use chinwag::error::AddServiceError;
 pub use openraft;
-use openraft::errors::Fatal;
+use openraft::errors::{Fatal, RaftError};
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{Config, ConfigError, Raft};
 
@@ -68,7 +70,7 @@ pub use crate::transfer::{Chunks, SnapshotData};
 /// | setting | here | why |
 /// |---|---|---|
 /// | `enable_pre_vote` | on | A follower that was cut off would depose the leader on its return. |
-/// | `enable_leader_restore` | off | A restarted leader could give stale reads. |
+/// | `enable_leader_restore` | off | A restarted leader could depose its successor. |
 /// | `allow_log_reversion` | on | A follower that has lost its log catches up. |
 ///
 /// Such a follower votes at once, although it has forgotten what it acknowledged. If the leader
@@ -79,8 +81,8 @@ pub use crate::transfer::{Chunks, SnapshotData};
 /// reaches no follower, and holds up all later ones. `Replicated` refuses them.
 ///
 /// This crate needs one exact version of openraft. So use the re-export
-/// `chinwag_openraft::openraft`, and do not depend on `openraft` yourself. Lease reads are unsafe
-/// in this version: see [`RaftGroup::ELECTS_EARLY`]. Only `Replicated` has shards, group ids,
+/// `chinwag_openraft::openraft`, and do not depend on `openraft` yourself. Lease reads are
+/// unsafe: see [`RaftGroup::ELECTS_EARLY`]. Only `Replicated` has shards, group ids,
 /// comparisons of snapshots, the `chinwag_raft_*` metrics, backups and pipelining.
 ///
 /// ```rust
@@ -130,7 +132,10 @@ where
     let config = member::complete(config).map_err(StartError::Config)?;
     let names = ServiceNames::of::<C>();
     let member = Member::start(node.downgrade(), names, config, log, machine, None, None).await;
-    let member = member.map_err(StartError::Raft)?;
+    let member = member.map_err(|error| match error {
+        RaftError::APIError(refusal) => StartError::Config(refusal),
+        RaftError::Fatal(failure) => StartError::Raft(failure),
+    })?;
 
     let raft = member.raft.clone();
     if let Err(error) = node.add_service(member) {

@@ -8,13 +8,14 @@ use chinwag::Node;
 use chinwag::cluster::{LeaveGuard, WeakNode};
 use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::Fatal;
+use openraft::errors::RaftError;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::type_config::alias::LogIdOf;
 use openraft::{Config, ConfigError, Raft};
 
 use crate::group::RaftGroup;
 use crate::network::{Network, Sender};
+use crate::roles::Roles;
 use crate::shards::{Callee, ServiceNames};
 use crate::transfer::SnapshotData;
 use crate::{failover, handover};
@@ -30,6 +31,7 @@ impl<C: RaftGroup, M: RaftStateMachine<C, SnapshotData: SnapshotData>> Machine<C
 /// This node's member of the group `C`. It is also the service that the other members call.
 pub(crate) struct Member<C: RaftGroup, M: Machine<C>> {
     pub(crate) raft: Raft<C, M>,
+    pub(crate) roles: Roles<C>,
     pub(crate) node: WeakNode,
     pub(crate) names: ServiceNames,
     /// The number of the group, if it has one.
@@ -60,7 +62,7 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         machine: M,
         floor: Option<LogIdOf<C>>,
         sender: Option<Arc<dyn Sender<C>>>,
-    ) -> Result<Arc<Self>, Fatal<C>> {
+    ) -> Result<Arc<Self>, RaftError<C, ConfigError>> {
         // A member with a floor starts no election until its log has reached that floor.
         let stands_later = config.enable_elect && floor.is_some();
         if stands_later {
@@ -70,11 +72,13 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
 
         let shard = sender.as_ref().and_then(|sender| sender.shard());
         let runtime = node.runtime();
-        let network = Network::<C, M>::new(node.clone(), names, sender);
+        let (publisher, roles) = Roles::new();
+        let network = Network::<C, M>::new(node.clone(), names, sender, roles.clone());
         let raft = Raft::new(runtime.id().get(), Arc::new(config), network, log, machine);
         let raft = runtime.scope(raft).await?;
+        runtime.spawn(publisher.run(raft.server_metrics()));
 
-        let member = Arc::new(Self { raft, node, names, shard, floor, may_stand });
+        let member = Arc::new(Self { raft, roles, node, names, shard, floor, may_stand });
         if let Some(node) = member.node.upgrade() {
             member.spawn_tasks(&node, stands_later);
         }
@@ -100,8 +104,8 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
 
     /// Waits until openraft has ended.
     pub(crate) async fn ended(&self) {
-        let mut metrics = self.raft.server_metrics();
-        while metrics.changed().await.is_ok() {}
+        let mut roles = self.roles.clone();
+        while roles.changed().await {}
     }
 
     fn spawn_tasks(self: &Arc<Self>, node: &Node, stands_later: bool) {

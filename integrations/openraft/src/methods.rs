@@ -1,5 +1,5 @@
-//! The methods by which the members of a group call each other. Their bodies are openraft's own
-//! types, as CBOR.
+//! The methods by which the members of a group call each other. Their bodies are CBOR, of
+//! openraft's types and those in [`crate::messages`].
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -9,13 +9,13 @@ use chinwag::codec::{CborCodec, CodecError};
 use chinwag::messages::{Cbor, Codec, Encoded, Layouts, Method, Never, Streaming};
 use chinwag::{Bytes, Raw};
 use openraft::raft::{
-    AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotMetaOf, VoteOf};
 use serde::{Deserialize, Serialize};
 
 use crate::group::RaftGroup;
+use crate::messages::{AppendEntriesResponse, VoteRequest};
 
 macro_rules! methods {
     ($($(#[$doc:meta])* $method:ident $name:literal: $request:ty => $reply:ty;)*) => {$(

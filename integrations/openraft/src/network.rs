@@ -1,12 +1,10 @@
 //! [`Network`] and [`Peer`]: openraft's calls to other members.
 
 mod batch;
-mod confirmed;
 mod heartbeat;
 mod pipeline;
 mod window;
 
-use std::collections::BTreeMap;
 use std::future::{Future, pending, ready};
 use std::io;
 use std::marker::PhantomData;
@@ -27,34 +25,34 @@ use openraft::entry::RaftEntry;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
-use openraft::vote::RaftVote;
-use openraft::{LogIdOptionExt, RaftNetworkFactory, RaftNetworkV2};
+use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::batch::Batch;
 #[cfg(feature = "redb")]
 pub(crate) use self::batch::first_batch;
-use self::confirmed::Confirmed;
 use self::pipeline::Pipeline;
 pub(crate) use self::window::Borrowed;
 use crate::group::RaftGroup;
 use crate::member::Machine;
+use crate::messages::AppendEntriesResponse;
 use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Appended, IgnoredInBatch, Install,
     PreVote, Transfer, Vote,
 };
-use crate::service::{check_commit, owned};
+use crate::roles::Roles;
+use crate::service::owned;
 use crate::shards::{Callee, ServiceNames};
 use crate::transfer::SnapshotData;
 use crate::{harmless, verbatim};
 
-/// The size in bytes up to which a member of [`start`](crate::start) sends a batch of entries with
-/// the node's default call timeout.
+/// The size in bytes up to which a batch of entries is short, even for a thin link. A member of
+/// [`start`](crate::start) sends it with the node's default call timeout.
 const SHORT_LEN_MAX: usize = 64 << 10;
 /// The timeout per byte of any other batch, which suits a link of 80 kbit/s. Without one, a
 /// member of [`start`](crate::start) could never purge the entries of a batch that hangs.
@@ -72,7 +70,7 @@ pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub(crate) type SyncFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + Sync + 'a>>;
 
 /// The answer to one request of a stream of appends.
-type Answer<C> = Result<StreamAppendResult<C>, RPCError<C>>;
+type Answer<C> = Result<AppendResult<C>, RPCError<C>>;
 
 /// The key and the value of a call's header.
 pub(crate) type Header = (&'static str, Vec<u8>);
@@ -121,8 +119,7 @@ pub(crate) struct Network<C: RaftGroup, M> {
     node: WeakNode,
     names: ServiceNames,
     sender: Option<Arc<dyn Sender<C>>>,
-    /// For each member, the record that all connections to it share.
-    confirmed: BTreeMap<u64, Arc<Confirmed>>,
+    roles: Roles<C>,
     machine: PhantomData<fn(M)>,
 }
 
@@ -131,8 +128,9 @@ impl<C: RaftGroup, M> Network<C, M> {
         node: WeakNode,
         names: ServiceNames,
         sender: Option<Arc<dyn Sender<C>>>,
+        roles: Roles<C>,
     ) -> Self {
-        Self { node, names, sender, confirmed: BTreeMap::new(), machine: PhantomData }
+        Self { node, names, sender, roles, machine: PhantomData }
     }
 }
 
@@ -148,7 +146,7 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
             id: target,
             client,
             sender: self.sender.clone(),
-            confirmed: self.confirmed.entry(target).or_default().clone(),
+            roles: self.roles.clone(),
             runtime: self.node.runtime(),
             is_for_heartbeats: false,
             machine: PhantomData,
@@ -166,7 +164,7 @@ pub(crate) struct Peer<C: RaftGroup, M: Machine<C>> {
     /// The client for that member, or `None` if this node has ended.
     client: Option<Callee>,
     sender: Option<Arc<dyn Sender<C>>>,
-    confirmed: Arc<Confirmed>,
+    roles: Roles<C>,
     runtime: NodeRuntime,
     /// Whether openraft sends only heartbeats through it, from a task of their own.
     is_for_heartbeats: bool,
@@ -183,15 +181,25 @@ enum Urgency {
 impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
     type SnapshotData = M::SnapshotData;
 
-    /// Ignores openraft's timeout. It is one heartbeat interval, within which a slow disk or link
-    /// would never finish a batch.
+    /// Applies openraft's timeout only to a heartbeat, so that the next one can be sent. It is one
+    /// heartbeat interval, within which a slow disk or link would never finish a batch.
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<C>,
-        _: RPCOption,
-    ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
+        option: RPCOption,
+    ) -> Answer<C> {
+        let prev = request.prev_log_id.clone();
+        let last = request.last_log_id();
         let encoded = self.encoded(&request.entries).await.map_err(unreachable)?;
-        self.append_all(Batch { request, encoded }, 0).await
+
+        let append = self.append_all(Batch { request, encoded }, 0);
+        let reply = if self.is_for_heartbeats {
+            let in_time = self.runtime.timeout(option.hard_ttl(), append).await;
+            in_time.map_err(|elapsed| Unreachable::new(&elapsed))?
+        } else {
+            append.await
+        };
+        Ok(reply?.into_result(prev, last))
     }
 
     fn stream_append<'s, S>(
@@ -210,7 +218,7 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
         request: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        self.call::<Vote<C>, _>(&request.into(), &option).await
+        self.call::<Vote<C>, _>(&Cbor::new(request.into()), &option).await
     }
 
     async fn pre_vote(
@@ -218,11 +226,7 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
         request: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        let mut answer = self.call::<PreVote<C>, _>(&request.into(), &option).await?;
-        // openraft would cancel the whole round at one refusal by a voter that has the same vote as
-        // this member, and only knows in addition that it has won.
-        answer.vote = C::Vote::from_leader_id(answer.vote.leader_id().clone(), false);
-        Ok(answer)
+        self.call::<PreVote<C>, _>(&Cbor::new(request.into()), &option).await
     }
 
     async fn transfer_leader(
@@ -240,17 +244,13 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
-        let session = self.confirmed.begin();
-        let last = snapshot.meta.last_log_id.index();
         let request = Cbor::new((vote, snapshot.meta));
 
         let cancelled = async { Err(cancel.await.into()) };
         let installed = async {
             let client = self.client(Urgency::Ordinary).await.map_err(unreachable)?;
             let sent = Self::stream::<Install<C>, _>(client, &request, snapshot.snapshot);
-            let reply = sent.await.map_err(unreachable)?;
-            session.confirm(last).map_err(unreachable)?;
-            Ok(reply)
+            Ok(sent.await.map_err(unreachable)?)
         };
         or(cancelled, installed).await
     }
@@ -264,26 +264,14 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         requests: BoxStream<'static, AppendEntriesRequest<C>>,
         option: RPCOption,
     ) -> BoxFuture<'_, Result<BoxStream<'_, Answer<C>>, RPCError<C>>> {
-        let session = self.confirmed.begin();
-        let checked = move |answer: Answer<C>| {
-            match &answer {
-                Ok(Ok(last)) => session.confirm(last.index()).map_err(unreachable)?,
-                Ok(Err(StreamAppendError::Conflict(id))) => session.record_conflict(id.index),
-                _ => {}
-            }
-            answer
-        };
-
-        let answers = match self.sender.clone() {
+        match self.sender.clone() {
             Some(sender) if self.is_for_heartbeats => {
                 let heartbeats = self.heartbeats(sender, requests, option.hard_ttl());
                 Box::pin(ready(Ok(heartbeats)))
             }
             Some(sender) => Box::pin(ready(Ok(Pipeline::start(self, sender, requests)))),
             None => stream_append_sequential(self, requests, option),
-        };
-
-        Box::pin(async { Ok(Box::pin(answers.await?.map(checked)) as BoxStream<'_, _>) })
+        }
     }
 
     fn heartbeats(
@@ -306,8 +294,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         mut batch: Batch<C>,
         len_ahead: usize,
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
-        check_commit(&batch.request).map_err(unreachable)?;
-
+        let vote = batch.request.vote.clone();
         let mut is_first = true;
         loop {
             let rest = batch.split_off(C::BATCH_LEN_MAX);
@@ -315,7 +302,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             let prev_log_id = request.prev_log_id.clone();
             let first_index = request.entries.first().map(RaftEntry::index);
 
-            let too_late = self.fail_when_overdue(first_index);
+            let too_late = or(self.fail_when_deposed(&vote), self.fail_when_overdue(first_index));
             let result = or(too_late, self.append(request, &encoded, len_ahead)).await;
 
             batch = match (result, rest) {
@@ -329,6 +316,13 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             };
             is_first = false;
         }
+    }
+
+    /// Fails once this member no longer leads with `vote`. openraft would let the call go on, and
+    /// an open call delays the leave of its node.
+    async fn fail_when_deposed<T>(&self, vote: &VoteOf<C>) -> Result<T, Status> {
+        self.roles.clone().deposed(vote).await;
+        Err(Status::new(Code::Unavailable, "this member no longer leads"))
     }
 
     /// Fails once the entry at `index` must be purged. openraft purges nothing that a follower

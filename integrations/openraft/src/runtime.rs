@@ -4,7 +4,6 @@ pub mod channels;
 pub(crate) mod grid;
 mod home;
 mod instant;
-pub(crate) mod timeout_min;
 pub mod watch;
 
 use std::future::Future;
@@ -24,7 +23,8 @@ pub use self::instant::Instant;
 ///
 /// Metrics can be printed, serialised and waited for in any task.
 ///
-/// `sleep_until` can be late by half of its wait, up to 17 ms, so that many groups wake together.
+/// `sleep_until` and `timeout_at` can be late by half of their wait, up to 17 ms, so that many
+/// groups wake together.
 ///
 /// # Panics
 /// openraft asks for timers and tasks without a handle. So make its other calls in a handler or a
@@ -51,7 +51,7 @@ impl AsyncRuntime for OnNode {
         T: Future + Send + 'static,
         T::Output: Send + 'static,
     {
-        home::runtime().spawn(timeout_min::scope(future))
+        home::runtime().spawn(future)
     }
 
     fn sleep(duration: Duration) -> Sleep {
@@ -64,12 +64,13 @@ impl AsyncRuntime for OnNode {
     }
 
     fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> Timeout<F> {
-        home::runtime().timeout(duration.max(timeout_min::get()), future)
+        home::runtime().timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + Send>(deadline: Instant, future: F) -> Timeout<F> {
         let runtime = home::runtime();
-        runtime.timeout_at(deadline.on(&runtime), future)
+        let deadline = grid::round_up(runtime.now().mono, deadline.on(&runtime));
+        runtime.timeout_at(deadline, future)
     }
 
     fn is_panic(error: &JoinError) -> bool {

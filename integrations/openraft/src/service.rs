@@ -12,13 +12,14 @@ use chinwag::{Bytes, Code, Context, Incoming, Outgoing, Raw, Service, Status};
 use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
-use openraft::vote::{RaftLeaderId, RaftVote};
+use openraft::vote::RaftVote;
 use openraft::{RaftState, Snapshot};
 
 use crate::group::RaftGroup;
 use crate::member::{Machine, Member};
+use crate::messages::{AppendEntriesResponse, VoteRequest};
 use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Appended, CborBytes, Install,
     MayStand, PreVote, Transfer, Vote,
@@ -39,7 +40,7 @@ impl<C: RaftGroup, M: Machine<C>> Service for Member<C, M> {
 }
 
 macro_rules! handlers {
-    ($($method:ident => $function:ident $(if $check:ident)?,)*) => {$(
+    ($($method:ident => $function:ident $(after $prepare:ident)?,)*) => {$(
         impl<C: RaftGroup, M: Machine<C>> Handler<$method<C>> for Member<C, M> {
             async fn handle(
                 &self,
@@ -47,28 +48,42 @@ macro_rules! handlers {
                 request: Received<<$method<C> as Method>::Request>,
             ) -> Result<<$method<C> as Method>::Reply, Status> {
                 admit(cx)?;
-                $($check(self, &request)?;)?
-                self.raft.$function(owned(request)).await.map(Cbor::new).map_err(failed)
+                let request = owned(request);
+                $(let request = self.$prepare(request).await?;)?
+                self.raft.$function(request).await.map(Cbor::new).map_err(failed)
             }
         }
     )*};
 }
 
 handlers! {
-    Vote => vote if reaches_floor,
-    PreVote => pre_vote if reaches_floor,
+    Vote => vote after admit_candidate,
+    PreVote => pre_vote after admit_candidate,
     Transfer => handle_transfer_leader,
 }
 
 impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
-    /// Passes `request` to openraft, which answers when all earlier entries are synced. A heartbeat
-    /// that names only synced entries does not wait for that, so that a slow disk costs no
-    /// election.
+    /// Returns openraft's form of `request`, unless the candidate's log ends below the floor.
+    async fn admit_candidate(
+        &self,
+        request: VoteRequest<C>,
+    ) -> Result<openraft::raft::VoteRequest<C>, Status> {
+        if request.last_log_id < self.floor {
+            return Err(failed("the candidate lacks entries that this member may have lost"));
+        }
+
+        let own = self.with_state(|state| state.vote_ref().clone()).await.map_err(failed)?;
+        let own = own.ok_or_else(|| failed("openraft has stopped"))?;
+        Ok(request.for_voter(own))
+    }
+
+    /// Passes `request` to openraft, which holds all answers back while it installs a snapshot. A
+    /// heartbeat that names only synced entries does not wait for that, so that a large snapshot
+    /// costs no election.
     pub(crate) async fn append(
         &self,
         request: AppendEntriesRequest<C>,
     ) -> Result<AppendEntriesResponse<C>, Status> {
-        check_commit(&request)?;
         let leader = request.vote.leader_id().clone();
         let is_synced = request.entries.is_empty() && self.has_synced_up_to(&request);
 
@@ -80,7 +95,8 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
             }
             pending().await
         };
-        or(self.raft.append_entries(request), early).await.map_err(failed)
+        let answer = async { self.raft.append_entries(request).await.map(Into::into) };
+        or(answer, early).await.map_err(failed)
     }
 
     /// Returns whether the disk has the vote of the leader of `request`, and the log up to the
@@ -108,26 +124,7 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         vote: VoteOf<C>,
         snapshot: SnapshotOf<C, M::SnapshotData>,
     ) -> Result<SnapshotResponse<C>, Status> {
-        let last = snapshot.meta.last_log_id.clone();
-        let commit = || AppendEntriesRequest {
-            vote: vote.clone(),
-            prev_log_id: None,
-            entries: Vec::new(),
-            leader_commit: last.clone(),
-        };
-
-        // openraft loses track of the entries after a snapshot that ends inside the log. It skips
-        // such a snapshot if it knows that the snapshot's entries are committed.
-        self.append(commit()).await?;
-        let reply =
-            self.raft.install_full_snapshot(vote.clone(), snapshot).await.map_err(failed)?;
-
-        // openraft answers for a skipped snapshot before its entries are synced. It answers an
-        // empty append only afterwards.
-        match self.raft.append_entries(commit()).await.map_err(failed)? {
-            AppendEntriesResponse::HigherVote(vote) => Ok(SnapshotResponse::new(vote)),
-            _ => Ok(reply),
-        }
+        self.raft.install_full_snapshot(vote, snapshot).await.map_err(failed)
     }
 }
 
@@ -240,26 +237,6 @@ fn has_caller_left(cx: &Context) -> bool {
         let is_caller = member.id == caller.id && member.epoch == caller.epoch;
         is_caller && member.state == State::Left
     })
-}
-
-/// Refuses a request whose commit comes from a later leader than its vote. openraft reads the two
-/// at different times, and a follower of the earlier leader would apply an overwritten entry.
-pub(crate) fn check_commit<C: RaftGroup>(request: &AppendEntriesRequest<C>) -> Result<(), Status> {
-    let leader = request.vote.leader_id().to_committed();
-    if request.leader_commit.as_ref().is_some_and(|commit| *commit.committed_leader_id() > leader) {
-        return Err(failed("the request has the commit index of a later leader"));
-    }
-    Ok(())
-}
-
-fn reaches_floor<C: RaftGroup, M: Machine<C>>(
-    member: &Member<C, M>,
-    request: &VoteRequest<C>,
-) -> Result<(), Status> {
-    if request.last_log_id < member.floor {
-        return Err(failed("the candidate lacks entries that this member may have lost"));
-    }
-    Ok(())
 }
 
 /// Takes the value out of a body that has just arrived, without cloning it. openraft's types need

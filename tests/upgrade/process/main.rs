@@ -36,10 +36,11 @@ fn run() -> Outcome {
         "survivor" => survivor::run(args),
         "latecomer" => latecomer::run(args),
         "viewer" => viewer::run(args),
-        "voter" => voter::run(args),
+        "voter" => voter::run(args, voter::Elections::Usual),
+        "patient-voter" => voter::run(args, voter::Elections::OnlyByHandOver),
         "voter-without-alias" => {
             keys::LACKS_ALIAS.store(true, std::sync::atomic::Ordering::Relaxed);
-            voter::run(args)
+            voter::run(args, voter::Elections::Usual)
         }
         _ => Err(format!("no such role: {role}").into()),
     }

@@ -12,6 +12,7 @@
 //! | `read KEYS` | checks that the leader has just the first so many keys, with their aliases |
 //! | `restored` | checks that its replica has restored a snapshot |
 //! | `voters ID...` | sets the voters, and waits until they are ready |
+//! | `leader ID` | checks that the node with this id leads |
 //! | `leave` | closes the file; then the node leaves the cluster |
 
 use std::collections::BTreeSet;
@@ -30,8 +31,17 @@ const SNAPSHOT_EVERY: u64 = 32;
 /// The padding with which an entry exceeds a batch, in bytes.
 const LARGE_LEN: usize = 1 << 20;
 
+/// How a group can get a new leader.
+#[derive(Clone, Copy)]
+pub enum Elections {
+    Usual,
+    /// The election timeout outlasts the test. There are no shards, whose leaders move by
+    /// themselves.
+    OnlyByHandOver,
+}
+
 #[tokio::main(worker_threads = 2)]
-pub async fn run(args: &[String]) -> Outcome {
+pub async fn run(args: &[String], elections: Elections) -> Outcome {
     let [id, port, folder, seeds @ ..] = args else { return Err("ID PORT FOLDER".into()) };
     let node = Node::builder(id.parse::<u64>()?, format!("127.0.0.1:{port}").parse()?)
         .config(Config { pause_forgiven: PATIENCE / 3, ..Config::local() })
@@ -39,11 +49,18 @@ pub async fn run(args: &[String]) -> Outcome {
         .seeds(seeds)
         .start()
         .await?;
-    let mut plain = vec![Group::<Keys>::start(&node, folder, None, Keys::default()).await?];
+    let settings = Settings::default().snapshot_every(SNAPSHOT_EVERY).learner(true);
+    let (settings, shards) = match elections {
+        Elections::Usual => (settings, 0..2),
+        Elections::OnlyByHandOver => (settings.election_timeout(10 * PATIENCE), 0..0),
+    };
+    let mut plain =
+        vec![Group::<Keys>::start(&node, folder, settings, None, Keys::default()).await?];
     let mut in_once = Vec::new();
-    for shard in [Some(0), Some(1)] {
-        plain.push(Group::start(&node, folder, shard, Keys::default()).await?);
-        in_once.push(Group::start(&node, folder, shard, Once::new(Keys::default())).await?);
+    for shard in shards.map(Some) {
+        plain.push(Group::start(&node, folder, settings, shard, Keys::default()).await?);
+        in_once
+            .push(Group::start(&node, folder, settings, shard, Once::new(Keys::default())).await?);
     }
     println!("opened 0");
     println!("listening {}", node.local_addr().port());
@@ -91,9 +108,14 @@ struct Group<S: Kind> {
 }
 
 impl<S: Kind> Group<S> {
-    async fn start(node: &Node, folder: &str, shard: Option<u64>, state: S) -> Outcome<Self> {
+    async fn start(
+        node: &Node,
+        folder: &str,
+        mut settings: Settings,
+        shard: Option<u64>,
+        state: S,
+    ) -> Outcome<Self> {
         let mut name = S::NAME.to_owned();
-        let mut settings = Settings::default().snapshot_every(SNAPSHOT_EVERY).learner(true);
         if let Some(shard) = shard {
             name += &format!(" {shard}");
             settings = settings.shard(shard);
@@ -121,6 +143,10 @@ impl<S: Kind> Group<S> {
             ("read", &[keys]) => self.compare(&self.replica.read(()).await?, keys, keys)?,
             ("restored", []) => require(own_state().await?.is_restored, "it got no snapshot")?,
             ("voters", ids) => self.set_voters(ids).await?,
+            ("leader", &[id]) => {
+                let report = self.replica.report().await?;
+                require(report.leader == id, &format!("{report:?}"))?;
+            }
             ("leave", []) => self.replica.stop().await,
             _ => return Err("no such command".into()),
         }

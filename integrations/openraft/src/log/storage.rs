@@ -8,6 +8,7 @@ use chinwag::Bytes;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::alias::{LogIdOf, VoteOf};
+use openraft::vote::RaftVote;
 use openraft::{LogIdOptionExt, LogState, RaftLogReader, RaftTypeConfig};
 
 use super::tables::{Change, Mark};
@@ -23,17 +24,26 @@ pub(crate) struct EntryLog<C: RaftTypeConfig> {
     codec: CodecFns<C::Entry>,
     /// The size of a batch in bytes, if each request to a follower must be one batch.
     batch_len_max: Option<usize>,
+    /// Whether a start renews the lease of the leader that the saved vote names.
+    renews_lease: bool,
 }
 
 impl<C: RaftTypeConfig> EntryLog<C> {
     pub(crate) fn new(log: RedbLog, codec: CodecFns<C::Entry>) -> Self {
-        Self { log, codec, batch_len_max: None }
+        Self { log, codec, batch_len_max: None, renews_lease: true }
     }
 
     /// Limits each request to one batch. openraft counts only entries, and so would read and probe
     /// with far more bytes.
     pub(crate) fn in_batches_of(self, len_max: usize) -> Self {
         Self { batch_len_max: Some(len_max), ..self }
+    }
+
+    /// Lets a member vote as soon as it starts, for a group that reads by no lease. After a vote
+    /// that has won, openraft would first wait for a whole lease. So it gets that vote as
+    /// undecided, until the leader calls again.
+    pub(crate) fn without_lease(self) -> Self {
+        Self { renews_lease: false, ..self }
     }
 
     async fn read(&self, range: Range<u64>, len_max: usize) -> io::Result<Vec<C::Entry>> {
@@ -82,17 +92,15 @@ impl<C: RaftTypeConfig> RaftLogReader<C> for EntryLog<C> {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<C::Entry>> {
-        let entries = self.read_request(start..end).await?;
-
-        // A purge can overtake this read, and openraft would send the rest with a gap before it.
-        if entries.first().map(RaftEntry::index) != Some(start) {
-            return Ok(Vec::new());
-        }
-        Ok(entries)
+        self.read_request(start..end).await
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<C>>> {
-        self.log.mark(Mark::Vote)
+        let saved: Option<VoteOf<C>> = self.log.mark(Mark::Vote)?;
+        if self.renews_lease {
+            return Ok(saved);
+        }
+        Ok(saved.map(|vote| C::Vote::from_leader_id(vote.leader_id().clone(), false)))
     }
 }
 

@@ -13,6 +13,22 @@ pub(super) struct Batch<C: RaftGroup> {
 }
 
 impl<C: RaftGroup> Batch<C> {
+    /// Returns the bytes of its entries.
+    pub(super) fn len(&self) -> usize {
+        self.encoded.iter().map(Bytes::len).sum()
+    }
+
+    /// Returns the same request without entries.
+    pub(super) fn emptied(&self) -> Self {
+        let request = AppendEntriesRequest {
+            vote: self.request.vote.clone(),
+            prev_log_id: self.request.prev_log_id.clone(),
+            entries: Vec::new(),
+            leader_commit: self.request.leader_commit.clone(),
+        };
+        Self { request, encoded: Vec::new() }
+    }
+
     /// Keeps the entries that fit into `len_max` bytes, or the first one, and returns any others.
     pub(super) fn split_off(&mut self, len_max: usize) -> Option<Self> {
         let count = first_batch(&self.encoded, len_max);

@@ -19,7 +19,6 @@ use super::batch::Batch;
 use super::{Answer, Peer, Sender};
 use crate::group::RaftGroup;
 use crate::member::Machine;
-use crate::runtime::timeout_min;
 
 /// Sends `heartbeat` at each `interval`, and returns the first answer.
 pub(super) async fn send<C: RaftGroup, M: Machine<C>>(
@@ -28,24 +27,14 @@ pub(super) async fn send<C: RaftGroup, M: Machine<C>>(
     heartbeat: AppendEntriesRequest<C>,
     interval: Duration,
 ) -> Answer<C> {
-    // This takes effect from the next heartbeat on.
-    timeout_min::set(sender.silence_max());
-
-    let AppendEntriesRequest { vote, prev_log_id: last, leader_commit, .. } = heartbeat;
-    let call = || {
-        let request = AppendEntriesRequest {
-            vote: vote.clone(),
-            prev_log_id: last.clone(),
-            entries: Vec::new(),
-            leader_commit: leader_commit.clone(),
-        };
-        peer.append_all(Batch { request, encoded: Vec::new() }, 0)
-    };
+    let last = heartbeat.prev_log_id.clone();
+    let heartbeat = Batch { request: heartbeat, encoded: Vec::new() };
+    let call = || peer.append_all(heartbeat.emptied(), 0);
 
     let mut calls = FuturesUnordered::from_iter([call()]);
     loop {
         if let Ok(Some(reply)) = peer.runtime.timeout(interval, calls.next()).await {
-            return Ok(reply?.into_stream_result(last.clone(), last.clone()));
+            return Ok(reply?.into_result(last.clone(), last.clone()));
         }
         if !sender.withholds_heartbeats() {
             calls.push(call());

@@ -5,15 +5,14 @@
 //! size of the batches.
 //!
 //! Unless the follower's latest answers show a high rate, a request is sent in parts, and openraft
-//! gets an answer for each. openraft accepts such partial answers but does not document it, so run
-//! `tests/raft/links` after each upgrade.
+//! gets an answer for each.
 
 use std::collections::VecDeque;
 use std::future::pending;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::Bytes;
 use chinwag::protocol::time::Instant;
 use futures_lite::future::or;
 use futures_lite::{StreamExt, stream};
@@ -22,14 +21,15 @@ use openraft::LogIdOptionExt;
 use openraft::base::BoxStream;
 use openraft::entry::RaftEntry;
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::alias::LogIdOf;
 
 use super::batch::Batch;
 use super::window::{Flight, Window};
-use super::{Answer, BoxFuture, Peer, Sender, unreachable};
+use super::{Answer, BoxFuture, Peer, SHORT_LEN_MAX, Sender, unreachable};
 use crate::group::RaftGroup;
 use crate::member::Machine;
+use crate::messages::AppendEntriesResponse;
 
 /// The time for which new entries wait for the answer to the previous batch. A near follower
 /// answers sooner, and so gets few large batches, which cost less CPU and fewer syncs.
@@ -109,11 +109,11 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
     async fn next_answer(&mut self) -> Option<Answer<C>> {
         while self.requests.is_some() || !self.in_flight.is_empty() {
             match self.next_event().await {
-                Event::Request(Some(request)) => match self.peer.encoded(&request.entries).await {
-                    Ok(encoded) => self.send(Batch { request, encoded }),
-                    Err(status) => {
+                Event::Request(Some(request)) => match self.prepare(request).await {
+                    ControlFlow::Continue(batch) => self.send(batch),
+                    ControlFlow::Break(answer) => {
                         self.end();
-                        return Some(Err(unreachable(status).into()));
+                        return Some(answer);
                     }
                 },
                 Event::Request(None) => self.requests = None,
@@ -164,6 +164,30 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         or(reply, request).await
     }
 
+    /// Returns the batch for `request`, or else the answer with which the stream ends.
+    ///
+    /// The first request may be openraft's guess at the end of the follower's log, with up to eight
+    /// entries. A wrong guess would waste their time on a thin link, so an empty request tries it.
+    async fn prepare(
+        &mut self,
+        request: AppendEntriesRequest<C>,
+    ) -> ControlFlow<Answer<C>, Batch<C>> {
+        let batch = match self.peer.encoded(&request.entries).await {
+            Ok(encoded) => Batch { request, encoded },
+            Err(status) => return ControlFlow::Break(Err(unreachable(status).into())),
+        };
+
+        let prev = batch.request.prev_log_id.clone();
+        if self.has_sent || prev.is_none() || batch.len() <= SHORT_LEN_MAX {
+            return ControlFlow::Continue(batch);
+        }
+
+        match self.peer.append_all(batch.emptied(), 0).await {
+            Ok(AppendEntriesResponse::Success) => ControlFlow::Continue(batch),
+            reply => ControlFlow::Break(reply.map(|reply| reply.into_result(prev.clone(), prev))),
+        }
+    }
+
     /// Sends `batch` or its first part, and keeps the rest.
     fn send(&mut self, mut batch: Batch<C>) {
         let peer = self.peer;
@@ -178,7 +202,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         self.batch_sent_at = if has_entries { Some(now) } else { None };
 
         let may_overtake = !self.in_flight.is_empty();
-        let len = batch.encoded.iter().map(Bytes::len).sum();
+        let len = batch.len();
         let flight = self.window.handle_send(len, now);
         self.in_flight.push_back(Sent { prev, last, flight, may_overtake });
         self.calls.push_back(Box::pin(peer.append_all(batch, flight.len_ahead)));
@@ -211,13 +235,6 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         let sent = self.in_flight.pop_front()?;
         if let Ok(AppendEntriesResponse::Success) = reply {
             self.window.handle_success(sent.flight, self.peer.runtime.now().mono);
-
-            // openraft would take this answer for that of a later request without entries too, and
-            // could confirm a read by it. That request's own answer covers both.
-            let is_repeated = self.in_flight.front().is_some_and(|next| next.last == sent.last);
-            if is_repeated {
-                return None;
-            }
             return Some(Ok(Ok(sent.last)));
         }
 
@@ -225,7 +242,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         match reply {
             // openraft would conclude that the follower has lost its log.
             Ok(AppendEntriesResponse::Conflict) if sent.may_overtake => None,
-            reply => Some(reply.map(|reply| reply.into_stream_result(sent.prev, sent.last))),
+            reply => Some(reply.map(|reply| reply.into_result(sent.prev, sent.last))),
         }
     }
 }

@@ -19,8 +19,8 @@ use openraft::impls::{BoxedErrorSource, InlineBatch, ProgressResponder};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::{
-    EmptyNode, Entry, EntryPayload, LogIdOptionExt, RaftSnapshotBuilder, RaftTypeConfig, Snapshot,
-    StoredMembership, Vote,
+    ChangeMembers, EmptyNode, Entry, EntryPayload, LogIdOptionExt, Membership, RaftSnapshotBuilder,
+    RaftTypeConfig, Snapshot, StoredMembership, Vote,
 };
 use serde::{Deserialize, Serialize};
 
@@ -41,7 +41,9 @@ impl<S: StateMachine> RaftTypeConfig for Types<S> {
     type Term = u64;
     type LeaderId = LeaderId<u64, u64>;
     type Vote = Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Self::D, u64, EmptyNode>;
+    type Membership = Membership<u64, EmptyNode>;
+    type MembershipEdit = ChangeMembers<u64, EmptyNode>;
+    type Payload = EntryPayload<Self::D, Self::Membership>;
     type Entry = Entry<Self::LeaderId, Self::Payload>;
     type AsyncRuntime = OnNode;
     type Responder<T: Send + 'static> = ProgressResponder<Self, T>;

@@ -9,10 +9,13 @@ use crate::{ReplicaError, member};
 
 /// The election timeout from which the default heartbeat interval and silence derive.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
-/// openraft's default range of election timeouts here, in milliseconds. A follower stands after a
-/// silence of the upper bound plus a random time of the range. The lower bound also limits the time
-/// for a vote, so the range is narrow.
+/// openraft's default range of election timeouts here, in milliseconds. The lower bound limits the
+/// time for a vote. The upper bound is the leader's lease, which limits the round trip of writes.
 const RANGE_DEFAULT: (u64, u64) = (650, 850);
+/// The default silence after which a follower stands. It forgives a pause of a second that begins
+/// just before a heartbeat, which comes every 300 to 317 ms. openraft would wait for the lease and
+/// a random time of the range, at least 1.5 s.
+const STAND_AFTER_DEFAULT: Duration = Duration::from_millis(1_320);
 
 /// The settings of a replica, for [`Replicated::start_with`](crate::Replicated::start_with).
 #[derive(Clone, Copy, Debug)]
@@ -42,9 +45,8 @@ impl Settings {
     /// A leader that falls silent is replaced after three to four times this. A round trip and a
     /// sync of the disk must together take under 30 % of it.
     ///
-    /// Without this setting, they must take under 300 ms, and a silent leader is replaced after 1.5
-    /// to 1.8 s. An explicit 1 s makes that 3 to 4 s, for processes that can pause for over a
-    /// second.
+    /// Without this setting, they must take under 300 ms, and a silent leader is replaced after
+    /// 1.3 s. An explicit 1 s makes that 3 to 4 s, for processes that can pause for over a second.
     ///
     /// Without this setting, no leader is elected if a round trip and a sync take over 650 ms. A
     /// replica warns if its syncs alone take over 30 % of the election timeout.
@@ -114,7 +116,11 @@ impl Settings {
 
     /// Call it only after [`Settings::config`] has accepted the election timeout.
     pub(crate) fn timing(self) -> Timing {
-        Timing::new(self.election_timeout.unwrap_or(TIMEOUT_DEFAULT))
+        let mut timing = Timing::new(self.election_timeout.unwrap_or(TIMEOUT_DEFAULT));
+        if self.election_timeout.is_none() {
+            timing.stand_after = Some(STAND_AFTER_DEFAULT);
+        }
+        timing
     }
 
     pub(crate) fn config(self, name: &str) -> Result<Config, ReplicaError> {

@@ -1,6 +1,7 @@
 //! tokio's channels and lock, in openraft's traits.
 
 use std::future::Future;
+use std::ops::RangeInclusive;
 
 use openraft::async_runtime::{
     self as traits, Mpsc, MpscReceiver, MpscSender, MpscWeakSender, Oneshot, OneshotSender,
@@ -24,6 +25,10 @@ impl Mpsc for Channels {
     fn channel<T: Send>(buffer: usize) -> (Self::Sender<T>, Self::Receiver<T>) {
         let (sender, receiver) = mpsc::channel(buffer);
         (End(sender), End(receiver))
+    }
+
+    fn buffer_size_range() -> RangeInclusive<usize> {
+        1..=sync::Semaphore::MAX_PERMITS
     }
 }
 

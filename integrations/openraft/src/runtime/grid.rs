@@ -21,10 +21,12 @@ pub(crate) fn sleep_until(runtime: &NodeRuntime, deadline: Instant) -> Sleep {
     runtime.sleep_until(round_up(runtime.now().mono, deadline))
 }
 
+/// Returns the first time on the grid from `deadline` on.
+///
 /// The step is at most half of the wait. So it shrinks with the election timeout, and openraft's
 /// pause of a microsecond after each write stays short. It is a power of two, so that coarse grids
 /// lie on the finer ones.
-fn round_up(now: Instant, deadline: Instant) -> Instant {
+pub(super) fn round_up(now: Instant, deadline: Instant) -> Instant {
     let half_wait = nanos(deadline.since(now)) / 2;
     let step: u64 = 1 << half_wait.clamp(1, STEP_MAX).ilog2();
 

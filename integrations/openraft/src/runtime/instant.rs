@@ -75,6 +75,16 @@ impl openraft::Instant for Instant {
         let now = runtime.now();
         Self::new(Clock::Node, now.mono.as_nanos(), now.wall.as_nanos())
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        let mono = self.mono.checked_add(duration.as_nanos().try_into().ok()?)?;
+        Some(Self { mono, ..*self })
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        let mono = self.mono.checked_sub(duration.as_nanos().try_into().ok()?)?;
+        Some(Self { mono, ..*self })
+    }
 }
 
 impl Ord for Instant {

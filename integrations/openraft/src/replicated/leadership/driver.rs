@@ -21,7 +21,7 @@ use super::facts::{Facts, Follower};
 use super::messages::{Action, Event, Round};
 use super::monitor::Monitor;
 use super::timers::Rule;
-use crate::handover::transfer_or_resume;
+use crate::handover::transfer;
 use crate::replicated::TARGET;
 use crate::replicated::peers::Peers;
 use crate::replicated::replica::{Leader, RaftMember, Replica, behind, can_serve, unheard_for};
@@ -37,7 +37,7 @@ pub(crate) async fn drive(
 ) -> Infallible {
     let shared = &replica.shared;
     let runtime = member.node.runtime();
-    let mut roles = member.raft.server_metrics();
+    let mut roles = member.roles.clone();
     let mut metrics = member.raft.metrics();
     let mut running = BTreeMap::new();
     let mut ended = None;
@@ -54,10 +54,12 @@ pub(crate) async fn drive(
 
         let deadline = shared.leadership().poll_timeout();
         let is_paused = shared.leadership().pause().is_some();
-        member.raft.runtime_config().heartbeat(!is_paused);
+        set_heartbeats(member, !is_paused);
 
         let role_change = async {
-            unless_ended(roles.changed().await).await;
+            if !roles.changed().await {
+                pending::<()>().await;
+            }
             shared.leadership().handle_change(runtime.now().mono);
         };
         // An answer or a commit ends a pause at once. At other times they are too many to follow.
@@ -72,6 +74,15 @@ pub(crate) async fn drive(
         end_of_action.or(role_change).or(progress_in_pause).or(due).await;
 
         facts = observe(replica, member);
+    }
+}
+
+/// Turns the heartbeats on or off, but only if that is a change. Each setting wakes openraft, whose
+/// metrics would wake the driver of a paused leader again.
+fn set_heartbeats(member: &RaftMember, are_on: bool) {
+    let config = member.raft.runtime_config();
+    if config.is_heartbeat_enabled() != are_on {
+        config.heartbeat(are_on);
     }
 }
 
@@ -110,7 +121,7 @@ pub(crate) fn observe(replica: &Replica, member: &RaftMember) -> Facts {
         unheard_for: unheard_for(&metrics, &runtime),
         committed: metrics.local_committed.map(Into::into),
         followers: followers(member, &metrics, &behind, &runtime, now),
-        learners: metrics.membership_config.membership().learner_ids().collect(),
+        learners: metrics.membership_config.membership().non_write_voter_ids().collect(),
         entries_behind: behind.into_values().max(),
         is_below_floor: metrics.last_applied < member.floor,
         may_stand: member.may_stand(),
@@ -193,7 +204,7 @@ async fn perform(replica: &Replica, member: &Arc<RaftMember>, rule: Rule, action
                      descriptor limit"
                 );
             }
-            let _has_stopped = transfer_or_resume(member, successor).await;
+            transfer(member, successor).await;
         }
         Action::JoinAsLearner(id) => {
             let Ok(client) = peers.client(id) else { return Event::Done };

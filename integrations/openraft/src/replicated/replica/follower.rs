@@ -11,13 +11,12 @@ use chinwag::{Bytes, Code, Context, Incoming, NodeRuntime, Outgoing, Raw, Status
 use futures_lite::future::poll_once;
 use openraft::Snapshot;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest};
 use openraft::type_config::alias::VoteOf;
 
 use super::ignored_fields::refuse_entries;
 use super::service::{RaftMember, Replica};
+use crate::messages::AppendEntriesResponse;
 use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Appended, CborBytes, Install,
     MayStand, PreVote, Transfer, Vote,

@@ -12,7 +12,8 @@ use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftDataMetrics;
 use openraft::{
-    ChangeMembers, EmptyNode, LinearizerOption, LogIdOptionExt, RaftMetrics, ReadPolicy,
+    ChangeMembers, EmptyNode, EntryPayload, LinearizerOption, LogIdOptionExt, Membership,
+    Precondition, RaftMetrics, ReadPolicy,
 };
 use tokio::sync::Mutex;
 
@@ -192,10 +193,40 @@ impl Leader {
             )));
         }
 
-        let change = ChangeMembers::ReplaceAllVoters(wanted.clone());
-        let keeps_removed_as_learners = false;
-        let changed = raft.change_membership(change, keeps_removed_as_learners);
-        changed.await.map(|_| Outcome::Done(())).map_err(unknown)
+        self.replace_voters(wanted).await.map(Outcome::Done)
+    }
+
+    /// Commits an entry with both sets of voters, and then one with `wanted` alone.
+    ///
+    /// openraft would add or remove one voter in one entry. But a replica that has lost its log
+    /// asks the voters in the newest entry, which may be uncommitted while the old voters go on
+    /// without it. And the first entry tells a voter that it is being removed.
+    async fn replace_voters(&self, wanted: &Ids) -> Result<(), Status> {
+        let present = self.metrics().membership_config;
+        let mut entry = *present.log_id();
+
+        if let Some(old) = present.get_joint_config().last()
+            && old != wanted
+        {
+            let replicas = present.nodes().map(|(&id, _)| id);
+            let both = Membership::new_with_defaults(vec![old.clone(), wanted.clone()], replicas);
+            entry = Some(self.commit_voters(both, entry).await?);
+        }
+
+        let learners = present.membership().non_write_voter_ids();
+        let new = Membership::new_with_defaults(vec![wanted.clone()], learners);
+        self.commit_voters(new, entry).await.map(drop)
+    }
+
+    /// Commits `voters` and returns their entry, unless another change has followed `previous`.
+    async fn commit_voters(
+        &self,
+        voters: Membership<u64, EmptyNode>,
+        previous: Option<LogId>,
+    ) -> Result<LogId, Status> {
+        let is_unchanged = Precondition::LastMembershipLogId { last_membership_log_id: previous };
+        let committed = self.0.raft.append_membership(voters, EntryPayload::Blank, [is_unchanged]);
+        Ok(committed.await.map_err(unknown)?.log_id)
     }
 
     /// Begins to send the log to the replica `id`, unless it gets the log already.
@@ -221,7 +252,7 @@ impl Leader {
 
     /// Returns the replicas that get the log and do not vote.
     pub(crate) fn learners(&self) -> Ids {
-        self.metrics().membership_config.membership().learner_ids().collect()
+        self.metrics().membership_config.membership().non_write_voter_ids().collect()
     }
 
     fn metrics(&self) -> RaftMetrics<AnyTypes> {

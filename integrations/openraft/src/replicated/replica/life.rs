@@ -21,7 +21,7 @@ use tokio::sync::SetOnce;
 
 use super::departures;
 use super::service::{RaftMember, Replica};
-use super::ticks::pause_ticks;
+use crate::failover::watch_silence;
 use crate::log::Mark;
 use crate::replicated::TARGET;
 use crate::replicated::bridge::machine_of;
@@ -193,7 +193,10 @@ impl Life {
         shared.leadership().contact.known = known;
 
         let end = or(self.until_other_group(&member), self.until_failure(&member, elects_at));
-        let guards = or(shared.rivals.search(&member, shared), pause_ticks(&member));
+        let guards = or(
+            shared.rivals.search(&member, shared),
+            watch_silence(&member, shared.timing.stand_after),
+        );
         let guards = or(guards, departures::watch(&self.replica, &member));
         let endless = or(drive(&self.replica, &member, &mut monitor), guards);
         Err(or(end, async { match endless.await {} }).await)

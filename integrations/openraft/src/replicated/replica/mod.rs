@@ -9,7 +9,6 @@ mod life;
 mod service;
 mod shards;
 mod shared;
-mod ticks;
 mod write;
 
 pub(super) use self::departures::Abandoned;

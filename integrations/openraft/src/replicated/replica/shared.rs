@@ -84,7 +84,8 @@ impl Shared {
 
     /// Returns the log in openraft's traits.
     pub(crate) fn entry_log(&self) -> EntryLog<AnyTypes> {
-        EntryLog::new(self.log.clone(), self.shell.entries).in_batches_of(AnyTypes::BATCH_LEN_MAX)
+        let log = EntryLog::new(self.log.clone(), self.shell.entries);
+        log.in_batches_of(AnyTypes::BATCH_LEN_MAX).without_lease()
     }
 
     /// Returns the last entry that this replica knows as committed. The log learns of it before the

@@ -86,7 +86,7 @@ pub(crate) async fn write(
     }
 }
 
-/// Returns the least silence after which the followers elect another leader. A waiting write is
+/// Returns the silence by which the followers have elected another leader. A waiting write is
 /// refused then, so that its handle knows that it has not run, and can repeat it at that leader.
 /// Waiting for `Timing::silence_max` instead would delay the clients of a cut-off leader.
 fn time_to_election(member: &RaftMember) -> Duration {

@@ -1,0 +1,61 @@
+//! The election after a leader has fallen silent.
+//!
+//! openraft stands after the lease and a random election timeout. Shortening either would also
+//! shorten the round trip that writes and votes allow, so this timer stands in its place. If its
+//! one attempt fails, openraft repeats it.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::time::Duration;
+
+use chinwag::protocol::time::Instant;
+use openraft::RaftState;
+use openraft::vote::{RaftLeaderId, RaftVote};
+
+use super::{candidates, turns};
+use crate::OnNode;
+use crate::group::RaftGroup;
+use crate::member::{Machine, Member};
+use crate::runtime::grid;
+
+/// Asks for pre-votes whenever the leader has been silent for `stand_after`, if that is set. It
+/// must be longer than the lease.
+pub(crate) async fn watch_silence<C: RaftGroup<AsyncRuntime = OnNode>, M: Machine<C>>(
+    member: &Member<C, M>,
+    stand_after: Option<Duration>,
+) -> Infallible {
+    let Some(stand_after) = stand_after else { return pending().await };
+    let runtime = member.node.runtime();
+    let mut stood_for = None;
+
+    loop {
+        let due = own_turn(member, stand_after).await;
+        match due {
+            Some(due) if runtime.now().mono < due => runtime.sleep_until(due).await,
+            Some(_) if due != stood_for && member.may_stand() => {
+                stood_for = due;
+                let _may_have_ended = member.raft.trigger().elect(true).await;
+            }
+            // No silence that begins from now on is over sooner.
+            _ => grid::sleep(&runtime, stand_after).await,
+        }
+    }
+}
+
+/// Returns the time at which this member stands if the leader stays silent. Returns `None` unless
+/// it is a voter that has heard its present leader.
+async fn own_turn<C: RaftGroup<AsyncRuntime = OnNode>, M: Machine<C>>(
+    member: &Member<C, M>,
+    stand_after: Duration,
+) -> Option<Instant> {
+    // The metrics would not show a vote for another candidate until it is synced.
+    let contact = |state: &RaftState<C>| {
+        let leader = *state.vote_ref().leader_id().node_id();
+        Some((leader, state.last_leader_contact()?))
+    };
+    let (leader, heard_at) = member.with_state(contact).await.ok()???;
+
+    let runtime = member.node.runtime();
+    let rank = candidates(member, leader).iter().position(|&id| id == runtime.id().get())?;
+    Some(heard_at.on(&runtime) + stand_after + turns(rank))
+}
