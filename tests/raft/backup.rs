@@ -5,12 +5,15 @@ use std::path::Path;
 
 use chinwag::Node;
 use chinwag_openraft::{BackupError, RedbLog, Replicated, StateMachine};
+use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
 use chinwag_tests::cases::{case, check_cases, in_turn};
+use futures_lite::future::zip;
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::group::{FILE, Group, id, limit_batches, restart_empty, throttle};
-use crate::machine::{Map, put};
+use crate::machine::{Command, Map, put};
 
 async fn refusal(group: &Group, host: u32) -> String {
     group.on(host).backup("data/backup").await.expect_err("it lacks writes").to_string()
@@ -52,6 +55,34 @@ fn a_follower_gives_a_backup_only_with_the_latest_write() {
         assert_eq!(group.on(other).backup("data/backup").await.expect("taken"), 2);
         let why = refusal(&group, late).await;
         assert!(why.contains("catching up"), "{why}");
+    });
+}
+
+/// The follower applies the latest write after 1.4 s, in one batch with later commands that take
+/// another 3 s. A backup waits only 2 s for that write.
+#[test]
+#[ignore = "slow"]
+fn a_write_counts_as_applied_before_the_slow_commands_after_it() {
+    check(0..1, |world| async move {
+        let (group, [leader, busy, _]) = Group::formed(&world).await;
+        let handle = group.on(leader);
+        let work = async |count| {
+            for written in join_all((0..count).map(|_| handle.write(Command::Work(20)))).await {
+                written.expect("written");
+            }
+        };
+        world.now_goes_wrong().disk(busy, DiskFault::Slow(millis(1)));
+        world.run_for(millis(1)).await;
+        work(70).await;
+        world.run_for(millis(300)).await;
+        handle.write(put("a", "1")).await.expect("written");
+
+        let later_work = async {
+            world.run_for(millis(700)).await;
+            work(150).await;
+        };
+        let (backup, ()) = zip(group.on(busy).backup("data/backup"), later_work).await;
+        backup.expect("it has applied the write in time");
     });
 }
 

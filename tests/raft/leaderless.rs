@@ -195,8 +195,7 @@ fn a_follower_that_misses_a_large_entry_gets_a_new_leader_before_it_refuses_call
         world.run_for(millis(2_000 + u64::from(world.choose(1_000)))).await;
         world.now_goes_wrong().lasting(millis(500)).partition([leader], [one]);
         group.on(leader).write(large()).await.expect("it has a majority");
-        // The simulator may split the write of a padded probe in two, and one half must be lost.
-        world.now_goes_wrong().lose_packets_over(leader, 800);
+        world.now_goes_wrong().lose_packets_over(leader, 1_400);
         let mut unready = Duration::ZERO;
         for _ in 0..100 {
             world.run_for(millis(100)).await;

@@ -2,6 +2,7 @@
 
 mod bulk;
 mod cut_off;
+mod far;
 mod full;
 #[cfg(target_os = "linux")]
 mod on_hosts;

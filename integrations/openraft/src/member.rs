@@ -14,7 +14,7 @@ use openraft::type_config::alias::LogIdOf;
 use openraft::{Config, ConfigError, Raft};
 
 use crate::group::RaftGroup;
-use crate::network::{Network, Sender};
+use crate::network::{Network, Search, Sender};
 use crate::roles::Roles;
 use crate::shards::{Callee, ServiceNames};
 use crate::transfer::SnapshotData;
@@ -58,7 +58,7 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         node: WeakNode,
         names: ServiceNames,
         mut config: Config,
-        log: impl RaftLogStorage<C>,
+        mut log: impl RaftLogStorage<C>,
         machine: M,
         floor: Option<LogIdOf<C>>,
         sender: Option<Arc<dyn Sender<C>>>,
@@ -73,7 +73,9 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         let shard = sender.as_ref().and_then(|sender| sender.shard());
         let runtime = node.runtime();
         let (publisher, roles) = Roles::new();
-        let network = Network::<C, M>::new(node.clone(), names, sender, roles.clone());
+        let reader = runtime.scope(log.get_log_reader()).await;
+        let search = Search::new(reader, config.max_payload_entries);
+        let network = Network::<C, M>::new(node.clone(), names, sender, roles.clone(), search);
         let raft = Raft::new(runtime.id().get(), Arc::new(config), network, log, machine);
         let raft = runtime.scope(raft).await?;
         runtime.spawn(publisher.run(raft.server_metrics()));

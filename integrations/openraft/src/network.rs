@@ -3,6 +3,7 @@
 mod batch;
 mod heartbeat;
 mod pipeline;
+mod search;
 mod window;
 
 use std::future::{Future, pending, ready};
@@ -10,7 +11,7 @@ use std::io;
 use std::marker::PhantomData;
 use std::ops::Range;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use chinwag::__private::IgnoredFields;
@@ -19,7 +20,7 @@ use chinwag::codec::CborCodec;
 use chinwag::messages::{Cbor, Codec, Method, Streaming};
 use chinwag::{Bytes, Code, NodeRuntime, Raw, Status};
 use futures_lite::future::or;
-use futures_lite::{Stream, StreamExt};
+use futures_lite::{Stream, StreamExt, stream};
 use openraft::base::BoxStream;
 use openraft::entry::RaftEntry;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -37,7 +38,9 @@ use self::batch::Batch;
 #[cfg(feature = "redb")]
 pub(crate) use self::batch::first_batch;
 use self::pipeline::Pipeline;
+pub(crate) use self::search::{LogEnd, Search};
 pub(crate) use self::window::Borrowed;
+use self::window::Window;
 use crate::group::RaftGroup;
 use crate::member::Machine;
 use crate::messages::AppendEntriesResponse;
@@ -106,6 +109,9 @@ pub(crate) trait Sender<C: RaftGroup>: Send + Sync {
     /// another.
     fn needed_field<'a>(&self, ignored: &'a IgnoredFields, saved: &[u8]) -> Option<&'a str>;
 
+    /// Returns the end of the log of `follower`, or `None` if it does not tell.
+    fn ask_for_end(&self, follower: Callee) -> BoxFuture<'_, Option<LogEnd<C>>>;
+
     /// Waits until the log reaches the entry with this index.
     fn appended(&self, index: u64) -> BoxFuture<'_, ()>;
 
@@ -120,6 +126,7 @@ pub(crate) struct Network<C: RaftGroup, M> {
     names: ServiceNames,
     sender: Option<Arc<dyn Sender<C>>>,
     roles: Roles<C>,
+    search: Arc<Search<C>>,
     machine: PhantomData<fn(M)>,
 }
 
@@ -129,8 +136,9 @@ impl<C: RaftGroup, M> Network<C, M> {
         names: ServiceNames,
         sender: Option<Arc<dyn Sender<C>>>,
         roles: Roles<C>,
+        search: Search<C>,
     ) -> Self {
-        Self { node, names, sender, roles, machine: PhantomData }
+        Self { node, names, sender, roles, search: Arc::new(search), machine: PhantomData }
     }
 }
 
@@ -147,8 +155,11 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
             client,
             sender: self.sender.clone(),
             roles: self.roles.clone(),
+            search: Arc::downgrade(&self.search),
             runtime: self.node.runtime(),
             is_for_heartbeats: false,
+            has_searched: false,
+            kept_window: Mutex::new(None),
             machine: PhantomData,
         }
     }
@@ -165,9 +176,15 @@ pub(crate) struct Peer<C: RaftGroup, M: Machine<C>> {
     client: Option<Callee>,
     sender: Option<Arc<dyn Sender<C>>>,
     roles: Roles<C>,
+    /// Weak, because a call that outlasts openraft must not keep the log open.
+    search: Weak<Search<C>>,
     runtime: NodeRuntime,
     /// Whether openraft sends only heartbeats through it, from a task of their own.
     is_for_heartbeats: bool,
+    /// Whether that member has answered the first entries.
+    has_searched: bool,
+    /// The window of a [`Pipeline`] that has ended without a failure, for the next one.
+    kept_window: Mutex<Option<Window>>,
     machine: PhantomData<fn(M)>,
 }
 
@@ -218,7 +235,15 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
         request: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        self.call::<Vote<C>, _>(&Cbor::new(request.into()), &option).await
+        if let Some(search) = self.search.upgrade() {
+            let _is_of_an_earlier_election = search.take_end(self.id);
+        }
+
+        let reply = self.call::<Vote<C>, _>(&Cbor::new(request.into()), &option).await?;
+        if let Some(search) = self.search.upgrade() {
+            search.record_end(self.id, reply.last_log_id.clone());
+        }
+        Ok(reply)
     }
 
     async fn pre_vote(
@@ -264,6 +289,13 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         requests: BoxStream<'static, AppendEntriesRequest<C>>,
         option: RPCOption,
     ) -> BoxFuture<'_, Result<BoxStream<'_, Answer<C>>, RPCError<C>>> {
+        if !self.is_for_heartbeats && !self.has_searched {
+            return Box::pin(async {
+                let answer = self.first_answer(requests, option).await;
+                Ok(Box::pin(stream::iter(answer)) as BoxStream<'_, _>)
+            });
+        }
+
         match self.sender.clone() {
             Some(sender) if self.is_for_heartbeats => {
                 let heartbeats = self.heartbeats(sender, requests, option.hard_ttl());
@@ -272,6 +304,22 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             Some(sender) => Box::pin(ready(Ok(Pipeline::start(self, sender, requests)))),
             None => stream_append_sequential(self, requests, option),
         }
+    }
+
+    /// Sends only the first of `requests`. openraft then begins another stream.
+    async fn first_answer(
+        &mut self,
+        mut requests: BoxStream<'static, AppendEntriesRequest<C>>,
+        option: RPCOption,
+    ) -> Option<Answer<C>> {
+        let request = requests.next().await?;
+        if request.entries.is_empty() {
+            return Some(self.append_entries(request, option).await);
+        }
+
+        let answer = search::send(self, request).await;
+        self.has_searched = answer.is_ok();
+        Some(answer)
     }
 
     fn heartbeats(

@@ -290,8 +290,8 @@ fn a_burst_of_large_writes_at_200_kb_a_second_costs_no_election() {
     });
 }
 
-/// A new leader sends the end of its log to find out what each follower has, and commits nothing
-/// until then. That is 1.7 MB here, if it sends no entry twice.
+/// A new leader commits nothing until it has found out what a follower has. The log has 3 MB, which
+/// would take six seconds.
 #[test]
 #[ignore = "slow"]
 fn a_new_leader_on_a_thin_link_sends_the_end_of_its_log_once() {

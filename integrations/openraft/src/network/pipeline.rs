@@ -6,10 +6,14 @@
 //!
 //! Unless the follower's latest answers show a high rate, a request is sent in parts, and openraft
 //! gets an answer for each.
+//!
+//! The answer to a commit can confirm a read, which would otherwise wait for a heartbeat in flight
+//! and then for the next. But openraft dates the answer to a request without entries by the batch
+//! before it in the stream. So such a request begins a new stream.
 
 use std::collections::VecDeque;
 use std::future::pending;
-use std::ops::ControlFlow;
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,8 +30,9 @@ use openraft::type_config::alias::LogIdOf;
 
 use super::batch::Batch;
 use super::window::{Flight, Window};
-use super::{Answer, BoxFuture, Peer, SHORT_LEN_MAX, Sender, unreachable};
+use super::{Answer, BoxFuture, Peer, Sender, unreachable};
 use crate::group::RaftGroup;
+use crate::lock;
 use crate::member::Machine;
 use crate::messages::AppendEntriesResponse;
 
@@ -86,15 +91,17 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         sender: Arc<dyn Sender<C>>,
         requests: BoxStream<'static, AppendEntriesRequest<C>>,
     ) -> BoxStream<'a, Answer<C>> {
+        let kept_window = lock(&peer.kept_window).take();
+        let has_sent = kept_window.is_some();
         let pipeline = Self {
             peer,
-            window: Window::new(sender.borrowed(), peer.id),
+            window: kept_window.unwrap_or_else(|| Window::new(sender.borrowed(), peer.id)),
             sender,
             requests: Some(requests),
             rest: None,
             in_flight: VecDeque::new(),
             calls: FuturesOrdered::new(),
-            has_sent: false,
+            has_sent,
             next_index: 0,
             batch_sent_at: None,
         };
@@ -109,11 +116,14 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
     async fn next_answer(&mut self) -> Option<Answer<C>> {
         while self.requests.is_some() || !self.in_flight.is_empty() {
             match self.next_event().await {
-                Event::Request(Some(request)) => match self.prepare(request).await {
-                    ControlFlow::Continue(batch) => self.send(batch),
-                    ControlFlow::Break(answer) => {
+                Event::Request(Some(request)) if self.is_commit_of_batch(&request) => {
+                    self.restart();
+                }
+                Event::Request(Some(request)) => match self.peer.encoded(&request.entries).await {
+                    Ok(encoded) => self.send(Batch { request, encoded }),
+                    Err(status) => {
                         self.end();
-                        return Some(answer);
+                        return Some(Err(unreachable(status).into()));
                     }
                 },
                 Event::Request(None) => self.requests = None,
@@ -164,28 +174,17 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         or(reply, request).await
     }
 
-    /// Returns the batch for `request`, or else the answer with which the stream ends.
-    ///
-    /// The first request may be openraft's guess at the end of the follower's log, with up to eight
-    /// entries. A wrong guess would waste their time on a thin link, so an empty request tries it.
-    async fn prepare(
-        &mut self,
-        request: AppendEntriesRequest<C>,
-    ) -> ControlFlow<Answer<C>, Batch<C>> {
-        let batch = match self.peer.encoded(&request.entries).await {
-            Ok(encoded) => Batch { request, encoded },
-            Err(status) => return ControlFlow::Break(Err(unreachable(status).into())),
-        };
+    /// Returns whether `request` carries only the commit of the confirmed batch before it.
+    fn is_commit_of_batch(&self, request: &AppendEntriesRequest<C>) -> bool {
+        request.entries.is_empty() && self.in_flight.is_empty() && self.batch_sent_at.is_some()
+    }
 
-        let prev = batch.request.prev_log_id.clone();
-        if self.has_sent || prev.is_none() || batch.len() <= SHORT_LEN_MAX {
-            return ControlFlow::Continue(batch);
-        }
-
-        match self.peer.append_all(batch.emptied(), 0).await {
-            Ok(AppendEntriesResponse::Success) => ControlFlow::Continue(batch),
-            reply => ControlFlow::Break(reply.map(|reply| reply.into_result(prev.clone(), prev))),
-        }
+    /// Ends the stream, so that openraft repeats its last request as the first of another.
+    fn restart(&mut self) {
+        let unused = Window::new(self.sender.borrowed(), self.peer.id);
+        let window = mem::replace(&mut self.window, unused);
+        *lock(&self.peer.kept_window) = Some(window);
+        self.requests = None;
     }
 
     /// Sends `batch` or its first part, and keeps the rest.
@@ -211,7 +210,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
     /// Returns the bytes that the follower can confirm within an election timeout. Only confirmed
     /// entries commit, so longer parts would stop a group on a thin link for seconds.
     fn part_len_max(&self, now: Instant) -> usize {
-        // The first request may be a new leader's search for the end of the follower's log. There
+        // The first request may be a step of the search for the end of the follower's log. There
         // openraft takes only one answer, and would send all later parts again.
         if !self.has_sent {
             return usize::MAX;

@@ -149,6 +149,7 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
 
             if let Some(replica) = &self.replica {
                 replica.identity.learn_from(entry.log_id.into()).await?;
+                replica.applied.set(entry.log_id.into());
 
                 let index = entry.log_id.index;
                 if lens.is_empty() {

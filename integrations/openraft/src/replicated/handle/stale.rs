@@ -7,7 +7,6 @@ use openraft::LogIdOptionExt;
 
 use super::router::Router;
 use crate::network::BoxFuture;
-use crate::replicated::replica::query_state;
 use crate::replicated::state::AnyValue;
 use crate::replicated::wire::Outcome;
 use crate::{Replicated, StateMachine};
@@ -60,7 +59,8 @@ fn read_stale(
                     let applied = member.raft.watch_apply_progress().get();
                     let has_copy = applied.index() > Some(0) && applied >= member.floor;
                     if has_copy {
-                        let outcome = runtime.scope(query_state(member, query)).await?;
+                        let outcome =
+                            runtime.scope(replica.shared.queries.ask(member, query)).await?;
                         return match outcome {
                             Outcome::Done(answer) => Ok(answer),
                             _ => Err(no_replica()),

@@ -229,8 +229,8 @@ async fn check(
     }
 
     let needed = leader.committed().ok_or(BackupError::Empty)?;
-    let caught_up = runtime.timeout(replica.shared.timing.silence_max, applied(member, needed));
-    if caught_up.await.is_ok() {
+    let caught_up = applied(replica, member, needed);
+    if runtime.timeout(replica.shared.timing.silence_max, caught_up).await.is_ok() {
         return Ok(());
     }
     match progress.get().index() {

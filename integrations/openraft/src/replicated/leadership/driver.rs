@@ -181,7 +181,7 @@ async fn perform(replica: &Replica, member: &Arc<RaftMember>, rule: Rule, action
                 progress.as_ref().is_some_and(|flushed| flushed.last_log_id >= last)
             });
             unless_ended(synced.await).await;
-            applied(member, entry).await;
+            applied(replica, member, entry).await;
         }
         Action::CountFailedAccepts => {
             let count = member.node.upgrade().map_or(0, |node| node.stats().accepts_failed);
@@ -252,8 +252,13 @@ async fn probe(
 }
 
 /// Waits until `member` has applied `entry` or a later one. Never returns if openraft ends first.
-pub(crate) async fn applied(member: &RaftMember, entry: Position) {
-    unless_ended(member.raft.watch_apply_progress().wait_until_ge(&Some(entry.into())).await).await;
+pub(crate) async fn applied(replica: &Replica, member: &RaftMember, entry: Position) {
+    // Only openraft's report covers a snapshot.
+    let reported = async {
+        let mut progress = member.raft.watch_apply_progress();
+        unless_ended(progress.wait_until_ge(&Some(entry.into())).await).await;
+    };
+    or(replica.shared.applied.reaches(entry), reported).await;
 }
 
 /// Never returns if a wait for openraft has failed, which means that openraft has ended.

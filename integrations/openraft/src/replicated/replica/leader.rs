@@ -18,9 +18,8 @@ use openraft::{
 use tokio::sync::Mutex;
 
 use super::service::RaftMember;
-use crate::StateMachine;
+use super::shared::Shared;
 use crate::handover::{ASK_TIMEOUT, would_lead};
-use crate::replicated::bridge::caught;
 use crate::replicated::peers::Peers;
 use crate::replicated::state::{AnyTypes, AnyValue};
 use crate::replicated::wire::{Ids, LogId, Outcome, Report};
@@ -55,20 +54,20 @@ impl Leader {
         let _may_be_cut_off = runtime.timeout(silence_max.saturating_sub(silence), answer).await;
     }
 
-    /// Answers `query`, if a majority confirms the leadership within `silence_max`.
+    /// Answers `query`, if a majority confirms the leadership in time.
     pub(crate) async fn read(
         self,
         query: AnyValue,
-        silence_max: Duration,
+        shared: &Shared,
     ) -> Result<Outcome<AnyValue>, Status> {
         // `ReadIndex` has a majority confirm the leadership. The leader's lease is not enough,
         // because followers may end it early.
-        let read_index =
-            LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(silence_max);
+        let read_index = LinearizerOption::from(ReadPolicy::ReadIndex)
+            .with_wait_timeout(shared.timing.silence_max);
         if self.0.raft.ensure_linearizable(read_index).await.is_err() {
             return Ok(deposed());
         }
-        query_state(&self.0, query).await
+        shared.queries.ask(&self.0, query).await
     }
 
     pub(crate) async fn report(self) -> Result<Outcome<Report>, Status> {
@@ -266,29 +265,6 @@ pub(crate) fn check_voter_count(voters: &Ids) -> Result<(), String> {
         0 => Err("a group needs at least one voter".into()),
         1..=VOTERS_MAX => Ok(()),
         count => Err(format!("a group has at most {VOTERS_MAX} voters, not {count}")),
-    }
-}
-
-/// Answers `query` from the state that `member` has now.
-pub(crate) async fn query_state(
-    member: &RaftMember,
-    query: AnyValue,
-) -> Result<Outcome<AnyValue>, Status> {
-    // openraft's `with_state_machine` would log an error whenever a caller has given up.
-    let (answer, answered) = tokio::sync::oneshot::channel();
-    let asked = member.raft.external_state_machine_request(|machine| {
-        if !answer.is_closed() {
-            let result = caught("query", || machine.state().query(query));
-            let _may_have_given_up = answer.send(result);
-        }
-        Box::pin(std::future::ready(()))
-    });
-    let _drops_the_sender_if_stopped = asked.await;
-
-    match answered.await {
-        Ok(Ok(answer)) => Ok(Outcome::Done(answer)),
-        Ok(Err(panic)) => Err(Status::new(Code::Internal, panic.to_string())),
-        Err(_) => Ok(Outcome::NotNow("the replica has stopped".into())),
     }
 }
 

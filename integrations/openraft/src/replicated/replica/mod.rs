@@ -13,9 +13,7 @@ mod write;
 
 pub(super) use self::departures::Abandoned;
 pub(super) use self::ignored_fields::refuse_request;
-pub(super) use self::leader::{
-    Leader, behind, can_serve, check_voter_count, query_state, unheard_for,
-};
+pub(super) use self::leader::{Leader, behind, can_serve, check_voter_count, unheard_for};
 pub(super) use self::life::{Life, Signals};
 pub(super) use self::service::{RaftMember, Replica};
 pub(super) use self::shards::Shards;

@@ -146,7 +146,7 @@ impl Replica {
 
     #[inline(never)]
     pub(crate) fn read(&self, query: AnyValue) -> BoxFuture<'_, Result<Outcome<AnyValue>, Status>> {
-        Box::pin(self.lead(|leader| leader.read(query, self.shared.timing.silence_max)))
+        Box::pin(self.lead(|leader| leader.read(query, &self.shared)))
     }
 
     /// Runs `work` if this replica is the leader, and otherwise answers `Outcome::NotNow`.

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use chinwag::__private::IgnoredFields;
+use chinwag::messages::Cbor;
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, NodeRuntime};
 use tokio::sync::Notify;
@@ -14,13 +15,14 @@ use tokio::sync::Notify;
 use super::departures::Abandoned;
 use super::ignored_fields::Refusals;
 use crate::log::{EntryLog, Mark};
-use crate::network::{Borrowed, BoxFuture, Header, Sender};
+use crate::network::{Borrowed, BoxFuture, Header, LogEnd, Sender};
 use crate::replicated::gate::{Gate, Limit};
 use crate::replicated::history::{Claim, Founders, Identity, Rivals};
 use crate::replicated::leadership::{Leadership, Metrics, Pause, Timing};
 use crate::replicated::name::GroupName;
-use crate::replicated::state::{AnyTypes, Shell, Snapshots};
-use crate::replicated::wire::{LogId, Position};
+use crate::replicated::state::{AnyTypes, Applied, Queries, Shell, Snapshots};
+use crate::replicated::wire::{LogId, Position, Probe};
+use crate::shards::Callee;
 use crate::{RaftGroup, RedbLog, Settings, lock};
 
 /// The state that one replica keeps beside openraft's.
@@ -31,6 +33,8 @@ pub(crate) struct Shared {
     pub(crate) log: RedbLog,
     pub(crate) identity: Identity,
     pub(crate) founders: Arc<Founders>,
+    pub(crate) applied: Applied,
+    pub(crate) queries: Queries,
     pub(crate) snapshots: Snapshots,
     pub(crate) metrics: Metrics,
     pub(crate) refusals: Refusals,
@@ -67,6 +71,8 @@ impl Shared {
             identity: Identity::new(log.clone()),
             founders: Arc::new(founders),
             log,
+            applied: Applied::default(),
+            queries: Queries::default(),
             snapshots: Snapshots::new(settings.snapshot_every),
             metrics,
             refusals: Refusals::default(),
@@ -155,6 +161,14 @@ impl Sender<AnyTypes> for Shared {
 
     fn needed_field<'a>(&self, ignored: &'a IgnoredFields, saved: &[u8]) -> Option<&'a str> {
         (self.shell.needed_field)(ignored, saved)
+    }
+
+    fn ask_for_end(&self, follower: Callee) -> BoxFuture<'_, Option<LogEnd<AnyTypes>>> {
+        let follower = follower.urgent().timeout(self.timing.silence_max);
+        Box::pin(async move {
+            let answer = follower.call_method::<Probe>(&Cbor::new(())).await.ok()?;
+            Some(answer.progress?.last.map(Into::into))
+        })
     }
 
     fn appended(&self, index: u64) -> BoxFuture<'_, ()> {

@@ -1,13 +1,17 @@
 //! The user's state machine as openraft runs it: [`erased`] of its type, timed, and with snapshots.
 
+mod applied;
 mod apply_timer;
 mod digest;
 mod erased;
+mod queries;
 mod schedule;
 pub(super) mod shell;
 mod snapshots;
 
+pub(super) use self::applied::Applied;
 pub(super) use self::apply_timer::ApplyTimer;
 pub(super) use self::erased::{AnyMachine, AnyTypes, AnyValue};
+pub(super) use self::queries::Queries;
 pub(super) use self::shell::Shell;
 pub(super) use self::snapshots::{Snapshots, Summary};
