@@ -5,15 +5,18 @@
 //! size of the batches.
 //!
 //! Unless the follower's latest answers show a high rate, a request is sent in parts, and openraft
-//! gets an answer for each. openraft accepts such partial answers but does not document it, so run
-//! `tests/raft/links` after each upgrade.
+//! gets an answer for each.
+//!
+//! The answer to a commit can confirm a read, which would otherwise wait for a heartbeat in flight
+//! and then for the next. But openraft dates the answer to a request without entries by the batch
+//! before it in the stream. So such a request begins a new stream.
 
 use std::collections::VecDeque;
 use std::future::pending;
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::Bytes;
 use chinwag::protocol::time::Instant;
 use futures_lite::future::or;
 use futures_lite::{StreamExt, stream};
@@ -22,14 +25,16 @@ use openraft::LogIdOptionExt;
 use openraft::base::BoxStream;
 use openraft::entry::RaftEntry;
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::alias::LogIdOf;
 
 use super::batch::Batch;
 use super::window::{Flight, Window};
 use super::{Answer, BoxFuture, Peer, Sender, unreachable};
 use crate::group::RaftGroup;
+use crate::lock;
 use crate::member::Machine;
+use crate::messages::AppendEntriesResponse;
 
 /// The time for which new entries wait for the answer to the previous batch. A near follower
 /// answers sooner, and so gets few large batches, which cost less CPU and fewer syncs.
@@ -86,15 +91,17 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         sender: Arc<dyn Sender<C>>,
         requests: BoxStream<'static, AppendEntriesRequest<C>>,
     ) -> BoxStream<'a, Answer<C>> {
+        let kept_window = lock(&peer.kept_window).take();
+        let has_sent = kept_window.is_some();
         let pipeline = Self {
             peer,
-            window: Window::new(sender.borrowed(), peer.id),
+            window: kept_window.unwrap_or_else(|| Window::new(sender.borrowed(), peer.id)),
             sender,
             requests: Some(requests),
             rest: None,
             in_flight: VecDeque::new(),
             calls: FuturesOrdered::new(),
-            has_sent: false,
+            has_sent,
             next_index: 0,
             batch_sent_at: None,
         };
@@ -109,6 +116,9 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
     async fn next_answer(&mut self) -> Option<Answer<C>> {
         while self.requests.is_some() || !self.in_flight.is_empty() {
             match self.next_event().await {
+                Event::Request(Some(request)) if self.is_commit_of_batch(&request) => {
+                    self.restart();
+                }
                 Event::Request(Some(request)) => match self.peer.encoded(&request.entries).await {
                     Ok(encoded) => self.send(Batch { request, encoded }),
                     Err(status) => {
@@ -164,6 +174,19 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         or(reply, request).await
     }
 
+    /// Returns whether `request` carries only the commit of the confirmed batch before it.
+    fn is_commit_of_batch(&self, request: &AppendEntriesRequest<C>) -> bool {
+        request.entries.is_empty() && self.in_flight.is_empty() && self.batch_sent_at.is_some()
+    }
+
+    /// Ends the stream, so that openraft repeats its last request as the first of another.
+    fn restart(&mut self) {
+        let unused = Window::new(self.sender.borrowed(), self.peer.id);
+        let window = mem::replace(&mut self.window, unused);
+        *lock(&self.peer.kept_window) = Some(window);
+        self.requests = None;
+    }
+
     /// Sends `batch` or its first part, and keeps the rest.
     fn send(&mut self, mut batch: Batch<C>) {
         let peer = self.peer;
@@ -178,7 +201,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         self.batch_sent_at = if has_entries { Some(now) } else { None };
 
         let may_overtake = !self.in_flight.is_empty();
-        let len = batch.encoded.iter().map(Bytes::len).sum();
+        let len = batch.len();
         let flight = self.window.handle_send(len, now);
         self.in_flight.push_back(Sent { prev, last, flight, may_overtake });
         self.calls.push_back(Box::pin(peer.append_all(batch, flight.len_ahead)));
@@ -187,7 +210,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
     /// Returns the bytes that the follower can confirm within an election timeout. Only confirmed
     /// entries commit, so longer parts would stop a group on a thin link for seconds.
     fn part_len_max(&self, now: Instant) -> usize {
-        // The first request may be a new leader's search for the end of the follower's log. There
+        // The first request may be a step of the search for the end of the follower's log. There
         // openraft takes only one answer, and would send all later parts again.
         if !self.has_sent {
             return usize::MAX;
@@ -211,13 +234,6 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         let sent = self.in_flight.pop_front()?;
         if let Ok(AppendEntriesResponse::Success) = reply {
             self.window.handle_success(sent.flight, self.peer.runtime.now().mono);
-
-            // openraft would take this answer for that of a later request without entries too, and
-            // could confirm a read by it. That request's own answer covers both.
-            let is_repeated = self.in_flight.front().is_some_and(|next| next.last == sent.last);
-            if is_repeated {
-                return None;
-            }
             return Some(Ok(Ok(sent.last)));
         }
 
@@ -225,7 +241,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
         match reply {
             // openraft would conclude that the follower has lost its log.
             Ok(AppendEntriesResponse::Conflict) if sent.may_overtake => None,
-            reply => Some(reply.map(|reply| reply.into_stream_result(sent.prev, sent.last))),
+            reply => Some(reply.map(|reply| reply.into_result(sent.prev, sent.last))),
         }
     }
 }

@@ -69,7 +69,8 @@ async fn apply_acknowledged(router: &Arc<Router>, timeout: Duration) -> Result<(
     let member = runtime.timeout_at(deadline, member_with_copy(router)).await;
     let member = member.map_err(|_| refusal(router, NO_COPY))??;
 
-    let caught_up = runtime.timeout_at(deadline, applied(&member, entry)).await;
+    let replica = router.local().ok_or_else(|| no_replica(router))?;
+    let caught_up = runtime.timeout_at(deadline, applied(&replica, &member, entry)).await;
     caught_up.map_err(|_| refusal(router, BEHIND))
 }
 

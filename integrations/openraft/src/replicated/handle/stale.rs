@@ -8,8 +8,8 @@ use openraft::LogIdOptionExt;
 
 use super::router::Router;
 use crate::network::BoxFuture;
-use crate::replicated::replica::{RaftMember, query_state};
-use crate::replicated::state::AnyValue;
+use crate::replicated::replica::RaftMember;
+use crate::replicated::state::{AnyMachine, AnyValue};
 use crate::replicated::wire::Outcome;
 use crate::{Replicated, StateMachine};
 
@@ -45,17 +45,25 @@ fn read_stale(
 ) -> BoxFuture<'_, Result<AnyValue, Status>> {
     Box::pin(async move {
         let runtime = &router.peers.runtime;
-        let read = async {
-            let member = member_with_copy(router).await?;
-            match runtime.scope(query_state(&member, query)).await? {
-                Outcome::Done(answer) => Ok(answer),
-                _ => Err(no_replica(router)),
-            }
-        };
+        let read = runtime.scope(read_copy(router, |state| state.query(query)));
 
         runtime.cooperate().await;
         runtime.timeout(timeout, read).await.map_err(|_| refusal(router, NO_COPY))?
     })
+}
+
+/// Waits until the local replica has a copy of the state, and runs `query` on it.
+pub(super) async fn read_copy<T: Send + 'static>(
+    router: &Router,
+    query: impl FnOnce(&AnyMachine) -> T + Send + 'static,
+) -> Result<T, Status> {
+    let member = member_with_copy(router).await?;
+    let queries = router.local().ok_or_else(|| no_replica(router))?.shared.queries.clone();
+
+    match queries.ask(&member, query).await? {
+        Outcome::Done(answer) => Ok(answer),
+        _ => Err(no_replica(router)),
+    }
 }
 
 /// Waits until the local replica has a copy of the state, and returns its member.

@@ -7,11 +7,10 @@ use chinwag::Status;
 use futures_lite::future::or;
 
 use super::router::Router;
-use super::stale::{member_with_copy, no_replica};
+use super::stale::{member_with_copy, no_replica, read_copy};
 use crate::network::BoxFuture;
-use crate::replicated::replica::{Signals, read_state};
+use crate::replicated::replica::Signals;
 use crate::replicated::state::AnyValue;
-use crate::replicated::wire::Outcome;
 use crate::{Replicated, StateMachine};
 
 /// The interval at which a waiting watcher checks that its replica is still in the group.
@@ -96,9 +95,5 @@ async fn read_changed(
         }
     }
 
-    let member = member_with_copy(router).await?;
-    match read_state(&member, move |state| (changes.count(), state.query(query))).await? {
-        Outcome::Done(read) => Ok(read),
-        _ => Err(no_replica(router)),
-    }
+    read_copy(router, move |state| (changes.count(), state.query(query))).await
 }

@@ -12,16 +12,17 @@ use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftDataMetrics;
 use openraft::{
-    ChangeMembers, EmptyNode, LinearizerOption, LogIdOptionExt, RaftMetrics, ReadPolicy,
+    ChangeMembers, EmptyNode, EntryPayload, LinearizerOption, LogIdOptionExt, Membership,
+    Precondition, RaftMetrics, ReadPolicy,
 };
 use tokio::sync::Mutex;
 
 use super::service::RaftMember;
+use super::shared::Shared;
 use crate::StateMachine;
 use crate::handover::{ASK_TIMEOUT, would_lead};
-use crate::replicated::bridge::caught;
 use crate::replicated::peers::Peers;
-use crate::replicated::state::{AnyMachine, AnyTypes, AnyValue};
+use crate::replicated::state::{AnyTypes, AnyValue};
 use crate::replicated::wire::{Ids, LogId, Outcome, Report};
 
 /// The most voters of a group. The leader starts to call each new one, even if no node has its id,
@@ -54,20 +55,20 @@ impl Leader {
         let _may_be_cut_off = runtime.timeout(silence_max.saturating_sub(silence), answer).await;
     }
 
-    /// Answers `query`, if a majority confirms the leadership within `silence_max`.
+    /// Answers `query`, if a majority confirms the leadership in time.
     pub(crate) async fn read(
         self,
         query: AnyValue,
-        silence_max: Duration,
+        shared: &Shared,
     ) -> Result<Outcome<AnyValue>, Status> {
         // `ReadIndex` has a majority confirm the leadership. The leader's lease is not enough,
         // because followers may end it early.
-        let read_index =
-            LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(silence_max);
+        let read_index = LinearizerOption::from(ReadPolicy::ReadIndex)
+            .with_wait_timeout(shared.timing.silence_max);
         if self.0.raft.ensure_linearizable(read_index).await.is_err() {
             return Ok(deposed());
         }
-        query_state(&self.0, query).await
+        shared.queries.ask(&self.0, |state| state.query(query)).await
     }
 
     pub(crate) async fn report(self) -> Result<Outcome<Report>, Status> {
@@ -192,10 +193,40 @@ impl Leader {
             )));
         }
 
-        let change = ChangeMembers::ReplaceAllVoters(wanted.clone());
-        let keeps_removed_as_learners = false;
-        let changed = raft.change_membership(change, keeps_removed_as_learners);
-        changed.await.map(|_| Outcome::Done(())).map_err(unknown)
+        self.replace_voters(wanted).await.map(Outcome::Done)
+    }
+
+    /// Commits an entry with both sets of voters, and then one with `wanted` alone.
+    ///
+    /// openraft would add or remove one voter in one entry. But a replica that has lost its log
+    /// asks the voters in the newest entry, which may be uncommitted while the old voters go on
+    /// without it. And the first entry tells a voter that it is being removed.
+    async fn replace_voters(&self, wanted: &Ids) -> Result<(), Status> {
+        let present = self.metrics().membership_config;
+        let mut entry = *present.log_id();
+
+        if let Some(old) = present.get_joint_config().last()
+            && old != wanted
+        {
+            let replicas = present.nodes().map(|(&id, _)| id);
+            let both = Membership::new_with_defaults(vec![old.clone(), wanted.clone()], replicas);
+            entry = Some(self.commit_voters(both, entry).await?);
+        }
+
+        let learners = present.membership().non_write_voter_ids();
+        let new = Membership::new_with_defaults(vec![wanted.clone()], learners);
+        self.commit_voters(new, entry).await.map(drop)
+    }
+
+    /// Commits `voters` and returns their entry, unless another change has followed `previous`.
+    async fn commit_voters(
+        &self,
+        voters: Membership<u64, EmptyNode>,
+        previous: Option<LogId>,
+    ) -> Result<LogId, Status> {
+        let is_unchanged = Precondition::LastMembershipLogId { last_membership_log_id: previous };
+        let committed = self.0.raft.append_membership(voters, EntryPayload::Blank, [is_unchanged]);
+        Ok(committed.await.map_err(unknown)?.log_id)
     }
 
     /// Begins to send the log to the replica `id`, unless it gets the log already.
@@ -221,7 +252,7 @@ impl Leader {
 
     /// Returns the replicas that get the log and do not vote.
     pub(crate) fn learners(&self) -> Ids {
-        self.metrics().membership_config.membership().learner_ids().collect()
+        self.metrics().membership_config.membership().non_write_voter_ids().collect()
     }
 
     fn metrics(&self) -> RaftMetrics<AnyTypes> {
@@ -235,37 +266,6 @@ pub(crate) fn check_voter_count(voters: &Ids) -> Result<(), String> {
         0 => Err("a group needs at least one voter".into()),
         1..=VOTERS_MAX => Ok(()),
         count => Err(format!("a group has at most {VOTERS_MAX} voters, not {count}")),
-    }
-}
-
-/// Answers `query` from the state that `member` has now.
-pub(crate) async fn query_state(
-    member: &RaftMember,
-    query: AnyValue,
-) -> Result<Outcome<AnyValue>, Status> {
-    read_state(member, |state| state.query(query)).await
-}
-
-/// Runs `read`, which makes a query, in the task of the state machine.
-pub(crate) async fn read_state<T: Send + 'static>(
-    member: &RaftMember,
-    read: impl FnOnce(&AnyMachine) -> T + Send + 'static,
-) -> Result<Outcome<T>, Status> {
-    // openraft's `with_state_machine` would log an error whenever a caller has given up.
-    let (answer, answered) = tokio::sync::oneshot::channel();
-    let asked = member.raft.external_state_machine_request(|machine| {
-        if !answer.is_closed() {
-            let result = caught("query", || read(machine.state()));
-            let _may_have_given_up = answer.send(result);
-        }
-        Box::pin(std::future::ready(()))
-    });
-    let _drops_the_sender_if_stopped = asked.await;
-
-    match answered.await {
-        Ok(Ok(answer)) => Ok(Outcome::Done(answer)),
-        Ok(Err(panic)) => Err(Status::new(Code::Internal, panic.to_string())),
-        Err(_) => Ok(Outcome::NotNow("the replica has stopped".into())),
     }
 }
 
