@@ -274,7 +274,7 @@ impl Pending {
 }
 
 impl Watching<'_> {
-    /// Applies `change` to `index`, and queues `key` for the watchers if its document has changed.
+    /// Applies `change` to `index`, and queues `key` for the watchers if its entry has changed.
     pub(super) fn change<T>(
         &mut self,
         index: &mut Index,
@@ -286,12 +286,14 @@ impl Watching<'_> {
             return change(index);
         }
 
+        let version = index.version(key);
         let before = index.document(key);
         let result = change(index);
-        let after = index.document(key);
 
-        if before != after {
-            self.queue_change(interests.into_iter(), key, before, after);
+        // A new tombstone counts even where the index had no document. A watcher may have read one
+        // whose merge has yet to return, and which will then never enter the index.
+        if index.version(key) != version {
+            self.queue_change(interests.into_iter(), key, before, index.document(key));
         }
         result
     }
