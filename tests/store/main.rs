@@ -27,6 +27,7 @@ mod mutants;
 mod on_disk;
 mod operator;
 mod oracle;
+mod own_storage;
 mod paging;
 mod pressure;
 mod purging;

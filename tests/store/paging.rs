@@ -119,7 +119,7 @@ fn a_scan_and_an_export_read_whole_pages() {
         reads.take();
 
         assert_eq!(scan_all(&keyspace).await, Vec::from_iter(0..2_100));
-        assert_eq!(reads.take(), [1_024, 1_024, 52]);
+        assert_eq!(reads.take(), [16, 1_008, 1_024, 52], "the first read finds the storage quick");
 
         assert_eq!(store.export(Vec::new()).await.expect("exported"), 2_100);
         assert_eq!(reads.take(), [1_024, 1_024, 52]);

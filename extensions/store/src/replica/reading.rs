@@ -33,16 +33,10 @@ impl Replica {
     ) -> Result<Vec<(Key, Option<Document>)>, StorageError> {
         let mut found = Vec::new();
         let mut len = 0;
-        let mut count = keys.len();
 
         while found.len() < keys.len() && len < len_max {
-            let rest = &keys[found.len()..];
-            let asked = &rest[..count.min(rest.len())];
-            let read = self.documents.get_part(keyspace, asked, len_max - len);
+            let read = self.documents.get_part(keyspace, &keys[found.len()..], len_max - len);
             let part = self.read_part(read).await?;
-
-            // If the storage takes only so many keys at once, it is not handed more again.
-            count = part.documents.len();
             len += part.len;
             found.extend(part.documents);
         }

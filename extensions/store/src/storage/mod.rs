@@ -16,7 +16,7 @@ use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
 
 /// The most documents per read when their sizes are unknown: at most 16 MiB of values.
-const READ_MAX: usize = 16;
+pub(crate) const READ_MAX: usize = 16;
 
 /// The backend in which one replica keeps its documents, such as memory, a file or a database.
 /// [`MemoryStorage`](crate::MemoryStorage) is one implementation. `chinwag_store::suite` has the

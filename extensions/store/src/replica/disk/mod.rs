@@ -20,6 +20,7 @@
 //! No other lock of the store is taken while `storage`, `failure`, `writes` or a lock of the queue
 //! is held. None of them is held across an `await`, or while the storage's code runs.
 
+mod pace;
 pub(crate) mod queue;
 pub(crate) mod stall;
 
@@ -42,6 +43,7 @@ use crate::model::lock;
 use crate::model::stats::Stats;
 use crate::storage::any::{AnyStorage, Closed, Opened, StorageError};
 
+use pace::ReadPace;
 use queue::WriteQueue;
 use stall::Writes;
 
@@ -63,6 +65,7 @@ pub(crate) struct Disk {
     failure: Mutex<Option<StorageError>>,
     writes: Mutex<Writes>,
     pub(crate) queue: Arc<WriteQueue>,
+    pub(super) pace: ReadPace,
     /// The statistics in which errors are counted.
     counters: Arc<Mutex<Stats>>,
     /// The condition to which failures are reported, once the store is added to its node.
@@ -88,6 +91,7 @@ impl Disk {
             failure: Mutex::default(),
             writes: Mutex::default(),
             queue: Arc::new(WriteQueue::new(node.runtime(), timeout)),
+            pace: ReadPace::new(timeout),
             counters,
             condition: OnceLock::new(),
         }

@@ -70,12 +70,17 @@ impl Documents {
         keys: &[Key],
         len_max: usize,
     ) -> Result<Part, StorageError> {
+        let keys = &keys[..keys.len().min(self.disk.pace.keys_max())];
+        let runtime = self.disk.runtime();
+        let began = runtime.now().mono;
+
         // `get` takes all keys at once, even in a storage that has only the default `get_some`.
         let found = if keys.len().saturating_mul(self.value_len_max(keyspace)) <= len_max {
             self.disk.get(keyspace, keys.to_vec()).await?
         } else {
             self.disk.get_some(keyspace, keys.to_vec(), len_max).await?
         };
+        self.disk.pace.note_read(found.len(), runtime.now().mono.since(began));
 
         let mut part = Part { documents: Vec::with_capacity(found.len()), len: 0 };
         for (key, document) in keys.iter().zip(found) {

@@ -1,0 +1,40 @@
+//! [`ReadPace`]: the number of keys that one read of a page asks the storage for.
+//!
+//! A storage may run one call at a time, and take long for each key. The read of a whole page would
+//! then hold up the writes until they fail. So the limit follows the time that reads take.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use crate::model::limits::BATCH_MAX;
+use crate::storage::READ_MAX;
+
+/// A limit between `READ_MAX` and `BATCH_MAX` keys, which starts at the former.
+pub(crate) struct ReadPace {
+    keys_max: AtomicUsize,
+    /// The time that one read should take at most.
+    time_max: Duration,
+}
+
+impl ReadPace {
+    /// Creates the limit for a store with this `timeout`.
+    pub(super) fn new(timeout: Duration) -> Self {
+        Self { keys_max: AtomicUsize::new(READ_MAX), time_max: timeout / 16 }
+    }
+
+    pub(crate) fn keys_max(&self) -> usize {
+        self.keys_max.load(Ordering::Relaxed)
+    }
+
+    /// Records that a read of `keys` keys `took` this time.
+    pub(crate) fn note_read(&self, keys: usize, took: Duration) {
+        // A quick read below the limit says little about larger ones.
+        if keys < self.keys_max() && took <= self.time_max {
+            return;
+        }
+
+        let fitting = keys as u128 * self.time_max.as_nanos() / took.as_nanos().max(1);
+        let keys_max = usize::try_from(fitting).unwrap_or(BATCH_MAX).clamp(READ_MAX, BATCH_MAX);
+        self.keys_max.store(keys_max, Ordering::Relaxed);
+    }
+}
