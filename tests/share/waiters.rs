@@ -133,3 +133,22 @@ fn ready_returns_when_the_only_unconfirmed_topic_is_dropped() {
         assert!((millis(100)..millis(200)).contains(&(world.now() - began)));
     });
 }
+
+#[test]
+fn a_member_that_misses_one_deadline_holds_up_no_other_subscriber() {
+    check(0..2, |world| async move {
+        let cluster = settled(&world).await;
+        world.now_goes_wrong().lasting(millis(1_900)).pause(1);
+        let began = world.now();
+
+        let subscribe = |number: usize| {
+            let topics = cluster.at(0).topics;
+            async move { topics.subscribe::<Raw>(number.to_string()).await }
+        };
+        let (results, _) = count_polls(&cluster, millis(4), subscribe).await;
+        assert!(results.iter().all(Result::is_ok));
+
+        let took = world.now() - began;
+        assert!(took < chinwag_share::limits::MEMBER_WAIT_MAX + millis(100), "{took:?}");
+    });
+}

@@ -329,9 +329,10 @@ impl Sink<Messages> for Subscribers {
         }
     }
 
-    fn handle_late(&mut self, source: Run, _: &mut Effects) {
-        if !self.is_current(source) {
-            self.late.insert(source);
+    fn handle_late(&mut self, source: Run, effects: &mut Effects) {
+        // The other calls of `subscribe` no longer wait for this publisher either.
+        if !self.is_current(source) && self.late.insert(source) {
+            effects.note_progress();
         }
     }
 
