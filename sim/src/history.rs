@@ -17,12 +17,15 @@
 //! The search is that of Wing and Gong, with Lowe's cache of visited states. Its cost grows in
 //! proportion to the length of the history, but doubles with each overlapping operation. So it
 //! suits few clients, with a dozen operations open at once. Dozens of unknown outcomes are cheap if
-//! each write has a value of its own, and replaces the earlier ones. If a model has independent
-//! parts ([`Model::part`]), such as the keys of a store, each part is searched separately.
+//! each write replaces the earlier ones with a value of its own, or if they are of a few equal
+//! kinds. If a model has independent parts ([`Model::part`]), such as the keys of a store, each
+//! part is searched separately.
 
 mod models;
+mod reached;
 mod search;
 mod subsets;
+mod twins;
 mod window;
 
 use std::fmt;
@@ -31,6 +34,7 @@ use std::sync::{Arc, Mutex};
 
 pub use models::{KeyValue, KeyValueOp, Register, RegisterOp};
 
+use self::search::Limits;
 use crate::base::pool::lock;
 
 /// The sequential specification of a service: the effect and the answer of each operation.
@@ -125,9 +129,10 @@ impl<M: Model> History<M> {
     /// successful operation always passes.
     ///
     /// # Errors
-    /// [`NotLinearizable`], with the part of the history that has no such order.
+    /// [`NotLinearizable`], with the part of the history that has no such order. The check also
+    /// fails if it gives up on a part, after about 200 million steps or 2 GiB of memory.
     pub fn check(&self) -> Result<(), NotLinearizable> {
-        search::check::<M>(&self.operations())
+        search::check::<M>(&self.operations(), Limits::DEFAULT)
     }
 }
 
@@ -169,10 +174,11 @@ impl<M: Model> Pending<M> {
     }
 }
 
-/// The error for a history in which no order of the operations explains their answers.
+/// The error for a history in which no order of the operations was found to explain their answers.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "no order explains these operations, at best {explained} of {}:\n  {}\n",
+    "{} these operations, at best {explained} of {}:\n  {}\n",
+    if *has_given_up { GIVEN_UP } else { "no order explains" },
     operations.len(),
     operations.join("\n  ")
 )]
@@ -181,7 +187,12 @@ pub struct NotLinearizable {
     pub operations: Vec<String>,
     /// The largest number of completed operations that the search could put in a valid order.
     pub explained: usize,
+    /// Whether the search has reached its limit, so that an order may still exist.
+    pub has_given_up: bool,
 }
+
+const GIVEN_UP: &str = "too many operations overlap or have no outcome, so the search gave up \
+                        before it could explain";
 
 #[cfg(test)]
 mod tests;

@@ -3,24 +3,38 @@
 //!
 //! The search builds an order from the front. An operation may come next if it began before any
 //! remaining operation ended. The order must have every *ended* operation, and may use any of the
-//! *unknown* ones, whose outcome the client never saw.
-//!
-//! A *point* is a set of placed ended operations with the resulting state. The search skips a point
-//! that it has reached before with a subset of the unknown operations, because that path has every
-//! continuation that this one has.
+//! *unknown* ones, whose outcome the client never saw. The search skips a path that an earlier one
+//! makes needless ([`Reached`]), and uses equal unknown operations in one order only ([`Twins`]).
 //!
 //! No one [`Strategy`] is fast on all histories. So two searches take turns, and the first verdict
-//! counts. Both are complete, and neither gives up.
+//! counts. Each gives up at a limit of time or memory. If both do, the check fails.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::hash::{BuildHasherDefault, DefaultHasher};
-use std::rc::Rc;
 
-use super::subsets::{Subset, Subsets};
+use super::reached::{Path, Reached};
+use super::subsets::Subset;
+use super::twins::Twins;
 use super::window::{Placed, Spans};
 use super::{Completion, Model, NotLinearizable, Operation};
 
-pub(super) fn check<M: Model>(operations: &[Operation<M>]) -> Result<(), NotLinearizable> {
+/// The most work that one search does on one part.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    /// The most operations that it applies to the model.
+    pub(super) steps_max: u64,
+    /// The most bytes, by a rough count, in paths that explain no more than an earlier one.
+    pub(super) len_max: usize,
+}
+
+impl Limits {
+    /// They allow a few million paths, which a wrong history with 18 overlapping writes needs.
+    pub(super) const DEFAULT: Self = Self { steps_max: 100_000_000, len_max: 1 << 30 };
+}
+
+pub(super) fn check<M: Model>(
+    operations: &[Operation<M>],
+    limits: Limits,
+) -> Result<(), NotLinearizable> {
     let mut parts: BTreeMap<u64, Vec<&Operation<M>>> = BTreeMap::new();
     for operation in operations {
         // A failed operation had no effect, so the order need not explain it.
@@ -28,7 +42,7 @@ pub(super) fn check<M: Model>(operations: &[Operation<M>]) -> Result<(), NotLine
             parts.entry(M::part(&operation.op)).or_default().push(operation);
         }
     }
-    parts.into_values().try_for_each(|operations| Part::new(operations).check())
+    parts.into_values().try_for_each(|operations| Part::new(operations).check(limits))
 }
 
 /// The operations on one part of the state, in the order in which they began.
@@ -47,27 +61,33 @@ impl<'a, M: Model> Part<'a, M> {
         Self { ended, unknown, spans }
     }
 
-    fn check(&self) -> Result<(), NotLinearizable> {
-        let mut searches = vec![Search::new(self, Strategy::DepthFirst)];
+    fn check(&self, limits: Limits) -> Result<(), NotLinearizable> {
+        let twins = Twins::by_text(self.unknown.iter().map(|operation| &operation.op));
+        let mut searches = vec![Search::new(self, Strategy::DepthFirst, twins.clone())];
         // The strategies differ only in when they try unknown operations.
         if !self.unknown.is_empty() {
-            searches.push(Search::new(self, Strategy::FewestUnknownFirst));
+            searches.push(Search::new(self, Strategy::FewestUnknownFirst, twins));
         }
 
-        loop {
-            let search = searches.iter_mut().min_by_key(|search| search.steps);
-            let search = search.expect("there is a search");
-            if search.explained == self.ended.len() {
+        let mut explained = 0;
+        while let Some(search) = searches.iter_mut().min_by_key(|search| search.steps) {
+            explained = explained.max(search.explained);
+            if explained == self.ended.len() {
                 return Ok(());
             }
 
             let Some(task) = search.tasks.pop_front() else {
-                let operations = self.ended.iter().chain(&self.unknown).copied().map(line);
-                let operations = operations.collect();
-                return Err(NotLinearizable { operations, explained: search.explained });
+                return Err(self.failure(explained));
             };
             search.run(task);
+            searches.retain(|search| search.is_within(limits));
         }
+        Err(NotLinearizable { has_given_up: true, ..self.failure(explained) })
+    }
+
+    fn failure(&self, explained: usize) -> NotLinearizable {
+        let operations = self.ended.iter().chain(&self.unknown).copied().map(line).collect();
+        NotLinearizable { operations, explained, has_given_up: false }
     }
 }
 
@@ -78,99 +98,115 @@ enum Strategy {
     /// but may reach a point with many large sets before a small one.
     DepthFirst,
     /// After all paths with fewer unknown operations. It suits a wrong history, because it reaches
-    /// each point with its smallest sets first. But it tries every choice among equal operations.
+    /// each point with its smallest sets first.
     FewestUnknownFirst,
 }
 
-#[derive(PartialEq, Eq, Hash)]
-struct Point<S> {
-    placed: Placed,
-    state: S,
-}
-
-/// The end of a valid order: its point, and the unknown operations in it.
-struct Path<S> {
-    point: Rc<Point<S>>,
-    used: Subset,
-}
-
-/// A path, and the kind of operations with which it has yet to be continued.
+/// A path, and the number of the first operation with which it has yet to be continued.
 enum Task<S> {
-    Ended(Path<S>),
-    Unknown(Path<S>),
+    Ended { path: Path<S>, from: usize },
+    Unknown { path: Path<S>, from: usize },
 }
-
-/// The sets of unknown operations with which each point was reached. The hasher needs no seed:
-/// lookups do not depend on it, and the map is never iterated.
-type Reached<S> = hashbrown::HashMap<Rc<Point<S>>, Subsets, BuildHasherDefault<DefaultHasher>>;
 
 struct Search<'a, M: Model> {
     part: &'a Part<'a, M>,
     strategy: Strategy,
+    twins: Twins,
     tasks: VecDeque<Task<M::State>>,
     reached: Reached<M::State>,
     /// The most ended operations that one path has.
     explained: usize,
     /// The number of operations that were applied to the model.
     steps: u64,
+    /// The bytes that count against [`Limits::len_max`].
+    len: usize,
 }
 
 impl<'a, M: Model> Search<'a, M> {
-    fn new(part: &'a Part<'a, M>, strategy: Strategy) -> Self {
+    fn new(part: &'a Part<'a, M>, strategy: Strategy, twins: Twins) -> Self {
         let mut search = Self {
             part,
             strategy,
+            twins,
             tasks: VecDeque::new(),
             reached: Reached::default(),
             explained: 0,
             steps: 0,
+            len: 0,
         };
-        let start = Point { placed: Placed::default(), state: M::State::default() };
-        search.visit(start, Subset::empty(part.unknown.len()));
+        search.visit(Placed::default(), M::State::default(), Subset::empty(part.unknown.len()));
         search
+    }
+
+    fn is_within(&self, limits: Limits) -> bool {
+        self.steps <= limits.steps_max && self.len <= limits.len_max
     }
 
     fn run(&mut self, task: Task<M::State>) {
         match task {
-            Task::Ended(path) => {
-                let later =
-                    Task::Unknown(Path { point: path.point.clone(), used: path.used.clone() });
-                match self.strategy {
-                    Strategy::DepthFirst => self.tasks.push_front(later),
-                    Strategy::FewestUnknownFirst => self.tasks.push_back(later),
-                }
-                self.continue_with_ended(&path);
-            }
-            Task::Unknown(path) => self.continue_with_unknown(&path),
+            Task::Ended { path, from } => self.continue_with_ended(&path, from),
+            Task::Unknown { path, from } => self.continue_with_unknown(&path, from),
         }
     }
 
-    /// Visits the points after each ended operation that may come next, and has the right answer.
-    fn continue_with_ended(&mut self, Path { point, used }: &Path<M::State>) {
+    /// Continues `path` with the first ended operation that may come next, and has the right
+    /// answer. The others wait, since a correct history seldom needs them.
+    fn continue_with_ended(&mut self, path: &Path<M::State>, from: usize) {
         let part = self.part;
-
-        // The task that is queued last runs first, and that should be the oldest operation's.
-        for at in part.spans.candidates(&point.placed).rev() {
+        for at in part.spans.candidates(path.placed(), from) {
             let operation = part.ended[at];
-            let (state, answer) = self.apply(&point.state, &operation.op);
+            let (state, answer) = self.apply(path.state(), &operation.op);
             if operation.outcome == Completion::Ok(answer) {
-                self.visit(Point { placed: point.placed.with(at), state }, used.clone());
+                self.tasks.push_front(Task::Ended { path: path.clone(), from: at + 1 });
+                return self.visit(path.placed().with(at), state, path.used.clone());
             }
+        }
+
+        let later = Task::Unknown { path: path.clone(), from: 0 };
+        match self.strategy {
+            Strategy::DepthFirst => self.tasks.push_front(later),
+            Strategy::FewestUnknownFirst => self.tasks.push_back(later),
         }
     }
 
-    /// Visits the points after each unknown operation that has begun, and is not used yet.
-    fn continue_with_unknown(&mut self, Path { point, used }: &Path<M::State>) {
+    /// Continues `path` with the first unknown operation that has begun, is not used yet, and
+    /// changes the state.
+    fn continue_with_unknown(&mut self, path: &Path<M::State>, from: usize) {
         let part = self.part;
-        let first_end = part.spans.first_end(&point.placed);
+        let first_end = part.spans.first_end(path.placed());
         let begun = part.unknown.partition_point(|operation| operation.called < first_end);
 
-        for at in (0..begun).rev().filter(|at| !used.has(*at)) {
-            let (state, _) = self.apply(&point.state, &part.unknown[at].op);
-            if state != point.state {
-                self.visit(Point { placed: point.placed.clone(), state }, used.with(at));
+        for at in from..begun {
+            if !self.twins.is_next(at, &path.used) {
+                continue;
+            }
+
+            let (state, _) = self.apply(path.state(), &part.unknown[at].op);
+            if !self.is_effect_of_twins(at, begun, path.state(), &state) {
+                *self = Self::new(part, self.strategy, Twins::none(part.unknown.len()));
+                return;
+            }
+
+            if state != *path.state() {
+                self.tasks.push_front(Task::Unknown { path: path.clone(), from: at + 1 });
+                return self.visit(path.placed().clone(), state, path.used.with(at));
             }
         }
+    }
+
+    /// Returns whether all twins of the unknown operation `at` turn `before` into `after`. It tries
+    /// those below `begun`.
+    fn is_effect_of_twins(
+        &mut self,
+        at: usize,
+        begun: usize,
+        before: &M::State,
+        after: &M::State,
+    ) -> bool {
+        let part = self.part;
+        let twins = self.twins.of(at);
+        let mut others = twins.iter().filter(|twin| **twin < begun && **twin != at);
+        others.all(|twin| self.apply(before, &part.unknown[*twin].op).0 == *after)
     }
 
     fn apply(&mut self, before: &M::State, op: &M::Op) -> (M::State, M::Answer) {
@@ -180,15 +216,17 @@ impl<'a, M: Model> Search<'a, M> {
         (state, answer)
     }
 
-    /// Queues the path to `point` as the next task, unless an earlier path makes it needless.
-    fn visit(&mut self, point: Point<M::State>, used: Subset) {
-        self.explained = self.explained.max(point.placed.len());
+    /// Queues a path as the next task, unless an earlier path makes it needless.
+    fn visit(&mut self, placed: Placed, state: M::State, used: Subset) {
+        let Some((path, len)) = self.reached.insert(placed, state, used) else { return };
 
-        let entry = self.reached.entry(Rc::new(point));
-        let point = entry.key().clone();
-        if entry.or_default().insert(&used) {
-            self.tasks.push_front(Task::Ended(Path { point, used }));
+        // Progress is free, so that no history fails for its length.
+        if path.placed().len() > self.explained {
+            self.explained = path.placed().len();
+        } else {
+            self.len += len;
         }
+        self.tasks.push_front(Task::Ended { path, from: 0 });
     }
 }
 

@@ -1,19 +1,20 @@
 //! Sets of unknown operations, by their numbers.
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 /// The most sets that a new set is compared with. A model whose operations are never overwritten,
 /// such as a counter, reaches a point with thousands of sets, none of which contains another.
 const COMPARED_MAX: usize = 64;
 
 /// A set with one bit for each operation.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Subset(Vec<u64>);
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Subset(Rc<[u64]>);
 
 impl Subset {
     /// Returns an empty set for the numbers below `count`.
     pub(super) fn empty(count: usize) -> Self {
-        Self(vec![0; count.div_ceil(64)])
+        Self(vec![0; count.div_ceil(64)].into())
     }
 
     pub(super) fn has(&self, at: usize) -> bool {
@@ -22,13 +23,13 @@ impl Subset {
 
     /// Returns this set with the operation `at` added.
     pub(super) fn with(&self, at: usize) -> Self {
-        let mut words = self.0.clone();
+        let mut words = self.0.to_vec();
         words[at / 64] |= 1 << (at % 64);
-        Self(words)
+        Self(words.into())
     }
 
     fn is_within(&self, other: &Self) -> bool {
-        self.0.iter().zip(&other.0).all(|(own, others)| own & !others == 0)
+        self.0.iter().zip(other.0.iter()).all(|(own, others)| own & !others == 0)
     }
 }
 

@@ -49,12 +49,13 @@ impl Spans {
         placed.skipped.iter().map(|at| self.all[*at].end).fold(of_later, usize::min)
     }
 
-    /// Returns the operations that may come next, in rising order.
-    pub(super) fn candidates(&self, placed: &Placed) -> impl DoubleEndedIterator<Item = usize> {
+    /// Returns the operations from `from` on that may come next, in rising order.
+    pub(super) fn candidates(&self, placed: &Placed, from: usize) -> impl Iterator<Item = usize> {
         let first_end = self.first_end(placed);
         let begun = self.all.partition_point(|span| span.start < first_end);
 
         // A skipped operation began before a placed one, and so is always in time.
-        placed.skipped.iter().copied().chain(placed.next..begun)
+        let skipped = &placed.skipped[placed.skipped.partition_point(|at| *at < from)..];
+        skipped.iter().copied().chain(placed.next.max(from)..begun)
     }
 }

@@ -1,10 +1,12 @@
 //! The work of a check, counted in the operations that it applies to the model.
 
 use std::cell::Cell;
+use std::fmt;
 use std::marker::PhantomData;
 
 use super::reference::Counter;
 use crate::history::RegisterOp::{Read, Write};
+use crate::history::search::{self, Limits};
 use crate::history::{History, Model, Register};
 
 thread_local! {
@@ -79,4 +81,81 @@ fn a_counter_passes_that_needs_many_of_its_timeouts() {
     (0..60).for_each(|_| history.begin(1).unknown());
     (1..=15).for_each(|round| history.begin(0).ok(2 * round));
     assert!(passes_within(20_000, &history));
+}
+
+#[test]
+fn a_wrong_read_is_found_behind_many_equal_timeouts() {
+    let history = History::<Limited<Register>>::default();
+    (0..60).for_each(|at| history.begin(Write(at % 3)).unknown());
+    (0..40).for_each(|at| history.begin(Read).ok(Some(at % 3)));
+    history.begin(Read).ok(None);
+    assert!(!passes_within(200_000, &history));
+
+    let history = History::<Limited<Counter>>::default();
+    (0..60).for_each(|_| history.begin(1).unknown());
+    (1..=15).for_each(|round| history.begin(0).ok(2 * round));
+    history.begin(0).ok(29);
+    assert!(!passes_within(200_000, &history));
+}
+
+#[test]
+fn a_history_passes_whose_many_operations_all_overlap() {
+    let history = History::<Limited<Register>>::default();
+    let writes = Vec::from_iter((0..500).map(|value| history.begin(Write(value))));
+    writes.into_iter().for_each(|write| write.ok(None));
+    assert!(passes_within(1_000, &history));
+}
+
+/// A counter whose operations all print the same.
+enum Discreet {}
+
+#[derive(Clone)]
+struct Hidden(u64);
+
+impl fmt::Debug for Hidden {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("hidden")
+    }
+}
+
+impl Model for Discreet {
+    type State = u64;
+    type Op = Hidden;
+    type Answer = u64;
+
+    fn apply(count: &mut u64, Hidden(amount): &Hidden) -> u64 {
+        Counter::apply(count, amount)
+    }
+}
+
+#[test]
+fn operations_that_only_print_the_same_are_not_equal() {
+    let history = History::<Discreet>::default();
+    (1..=3).for_each(|amount| history.begin(Hidden(amount)).unknown());
+    history.begin(Hidden(0)).ok(2);
+    assert_eq!(history.check(), Ok(()));
+}
+
+#[test]
+fn a_search_gives_up_at_either_limit() {
+    let history = History::<Counter>::default();
+    (0..60).for_each(|bit| history.begin(2 << bit).unknown());
+    history.begin(0).ok(1);
+
+    let few_steps = Limits { steps_max: 10_000, ..Limits::DEFAULT };
+    let few_bytes = Limits { len_max: 100_000, ..Limits::DEFAULT };
+    for limits in [few_steps, few_bytes] {
+        let wrong = search::check(&history.operations(), limits).expect_err("it gives up");
+        assert!(wrong.has_given_up);
+        assert!(wrong.to_string().contains("the search gave up"), "{wrong}");
+    }
+}
+
+#[test]
+fn length_alone_does_not_reach_the_limit_of_memory() {
+    let history = History::<Counter>::default();
+    (0..1_000).for_each(|count| history.begin(1).ok(count));
+
+    let limits = Limits { len_max: 10_000, ..Limits::DEFAULT };
+    assert_eq!(search::check(&history.operations(), limits), Ok(()));
 }
