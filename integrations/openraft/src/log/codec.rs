@@ -1,6 +1,5 @@
 //! The CBOR of the values in a log.
 
-use std::borrow::Borrow;
 use std::{fmt, io};
 
 use chinwag::__private::CborEncoding;
@@ -22,8 +21,7 @@ impl<T: Serialize + DeserializeOwned> CodecFns<T> {
         Self { encode: |value| encode(&value), decode: CborCodec::decode };
 
     /// Like `SERDE`, but it encodes with [`encode_decodable`].
-    pub(crate) const DECODABLE: Self =
-        Self { encode: |value| encode_decodable::<T>(value), ..Self::SERDE };
+    pub(crate) const DECODABLE: Self = Self { encode: encode_decodable, ..Self::SERDE };
 }
 
 impl<T> CodecFns<T> {
@@ -48,15 +46,21 @@ pub(crate) fn encode<T: Serialize + DeserializeOwned>(value: &T) -> io::Result<B
     CborCodec::encode(value).map(Bytes::from).map_err(|why| invalid("encode", &why))
 }
 
-/// Encodes `value`, and fails unless the bytes decode again. They are decoded only once.
-pub(crate) fn encode_decodable<T>(value: impl Borrow<T>) -> io::Result<Bytes>
-where
-    T: Serialize + DeserializeOwned,
-{
-    let encoding = CborEncoding::of::<T>(value.borrow()).map_err(|why| invalid("encode", &why))?;
-    // An owned value is freed first, because the decoded copy is as large.
-    drop(value);
+/// Encodes and frees `value`, and fails unless the bytes decode again.
+pub(crate) fn encode_decodable<T: Serialize + DeserializeOwned>(value: T) -> io::Result<Bytes> {
+    decodable::<T>(CborEncoding::of_owned(value))
+}
 
+/// Returns the length of the CBOR of `value`, and fails unless it decodes again.
+pub(crate) fn decodable_len<T: Serialize + DeserializeOwned>(value: &T) -> io::Result<usize> {
+    Ok(decodable::<T>(CborEncoding::of(value))?.len())
+}
+
+/// Returns the bytes of `encoding` if they decode. It decodes them unless the codec has.
+fn decodable<T: Serialize + DeserializeOwned>(
+    encoding: Result<CborEncoding, CodecError>,
+) -> io::Result<Bytes> {
+    let encoding = encoding.map_err(|why| invalid("encode", &why))?;
     let bytes = Bytes::from(encoding.bytes);
     if !encoding.is_read_back {
         decode::<T>(bytes.clone())?;

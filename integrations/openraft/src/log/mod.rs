@@ -35,7 +35,7 @@ use chinwag_journal::{Head, RealDisk};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::codec::{CodecFns, decode, encode, encode_decodable};
+pub(crate) use self::codec::{CodecFns, decodable_len, decode, encode, encode_decodable};
 pub use self::error::{LogError, LogFault};
 use self::executor::Executor;
 pub(crate) use self::offline::Files;

@@ -12,6 +12,7 @@ mod exact;
 pub(crate) mod ignored;
 mod plain;
 mod read;
+mod transcode;
 mod write;
 
 use bytes::Bytes;
@@ -65,16 +66,54 @@ impl CborEncoding {
     /// # Errors
     /// The value would not arrive equal.
     pub fn of<T: Serialize + DeserializeOwned>(value: &T) -> Result<Self, CodecError> {
-        let sent = survey(value)?;
-        let plain = cbor4ii::serde::to_vec(Vec::new(), value).map_err(|why| why.to_string())?;
-        if !is_fragile(&sent) {
-            return Ok(Self { bytes: plain, is_read_back: false });
+        let (sent, plain) = to_plain(value)?;
+        let exact = |_: &[u8], style| Ok(write::to_vec(value, style)?);
+        Self::checked(&sent, plain, &exact, arrival::<T>)
+    }
+
+    /// Like [`CborEncoding::of`], with the same bytes. If it can, it frees `value` before it
+    /// decodes them, because the decoded copy is as large.
+    ///
+    /// # Errors
+    /// The value would not arrive equal.
+    pub fn of_owned<T: Serialize + DeserializeOwned>(value: T) -> Result<Self, CodecError> {
+        let (sent, plain) = to_plain(&value)?;
+        if is_fragile(&sent) && transcode::is_possible(&sent, &plain) {
+            drop(value);
+            return Self::checked(&sent, plain, &transcode::to_exact, arrival::<T>);
         }
 
-        let exact = |style| Ok(write::to_vec(value, style)?);
-        let bytes = choose_form(&sent, plain, &exact, |bytes| survey(&decode::<T>(bytes)?))?;
-        Ok(Self { bytes, is_read_back: true })
+        let exact = |_: &[u8], style| Ok(write::to_vec(&value, style)?);
+        Self::checked(&sent, plain, &exact, arrival::<T>)
     }
+
+    /// Returns `plain`, or for a fragile value the result of [`choose_form`].
+    fn checked(
+        sent: &Survey,
+        plain: Vec<u8>,
+        exact: &ToExact<'_>,
+        arrival: fn(&[u8]) -> Result<Survey, CodecError>,
+    ) -> Result<Self, CodecError> {
+        if !is_fragile(sent) {
+            return Ok(Self { bytes: plain, is_read_back: false });
+        }
+        Ok(Self { bytes: choose_form(sent, plain, exact, arrival)?, is_read_back: true })
+    }
+}
+
+/// A function that returns a value in the exact form. It gets the value's plain CBOR.
+type ToExact<'a> = dyn Fn(&[u8], Style) -> Result<Vec<u8>, CodecError> + 'a;
+
+/// Returns the survey of `value`, and its plain CBOR.
+fn to_plain<T: Serialize>(value: &T) -> Result<(Survey, Vec<u8>), CodecError> {
+    let sent = survey(value)?;
+    let plain = cbor4ii::serde::to_vec(Vec::new(), value).map_err(|why| why.to_string())?;
+    Ok((sent, plain))
+}
+
+/// Decodes `bytes`, and surveys the result.
+fn arrival<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Survey, CodecError> {
+    survey(&decode::<T>(bytes)?)
 }
 
 /// Returns whether the surveyed value has parts that a round trip through plain CBOR may change.
@@ -86,12 +125,10 @@ fn is_fragile(survey: &Survey) -> bool {
 
 /// Returns `value` in the first form that survives a round trip: `plain`, exact compact, or exact
 /// readable. Compares each decoded copy with `sent`, the survey of `value`.
-///
-/// `exact` encodes the value in the exact form. `arrival` decodes bytes, and surveys the result.
 fn choose_form(
     sent: &Survey,
     plain: Vec<u8>,
-    exact: &dyn Fn(Style) -> Result<Vec<u8>, CodecError>,
+    exact: &ToExact<'_>,
     arrival: fn(&[u8]) -> Result<Survey, CodecError>,
 ) -> Result<Vec<u8>, CodecError> {
     // Plain CBOR comes first, because any decoder reads it, and stored values have that form.
@@ -100,13 +137,13 @@ fn choose_form(
         return Ok(plain);
     }
 
-    let compact = exact(Style::Compact)?;
+    let compact = exact(&plain, Style::Compact)?;
     if arrival(&compact).is_ok_and(|arrival| arrival == *sent) {
         return Ok(compact);
     }
 
     // serde expects the readable form inside tagged enums and flattened structs.
-    let readable = exact(Style::Readable)?;
+    let readable = exact(&plain, Style::Readable)?;
     let copy = arrival(&readable).map_err(|why| format!("its CBOR cannot be read back: {why}"))?;
     if copy == *sent {
         return Ok(readable);

@@ -22,7 +22,7 @@ use openraft::type_config::alias::EntryOf;
 use openraft::{Entry, EntryPayload};
 
 use super::erased::{AnyMachine, AnyTypes, AnyValue};
-use crate::log::{CodecFns, encode, encode_decodable};
+use crate::log::{CodecFns, decodable_len, encode, encode_decodable};
 use crate::replicated::bridge::{Proposal, Types};
 use crate::replicated::replica::Replica;
 use crate::shards::ServiceNames;
@@ -67,7 +67,7 @@ impl Shell {
                     decode: |bytes| CborCodec::decode(bytes).map(erased::<S>),
                 },
                 snapshots: CodecFns {
-                    encode: |copy| encode_decodable::<S::Snapshot>(copy.downcast::<S::Snapshot>()),
+                    encode: |copy| encode_decodable(copy.downcast::<S::Snapshot>()),
                     decode: |bytes| {
                         CborCodec::decode(bytes)
                             .map(|snapshot: S::Snapshot| AnyValue::new(snapshot))
@@ -110,7 +110,7 @@ fn receive_entry<S: StateMachine>(bytes: &Bytes) -> Result<ReceivedEntry, CodecE
 fn check_command<S: StateMachine>(command: AnyValue) -> io::Result<(AnyValue, usize)> {
     // The four arrays nest the command as deep as it is nested in a request to a follower.
     let nested = [[[[command.downcast::<S::Command>()]]]];
-    let len = encode_decodable::<[[[[S::Command; 1]; 1]; 1]; 1]>(&nested)?.len();
+    let len = decodable_len(&nested)?;
 
     let [[[[command]]]] = nested;
     Ok((AnyValue::new(command), len))
