@@ -9,7 +9,7 @@
 //! This file lists every configuration field again. A missing field is a compile error, so none can
 //! be forgotten.
 
-use alloc::string::String;
+use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
@@ -136,6 +136,15 @@ fn one_of<'de, D: Deserializer<'de>, T: Copy>(
     })
 }
 
+/// Returns `why`, or an excerpt of it if it quotes a long key or value.
+fn shortened<E: Error>(why: E) -> E {
+    /// The most bytes of an error that stays whole. The one for an unknown key lists all keys.
+    const LEN_MAX: usize = 2_000;
+
+    let text = why.to_string();
+    if text.len() <= LEN_MAX { why } else { E::custom(excerpt(text)) }
+}
+
 /// Implements `Serialize` and `Deserialize` for a configuration. Each field is converted through
 /// the type listed beside it.
 ///
@@ -161,7 +170,7 @@ macro_rules! fields {
 
             impl<'de> Deserialize<'de> for $config {
                 fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-                    let given = Given::deserialize(from)?;
+                    let given = Given::deserialize(from).map_err(shortened)?;
                     let base = Self::default();
                     $(let base = <$preset>::or(given.preset, base);)?
                     Ok(Self { $($field: given.$field.map_or(base.$field, Into::into),)* })

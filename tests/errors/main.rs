@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use chinwag::codec::CborCodec;
+use chinwag::codec::{CborCodec, JsonCodec};
 use chinwag::messages::Codec;
 use chinwag::{Config, Consistency, Secret};
 use chinwag_leases::LeasesError;
@@ -30,18 +30,22 @@ async fn errors_are_short_whatever_the_input() {
     let path = "a b/".repeat(25_000);
     let setting = |key: &str, value: &str| serde_json::from_value::<Config>(json!({ key: value }));
     let cbor = || CborCodec::encode(&long).expect("encoded").into();
+    let json = || JsonCodec::encode(&long).expect("encoded").into();
     let builder = Node::builder(1, ([127, 0, 0, 1], 0).into());
     let stray_quote = format!("{long}':7000");
 
     let errors = [
         ("is no consistency level", text_of(long.parse::<Consistency>())),
         ("unknown preset", text_of(setting("preset", &long))),
+        ("unknown field", text_of(setting(&long, "1"))),
+        ("expected usize", text_of(setting("gossip_fanout", &long))),
         ("is no duration", text_of(setting("probe_interval", &format!("1{}", "x".repeat(9_999))))),
         ("has no port", text_of(builder.seeds([long.clone()]).start().await)),
         ("has no port", text_of(Guest::builder([long.clone()]).connect().await)),
         ("stray quote", chinwag::text::seed_warnings(&stray_quote).collect()),
         ("white space", chinwag::text::cluster_warning(&format!("{long} ")).expect("a warning")),
         ("expected `Red`", text_of(<CborCodec as Codec<Colour>>::decode(cbor()))),
+        ("expected `Red`", text_of(<JsonCodec as Codec<Colour>>::decode(json()))),
         ("the secret in", text_of(Secret::from_file(&path))),
         ("the Raft log", text_of(RedbLog::open(&path).await)),
         ("different voters", LeasesError::Voters((0..10_000).collect()).to_string()),

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chinwag_core::excerpt;
+
 /// The region of each host, and the round trips between regions. By default there are no regions,
 /// and all hosts share one local network.
 #[derive(Debug, Default)]
@@ -55,7 +57,7 @@ impl Regions {
         for (b, &(other, _)) in regions.iter().enumerate() {
             for (a, &(one, _)) in regions[..b].iter().enumerate() {
                 if !new.round_trips.contains_key(&(a, b)) {
-                    return Err(RegionsError::RoundTripMissing(one.into(), other.into()));
+                    return Err(RegionsError::RoundTripMissing(excerpt(one), excerpt(other)));
                 }
             }
         }
@@ -64,7 +66,7 @@ impl Regions {
 
     fn add_region(&mut self, name: &str, hosts: &[u32]) -> Result<(), RegionsError> {
         if self.index_of(name).is_ok() {
-            return Err(RegionsError::RegionTwice(name.into()));
+            return Err(RegionsError::RegionTwice(excerpt(name)));
         }
 
         for &host in hosts {
@@ -85,10 +87,10 @@ impl Regions {
         let a = self.index_of(one)?;
         let b = self.index_of(other)?;
         if time > ROUND_TRIP_MAX {
-            return Err(RegionsError::RoundTripTooLong(one.into(), other.into()));
+            return Err(RegionsError::RoundTripTooLong(excerpt(one), excerpt(other)));
         }
         if self.round_trips.contains_key(&(a, b)) {
-            return Err(RegionsError::RoundTripTwice(one.into(), other.into()));
+            return Err(RegionsError::RoundTripTwice(excerpt(one), excerpt(other)));
         }
 
         self.round_trips.extend([((a, b), time), ((b, a), time)]);
@@ -97,7 +99,7 @@ impl Regions {
 
     fn index_of(&self, name: &str) -> Result<usize, RegionsError> {
         let index = self.names.iter().position(|known| known == name);
-        index.ok_or_else(|| RegionsError::RegionUnknown(name.into()))
+        index.ok_or_else(|| RegionsError::RegionUnknown(excerpt(name)))
     }
 
     /// Checks that the regions hold exactly the hosts `0..hosts`.

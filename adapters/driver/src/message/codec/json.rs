@@ -1,6 +1,7 @@
 //! [`Json`]: serde types as JSON.
 
 use bytes::Bytes;
+use chinwag_core::excerpt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -34,13 +35,19 @@ impl<T: Serialize + DeserializeOwned> Codec<T> for JsonCodec {
         match serde_json::from_slice::<T>(&bytes) {
             Ok(copy) => compare(&sent, Survey::of(&copy)?).map(|()| bytes),
             Err(_) if !sent.non_finite.is_empty() => Err(cannot_hold(&sent.non_finite, NON_FINITE)),
-            Err(why) => Err(format!("its JSON cannot be read back: {why}").into()),
+            Err(why) => Err(format!("its JSON cannot be read back: {}", excerpt(why)).into()),
         }
     }
 
     fn decode(bytes: Bytes) -> Result<T, CodecError> {
-        Ok(serde_json::from_slice(&bytes)?)
+        serde_json::from_slice(&bytes).map_err(shortened)
     }
+}
+
+/// Returns `why`, or an excerpt of it if it is long. Only the former can be downcast.
+fn shortened(why: serde_json::Error) -> CodecError {
+    let short = excerpt(&why);
+    if short == why.to_string() { why.into() } else { short.into() }
 }
 
 const NON_FINITE: &str = "NaN or infinity";
