@@ -24,9 +24,9 @@ const RETURNED_ERROR: &str = " returned error";
 /// Compares the layouts (the structure of the message types) of `S` with the file at `path`. Call
 /// it in a test, to catch an incompatible change to a message before it is deployed.
 ///
-/// For a function of `#[service]`, it also fails if the `app_error` type in its signature changes,
-/// or if parameters swap places. A new name for a parameter passes. A file from before 0.2 lacks
-/// these lines, and is not checked for them until you write it again.
+/// For a function of `#[service]`, it also fails if its signature gains, loses or changes an
+/// `app_error` type, or if parameters swap places. A new name for a parameter passes. A file from
+/// before 0.2 lacks these lines, and is not checked for them until you write it again.
 ///
 /// If the environment variable `CHINWAG_WRITE_LAYOUTS` is `1`, it writes the file instead. Check
 /// the file in. A relative path starts at the package, where cargo runs tests.
@@ -100,13 +100,16 @@ fn signature_entries(method: &str, signature: Signature) -> Vec<(String, String)
         entries.push((format!("{method}{PARAMETERS}"), signature.parameters.join(", ")));
     }
 
-    if let Some(error) = signature.error {
-        let root = format!("{method}{RETURNED_ERROR}");
-        entries.push((format!("{root} (name)"), error.name.to_owned()));
-        match error.layout {
-            Some(layout) => entries.extend(layout_entries(&root, layout)),
-            None => entries.push((root, format!("{} unchecked bytes", error.size))),
-        }
+    let root = format!("{method}{RETURNED_ERROR}");
+    let Some(error) = signature.error else {
+        entries.push((root, "status".to_owned()));
+        return entries;
+    };
+
+    entries.push((format!("{root} (name)"), error.name.to_owned()));
+    match error.layout {
+        Some(layout) => entries.extend(layout_entries(&root, layout)),
+        None => entries.push((root, format!("{} unchecked bytes", error.size))),
     }
     entries
 }
@@ -131,7 +134,7 @@ fn differences(recorded: &str, current: &str) -> Vec<String> {
     });
     // A signature is compared only as far as the file has recorded it.
     current.retain(|path, _| match path.split_once(RETURNED_ERROR) {
-        Some((method, _)) => recorded.contains_key(&*format!("{method}{RETURNED_ERROR} (name)")),
+        Some((method, _)) => recorded.contains_key(&*format!("{method}{RETURNED_ERROR}")),
         None => !path.ends_with(PARAMETERS) || recorded.contains_key(path),
     });
 

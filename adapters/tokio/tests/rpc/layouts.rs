@@ -432,6 +432,35 @@ fn the_file_of_layouts_notices_another_error_in_a_signature() {
     assert!(renamed.contains("was `bank`, and is `till`"), "{renamed}");
 }
 
+/// The bank in a build without an error type of its own.
+struct PlainBank;
+
+#[service(name = "bank")]
+impl PlainBank {
+    #[method(name = "pay")]
+    async fn pay(&self, from: u64, to: u64, cents: u64) -> Result<u64, Status> {
+        Ok(from + to + cents)
+    }
+
+    #[method(name = "history")]
+    async fn history(&self, _: Outgoing<u64>) {}
+}
+
+#[test]
+fn the_file_of_layouts_notices_a_change_from_or_to_a_status() {
+    let plain = layouts_text::<PlainBank>().expect("a valid service");
+    let typed = layouts_text::<first::Bank>().expect("a valid service");
+
+    let gained = complaint::<first::Bank>(&plain).expect("the error is another one");
+    for method in ["pay", "history"] {
+        assert!(gained.contains(&format!("bank.{method} returned error was `status`")), "{gained}");
+    }
+    let lost = complaint::<PlainBank>(&typed).expect("the error is another one");
+    assert!(lost.contains("and is `status`"), "{lost}");
+
+    assert_eq!(complaint::<first::Bank>(&without_signatures(&plain)), None);
+}
+
 #[test]
 fn a_file_without_signatures_is_not_checked_for_them() {
     let text = layouts_text::<first::Bank>().expect("a valid service");
