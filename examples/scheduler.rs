@@ -60,7 +60,9 @@ pub(crate) async fn start(
     node.spawn(async move {
         while let Some(lease) = worker.slots.next().await {
             let worked = work(worker.clone(), lease);
-            let warn = |error: &Status| tracing::warn!(%error, "a slot's counts may be lost");
+            let warn = |error: &Status| {
+                tracing::warn!(error = error.to_string(), "a slot's counts may be lost");
+            };
             NodeRuntime::current().spawn(async move { worked.await.inspect_err(warn) });
         }
     });

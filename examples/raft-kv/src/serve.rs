@@ -82,7 +82,7 @@ impl Serve {
                 Ok(kv) => backups.extend(file.map(|file| (shard, (kv, file)))),
                 // One damaged file must not keep the other shards down.
                 Err(error) => {
-                    tracing::error!(shard, "{error}");
+                    tracing::error!(shard, error = error.to_string(), "the shard has not started");
                     // Under the group's name, `chinwag status` counts this as one missing voter.
                     let name = format!("raft {} shard {}", Kv::NAME, shard.unwrap_or_default());
                     node.condition(name).set_failed(error.to_string());

@@ -18,6 +18,7 @@ use crate::base::received_buffers::HandlerCharge;
 use crate::base::runtime::Alarm;
 use crate::base::streak::yield_now;
 use crate::base::sync::lock;
+use crate::base::text::printable;
 use crate::life::owned_task::OwnedTask;
 use crate::serve::begin::begin;
 use crate::serve::context::{Caller, InboundRequest};
@@ -271,7 +272,7 @@ impl HandlerStarter {
                 report(Pause::Moving);
             } else if warn_at.is_some_and(|at| at <= now) {
                 warn_at = None;
-                let holder = holder();
+                let holder = printable(&holder());
                 tracing::warn!(
                     target: "chinwag::call",
                     "one-way messages have waited for {MAILBOX_STALL_MAX:?}: {holder}. If other \
@@ -356,7 +357,7 @@ fn warn_of_failure(shared: &SharedRef, (service, method): Names, status: &Status
     let reason = format!("{service}.{method} {:?}", status.code);
     let repeats = lock(&shared.mailboxes.warned).admit(now, &reason);
 
-    let text = format!("the one-way handler {service}.{method} has failed");
+    let text = printable(&format!("the one-way handler {service}.{method} has failed"));
     let status = status.to_string();
     match repeats {
         Some(repeats) => tracing::warn!(target: "chinwag::call", %local, status, "{text}{repeats}"),
