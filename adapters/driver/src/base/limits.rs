@@ -157,8 +157,11 @@ pub const CALL_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 pub(crate) const DATAGRAMS_PER_TURN_MAX: usize = 64;
 
 /// The maximum number of datagrams that wait for a full socket. Later ones are dropped. They take
-/// under 2 MB at the default size.
-pub(crate) const DATAGRAMS_WAITING_MAX: usize = 1_024;
+/// under 6 MB at the default size.
+///
+/// It covers any burst that membership accepts. Even a socket with room makes a burst wait, because
+/// tokio grants a task only 128 operations per poll.
+pub(crate) const DATAGRAMS_WAITING_MAX: usize = chinwag_core::membership::OUTBOX_MAX;
 
 /// The maximum number of connections that the node task accepts per iteration of its loop.
 pub(crate) const ACCEPTS_PER_TURN_MAX: usize = 16;
