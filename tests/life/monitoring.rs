@@ -1,10 +1,12 @@
 //! The metrics and the log lines by which an operator sees a node's failures.
 
 use chinwag::monitoring::MethodStats;
+use chinwag::protocol::rpc;
 use chinwag::server::Role;
-use chinwag::{Code, Node, Status, service};
+use chinwag::{Builder, Code, Config, Node, Status, service};
 use chinwag_sim::{check, secs};
 use chinwag_tests::log::Log;
+use futures_util::future::join_all;
 
 use crate::cluster::bare;
 
@@ -92,6 +94,27 @@ fn a_call_that_a_leaving_node_refuses_counts_as_a_failure_of_the_method() {
 }
 
 #[test]
+fn calls_beyond_a_limit_of_the_connection_count_as_failures_of_the_method() {
+    check(0..1, |world| async move {
+        let limited = |builder: Builder<_>, _| {
+            builder.rpc(rpc::Config { events_max: 16, ..rpc::Config::default() })
+        };
+        let serve = |node: &Node| node.add_service(Shop);
+        let nodes = world.cluster_with(2, Config::lan(), limited, serve).await;
+        let shop = ShopClient(nodes[0].client(2));
+        shop.buy(1).await.expect("it is served");
+
+        let answers = join_all((0..100).map(|_| async { shop.buy(1).await })).await;
+        let refused = answers.iter().filter(|answer| answer.is_err()).count() as u64;
+        assert!(refused > 0, "the calls arrive together");
+
+        let buy = served(&nodes[1], "buy");
+        assert_eq!(buy.errors, [(Code::Overloaded, refused)]);
+        assert_eq!((buy.calls, buy.in_flight), (101, 0));
+    });
+}
+
+#[test]
 fn the_series_of_failures_begins_at_zero() {
     check(0..1, |world| async move {
         let nodes = bare(&world, 2).await;
@@ -136,4 +159,22 @@ async fn the_message_of_a_panic_adds_no_line_to_the_log() {
 
     let lines = log.take("FORGED");
     assert!(lines.len() == 1 && lines[0].ends_with(r#"panic="x\nFORGED ERROR\r""#), "{lines:?}");
+}
+
+/// Tokio makes the node task yield after 128 datagrams, as if its socket were full.
+#[tokio::test]
+async fn a_burst_of_payloads_leaves_no_datagram_unsent() {
+    const BURST: u64 = 4_000;
+    let builder = |id: u64| chinwag_tokio::Node::builder(id, ([127, 0, 0, 1], 0).into());
+    let receiver = builder(2).start().await.expect("a free port");
+    let sender = builder(1).seed_addrs([receiver.local_addr()]).start().await.expect("a free port");
+    sender.wait_for(|view| view.get(receiver.id()).is_some(), secs(60)).await.expect("it joins");
+
+    for _ in 0..BURST {
+        sender.send(2, b"hello").expect("accepted");
+    }
+    while sender.stats().membership.datagrams_out < BURST {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(sender.stats().datagrams_unsent, 0);
 }

@@ -41,6 +41,8 @@ pub use flow::budget::Budget;
 pub use flow::receive_budgets::RequestCharge;
 pub use recv::handler_queue::{Admission, HandlerQueue};
 pub use recv::receive::Receiver;
+#[doc(hidden)]
+pub use recv::refusals::RefusedCalls;
 pub use stream::Held;
 pub use stream::event::{Event, Flush};
 pub use types::body::Body;

@@ -546,8 +546,8 @@ impl Target {
         let &OutboundRequest { service, method, fingerprint, .. } = request;
         let name = MethodName { service, method, fingerprint };
         let found = shared.registry.find(name).and_then(|method| shaped(method, shape));
-        let registered =
-            found.inspect_err(|status| shared.registry.count_refused_call(name, status.code))?;
+        let registered = found
+            .inspect_err(|status| shared.registry.count_refused_calls(name, status.code, 1))?;
         registered.about().meter.received(request.len());
 
         let node = &shared.node;

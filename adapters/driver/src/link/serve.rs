@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use chinwag_core::rpc::Event;
+use chinwag_core::rpc::{Event, RefusedCalls};
 use chinwag_core::time::Now;
 
 use crate::link::handle::Link;
@@ -20,6 +20,9 @@ pub(crate) trait Inbound: Send {
     /// Handles the requests, one-way messages and cancellations in `events`, in order. It may
     /// remove any event from the queue. No lock is held during the call.
     fn handle(&mut self, now: Now, events: &mut VecDeque<Event>);
+
+    /// Counts calls that the connection has refused as failures of their method.
+    fn count_refused(&self, _calls: RefusedCalls) {}
 
     /// Returns whether the connection must stay open while it is idle, because the peer could not
     /// otherwise say that it has added a service (`docs/protocol.md` §5.5.9).

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use chinwag_core::drain::{LEAVING, Phase};
 use chinwag_core::endpoint::ConnectionId;
 use chinwag_core::rpc::config::COPY_LEN_MAX;
-use chinwag_core::rpc::{Code, Event, InboundId, PeerHello, Priority, Shape, Status};
+use chinwag_core::rpc::{Code, Event, InboundId, PeerHello, Priority, RefusedCalls, Shape, Status};
 use chinwag_core::time::Now;
 
 use super::one_way::arrivals::{Arrivals, Delivery};
@@ -123,6 +123,14 @@ impl Inbound for InboundCalls {
             }
         }
         self.end_batch(now);
+    }
+
+    fn count_refused(&self, RefusedCalls { method_id, code, count }: RefusedCalls) {
+        if let Some(meter) = self.known.meter(method_id) {
+            meter.refused(code, count);
+        } else if let Some(method) = self.link.method(method_id) {
+            self.shared.registry.count_refused_calls(method.name(), code, count);
+        }
     }
 
     fn awaits_notice(&self) -> bool {
@@ -236,11 +244,7 @@ impl InboundCalls {
     /// Answers the call `id` with `status`, and counts that as a failure of its method.
     #[cold]
     fn refuse(&self, now: Now, id: InboundId, method_id: u16, status: Status) {
-        if let Some(meter) = self.known.meter(method_id) {
-            meter.refused(status.code);
-        } else if let Some(method) = self.link.method(method_id) {
-            self.shared.registry.count_refused_call(method.name(), status.code);
-        }
+        self.count_refused(RefusedCalls { method_id, code: status.code, count: 1 });
         self.link.respond(now, id, &status.into());
     }
 

@@ -276,20 +276,20 @@ impl Registry {
         self.services.load().get(service)?.get(method).cloned()
     }
 
-    /// Counts a refused call as a failure of the method that it names, if the node serves that.
+    /// Counts refused calls as failures of the method that they name, if the node serves that.
     #[cold]
-    pub(crate) fn count_refused_call(&self, call: MethodName<'_>, code: Code) {
+    pub(crate) fn count_refused_calls(&self, call: MethodName<'_>, code: Code, count: u64) {
         // Checks and notices are no calls. A refusal is their regular answer.
         let is_call = |other: Fingerprint| other.get() != call.fingerprint.get();
         if is_call(CHECK_FINGERPRINT)
             && is_call(NOTICE_FINGERPRINT)
             && let Some(method) = self.named(call.service, call.method)
         {
-            method.about().meter.refused(code);
+            method.about().meter.refused(code, count);
         }
     }
 
-    /// Like [`count_refused_call`](Self::count_refused_call), for a one-way message.
+    /// Like [`count_refused_calls`](Self::count_refused_calls), for a one-way message.
     #[cold]
     pub(crate) fn count_refused_one_way(&self, message: MethodName<'_>, code: Code) {
         if let Some(method) = self.named(message.service, message.method) {

@@ -95,10 +95,11 @@ impl Meter {
         shard.bytes_out.add(len as u64);
     }
 
-    /// Counts an inbound call that is refused on arrival.
-    pub(crate) fn refused(&self, code: Code) {
-        self.arrived(0);
-        self.end(Some(code), Duration::ZERO);
+    /// Counts `count` inbound calls that are refused on arrival.
+    pub(crate) fn refused(&self, code: Code, count: u64) {
+        self.shard().begun.add(count);
+        self.answered(count, 0, Duration::ZERO);
+        self.errors_of(code).add(count);
     }
 
     pub(crate) fn one_way(&self) {
@@ -106,8 +107,12 @@ impl Meter {
     }
 
     pub(crate) fn failed(&self, code: Code) {
+        self.errors_of(code).add(1);
+    }
+
+    fn errors_of(&self, code: Code) -> &Count {
         let place = usize::from(code.get());
-        self.errors[if place < CODES { place } else { 0 }].add(1);
+        &self.errors[if place < CODES { place } else { 0 }]
     }
 
     fn read(&self, role: Role, service: &'static str, method: &'static str) -> MethodStats {

@@ -100,6 +100,7 @@ impl Connection {
         match header.kind {
             Kind::Request => {
                 self.stats.refused += 1;
+                self.refusals.add(header.method, code);
                 let status = Status::never_ran(code, why);
                 self.frame_buffer.refuse(header.call, self.stamps.next(now), &status)?;
             }

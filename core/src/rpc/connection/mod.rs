@@ -44,6 +44,7 @@ use crate::rpc::flow::receive_budgets::ReceiveBudgets;
 use crate::rpc::flow::reports::Reports;
 use crate::rpc::recv::inbound::Inbound;
 use crate::rpc::recv::receive::Receiver;
+use crate::rpc::recv::refusals::{Refusals, RefusedCalls};
 use crate::rpc::send::calls::Calls;
 use crate::rpc::send::channels::OutboundChannels;
 use crate::rpc::send::scheduler::SendScheduler;
@@ -265,6 +266,7 @@ pub struct Connection {
     pub(crate) pings: Pings,
     heartbeat: Heartbeat,
     pub(crate) away: GoAway,
+    pub(crate) refusals: Refusals,
     pub(crate) stats: Stats,
 }
 
@@ -333,6 +335,7 @@ impl Connection {
             pings: Pings::new(now.mono),
             heartbeat: Heartbeat::after_sending(now.mono, 0),
             away: GoAway::default(),
+            refusals: Refusals::default(),
             stats: Stats::default(),
             config,
         };
@@ -592,6 +595,13 @@ impl Connection {
     /// have.
     pub const fn last_received(&self) -> Instant {
         self.pings.last_received
+    }
+
+    /// Takes one count of the requests that were refused without an event. This is optional.
+    #[doc(hidden)]
+    #[inline]
+    pub fn take_refused(&mut self) -> Option<RefusedCalls> {
+        self.refusals.pop()
     }
 
     /// Returns the method that the peer has defined with this id.

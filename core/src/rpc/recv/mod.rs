@@ -7,3 +7,4 @@ pub(super) mod plain;
 pub(super) mod pool;
 pub(super) mod reassembly;
 pub(super) mod receive;
+pub(super) mod refusals;

@@ -330,6 +330,7 @@ impl LinkTask {
         // The calls of a failed dial move later, in `finish`, when the backoff is known.
         let is_moving = state.machine.has_unsent() && state.machine.was_established();
         let has_channel_news = state.poll_channel_news(now, self.link.is_usable());
+        let refused: Vec<_> = std::iter::from_fn(|| state.machine.take_refused()).collect();
         drop(state);
 
         // The remaining steps need the lock released, because they run wakers and handlers.
@@ -354,6 +355,9 @@ impl LinkTask {
         }
 
         self.inbound.handle(now, &mut events);
+        for calls in refused {
+            self.inbound.count_refused(calls);
+        }
         if is_dispatching {
             self.link.state.lock().is_dispatching = false;
             self.node.life.leave.notice_work();
