@@ -78,7 +78,8 @@ impl Replica {
         let now = member.node.runtime().now().mono;
         let is_catching_up = !leads && !shared.leadership().is_caught_up(now);
 
-        let vote = member.raft.server_metrics().borrow_watched().vote.leader_id.into();
+        let reported = member.raft.server_metrics().borrow_watched().vote.leader_id.into();
+        let vote = shared.saved_vote().unwrap_or_default().max(reported);
         let last = member.raft.data_metrics().borrow_watched().last_log.map(Into::into);
         let voters = member.raft.server_metrics().borrow_watched().membership_config.clone();
         let floor = member.floor.map(Into::into);

@@ -10,6 +10,7 @@ use chinwag::__private::IgnoredFields;
 use chinwag::messages::Cbor;
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, NodeRuntime};
+use openraft::type_config::alias::VoteOf;
 use tokio::sync::Notify;
 
 use super::departures::Abandoned;
@@ -21,7 +22,7 @@ use crate::replicated::history::{Claim, Founders, Identity, Rivals};
 use crate::replicated::leadership::{Leadership, Metrics, Pause, Timing};
 use crate::replicated::name::GroupName;
 use crate::replicated::state::{AnyTypes, Applied, Changes, Queries, Shell, Snapshots};
-use crate::replicated::wire::{LogId, Position, Probe};
+use crate::replicated::wire::{Ballot, LogId, Position, Probe};
 use crate::shards::Callee;
 use crate::{RaftGroup, RedbLog, Settings, lock};
 
@@ -101,6 +102,13 @@ impl Shared {
     pub(crate) fn committed(&self) -> Option<Position> {
         let mark = self.log.mark::<Option<LogId>>(Mark::Committed).ok()?;
         mark.flatten().map(Into::into)
+    }
+
+    /// Returns the vote in the log. The log learns of it before a candidate or a new leader gets
+    /// its answer, and openraft's metrics only afterwards.
+    pub(crate) fn saved_vote(&self) -> Option<Ballot> {
+        let vote = self.log.mark::<VoteOf<AnyTypes>>(Mark::Vote).ok()??;
+        Some(vote.leader_id.into())
     }
 
     pub(crate) fn leadership(&self) -> MutexGuard<'_, Leadership> {
