@@ -12,6 +12,7 @@
 //!   --bench store         writes to three replicas, beside datacake's      `store`
 //!   --bench leases        how soon slots have new holders
 //!   --bench share         entries and topics, beside chitchat
+//!   --bench growth        each feature at a usual size and at ten times that
 //!   --bench instructions  instructions of single cases, by callgrind
 //!
 //!   args                  the options of every bench

@@ -40,7 +40,7 @@ struct Args {
 }
 
 /// Benches in the order of the page, and what is said of them.
-const BENCHES: [(&str, &str); 12] = [
+const BENCHES: [(&str, &str); 13] = [
     ("clock", "Clocks"),
     ("membership", "Membership"),
     ("detection", "Failure detection"),
@@ -51,6 +51,7 @@ const BENCHES: [(&str, &str); 12] = [
     ("store", "The store"),
     ("leases", "Leases"),
     ("share", "The registry and topics"),
+    ("growth", "Growth"),
     ("core", "Operations of the core"),
     ("instructions", "Instructions"),
 ];

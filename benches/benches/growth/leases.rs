@@ -1,0 +1,186 @@
+//! Leases and kept slots, in the simulator.
+
+use std::collections::BTreeSet;
+
+use chinwag::{Node, Status, View, message, service};
+use chinwag_leases::{Kept, Leases, NotHolder};
+use chinwag_sim::{World, secs};
+use chinwag_store::{MemoryStorage, Store, StoreExtension};
+
+use crate::trial::{Meter, Outcome, Trial, each, run_until};
+
+/// The number of nodes, unless a case varies it. The last one is no voter.
+const NODES: usize = 4;
+const LAST_HOST: u32 = 3;
+
+type Shards = Kept<BTreeSet<String>>;
+
+#[message(name = "insert", reply = Vec<Result<bool, NotHolder>>)]
+struct Insert(Vec<String>);
+
+struct Names(Shards);
+
+#[service(name = "names")]
+impl Names {
+    async fn insert(&self, keys: View<Insert>) -> Vec<Result<bool, NotHolder>> {
+        let insert = |key: &str| self.0.with(key, |names| names.insert(key.into()));
+        keys.0.iter().map(|key| insert(key)).collect()
+    }
+}
+
+/// Nodes that keep a set of names in each slot.
+struct Cluster {
+    nodes: Vec<Node>,
+    shards: Vec<Shards>,
+    slots: usize,
+}
+
+impl Cluster {
+    /// Starts the nodes, and gives their slots 20 s to settle.
+    async fn start(world: &World, count: usize, slots: usize) -> Outcome<Self> {
+        let (nodes, leases) = start_leases(world, count).await;
+        Self::spread(world, nodes, &leases, slots).await
+    }
+
+    async fn spread(
+        world: &World,
+        nodes: Vec<Node>,
+        leases: &[Leases],
+        slots: usize,
+    ) -> Outcome<Self> {
+        let mut shards = Vec::new();
+        for (node, leases) in nodes.iter().zip(leases) {
+            let kept = leases.spread("names", slots.try_into()?)?;
+            let kept = kept.keep(async |_| Ok(BTreeSet::new()))?;
+            node.add_service(Names(kept.clone()))?;
+            shards.push(kept);
+        }
+        world.run_for(secs(20)).await;
+        assert_eq!(held(&nodes), slots);
+        Ok(Self { nodes, shards, slots })
+    }
+
+    /// Inserts `keys` in one batch, and returns the number of those that are new.
+    async fn insert(&self, keys: Vec<String>) -> Outcome<usize> {
+        let batch = self.shards[0].slots().batch(keys, |key| key);
+        let results = batch.call(|client, keys| async move {
+            Ok(NamesClient(client).insert(&Insert(keys)).await?.into_owned()?)
+        });
+        let results = results.await.into_iter().map(|result| result.map(usize::from));
+        Ok(results.sum::<Result<_, Status>>()?)
+    }
+
+    /// Waits until the nodes before the last hold all slots.
+    async fn take_over(&self, world: &World) {
+        run_until(world, || held(&self.nodes[..NODES - 1]) == self.slots).await;
+    }
+}
+
+async fn start_leases(world: &World, count: usize) -> (Vec<Node>, Vec<Leases>) {
+    let boot = async |node: Node| node.add_extension(Leases::voters([1, 2, 3])).await;
+    let (nodes, leases) = world.cluster_of(count, boot).await;
+    (nodes, Vec::from_iter((0..).take(count).filter_map(|host| leases.get(host))))
+}
+
+fn held(nodes: &[Node]) -> usize {
+    let counts = nodes.iter().filter_map(|node| node.stats().extension("chinwag_leases_held"));
+    counts.sum::<u64>().try_into().expect("few slots")
+}
+
+pub(crate) async fn grant(trial: &Trial, world: &World) -> Outcome {
+    let (nodes, leases) = start_leases(world, NODES).await;
+
+    let meter = Meter::start();
+    let _cluster = Cluster::spread(world, nodes, &leases, trial.size).await?;
+    Ok(meter.stop())
+}
+
+pub(crate) async fn hold(trial: &Trial, world: &World) -> Outcome {
+    let _cluster = Cluster::start(world, trial.size, 256).await?;
+
+    let meter = Meter::start();
+    world.run_for(secs(10)).await;
+    Ok(meter.stop())
+}
+
+pub(crate) async fn kill(trial: &Trial, world: &World) -> Outcome {
+    let cluster = Cluster::start(world, NODES, trial.size).await?;
+
+    let meter = Meter::start();
+    world.now_goes_wrong().kill(LAST_HOST);
+    cluster.take_over(world).await;
+    Ok(meter.stop())
+}
+
+pub(crate) async fn call(trial: &Trial, world: &World) -> Outcome {
+    let cluster = Cluster::start(world, NODES, trial.size).await?;
+    let keys = trial.keys(trial.size);
+
+    let meter = Meter::start();
+    each(keys, |key| {
+        let client = NamesClient(cluster.shards[0].slots().client(&key));
+        async move { client.insert(&Insert(vec![key])).await }
+    })
+    .await?;
+    Ok(meter.stop())
+}
+
+pub(crate) async fn batch(trial: &Trial, world: &World) -> Outcome {
+    let cluster = Cluster::start(world, NODES, 64).await?;
+    let keys = trial.keys(trial.size);
+
+    let meter = Meter::start();
+    assert_eq!(cluster.insert(keys).await?, trial.size);
+    Ok(meter.stop())
+}
+
+pub(crate) async fn move_slots(trial: &Trial, world: &World) -> Outcome {
+    leave(world, trial.size, trial.keys(trial.size)).await
+}
+
+pub(crate) async fn move_keys(trial: &Trial, world: &World) -> Outcome {
+    leave(world, 64, trial.keys(trial.size)).await
+}
+
+async fn leave(world: &World, slots: usize, keys: Vec<String>) -> Outcome {
+    let cluster = Cluster::start(world, NODES, slots).await?;
+    cluster.insert(keys.clone()).await?;
+
+    let meter = Meter::start();
+    world.now_goes_wrong().leave(LAST_HOST);
+    cluster.take_over(world).await;
+    let cost = meter.stop();
+
+    assert_eq!(cluster.insert(keys).await?, 0, "no name is lost");
+    Ok(cost)
+}
+
+/// Nearly every slot changes, and saves its checkpoint in the store.
+pub(crate) async fn save(trial: &Trial, world: &World) -> Outcome {
+    let slots = u32::try_from(trial.size)?;
+    let boot = move |node: Node| async move {
+        let store = StoreExtension::new(MemoryStorage::new()).replicas_at_least(3);
+        let store: Store = node.add_extension(store).await?;
+        let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
+        let counts = leases.spread("counts", slots)?;
+        Outcome::Ok((counts.keep_with_checkpoints(store.clone(), secs(1), async |_| Ok(0))?, store))
+    };
+    let (nodes, handles) = world.cluster_of(3, boot).await;
+    let handles: Vec<(Kept<u64>, Store)> = (0..3).filter_map(|host| handles.get(host)).collect();
+    world.run_for(secs(20)).await;
+    assert_eq!(held(&nodes), trial.size);
+    let keys = trial.keys(10 * trial.size);
+    let written = || handles.iter().map(|(_, store)| store.stats().written).sum::<u64>();
+    let written_before = written();
+
+    let meter = Meter::start();
+    for key in &keys {
+        let is_counted = handles.iter().any(|(kept, _)| kept.with(key, |sum| *sum += 1).is_ok());
+        assert!(is_counted, "each slot has a holder");
+    }
+    world.run_for(secs(2)).await;
+    let cost = meter.stop();
+
+    assert!(written() - written_before >= u64::from(slots) / 2, "the slots have saved");
+    Ok(cost)
+}
