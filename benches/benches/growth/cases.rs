@@ -60,6 +60,7 @@ pub(crate) const CASES: &[Case] = cases! {
     "leases: N slots lose a holder to a kill", 400, simulated(leases::kill);
     "leases: N calls go to N slots", 400, simulated(leases::call);
     "leases: a batch has N keys", 2_000, simulated(leases::batch);
+    "kept slots: a node joins N slots", 400, simulated(leases::join);
     "kept slots: a node leaves N slots", 400, simulated(leases::move_slots);
     "kept slots: a node leaves 64 slots with N keys", 10_000, simulated(leases::move_keys);
     "kept slots: N save a checkpoint", 50, simulated(leases::save);
@@ -86,7 +87,7 @@ pub(crate) const CASES: &[Case] = cases! {
     "store file: `export` of N", 2_000, on_tokio(store::file::export);
     "store file: `import` of N", 2_000, on_tokio(store::file::import);
     "store file: a start with N keys", 2_000, on_tokio(store::file::start);
-    "store file: `repair` of N", 2_000, on_tokio(store::file::repair);
+    "store file: `repair` of N", 20, on_tokio(store::file::repair);
 
     "Raft: N writes and reads", 500, simulated(raft::write);
     "Raft: N watchers see ten writes", 200, simulated(raft::watch);

@@ -50,8 +50,7 @@ impl Cluster {
     ) -> Outcome<Self> {
         let mut shards = Vec::new();
         for (node, leases) in nodes.iter().zip(leases) {
-            let kept = leases.spread("names", slots.try_into()?)?;
-            let kept = kept.keep(async |_| Ok(BTreeSet::new()))?;
+            let kept = keep(leases, slots)?;
             node.add_service(Names(kept.clone()))?;
             shards.push(kept);
         }
@@ -80,6 +79,10 @@ async fn start_leases(world: &World, count: usize) -> (Vec<Node>, Vec<Leases>) {
     let boot = async |node: Node| node.add_extension(Leases::voters([1, 2, 3])).await;
     let (nodes, leases) = world.cluster_of(count, boot).await;
     (nodes, Vec::from_iter((0..).take(count).filter_map(|host| leases.get(host))))
+}
+
+fn keep(leases: &Leases, slots: usize) -> Outcome<Shards> {
+    Ok(leases.spread("names", slots.try_into()?)?.keep(async |_| Ok(BTreeSet::new()))?)
 }
 
 fn held(nodes: &[Node]) -> usize {
@@ -131,6 +134,18 @@ pub(crate) async fn batch(trial: &Trial, world: &World) -> Outcome {
 
     let meter = Meter::start();
     assert_eq!(cluster.insert(keys).await?, trial.size);
+    Ok(meter.stop())
+}
+
+pub(crate) async fn join(trial: &Trial, world: &World) -> Outcome {
+    let (mut nodes, leases) = start_leases(world, NODES).await;
+    let newcomer = nodes.split_off(NODES - 1);
+    let _cluster = Cluster::spread(world, nodes, &leases, trial.size).await?;
+
+    let meter = Meter::start();
+    let _kept = keep(&leases[NODES - 1], trial.size)?;
+    world.run_for(secs(10)).await;
+    assert!(held(&newcomer) > trial.size / NODES / 2, "the new node has its share");
     Ok(meter.stop())
 }
 

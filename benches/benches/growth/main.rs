@@ -19,7 +19,7 @@ mod trial;
 
 use std::env::current_exe;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use chinwag_benches::args::Common;
 use chinwag_benches::table::{Better, Role, Table};
@@ -121,9 +121,10 @@ fn run_trial(args: &Args, case: &Case, size: usize, seed: u64) -> Outcome {
 
 /// Runs `command`, which starts this program, and returns the cost that it prints.
 fn read_cost(mut command: Command) -> Outcome {
-    let output = command.stderr(Stdio::inherit()).output()?;
+    let output = command.output()?;
     if !output.status.success() {
-        return Err(format!("the process has failed with {}", output.status).into());
+        let said = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("{}: {}", output.status, said.trim()).into());
     }
     Ok(serde_json::from_slice(&output.stdout)?)
 }
