@@ -18,8 +18,10 @@ use serde::de::{Deserializer, Error, IgnoredAny, Visitor};
 use serde::ser::{SerializeStruct, Serializer};
 use serde::{Deserialize, Serialize};
 
+use crate::excerpt;
 use crate::membership::{self, Planes};
 use crate::rpc;
+use crate::time::parse_duration;
 
 /// A duration that is serialised as readable text, such as `"1s 500ms"`.
 #[derive(Clone, Copy)]
@@ -54,8 +56,7 @@ impl<'de> Deserialize<'de> for Human {
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<Human, E> {
-                let wrong = |why| E::custom(format_args!("`{text}` is no duration: {why}"));
-                humantime::parse_duration(text).map(Human).map_err(wrong)
+                parse_duration(text).map(Human).map_err(E::custom)
             }
         }
         from.deserialize_str(Text)
@@ -128,6 +129,7 @@ fn one_of<'de, D: Deserializer<'de>, T: Copy>(
     found.map(|(_, value)| *value).ok_or_else(|| {
         let names: Vec<&str> = known.iter().map(|(name, _)| *name).collect();
         let names = names.join("`, `");
+        let given = excerpt(&given);
         D::Error::custom(format_args!("unknown {what} `{given}`, expected one of `{names}`"))
     })
 }

@@ -28,6 +28,7 @@ mod mutants;
 mod on_disk;
 mod operator;
 mod oracle;
+mod paging;
 mod pressure;
 mod purging;
 mod queues;

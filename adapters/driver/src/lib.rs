@@ -170,7 +170,7 @@ pub mod __private {
     pub use crate::message::archive::{explain_payload, payload_to_bytes};
     pub use crate::message::cause::in_wrapped_field;
     #[cfg(feature = "cbor")]
-    pub use crate::message::codec::cbor::ignored::IgnoredFields;
+    pub use crate::message::codec::cbor::{CborEncoding, ignored::IgnoredFields};
     pub use crate::message::depth::Level;
     pub use crate::message::field::{Checked, is_field, is_field_with, tags};
     pub use crate::message::member_fault::blame_part;
@@ -180,8 +180,8 @@ pub mod __private {
     pub use crate::message::width::{Check, TooWide, Widths, check_field, check_named};
     pub use crate::node::simulated;
     pub use crate::serve::signature::{
-        Answers, Borrowed, IntoReply, Is, Otherwise, Output, Parameter, is_output, is_request,
-        is_value,
+        Answers, Borrowed, IntoReply, Is, Otherwise, Output, Parameter, ReturnedError, Signature,
+        is_output, is_request, is_value,
     };
 }
 

@@ -6,6 +6,7 @@ use std::future::{Future, poll_fn};
 use std::sync::Arc;
 
 use chinwag_core::endpoint::{Reach, Table};
+use chinwag_core::excerpt;
 use chinwag_core::guest::sources::SilentMajority;
 use chinwag_core::guest::{View, is_isolated};
 use chinwag_core::id::NodeId;
@@ -134,7 +135,10 @@ impl Follower {
             let local = self.shared.node.id;
             let now = self.shared.node.runtime.now().mono;
             if now >= warn_at {
-                tracing::warn!(target: "chinwag::guest", %local, "{error}");
+                let error = error.to_string();
+                tracing::warn!(
+                    target: "chinwag::guest", %local, error, "the guest follows no member"
+                );
                 warn_at = now + warning_interval;
                 warning_interval = (warning_interval * 2).min(SEED_WARNING_MAX);
             }
@@ -248,7 +252,8 @@ fn attempts(tried: &[(String, String)]) -> String {
     if tried.is_empty() {
         return "the guest does not know of any member: give it a seed, as `host:port`".into();
     }
-    let tried: Vec<_> = tried.iter().map(|(place, why)| format!("{place}: {why}")).collect();
+    let tried: Vec<_> =
+        tried.iter().map(|(place, why)| format!("{}: {why}", excerpt(place))).collect();
     format!("no member answered: {}", tried.join("; "))
 }
 
