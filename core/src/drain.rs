@@ -5,6 +5,8 @@
 //! [`Membership::leave`](crate::membership::Membership::leave).
 
 #[doc(hidden)]
+pub mod link;
+#[doc(hidden)]
 pub mod subscription;
 
 use core::time::Duration;
@@ -77,7 +79,7 @@ pub struct Guards {
 }
 
 /// How far a node's connections have closed. Accepted ones without a hello do not count.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Connections {
     /// No connection has anything left to do.

@@ -1,7 +1,9 @@
 //! Decides when a leaving node cancels a download (`docs/protocol.md` §5.9.5).
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
+use crate::rpc::{Code, Status};
 use crate::time::Instant;
 
 /// The time without a read after which a download is idle.
@@ -40,6 +42,24 @@ impl Subscription {
         }
         Some(self.read_at + IDLE_AFTER)
     }
+}
+
+/// Returns the keys of the `downloads` that a leave cancels at `now`, and the earliest time at
+/// which another one becomes idle.
+pub fn find_idle<K>(
+    now: Instant,
+    downloads: impl Iterator<Item = (K, Subscription)>,
+) -> (Vec<K>, Option<Instant>) {
+    let idle_times = downloads.filter_map(|(key, download)| Some((key, download.idle_at()?)));
+    let (idle, active): (Vec<_>, Vec<_>) = idle_times.partition(|(_, at)| *at <= now);
+
+    let next_at = active.into_iter().map(|(_, at)| at).min();
+    (idle.into_iter().map(|(key, _)| key).collect(), next_at)
+}
+
+/// Returns the status with which an idle download ends.
+pub fn idle_status() -> Status {
+    Status::new(Code::Cancelled, "this node is leaving, and the stream has no deadline and is idle")
 }
 
 #[cfg(test)]

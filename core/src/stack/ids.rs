@@ -1,4 +1,4 @@
-//! The handles of sockets and calls.
+//! The handles of sockets, calls and flushes.
 
 use crate::endpoint::ConnectionId;
 use crate::rpc::{CallId, InboundId, StreamRef};
@@ -43,6 +43,10 @@ pub struct Call(
     /// The place at which the call began.
     pub(super) Place,
 );
+
+/// The handle of a [`flush`](super::Stack::flush). A stack never reuses one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct FlushId(pub(super) u64);
 
 /// A connection, and the id that a call has on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -5,34 +5,33 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use super::calls::Calls;
+use super::credit::Credit;
 use super::ids::{Call, Place};
 use super::link::Link;
 use super::links::Links;
+use super::mailboxes::Mailboxes;
 use super::output::{Event, PeerRequest};
+use super::readers::Readers;
 use crate::endpoint::ConnectionId;
 use crate::membership::EVENTS_MAX;
-use crate::rpc::{self, Headers, Held, Shape, Status};
+use crate::rpc::{self, Headers, Shape, Status};
 use crate::time::Now;
 
 /// The capacity, in events, that an empty inbox keeps after a burst.
 const KEPT_MAX: usize = 256;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Inbox {
     queue: VecDeque<(Event, Credit)>,
-}
-
-/// The capacity that an event uses until the user takes it.
-#[derive(Debug)]
-enum Credit {
-    None,
-    /// The memory of a chunk or a response.
-    Held(ConnectionId, Held),
-    /// A place in the window of one-way messages.
-    OneWay(ConnectionId),
+    pub(super) mailboxes: Mailboxes,
+    pub(super) readers: Readers,
 }
 
 impl Inbox {
+    pub(super) fn new(mailboxes: Mailboxes) -> Self {
+        Self { queue: VecDeque::new(), mailboxes, readers: Readers::default() }
+    }
+
     /// Returns whether no more events should be taken from the connections or from membership. Each
     /// of those then applies its own limit.
     pub(super) fn is_full(&self) -> bool {
@@ -53,6 +52,7 @@ impl Inbox {
     #[inline]
     pub(super) fn handle_event(
         &mut self,
+        now: Now,
         id: ConnectionId,
         link: &mut Link,
         calls: &mut Calls,
@@ -63,12 +63,13 @@ impl Inbox {
             rpc::Event::Request { id: inbound, .. } => {
                 let Some(request) = peer_request(link, event) else { return };
                 link.requests.open(inbound);
-                self.push(Event::Request(Call(Place::inbound(id, inbound)), request));
+                let call = Call(Place::inbound(id, inbound));
+                if request.shape.streams_in {
+                    self.readers.open(call);
+                }
+                self.push(Event::Request(call, request));
             }
-            rpc::Event::OneWay { .. } => {
-                let Some(message) = peer_request(link, event) else { return };
-                self.queue.push_back((Event::OneWay(message), Credit::OneWay(id)));
-            }
+            rpc::Event::OneWay { .. } => self.handle_one_way(now, id, link, event),
             rpc::Event::Response { call, headers, mut result, attachments, held } => {
                 if let Err(status) = &mut result {
                     link.explain(status);
@@ -88,6 +89,7 @@ impl Inbox {
                 self.push(Event::Cancelled(Call(Place::inbound(id, inbound))));
             }
             rpc::Event::Closed(_) => {
+                self.mailboxes.disconnect(id, link);
                 for inbound in link.requests.end_all() {
                     self.push(Event::Cancelled(Call(Place::inbound(id, inbound))));
                 }
@@ -96,31 +98,54 @@ impl Inbox {
         }
     }
 
-    /// Returns the oldest event, and gives its credit back to its connection.
+    /// Queues a one-way message, unless it is a copy or has overtaken another.
+    fn handle_one_way(&mut self, now: Now, id: ConnectionId, link: &mut Link, event: rpc::Event) {
+        let label = link.connection.take_label();
+        let Some(message) = peer_request(link, event) else { return };
+        let credit = match label {
+            Some(label) => self.mailboxes.take(now, id, link, label).map(Credit::Numbered),
+            None => Some(Credit::Counted(id)),
+        };
+        if let Some(credit) = credit {
+            self.queue.push_back((Event::OneWay(message), credit));
+        }
+    }
+
+    /// Returns the oldest event that no pause holds back, and gives its credit back to the peer.
     #[inline]
     pub(super) fn pop(&mut self, now: Now, links: &mut Links, calls: &mut Calls) -> Option<Event> {
-        let Some((event, credit)) = self.queue.pop_front() else {
-            self.queue.shrink_to(KEPT_MAX);
-            return None;
-        };
+        let (event, credit) = self.readers.pop_resumed().or_else(|| self.pop_queue())?;
+        credit.release(now, links, &mut self.mailboxes);
 
-        match credit {
-            Credit::None => {}
-            Credit::Held(id, held) => {
-                if let Some(link) = links.get_mut(id) {
-                    link.connection.release(now, held);
-                }
+        match event {
+            Event::Chunk { call, .. } => calls.handle_read(now.mono, call),
+            Event::Response { call, .. } | Event::Cancelled(call) => {
+                self.stop_reading(now, links, call);
             }
-            Credit::OneWay(id) => {
-                if let Some(link) = links.get_mut(id) {
-                    link.connection.settle_one_ways(now, 1, 0);
-                }
-            }
-        }
-        if let Event::Chunk { call, .. } = event {
-            calls.handle_read(now.mono, call);
+            _ => {}
         }
         Some(event)
+    }
+
+    #[inline]
+    fn pop_queue(&mut self) -> Option<(Event, Credit)> {
+        while let Some((event, credit)) = self.queue.pop_front() {
+            match self.readers.holder_of(&event) {
+                Some(call) => self.readers.hold(call, event, credit),
+                None => return Some((event, credit)),
+            }
+        }
+        self.queue.shrink_to(KEPT_MAX);
+        None
+    }
+
+    /// Discards the events that a pause of `call` holds back, because the call is over.
+    #[inline]
+    pub(super) fn stop_reading(&mut self, now: Now, links: &mut Links, call: Call) {
+        let Some(backlog) = self.readers.close(call) else { return };
+        for (_, credit) in backlog {
+            credit.release(now, links, &mut self.mailboxes);
+        }
     }
 
     #[cfg(test)]

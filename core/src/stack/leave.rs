@@ -1,18 +1,20 @@
 //! [`Leave`]: reports a stack's open work to a [`Drain`], and acts on its phases
 //! (`docs/protocol.md` §5.9.5).
 
-use alloc::vec::Vec;
+use alloc::collections::BTreeMap;
 
 use super::calls::Calls;
 use super::ids::Place;
 use super::inbox::Inbox;
 use super::link::Link;
 use super::links::Links;
-use crate::drain::subscription::Subscription;
-use crate::drain::{Connections, Drain, OpenWork, Phase};
+use super::outboxes::Outboxes;
+use crate::drain::link::{self, LinkFacts, awaits_go_away};
+use crate::drain::subscription::{Subscription, find_idle, idle_status};
+use crate::drain::{Drain, OpenWork, Phase};
 use crate::endpoint::ConnectionId;
 use crate::membership::Membership;
-use crate::rpc::{self, Code, Status, StreamRef};
+use crate::rpc::{self, StreamRef};
 use crate::time::{Instant, Now};
 
 #[derive(Debug)]
@@ -39,6 +41,7 @@ impl Leave {
         links: &mut Links,
         calls: &mut Calls,
         inbox: &mut Inbox,
+        outboxes: &Outboxes,
     ) -> bool {
         self.subscription_idle_at = None;
         if !membership.has_left() || self.is_over() {
@@ -46,7 +49,7 @@ impl Leave {
         }
         self.follow(now, membership);
 
-        let work = open_work(membership, links, calls);
+        let work = open_work(membership, links, calls, outboxes);
         if self.is_closing() && !work.has_calls {
             let has_changed =
                 go_away(now, links) || self.cancel_idle_subscriptions(now, links, calls, inbox);
@@ -86,27 +89,26 @@ impl Leave {
         calls: &mut Calls,
         inbox: &mut Inbox,
     ) -> bool {
-        let idle_times = calls.subscriptions().filter_map(|(place, read_at)| {
+        let downloads = calls.subscriptions().filter_map(|(place, read_at)| {
             let link = links.get(place.link)?;
             let subscription = Subscription {
                 read_at,
-                unread_len: 0,
+                unread_len: inbox.readers.unread_len(calls.handle_of(place)),
                 has_partial_message: link.has_partial_message(),
-                awaits_go_away: awaits_go_away(link),
+                awaits_go_away: awaits_go_away(&link.connection),
             };
-            Some((place, subscription.idle_at()?))
+            Some((place, subscription))
         });
-        let (idle, active): (Vec<_>, Vec<_>) = idle_times.partition(|(_, at)| *at <= now.mono);
-        self.subscription_idle_at = active.into_iter().map(|(_, at)| at).min();
+        let (idle, next_at) = find_idle(now.mono, downloads);
+        self.subscription_idle_at = next_at;
 
-        for &(place, _) in &idle {
+        for &place in &idle {
             if let Place { link, stream: StreamRef::Call(id) } = place
                 && let Some(link) = links.get_mut(link)
             {
                 link.connection.cancel(now, id);
             }
-            let why = "this node is leaving, and the stream has no deadline and is idle";
-            inbox.push_failure(calls.end(place), Status::new(Code::Cancelled, why));
+            inbox.push_failure(calls.end(place), idle_status());
         }
         !idle.is_empty()
     }
@@ -131,16 +133,11 @@ pub(super) fn has_requests(links: &Links) -> bool {
     links.iter().any(|(_, link)| link.connection.inbound_open() > 0)
 }
 
-/// Returns whether a request at `depth` on the connection `id` may be a call back, which a leaving
-/// node still takes: the peer makes it from a handler, while this node has a call open to that
-/// peer.
+/// Returns whether a request at `depth` on the connection `id` may be a call back.
 pub(super) fn is_call_back(links: &Links, calls: &Calls, id: ConnectionId, depth: u8) -> bool {
-    let Some(member) = links.get(id).and_then(Link::member) else { return false };
-    let is_calling = |(id, link): (ConnectionId, &Link)| {
-        let subscriptions = calls.subscriptions().filter(|(place, _)| place.link == id);
-        link.member() == Some(member) && calls_open(link) > subscriptions.count()
-    };
-    depth > 0 && links.iter().any(is_calling)
+    let Some(caller) = links.get(id).and_then(Link::peer) else { return false };
+    let is_calling = |member| facts(links, calls).any(|link| link.is_calling(member));
+    link::is_call_back(caller, depth, is_calling)
 }
 
 /// Starts a graceful close of each established connection. Returns whether any was still in use.
@@ -149,31 +146,24 @@ fn go_away(now: Now, links: &mut Links) -> bool {
     links.change_each(is_in_use, |link| link.connection.go_away(now))
 }
 
-fn open_work(membership: &Membership, links: &Links, calls: &Calls) -> OpenWork {
-    let all = || links.iter().map(|(_, link)| link);
-    let has_handlers = has_requests(links);
-    let has_own_calls = all().map(calls_open).sum::<usize>() > calls.subscriptions().count();
+fn open_work(
+    membership: &Membership,
+    links: &Links,
+    calls: &Calls,
+    outboxes: &Outboxes,
+) -> OpenWork {
     let mut work = OpenWork {
-        has_handlers,
-        has_calls: has_handlers || has_own_calls,
+        has_handlers: has_requests(links),
+        has_calls: outboxes.has_messages(),
         is_cut_off: membership.is_cut_off(),
         ..OpenWork::default()
     };
-
-    let awaited = all().filter(|link| awaits_go_away(link));
-    work.awaited_peers_heard_at = awaited.map(|link| link.connection.last_received()).max();
-
-    // The peer of an open dial has this node's hello, and so may already be sending.
-    let known = || all().filter(|link| link.awaits_hello_since().is_none());
-    let awaits_hello = |link: &Link| link.socket.is_open() && link.peer().is_none();
-    if known().any(Link::is_busy) {
-        work.connections = Connections::Busy;
-    } else if known().any(|link| awaits_go_away(link) || awaits_hello(link)) {
-        work.connections = Connections::AwaitingPeers;
+    for link in facts(links, calls) {
+        work.has_calls |= link.has_calls();
+        link.add_to(&mut work);
     }
 
     // Only this wait depends on the round trips, which take a copy of the view.
-    work.awaits_hello_since = all().filter_map(Link::awaits_hello_since).max();
     if work.awaits_hello_since.is_some() {
         let view = membership.snapshot();
         let round_trips = view.members().iter().filter_map(|member| member.rtt);
@@ -182,11 +172,10 @@ fn open_work(membership: &Membership, links: &Links, calls: &Calls) -> OpenWork 
     work
 }
 
-fn calls_open(link: &Link) -> usize {
-    link.connection.calls_open() as usize
-}
-
-/// Returns whether the peer has sent its hello, and its `GoAway` is awaited.
-fn awaits_go_away(link: &Link) -> bool {
-    link.peer().is_some() && link.connection.awaits_go_away()
+fn facts<'a>(links: &'a Links, calls: &Calls) -> impl Iterator<Item = LinkFacts<'a>> + use<'a> {
+    let mut downloads = BTreeMap::<ConnectionId, usize>::new();
+    for (place, _) in calls.subscriptions() {
+        *downloads.entry(place.link).or_default() += 1;
+    }
+    links.iter().map(move |(id, link)| link.facts(downloads.get(&id).copied().unwrap_or(0)))
 }

@@ -3,14 +3,17 @@
 
 use alloc::format;
 use alloc::string::{String, ToString};
+use core::mem::replace;
 
 use super::admission::Admission;
 use super::output::Output;
 use super::requests::Requests;
 use super::socket::Socket;
+use crate::drain::link::{LinkFacts, is_busy};
 use crate::endpoint::{Close, Silence, SilenceStep};
 use crate::id::NodeId;
 use crate::membership::{Destination, Dialed};
+use crate::rpc::channel::Origin;
 use crate::rpc::{CallId, Connection, Event, PeerHello, Receiver, Request, RequestError, Status};
 use crate::time::{Instant, Now};
 
@@ -22,6 +25,12 @@ pub(super) struct Link {
     pub(super) requests: Requests,
     /// The destination that was dialled, or `None` for an accepted stream.
     pub(super) target: Option<Destination>,
+    /// The key of the record of the peer's one-way messages, from its admission to the end.
+    pub(super) origin: Option<Origin>,
+    /// Whether the peer's host has refused the dial.
+    pub(super) was_refused: bool,
+    /// The stage of which this node's channels last heard.
+    reported_stage: Stage,
     receiver: Receiver,
     admission: Admission,
     /// When the link was created, or last carried a call or gossip.
@@ -30,6 +39,15 @@ pub(super) struct Link {
     end: Option<StreamEnd>,
     /// The text with which calls fail if the dial does.
     trouble: Option<String>,
+}
+
+/// The stage of a connection's life, as far as it concerns the channels that send over it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Greeting,
+    Open,
+    GoingAway,
+    Closed,
 }
 
 /// The way in which a stream has ended (`docs/protocol.md` §4.15.10).
@@ -52,6 +70,9 @@ impl Link {
             silence: Silence::default(),
             requests: Requests::default(),
             target,
+            origin: None,
+            was_refused: false,
+            reported_stage: Stage::Greeting,
             receiver,
             admission: Admission::default(),
             used_at: now.mono,
@@ -68,6 +89,7 @@ impl Link {
             return false;
         }
 
+        self.was_refused = dialed == Dialed::Refused;
         match dialed {
             Dialed::Connected => self.socket.handle_connected(),
             Dialed::Refused => self.fail_dial("its host refused the connection"),
@@ -190,6 +212,27 @@ impl Link {
         Some(event)
     }
 
+    /// Returns whether anything has changed for this node's channels since the last call: the
+    /// stage, a token, a receipt or the capacity.
+    #[inline]
+    pub(super) fn poll_channels(&mut self, now: Now) -> bool {
+        let stage = self.stage();
+        let has_changed = replace(&mut self.reported_stage, stage) != stage;
+        self.connection.poll_channels(now) || has_changed
+    }
+
+    fn stage(&self) -> Stage {
+        if self.connection.is_closed() {
+            Stage::Closed
+        } else if self.connection.is_going_away() {
+            Stage::GoingAway
+        } else if self.peer().is_some() {
+            Stage::Open
+        } else {
+            Stage::Greeting
+        }
+    }
+
     /// Returns the end of the stream once no event precedes it, and closes the connection then. An
     /// earlier `GoAway` decides whether that end is a sign of a crash.
     pub(super) fn poll_end(&mut self, now: Now) -> Option<StreamEnd> {
@@ -260,24 +303,23 @@ impl Link {
         !self.connection.is_closed() && !self.connection.is_going_away()
     }
 
-    /// Returns whether the link has an open call, unwritten output, or a close in progress.
-    pub(super) fn is_busy(&self) -> bool {
-        let connection = &self.connection;
-        let has_queued = connection.peer().is_some() && connection.queued_len() > 0;
-        connection.open() > 0
-            || has_queued
-            || self.socket.unsent().is_some()
-            || connection.is_closing()
-    }
-
     /// Returns when the link last carried a call or gossip, or `None` while it is busy.
     pub(super) fn idle_since(&self) -> Option<Instant> {
-        (!self.is_busy()).then_some(self.used_at)
+        let is_busy = is_busy(&self.connection, self.socket.unsent().is_some());
+        (!is_busy).then_some(self.used_at)
     }
 
-    /// Returns when the stream was accepted, if its peer has sent no hello.
-    pub(super) fn awaits_hello_since(&self) -> Option<Instant> {
-        (self.target.is_none() && !self.connection.was_established()).then_some(self.used_at)
+    /// Returns the input of the rules of a leave. `downloads` counts those of this node here.
+    pub(super) fn facts(&self, downloads: usize) -> LinkFacts<'_> {
+        LinkFacts {
+            connection: &self.connection,
+            peer: self.peer(),
+            downloads,
+            has_stream: self.socket.is_open(),
+            is_unverified: self.admission.is_unverified(),
+            has_unwritten: self.socket.unsent().is_some(),
+            used_at: self.used_at,
+        }
     }
 
     pub(super) fn has_partial_message(&self) -> bool {

@@ -9,16 +9,17 @@ use core::fmt;
 use core::mem::take;
 use core::net::SocketAddr;
 
-use super::ids::{Call, Owner, Place, SocketId};
+use super::ids::{Call, FlushId, Owner, Place, SocketId};
 use super::leave::{self, Leave};
 use super::link::{Link, StreamEnd};
-use super::output::Output;
+use super::output::{Event, Output};
 use super::router::Router;
 use super::test_dials::{Purpose, TestDial, TestDials};
 use crate::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 use crate::endpoint::{self, ConnectionId, Endpoint, NoCipher, NoConnection, Report, Table};
 use crate::id::{Epoch, NodeId};
 use crate::membership::{self, Dialed, Local, Membership, Metadata};
+use crate::rpc::channel::MailboxId;
 use crate::rpc::{
     self, Body, Code, Request, RespondError, Status, StreamError, StreamRef, Transmit,
 };
@@ -50,6 +51,8 @@ pub struct Stack<C: Cryptography = NoCipher> {
     strays: BTreeSet<SocketId>,
     /// Whether the endpoint's output is held back until the driver supplies random bytes.
     awaits_random: bool,
+    /// Whether the last output was a one-way message, which the user may be passing on.
+    is_in_one_way: bool,
     state: State,
     /// The latest time that the stack was given.
     now: Instant,
@@ -108,6 +111,7 @@ impl<C: Cryptography> Stack<C> {
             test_dials: TestDials::default(),
             strays: BTreeSet::new(),
             awaits_random: false,
+            is_in_one_way: false,
             state: State::Changed,
             now: now.mono,
         }
@@ -297,6 +301,7 @@ impl<C: Cryptography> Stack<C> {
         while let Some(id) = self.router.links.pop_due(now.mono) {
             self.run_link_timers(now, id);
         }
+        self.router.outboxes.handle_timeout(now.mono);
 
         let Router { endpoint, links, .. } = &mut self.router;
         endpoint.handle_timeout(now, |id| Some(links.get(id)?.connection.last_received()));
@@ -344,6 +349,7 @@ impl<C: Cryptography> Stack<C> {
     /// batch of requests share one write.
     pub fn poll_output(&mut self, now: Now) -> Option<Output> {
         self.now = now.mono;
+        self.is_in_one_way = false;
         while self.state == State::Changed {
             if let Some(output) = self.poll_parts(now) {
                 return Some(output);
@@ -353,6 +359,10 @@ impl<C: Cryptography> Stack<C> {
             }
 
             if self.leave.is_over() {
+                // No pause outlasts the node, because every call ends before the exit.
+                if self.router.inbox.readers.resume_any() {
+                    continue;
+                }
                 self.state = State::Exited;
                 return Some(Output::Exit);
             }
@@ -365,6 +375,7 @@ impl<C: Cryptography> Stack<C> {
     fn poll_parts(&mut self, now: Now) -> Option<Output> {
         let Router { inbox, links, calls, .. } = &mut self.router;
         if let Some(event) = inbox.pop(now, links, calls) {
+            self.is_in_one_way = matches!(event, Event::OneWay(_));
             return Some(Output::Event(event));
         }
 
@@ -402,14 +413,17 @@ impl<C: Cryptography> Stack<C> {
 
     /// Does the next step of the leave, and returns whether there was one.
     fn advance_leave(&mut self, now: Now) -> bool {
-        let Router { endpoint, links, calls, inbox, .. } = &mut self.router;
-        let has_advanced = self.leave.advance(now, endpoint.membership(), links, calls, inbox);
-        if !self.leave.is_over() {
-            return has_advanced;
+        let Router { endpoint, links, calls, inbox, outboxes, .. } = &mut self.router;
+        if !self.leave.advance(now, endpoint.membership(), links, calls, inbox, outboxes) {
+            return self.leave.is_over() && self.test_dials.end_all();
         }
 
-        endpoint.table(Table::close);
-        self.test_dials.end_all() || has_advanced
+        if self.leave.is_over() {
+            endpoint.table(Table::close);
+            self.test_dials.end_all();
+            self.router.give_up_messages(now);
+        }
+        true
     }
 
     /// Returns the one time at which the driver must call [`handle_timeout`](Self::handle_timeout)
@@ -427,6 +441,7 @@ impl<C: Cryptography> Stack<C> {
         let deadlines = [
             self.router.endpoint.poll_timeout(),
             self.router.links.poll_timeout(),
+            self.router.outboxes.poll_timeout(),
             self.test_dials.poll_timeout(),
             self.leave.poll_timeout(),
         ];
@@ -436,7 +451,7 @@ impl<C: Cryptography> Stack<C> {
     // ---- commands ----
 
     /// Calls the member `to`, and dials it if necessary. One
-    /// [`Event::Response`](super::Event::Response) follows.
+    /// [`Event::Response`] follows.
     ///
     /// A call that was not yet sent survives the end of its connection. One that was sent is never
     /// repeated. Without a [`deadline`](Request::deadline), a call stays open for as long as a live
@@ -462,7 +477,59 @@ impl<C: Cryptography> Stack<C> {
         let link = self.router.links.get_mut(id).ok_or(rpc::RequestError::Closed);
         let call = link.and_then(|link| link.call(now, request));
         let call = call.map_err(|error| Status::unsent(error.code(), error.to_string()))?;
-        Ok(self.router.calls.begin(now.mono, Place::outbound(id, call), shape, has_deadline))
+
+        let call =
+            self.router.calls.begin(now.mono, Place::outbound(id, call), shape, has_deadline);
+        if shape.streams_out {
+            self.router.inbox.readers.open(call);
+        }
+        Ok(call)
+    }
+
+    /// Queues a one-way message for the member `to`, and dials it if necessary. Pass
+    /// [`MailboxId::SHARED`], or [`MailboxId::of_service`] for a service with its own mailbox.
+    ///
+    /// The messages to one mailbox begin once each and in order, even if connections break. Calls
+    /// can overtake them. If the receiver refuses one, or leaves the view before it has confirmed
+    /// one, [`Event::MessagesLost`] follows. So it does if a connection to a `Stack` of 0.1.12
+    /// breaks. The request's deadline, shape and depth are ignored.
+    ///
+    /// # Errors
+    /// As for [`call`](Self::call); nothing was sent. The code is `Overloaded` if
+    /// [`request_budget`](rpc::Config::request_budget) bytes wait for this mailbox. Then
+    /// [`flush`](Self::flush), and go on after its event.
+    pub fn one_way(
+        &mut self,
+        now: Now,
+        to: impl Into<NodeId>,
+        mailbox: MailboxId,
+        request: Request<'_>,
+    ) -> Result<(), Status> {
+        let to = to.into();
+        self.admit_call(to)?;
+        self.note_change(now);
+        self.router.one_way(now, (to, mailbox), request)
+    }
+
+    /// Asks for an [`Event::Flushed`] once all earlier [messages](Self::one_way) to this mailbox of
+    /// `to` have begun or are lost. The flush fails if any message since the previous flush may be
+    /// lost. It stays open for as long as a live member does not take its messages.
+    ///
+    /// # Errors
+    /// `Unavailable` if membership does not remember `to`, or after [`Output::Exit`]. No event
+    /// follows.
+    pub fn flush(
+        &mut self,
+        now: Now,
+        to: impl Into<NodeId>,
+        mailbox: MailboxId,
+    ) -> Result<FlushId, Status> {
+        if self.state == State::Exited {
+            return Err(Status::unsent(Code::Unavailable, "this node has left"));
+        }
+
+        self.note_change(now);
+        self.router.flush((to.into(), mailbox))
     }
 
     #[inline]
@@ -472,14 +539,15 @@ impl<C: Cryptography> Stack<C> {
             let why = format!("node {to} is this node: handle the request without a call");
             return Err(Status::unsent(Code::Unavailable, why));
         }
-        if membership.has_left() && !leave::has_requests(&self.router.links) {
+        if membership.has_left() && !self.is_in_one_way && !leave::has_requests(&self.router.links)
+        {
             let why = "this node is leaving, and begins no more calls";
             return Err(Status::unsent(Code::Unavailable, why));
         }
         Ok(())
     }
 
-    /// Answers the call of an [`Event::Request`](super::Event::Request), at once or at any later
+    /// Answers the call of an [`Event::Request`], at once or at any later
     /// time.
     ///
     /// A caller may repeat the call unless the status says that it
@@ -497,6 +565,7 @@ impl<C: Cryptography> Stack<C> {
         let Place { link, stream: StreamRef::Inbound(id) } = call.0 else {
             return Err(RespondError::Ended);
         };
+        self.router.inbox.stop_reading(now, &mut self.router.links, call);
         let link = self.change_link(now, link).ok_or(RespondError::Ended)?;
 
         link.note_use(now);
@@ -505,16 +574,21 @@ impl<C: Cryptography> Stack<C> {
     }
 
     /// Gives up a call of this node, and tells its handler. Returns `false` if the call had ended
-    /// before, and so has its [`Event::Response`](super::Event::Response). Otherwise it gets none.
+    /// before, and so has its [`Event::Response`]. Otherwise it gets none.
     pub fn cancel(&mut self, now: Now, call: Call) -> bool {
         let place = self.router.calls.place_of(call);
         let StreamRef::Call(id) = place.stream else { return false };
-        let Some(link) = self.change_link(now, place.link) else { return false };
+        let was_open = self.change_link(now, place.link).is_some_and(|link| {
+            link.note_use(now);
+            link.connection.cancel(now, id)
+        });
 
-        link.note_use(now);
-        let was_open = link.connection.cancel(now, id);
+        let Router { links, calls, inbox, .. } = &mut self.router;
         if was_open {
-            self.router.calls.end(place);
+            calls.end(place);
+            inbox.stop_reading(now, links, call);
+        } else {
+            inbox.readers.resume(call);
         }
         was_open
     }
@@ -523,7 +597,7 @@ impl<C: Cryptography> Stack<C> {
     ///
     /// # Errors
     /// See [`StreamError`]; nothing was sent. After `Blocked`, wait for
-    /// [`Event::Sendable`](super::Event::Sendable), or for the end of the call.
+    /// [`Event::Sendable`], or for the end of the call.
     pub fn send(&mut self, now: Now, call: Call, chunk: Body<'_>) -> Result<(), StreamError> {
         let Place { link, stream } = self.router.calls.place_of(call);
         let is_upload = self.router.calls.is_upload(call);
@@ -548,12 +622,29 @@ impl<C: Cryptography> Stack<C> {
         link.connection.finish(now, stream)
     }
 
+    /// Holds back the [`Event::Chunk`]s of `call` until [`resume`](Self::resume). The peer then
+    /// stops sending once the stream's window is full. Other calls go on, and so does the deadline.
+    ///
+    /// [`Event::Finished`] and [`Event::Response`] wait behind the chunks. If the call is cancelled
+    /// or you answer it, the chunks are dropped. A pause ends by itself only just before
+    /// [`Output::Exit`]. This does nothing if the call has ended, or brings no chunks.
+    pub fn pause(&mut self, call: Call) {
+        self.router.inbox.readers.pause(call);
+    }
+
+    /// Ends a [`pause`](Self::pause), so that the events of `call` follow in order.
+    pub fn resume(&mut self, call: Call) {
+        self.expect_output();
+        self.router.inbox.readers.resume(call);
+    }
+
     /// Begins to leave the cluster. Go on driving the stack until [`Output::Exit`]. A second call
     /// changes nothing, and an eviction begins a leave too.
     ///
-    /// The node refuses new requests, and the open calls of both directions get their answers. It
-    /// makes new calls only while it has a request to answer. Calls that are still open after
-    /// [`drain_timeout`](rpc::Config::drain_timeout) fail.
+    /// The node refuses new requests. The open calls of both directions get their answers, and the
+    /// accepted one-way messages are delivered. It begins new calls and messages only while it has
+    /// a request to answer, or between an [`Event::OneWay`] and the next poll. After
+    /// [`drain_timeout`](rpc::Config::drain_timeout), open calls fail and messages are lost.
     pub fn leave(&mut self, now: Now) {
         if self.membership().has_left() {
             return;

@@ -7,14 +7,15 @@
 //! ```
 //!
 //! A [`Stack`] does every duty that needs no decision of its user. It carries gossip, detects
-//! crashes, returns credit, replaces silent connections, closes idle ones, and leaves without
-//! losing an answer. The [crate]'s page has an example, and [the guide] a driver on sockets.
+//! crashes, returns credit, repeats one-way messages, replaces silent connections, closes idle
+//! ones, and leaves without losing an answer. The [crate]'s page has an example, and [the guide] a
+//! driver on sockets.
 //!
 //! It has no services, retries or balancing, and logs nothing. It seals datagrams, but the driver
 //! wraps the streams in TLS. Guests can call it, but cannot use it as a seed.
 //!
 //! A `Stack` and the async driver leave their decisions to the same state machines: `Table`,
-//! `Drain`, `Silence` and `Connection`.
+//! `Drain`, `Silence`, `Channel`, `Intake` and `Connection`.
 //!
 //! [the guide]: https://github.com/chinwag-rs/chinwag/blob/main/docs/embedding.md#driving-the-core
 
@@ -28,27 +29,37 @@
 //   links         all links, and which of them need attention
 //   test_dials    the dials that only test a port
 //   calls         the handles of calls that move between connections
-//   inbox         the user's events, and their credit
+//   mailboxes     the numbers of the peers' one-way messages
+//   credit        the capacity that an event holds until it is taken
+//   readers       the streams that the user reads, and their pauses
+//   inbox         the user's events
+//   sender        one channel of this node's one-way messages, and its link
+//   outboxes      all senders, with their flushes and losses
 //   leave         the work that a leave waits for
 //   router        passes events between the endpoint and the links
 //   machine       `Stack`
 mod admission;
 mod calls;
+mod credit;
 mod ids;
 mod inbox;
 mod leave;
 mod link;
 mod links;
 mod machine;
+mod mailboxes;
+mod outboxes;
 mod output;
+mod readers;
 mod requests;
 mod router;
+mod sender;
 mod socket;
 mod test_dials;
 
 #[cfg(test)]
 mod tests;
 
-pub use ids::{Call, SocketId};
+pub use ids::{Call, FlushId, SocketId};
 pub use machine::Stack;
 pub use output::{Event, Output, PeerRequest};

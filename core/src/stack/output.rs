@@ -6,10 +6,11 @@ use core::net::SocketAddr;
 
 use bytes::Bytes;
 
-use super::ids::{Call, SocketId};
+use super::ids::{Call, FlushId, SocketId};
 use crate::clock::Timestamp;
 use crate::id::NodeId;
 use crate::membership;
+use crate::rpc::channel::{Lost, MailboxId, StoredName};
 use crate::rpc::{Headers, Method, MethodName, Shape, Status};
 use crate::time::Instant;
 
@@ -55,8 +56,8 @@ pub enum Output {
     Verify(SocketId, NodeId),
     /// Pass this event to the user.
     Event(Event),
-    /// The node has left, so the process may exit. Every call has ended, every socket is closed,
-    /// and no output follows.
+    /// The node has left, so the process may exit. Every call and flush has ended, every socket
+    /// is closed, and no output follows.
     ///
     /// The earlier event `LeaveCompleted` means only that the leave has been announced. If the
     /// driver exits before `Exit`, or closes a socket before `Close`, a TCP reset can destroy the
@@ -78,9 +79,22 @@ pub enum Event {
     /// [`SchemaMismatch`](crate::rpc::Code::SchemaMismatch). Nodes send such requests on purpose,
     /// to ask whether a member has a method (`docs/protocol.md` §5.5.8).
     Request(Call, PeerRequest),
-    /// A peer has sent a one-way message, which gets no answer. Taking this event confirms it to
-    /// the sender, which does not repeat a message that a broken connection has lost.
+    /// A peer has sent a one-way message, which gets no answer. Each comes once, in the order of
+    /// its mailbox, even if connections break. Taking this event confirms it to the sender.
     OneWay(PeerRequest),
+    /// [One-way messages](super::Stack::one_way) of this node may not have begun, and are not sent
+    /// again. Log or count this.
+    #[non_exhaustive]
+    MessagesLost {
+        /// The receiver of the messages.
+        to: NodeId,
+        /// The mailbox that the messages were for.
+        mailbox: MailboxId,
+        /// The number of the messages, and the reason.
+        lost: Lost,
+    },
+    /// A [`flush`](super::Stack::flush) has ended. It has failed if messages may have been lost.
+    Flushed(FlushId, Result<(), Status>),
     /// A peer's call has ended unanswered: it was cancelled, its deadline has passed, or its
     /// connection has ended.
     Cancelled(Call),
@@ -97,7 +111,8 @@ pub enum Event {
         /// The byte strings attached to the body.
         attachments: Vec<Bytes>,
     },
-    /// A chunk of a streaming call has arrived. Taking this event lets the peer send more.
+    /// A chunk of a streaming call has arrived. Taking this event lets the peer send more. To slow
+    /// the peer down, [`pause`](super::Stack::pause) the call.
     #[non_exhaustive]
     Chunk {
         /// The call that the chunk belongs to.
@@ -144,7 +159,6 @@ pub struct PeerRequest {
 impl PeerRequest {
     /// Returns the names of the called method, and its fingerprint with the hashes of its layouts.
     pub fn method(&self) -> MethodName<'_> {
-        let Method { service, method, fingerprint } = &*self.method;
-        MethodName { service, method, fingerprint: *fingerprint }
+        self.method.get()
     }
 }

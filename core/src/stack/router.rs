@@ -1,6 +1,8 @@
 //! [`Router`]: joins the endpoint and the links. It passes on what each has for the other, and
 //! finds the connection for a call (`docs/protocol.md` §5.9.8).
 
+mod one_way;
+
 use alloc::format;
 use alloc::string::ToString;
 use alloc::sync::Arc;
@@ -12,6 +14,8 @@ use super::inbox::Inbox;
 use super::leave::is_call_back;
 use super::link::{Link, StreamEnd};
 use super::links::Links;
+use super::mailboxes::Mailboxes;
+use super::outboxes::Outboxes;
 use super::output::Event;
 use super::socket::Socket;
 use crate::drain::LEAVING;
@@ -29,19 +33,25 @@ pub(super) struct Router<C: Cryptography> {
     pub(super) links: Links,
     pub(super) calls: Calls,
     pub(super) inbox: Inbox,
+    pub(super) outboxes: Outboxes,
     config: Arc<rpc::Config>,
+    /// The number with which each hello offers channels (`docs/protocol.md` §5.1.2).
+    nonce: u64,
     /// The memory that all connections share (`docs/protocol.md` §5.12.9).
     budget: Arc<Budget>,
 }
 
 impl<C: Cryptography> Router<C> {
     pub(super) fn new(endpoint: Endpoint<C>, config: rpc::Config) -> Self {
+        let nonce = endpoint.membership().new_nonce();
         Self {
             endpoint,
             links: Links::default(),
             calls: Calls::default(),
-            inbox: Inbox::default(),
+            inbox: Inbox::new(Mailboxes::new(&config, nonce)),
+            outboxes: Outboxes::default(),
             config: Arc::new(config),
+            nonce,
             budget: Budget::new(HELD_MAX_DEFAULT),
         }
     }
@@ -74,6 +84,7 @@ impl<C: Cryptography> Router<C> {
             self.endpoint.membership().connection(side, self.config.clone(), now);
 
         connection.draw_on(&self.budget);
+        connection.offer_channels(self.nonce);
         connection.keep_unsent();
         self.links.insert(id, Link::new(now, (connection, receiver), socket, target));
     }
@@ -91,8 +102,8 @@ impl<C: Cryptography> Router<C> {
                     link.close(now, how);
                 }
             }
-            // Each call asks the table for its route.
-            Action::Route(..) => {}
+            // Each call asks the table for its route, so only channels need to know.
+            Action::Route(member, _) => self.outboxes.handle_change(member),
         }
     }
 
@@ -136,8 +147,8 @@ impl<C: Cryptography> Router<C> {
 
     // ---- events ----
 
-    /// Takes the events of membership and of the links, and acts on them, until none is left or the
-    /// inbox is full. Returns whether anything may have changed.
+    /// Acts on the events of membership and of the links, and on the outboxes that are due, until
+    /// none is left or the inbox is full. Returns whether anything may have changed.
     pub(super) fn route(&mut self, now: Now) -> bool {
         let mut has_changed = false;
         while !self.inbox.is_full() {
@@ -145,7 +156,7 @@ impl<C: Cryptography> Router<C> {
                 self.route_membership_event(now, event);
             } else if let Some(id) = self.links.first_with_events() {
                 self.route_link(now, id);
-            } else {
+            } else if !self.tend_next_outbox(now) {
                 break;
             }
             has_changed = true;
@@ -158,6 +169,12 @@ impl<C: Cryptography> Router<C> {
         self.apply_actions(now);
         if let membership::Event::Recovered(member) = &event {
             self.expect_answer(now, member.id);
+        }
+
+        if let Some(member) = event.member() {
+            self.outboxes.handle_change(member.id);
+        } else if let membership::Event::Forgotten(_) = event {
+            self.outboxes.forget(|peer| self.endpoint.membership().get(peer).is_some());
         }
         self.inbox.push(Event::Membership(event));
     }
@@ -181,6 +198,12 @@ impl<C: Cryptography> Router<C> {
             return;
         }
 
+        if link.poll_channels(now)
+            && let Some(member) = link.member()
+        {
+            self.outboxes.handle_change(member);
+        }
+
         // The only news that can be left are unsent calls.
         if link.has_news() {
             self.move_unsent(now, id);
@@ -193,7 +216,13 @@ impl<C: Cryptography> Router<C> {
         self.endpoint.handle_connection(now, id, &event);
         // A hello from the wrong node must close the connection before its next event.
         if matches!(event, rpc::Event::Connected(_)) {
+            if let Some(link) = self.links.get_mut(id) {
+                self.inbox.mailboxes.connect(link);
+            }
             return self.apply_actions(now);
+        }
+        if matches!(event, rpc::Event::Closed(_)) {
+            self.hear_last_receipts(now, id);
         }
 
         let refused = match event {
@@ -209,7 +238,7 @@ impl<C: Cryptography> Router<C> {
                 let status = Status::never_ran(Code::Unavailable, LEAVING);
                 _ = link.connection.respond(now, inbound, Err(status));
             }
-            None => self.inbox.handle_event(id, link, &mut self.calls, event),
+            None => self.inbox.handle_event(now, id, link, &mut self.calls, event),
         }
     }
 
@@ -230,12 +259,7 @@ impl<C: Cryptography> Router<C> {
             return Ok(id);
         }
 
-        let Some(to) = self.destination(member) else {
-            let others = self.endpoint.membership().live_count();
-            let why =
-                format!("node {member} is not among the live members ({others} besides this node)");
-            return Err(Status::unsent(Code::Unavailable, why));
-        };
+        let to = self.destination(member).ok_or_else(|| self.not_a_member(member))?;
 
         // A leaving node does not learn which members are gone, so it waits for no backoff.
         if self.endpoint.membership().has_left()
@@ -251,6 +275,13 @@ impl<C: Cryptography> Router<C> {
         })?;
         self.apply_actions(now);
         Ok(id)
+    }
+
+    #[cold]
+    fn not_a_member(&self, id: NodeId) -> Status {
+        let others = self.endpoint.membership().live_count();
+        let why = format!("node {id} is not among the live members ({others} besides this node)");
+        Status::unsent(Code::Unavailable, why)
     }
 
     /// Returns the route to `member`. Skips those whose end the table has not heard of yet.

@@ -6,8 +6,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use chinwag_core::id::NodeId;
+use chinwag_core::rpc::Status;
 use chinwag_core::rpc::channel::{Lost, MailboxId};
-use chinwag_core::rpc::{Code, Loss, Status};
 use chinwag_core::time::Instant;
 
 use crate::base::limits::LOSSES_MAX;
@@ -73,7 +73,7 @@ impl Losses {
         if std::thread::panicking() {
             return;
         }
-        let text = describe(peer, lost);
+        let text = lost.describe(peer);
         let repeats = lock(&self.warned).admit(now, &format!("{peer} {mailbox:?} {:?}", lost.why));
         match repeats {
             Some(repeats) => tracing::warn!(target: "chinwag::call", "{text}{repeats}"),
@@ -99,26 +99,14 @@ impl Losses {
             return Ok(());
         };
         entry.is_reported = true;
-
-        let code = match entry.lost.why {
-            Loss::Unfit => Code::TooLarge,
-            Loss::Closed | Loss::Gone | Loss::Forgotten | Loss::ShutDown => Code::ConnectionLost,
-            _ => Code::Unavailable,
-        };
-        Err(Status::new(code, describe(peer, entry.lost)).having_run())
+        Err(entry.lost.to_status(peer))
     }
-}
-
-fn describe(peer: NodeId, Lost { count, why, code, .. }: Lost) -> String {
-    let code = code.map(|code| format!(" ({code:?})")).unwrap_or_default();
-    format!(
-        "{count} of the one-way messages to node {peer} may not have begun; the last one because \
-         {why}{code}"
-    )
 }
 
 #[cfg(test)]
 mod tests {
+    use chinwag_core::rpc::{Code, Loss};
+
     use super::*;
 
     const SHARED: MailboxId = MailboxId::SHARED;

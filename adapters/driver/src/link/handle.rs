@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::task::Waker;
 
 use bytes::Bytes;
+use chinwag_core::drain::link::is_busy;
 use chinwag_core::endpoint::ConnectionId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::{
@@ -289,24 +290,10 @@ impl Link {
     }
 
     /// Returns whether the link has unfinished work: an open call or one-way message in either
-    /// direction, unwritten output, or a close in progress. With `awaits_peer`, it is also busy
-    /// until the peer's awaited hello or `GoAway` arrives, since a call may be on its way here
-    /// (docs/protocol.md §5.9.5).
-    pub(crate) fn is_busy(&self, awaits_peer: bool) -> bool {
+    /// direction, unwritten output, or a close in progress.
+    pub(crate) fn is_busy(&self) -> bool {
         let state = self.state.lock();
-        let is_open = state.machine.peer().is_some();
-        // A peer that has our hello may already be sending, and would count a close as a loss.
-        let is_greeting = !is_open && state.has_stream && !state.machine.is_closed();
-        let awaits_go_away = || is_open && state.machine.awaits_go_away();
-        let may_get_calls = awaits_peer && (is_greeting || awaits_go_away());
-
-        may_get_calls
-            || state.machine.calls_open() + state.machine.inbound_open() > 0
-            || state.has_unwritten
-            || state.machine.is_closing()
-            || state.machine.has_unsent()
-            || state.machine.has_one_ways()
-            || (is_open && state.machine.queued_len() > 0)
+        is_busy(&state.machine, state.has_unwritten)
     }
 
     /// Queues the answer to the peer's call `id`. It is harmless if the caller has given up.
@@ -380,7 +367,7 @@ impl Link {
 
     /// Returns when the link last carried a call or gossip, or `None` while it is busy.
     pub(super) fn idle_since(&self) -> Option<Instant> {
-        (!self.is_busy(false)).then(|| self.state.lock().used_at)
+        (!self.is_busy()).then(|| self.state.lock().used_at)
     }
 
     pub(crate) fn stats(&self) -> Stats {

@@ -6,15 +6,14 @@
 
 use std::task::Waker;
 
-use chinwag_core::drain::Connections;
-use chinwag_core::drain::subscription::Subscription;
+use chinwag_core::drain::OpenWork;
+use chinwag_core::drain::link::{LinkFacts, awaits_go_away};
+use chinwag_core::drain::subscription::{Subscription, find_idle, idle_status};
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
-use chinwag_core::rpc::{Code, Status};
 use chinwag_core::time::{Instant, Now};
 
 use super::handle::Link;
-use super::state::State;
 use super::table::Links;
 
 impl Links {
@@ -28,24 +27,19 @@ impl Links {
         self.all().iter().any(|link| link.state.lock().is_dispatching)
     }
 
-    /// Returns when bytes last came from any peer whose `GoAway` is awaited.
-    pub(crate) fn awaited_peers_heard_at(&self) -> Option<Instant> {
-        let heard_at = |link: &Link| {
-            let state = link.state.lock();
-            awaits_go_away(&state).then(|| state.machine.last_received())
-        };
-        self.all().iter().filter_map(|link| heard_at(link)).max()
+    /// Returns whether the `GoAway` of any peer is awaited.
+    pub(crate) fn awaits_go_away(&self) -> bool {
+        self.all().iter().any(|link| awaits_go_away(&link.state.lock().machine))
     }
 
     /// Returns whether a call is open in either direction, other than a download of this node.
     pub(crate) fn has_calls(&self) -> bool {
-        let has_inbound = |link: &Link| link.state.lock().machine.inbound_open() > 0;
-        self.all().iter().any(|link| link.has_own_calls() || has_inbound(link))
+        self.all().iter().any(|link| link.with_facts(|facts| facts.has_calls()))
     }
 
     /// Returns whether this node waits for an answer of `peer`, whose handler may call back.
     pub(crate) fn is_calling(&self, peer: NodeId) -> bool {
-        self.all().iter().any(|link| link.leads_to(peer) && link.has_own_calls())
+        self.all().iter().any(|link| link.with_facts(|facts| facts.is_calling(peer)))
     }
 
     /// Returns the address of `peer` if this node handles a call of it. The peer need not be a
@@ -62,22 +56,11 @@ impl Links {
         self.all().iter().filter_map(|link| link.cancel_idle_downloads(now)).min()
     }
 
-    /// Returns how far the connections have closed.
-    pub(crate) fn progress_of_close(&self) -> Connections {
-        let mut links = self.all();
-        links.retain(|link| link.stranger_since().is_none() && link.is_busy(true));
-        if links.is_empty() {
-            Connections::Finished
-        } else if links.iter().any(|link| link.is_busy(false)) {
-            Connections::Busy
-        } else {
-            Connections::AwaitingPeers
+    /// Records in `work` how far the connections have closed, and which peers are awaited.
+    pub(crate) fn add_to(&self, work: &mut OpenWork) {
+        for link in self.all() {
+            link.with_facts(|facts| facts.add_to(work));
         }
-    }
-
-    /// Returns when the latest connection was accepted whose peer has sent no hello.
-    pub(crate) fn last_stranger_at(&self) -> Option<Instant> {
-        self.all().iter().filter_map(|link| link.stranger_since()).max()
     }
 }
 
@@ -88,22 +71,20 @@ impl Link {
         let mut state = self.state.lock();
         let mut wakers = Vec::new();
 
-        let awaits_go_away = awaits_go_away(&state);
-        let idle_times = state.ports.downloads().filter_map(|(stream, port)| {
+        let awaits_go_away = awaits_go_away(&state.machine);
+        let downloads = state.ports.downloads().filter_map(|(stream, port)| {
             let download = Subscription {
                 unread_len: port.incoming.unread_len(),
                 read_at: port.read_at()?,
                 has_partial_message: state.has_partial_message,
                 awaits_go_away,
             };
-            Some((*stream, download.idle_at()?))
+            Some((*stream, download))
         });
-        let (idle, active): (Vec<_>, Vec<_>) =
-            idle_times.partition(|(_, idle_at)| *idle_at <= now.mono);
+        let (idle, next_at) = find_idle(now.mono, downloads);
 
-        for &(stream, _) in &idle {
-            let why = "this node is leaving, and the stream has no deadline and is idle";
-            state.cancel_stream(now, stream, Status::new(Code::Cancelled, why), &mut wakers);
+        for &stream in &idle {
+            state.cancel_stream(now, stream, idle_status(), &mut wakers);
         }
         drop(state);
 
@@ -112,27 +93,25 @@ impl Link {
         if !idle.is_empty() {
             self.task_waker.wake();
         }
-        active.into_iter().map(|(_, idle_at)| idle_at).min()
+        next_at
     }
 
     fn leads_to(&self, member: NodeId) -> bool {
         self.peer().is_some_and(|peer| peer.id == member && !peer.is_guest)
     }
 
-    fn has_own_calls(&self) -> bool {
+    /// Applies one of the core's rules to this link, under its lock.
+    fn with_facts<R>(&self, rule: impl FnOnce(LinkFacts<'_>) -> R) -> R {
         let state = self.state.lock();
-        state.machine.calls_open() as usize > state.ports.downloads().count()
-            || state.machine.has_unsent()
+        rule(LinkFacts {
+            connection: &state.machine,
+            peer: self.peer(),
+            downloads: state.ports.downloads().count(),
+            has_stream: state.has_stream,
+            // The link's task checks the certificate in the poll that reads the hello.
+            is_unverified: false,
+            has_unwritten: state.has_unwritten,
+            used_at: state.used_at,
+        })
     }
-
-    /// Returns when the connection was accepted, if its peer has sent no hello.
-    fn stranger_since(&self) -> Option<Instant> {
-        let state = self.state.lock();
-        (self.target.is_none() && !state.machine.was_established()).then_some(state.used_at)
-    }
-}
-
-/// Returns whether the peer has sent its hello, and its `GoAway` is awaited.
-fn awaits_go_away(state: &State) -> bool {
-    state.machine.peer().is_some() && state.machine.awaits_go_away()
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chinwag_core::clock::SharedHlc;
-use chinwag_core::drain::Connections;
+use chinwag_core::drain::{Connections, OpenWork};
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::membership::{self, Destination, Member};
 use chinwag_core::rpc::{
@@ -277,11 +277,11 @@ fn dropping_a_call_cancels_it_at_the_other_side() {
     let call = pair.begin(&link, b"hold").expect("it has room");
     pair.runtime.run();
     assert_eq!(pair.seen(), ["request hold"]);
-    assert!(link.is_busy(false));
+    assert!(link.is_busy());
     drop(call);
     pair.runtime.run();
     assert_eq!(pair.seen(), ["cancelled"]);
-    assert!(!link.is_busy(false));
+    assert!(!link.is_busy());
 }
 
 #[test]
@@ -368,7 +368,7 @@ fn what_users_gave_is_dropped_where_the_link_is_not_locked() {
     impl Drop for Owner {
         fn drop(&mut self) {
             // This locks the link, so it deadlocks if the lock is already held.
-            self.1.is_busy(false);
+            self.1.is_busy();
             self.2.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
         }
     }
@@ -423,7 +423,13 @@ fn a_leave_waits_for_a_message_that_arrives_together_with_the_go_away() {
     link.drain(now);
     pair.runtime.run();
     assert_eq!(*lock(&leaver.answerer.were_awaited), [true]);
-    assert!(!leaver.links.is_dispatching() && leaver.links.awaited_peers_heard_at().is_none());
+    assert!(!leaver.links.is_dispatching() && !leaver.links.awaits_go_away());
+}
+
+fn progress_of_close(links: &Links) -> Connections {
+    let mut work = OpenWork::default();
+    links.add_to(&mut work);
+    work.connections
 }
 
 /// A peer that has received the leaving node's hello may call before it learns of the leave. Those
@@ -434,30 +440,22 @@ fn a_leave_waits_for_the_hello_and_the_go_away_of_a_peer_that_was_dialled() {
     let links = &pair.sides[0].links;
     let to = Destination::new(addr(2), Some(NodeId::new(2)));
     links.find_or_dial(pair.runtime.now(), to).expect("a link");
-    assert_eq!(links.progress_of_close(), Connections::Finished, "nobody has heard of it");
+    assert_eq!(progress_of_close(links), Connections::Finished, "nobody has heard of it");
     pair.runtime.run();
     links.drain(pair.runtime.now());
-    assert_eq!(
-        links.progress_of_close(),
-        Connections::AwaitingPeers,
-        "the peer may have the hello"
-    );
+    assert_eq!(progress_of_close(links), Connections::AwaitingPeers, "the peer may have the hello");
     let stream = lock(&pair.runtime.dialed).pop().expect("it was dialled");
     pair.sides[1].links.accept(pair.runtime.now(), Box::new(stream));
     pair.runtime.run();
     assert_eq!(
-        links.progress_of_close(),
+        progress_of_close(links),
         Connections::Finished,
         "it is open, and nothing is under way"
     );
     links.drain(pair.runtime.now());
-    assert_ne!(
-        links.progress_of_close(),
-        Connections::Finished,
-        "until the peer has gone away too"
-    );
+    assert_ne!(progress_of_close(links), Connections::Finished, "until the peer has gone away too");
     pair.runtime.run();
-    assert_eq!(links.progress_of_close(), Connections::Finished);
+    assert_eq!(progress_of_close(links), Connections::Finished);
     assert_eq!(links.len(), 0);
 }
 

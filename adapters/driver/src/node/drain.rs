@@ -167,9 +167,7 @@ fn open_work(shared: &Shared) -> OpenWork {
     }
 
     // These values decide how long the leave waits for peers that may still send requests.
-    work.connections = links.progress_of_close();
-    work.awaited_peers_heard_at = links.awaited_peers_heard_at();
-    work.awaits_hello_since = links.last_stranger_at();
+    links.add_to(&mut work);
     let round_trip_max = view.members().members().iter().filter_map(|member| member.rtt).max();
     work.round_trip_max = round_trip_max.unwrap_or_default();
     work.is_cut_off = shared.is_cut_off();

@@ -95,7 +95,7 @@ impl Node {
             !life.leave.has_reached(Phase::Announced)
                 || shared.node.awaits_own_calls()
                 || drain::has_handlers(shared)
-                || shared.links.awaited_peers_heard_at().is_some()
+                || shared.links.awaits_go_away()
         };
         let guard = match LeaveGuard::new(life, name.clone(), GuardKind::Work) {
             Err(_) if depth_here() > 0 && is_awaited() => {

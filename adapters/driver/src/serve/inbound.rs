@@ -14,6 +14,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chinwag_core::drain::link::is_call_back;
 use chinwag_core::drain::{LEAVING, Phase};
 use chinwag_core::endpoint::ConnectionId;
 use chinwag_core::rpc::config::COPY_LEN_MAX;
@@ -228,9 +229,8 @@ impl InboundCalls {
     /// this node has a call open to that peer (docs/protocol.md §5.9.5).
     #[cold]
     fn is_call_back(&self, depth: u8) -> bool {
-        let is_served =
-            |caller: Caller| !caller.is_guest && self.shared.links.is_calling(caller.id);
-        depth > 0 && self.caller.is_some_and(is_served)
+        let is_calling = |member| self.shared.links.is_calling(member);
+        self.link.peer().is_some_and(|caller| is_call_back(caller, depth, is_calling))
     }
 
     #[cold]

@@ -42,7 +42,7 @@ use crate::membership::types::since::{Since, jitter};
 use crate::membership::{
     Certified, Config, ConfigError, GoneMember, Local, Member, Sizes, Snapshot, State, Stats,
 };
-use crate::rng::Rng;
+use crate::rng::{Rng, mix};
 use crate::rpc::{self, Connection, Hello, Receiver, Side};
 use crate::time::{Instant, Now};
 use crate::wire::{REFUSAL_COUNTS, VERSION_MAX, VERSION_MIN};
@@ -176,6 +176,12 @@ impl Membership {
         let addr = local.addr;
         let hello = Hello { cluster, id, epoch, addr, is_guest: false };
         Connection::new(side, config, hello, self.clock.clone(), now)
+    }
+
+    /// Returns a number that tells this process from others with its id (`docs/protocol.md`
+    /// §5.1.2). It depends on the seed and the epoch, and changes as the machine runs.
+    pub(crate) fn new_nonce(&self) -> u64 {
+        mix(self.rng.clone().next_u64() ^ mix(self.local().epoch.get()))
     }
 
     /// Returns a counter that rises with every change of the view or of the local node.

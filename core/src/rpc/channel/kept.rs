@@ -12,7 +12,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use super::message::{Load, Message};
+use super::message::{Load, Message, StoredName};
 use super::window::Window;
 
 /// The queue capacity, in entries, above which an idle channel frees its queue.
@@ -30,16 +30,16 @@ pub(super) enum Entry {
 }
 
 #[derive(Debug)]
-pub(super) struct Item {
+pub(super) struct Item<N> {
     /// The message, or `None` once a receiver on this node has taken it.
-    pub(super) message: Option<Message>,
+    pub(super) message: Option<Message<N>>,
     pub(super) load: Load,
     pub(super) entry: Entry,
 }
 
-#[derive(Debug, Default)]
-pub(super) struct Kept {
-    items: VecDeque<Item>,
+#[derive(Debug)]
+pub(super) struct Kept<N> {
+    items: VecDeque<Item<N>>,
     /// The sequence number of the first item.
     first: u64,
     /// The count of items sent over the current connection. `in_flight` is their total size.
@@ -57,12 +57,23 @@ pub(super) struct Kept {
     queued_out: Load,
     /// Messages that are acknowledged or lost. The driver drops them outside its locks, because
     /// that may run user code.
-    pub(super) finished: Vec<Message>,
+    pub(super) finished: Vec<Message<N>>,
 }
 
-impl Kept {
+impl<N: StoredName> Kept<N> {
     pub(super) fn starting_at(first: u64) -> Self {
-        Self { first, ..Self::default() }
+        Self {
+            items: VecDeque::new(),
+            first,
+            cursor: 0,
+            in_flight: Load::default(),
+            sent: 0,
+            unsent_len: 0,
+            awaited: Load::default(),
+            queued_in: Load::default(),
+            queued_out: Load::default(),
+            finished: Vec::new(),
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -107,7 +118,7 @@ impl Kept {
         self.awaited + (mark - self.queued_out)
     }
 
-    pub(super) fn push(&mut self, message: Message, entry: Entry) {
+    pub(super) fn push(&mut self, message: Message<N>, entry: Entry) {
         let load = message.load();
         match entry {
             Entry::Awaited => self.awaited += load,
@@ -119,7 +130,7 @@ impl Kept {
 
     /// Returns the next item to send, with its sequence number and whether it was sent before.
     /// Returns `None` if there is none, or the window is full.
-    pub(super) fn next(&mut self, window: &Window) -> Option<(u64, bool, &mut Item)> {
+    pub(super) fn next(&mut self, window: &Window) -> Option<(u64, bool, &mut Item<N>)> {
         let item = self.items.get_mut(self.cursor)?;
         // With nothing in flight, a message of any size may be sent.
         let has_room = self.in_flight.has_room_for(item.load, window) || self.cursor == 0;

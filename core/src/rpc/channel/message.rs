@@ -1,5 +1,6 @@
 //! [`Message`]: a one-way message as its sender stores it, and [`Load`]: its size for flow control.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::{Add, AddAssign, Sub, SubAssign};
 
@@ -9,11 +10,13 @@ use super::window::Window;
 use crate::rpc::flow::receipts::Need;
 use crate::rpc::flow::receipts::part_of_window;
 use crate::rpc::types::body::Body;
-use crate::rpc::types::config::COPY_LEN_MAX;
+use crate::rpc::types::config::{COPY_LEN_MAX, Config};
+use crate::rpc::types::errors::RequestError;
 use crate::rpc::types::headers::Headers;
 use crate::rpc::types::request::Request;
 use crate::rpc::wire::content::content_len;
-use crate::rpc::wire::methods::MethodName;
+use crate::rpc::wire::limits::Limits;
+use crate::rpc::wire::methods::{Method, MethodName};
 
 /// Bytes of bodies over 8 KiB that a channel may have unacknowledged. A single message may exceed
 /// this. With this value, 64 senders fit into the part of a node's default `held_max` that messages
@@ -25,9 +28,9 @@ const ENTRY_LEN: u64 = 128;
 
 /// A one-way message that owns its contents.
 #[derive(Clone, Debug)]
-pub struct Message {
+pub struct Message<N = MethodName<'static>> {
     /// The method that handles the message. Its fingerprint carries the layout hashes.
-    pub name: MethodName<'static>,
+    pub name: N,
     /// The headers of the message.
     pub headers: Headers,
     /// The body of the message.
@@ -36,9 +39,35 @@ pub struct Message {
     pub attachments: Vec<Bytes>,
 }
 
-impl Message {
+/// The form in which a [`Message`] stores the names of its method: as constants, or on the heap.
+pub trait StoredName {
+    /// Returns the names and the fingerprint.
+    fn get(&self) -> MethodName<'_>;
+}
+
+impl StoredName for MethodName<'static> {
+    #[inline]
+    fn get(&self) -> MethodName<'_> {
+        *self
+    }
+}
+
+impl StoredName for Arc<Method> {
+    fn get(&self) -> MethodName<'_> {
+        let Method { service, method, fingerprint } = &**self;
+        MethodName { service, method, fingerprint: *fingerprint }
+    }
+}
+
+impl<N: StoredName> Message<N> {
+    /// Checks the message against this node's own limits, which stand in for those of a peer whose
+    /// hello has not arrived.
+    pub(crate) fn check(&self, config: &Config) -> Result<(), RequestError> {
+        Limits::of_config(config).check(&self.request())
+    }
+
     pub(super) fn request(&self) -> Request<'_> {
-        let MethodName { service, method, fingerprint } = self.name;
+        let MethodName { service, method, fingerprint } = self.name.get();
         let body = match self.body.len() {
             0..=COPY_LEN_MAX => Body::Borrowed(&self.body),
             _ => Body::Owned(self.body.clone()),

@@ -22,9 +22,9 @@ mod sender_queue;
 mod window;
 
 pub use intake::{Arrival, Intake};
-pub use message::Message;
+pub use message::{Message, StoredName};
 pub use records::Records;
-pub use sender::{Carrier, Channel, Lost};
+pub use sender::{Carrier, Channel, DIAL_PAUSE, Lost};
 pub use sender_queue::{Group, Standing, Ticket};
 
 pub use crate::rpc::wire::numbered::{Label, MailboxId, Origin, Receipt, Token};

@@ -87,6 +87,11 @@ impl<T> Records<T> {
         }
     }
 
+    /// Returns the channels of the sender `origin`, who need not be connected.
+    pub(crate) fn channels(&mut self, origin: Origin) -> Option<&mut BTreeMap<MailboxId, T>> {
+        Some(&mut self.records.get_mut(&origin)?.channels)
+    }
+
     /// Unregisters a connection from the sender `origin`. If the records of disconnected senders
     /// exceed their limit, removes the oldest, except those with a channel for which `has_waiting`
     /// is true.

@@ -1,21 +1,24 @@
 //! [`Channel`]: the sending end of a channel (`docs/protocol.md` §5.6.1, §5.6.2).
 
 use alloc::collections::VecDeque;
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::kept::{Entry, Kept};
-use super::message::{Load, Message};
+use super::message::{Load, Message, StoredName};
 use super::sender_queue::{Group, SenderQueue, Standing, Ticket};
 use super::window::Window;
+use crate::id::NodeId;
 use crate::rpc::connection::Connection;
 use crate::rpc::types::config::Config;
 use crate::rpc::types::errors::RequestError;
 use crate::rpc::types::loss::Loss;
-use crate::rpc::types::status::Code;
+use crate::rpc::types::status::{Code, Status};
 use crate::rpc::wire::content::content_len;
 use crate::rpc::wire::limits::Limits;
-use crate::rpc::wire::methods::are_names_valid;
+use crate::rpc::wire::methods::{MethodName, are_names_valid};
 use crate::rpc::wire::numbered::{Label, MailboxId, Receipt, Record};
 use crate::time::{Instant, Now};
 
@@ -27,6 +30,10 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// How long an empty channel waits before it frees the queue memory that a burst allocated.
 const REST_AFTER: Duration = Duration::from_secs(1);
+
+/// The wait before a channel asks for a connection again, if its node is at its limit of
+/// connections, or is leaving and its last dial has failed.
+pub const DIAL_PAUSE: Duration = Duration::from_millis(100);
 
 /// The transport over which a channel currently reaches its receiver.
 #[derive(Debug)]
@@ -59,6 +66,26 @@ impl Lost {
     pub const fn new(count: u64, why: Loss) -> Self {
         Self { count, why, code: None }
     }
+
+    /// Returns a sentence about this loss of messages to `peer`.
+    pub fn describe(self, peer: NodeId) -> String {
+        let Self { count, why, code } = self;
+        let code = code.map(|code| format!(" ({code:?})")).unwrap_or_default();
+        format!(
+            "{count} of the one-way messages to node {peer} may not have begun; the last one \
+             because {why}{code}"
+        )
+    }
+
+    /// Returns the status with which a flush reports this loss of messages to `peer`.
+    pub fn to_status(self, peer: NodeId) -> Status {
+        let code = match self.why {
+            Loss::Unfit => Code::TooLarge,
+            Loss::Closed | Loss::Gone | Loss::Forgotten | Loss::ShutDown => Code::ConnectionLost,
+            Loss::Dropped => Code::Unavailable,
+        };
+        Status::new(code, self.describe(peer)).having_run()
+    }
 }
 
 /// The sending end for one node's one-way messages to one mailbox of one run (process lifetime) of
@@ -72,11 +99,11 @@ impl Lost {
 /// [`Connection::poll_channels`] returns `true`. After every change it calls [`pump`](Self::pump),
 /// and takes the losses and the finished messages.
 #[derive(Debug)]
-pub struct Channel {
+pub struct Channel<N = MethodName<'static>> {
     mailbox: MailboxId,
     queue_len_max: u64,
     waiting_len_max: u64,
-    kept: Kept,
+    kept: Kept<N>,
     window: Window,
     senders: SenderQueue,
     /// The id of the record in which the receiver tracks this sender's message numbers, from the
@@ -100,7 +127,7 @@ pub struct Channel {
     losses: VecDeque<Lost>,
 }
 
-impl Channel {
+impl<N: StoredName> Channel<N> {
     /// Returns an empty channel. `first_number` must be above every number that this node has used
     /// for the same mailbox and run. Otherwise the receiver would discard new messages as
     /// duplicates.
@@ -130,7 +157,7 @@ impl Channel {
 
     /// Returns whether `message` can be accepted and sent at once. Returns `false` if it would
     /// overtake a sender that waits for capacity, or an earlier sender of `group`.
-    pub fn has_room(&self, group: Group, message: &Message, carrier: &mut Carrier<'_>) -> bool {
+    pub fn has_room(&self, group: Group, message: &Message<N>, carrier: &mut Carrier<'_>) -> bool {
         let Some(held) = self.senders.held_if_passable(group) else { return false };
         let load = message.load();
         self.resend_at.is_none()
@@ -140,7 +167,7 @@ impl Channel {
 
     /// Adds the sender of `message` to the queue of senders that wait for capacity, and returns its
     /// ticket. Returns `None` if the waiting bytes would exceed `waiting_len_max`.
-    pub fn join(&mut self, now: Instant, group: Group, message: &Message) -> Option<Ticket> {
+    pub fn join(&mut self, now: Instant, group: Group, message: &Message<N>) -> Option<Ticket> {
         let load = message.load();
         self.may_wait(load).then(|| {
             self.wake(now);
@@ -173,21 +200,21 @@ impl Channel {
 
     /// Stores `message` for sending. Call it after `has_room` returned `true`, or after capacity
     /// was reserved for the sender and it has called `leave`.
-    pub fn accept(&mut self, now: Instant, message: Message) {
+    pub fn accept(&mut self, now: Instant, message: Message<N>) {
         self.wake(now);
         self.kept.push(message, Entry::Awaited);
     }
 
     /// Returns whether the unsent bytes would stay within `request_budget` and `waiting_len_max` if
     /// `message` were queued.
-    pub fn may_queue(&self, message: &Message) -> bool {
+    pub fn may_queue(&self, message: &Message<N>) -> bool {
         let load = message.load();
         self.kept.unsent_len() + load.held_len() <= self.queue_len_max && self.may_wait(load)
     }
 
     /// Stores `message` for sending, even if the window is full. Check
     /// [`may_queue`](Self::may_queue) first.
-    pub fn queue(&mut self, now: Instant, message: Message) {
+    pub fn queue(&mut self, now: Instant, message: Message<N>) {
         self.wake(now);
         self.kept.push(message, Entry::Queued);
     }
@@ -195,7 +222,7 @@ impl Channel {
     /// [Queues](Self::queue) the message of a handler that has given up waiting for capacity. The
     /// channel then [is stalled](Self::is_stalled) until that message is settled, and for at least
     /// `room_wait_max`.
-    pub fn queue_stalled(&mut self, now: Instant, message: Message) {
+    pub fn queue_stalled(&mut self, now: Instant, message: Message<N>) {
         self.queue(now, message);
         self.stalled_end = self.kept.end();
         self.stalled_until = now + self.stall_len;
@@ -262,7 +289,7 @@ impl Channel {
 
     /// Takes the next message and its number, for a receiver on this node. Returns `None` if there
     /// is none, or the window is full.
-    pub fn read(&mut self) -> Option<(u64, Message)> {
+    pub fn read(&mut self) -> Option<(u64, Message<N>)> {
         let (number, _, item) = self.kept.next(&self.window)?;
         let message = item.message.take()?;
         self.kept.advance();
@@ -427,7 +454,7 @@ impl Channel {
 
     /// Takes the messages that are settled or lost. Drop them where no lock is held, because
     /// dropping a user's bytes may run any code.
-    pub fn take_finished(&mut self) -> Vec<Message> {
+    pub fn take_finished(&mut self) -> Vec<Message<N>> {
         core::mem::take(&mut self.kept.finished)
     }
 
@@ -480,10 +507,22 @@ impl Channel {
     }
 
     /// Returns whether the driver must find or dial another connection. `is_open` says whether the
-    /// attached one is still open, although it may accept no messages.
-    pub fn needs_connection(&self, carrier: &Carrier<'_>, is_open: bool) -> bool {
-        let is_carried = matches!(carrier, Carrier::Connection(_) | Carrier::Local);
-        !is_carried && !self.is_idle() && (!is_open || self.wants_carrier())
+    /// attached one is still open, although it may accept no messages. `is_connected` says whether
+    /// any connection to the peer is established and takes calls.
+    pub fn needs_connection(
+        &self,
+        carrier: &Carrier<'_>,
+        is_open: bool,
+        is_connected: bool,
+    ) -> bool {
+        match carrier {
+            Carrier::Connection(_) | Carrier::Local => false,
+            _ if self.is_idle() => false,
+            // A newer connection has replaced the attached one, which may never deliver the
+            // messages sent on it (§5.8.3).
+            Carrier::None if is_connected => true,
+            Carrier::None | Carrier::Finishing(_) => !is_open || self.wants_carrier(),
+        }
     }
 
     /// Returns whether a leaving node whose view is stale dials again after a failed dial. It does
@@ -516,12 +555,13 @@ impl Carrier<'_> {
     /// # Errors
     /// Names the limit that `message` exceeds. If the message were accepted, it would be lost.
     #[inline]
-    pub fn check(&mut self, message: &Message) -> Result<(), RequestError> {
+    pub fn check(&mut self, message: &Message<impl StoredName>) -> Result<(), RequestError> {
         let Self::Connection(connection) = self else { return Ok(()) };
         let Some(peer) = connection.peer() else { return Ok(()) };
         let limits = Limits::of(peer);
         let methods_max = peer.methods_max;
-        let Message { name, headers, attachments, .. } = message;
+        let Message { headers, attachments, .. } = message;
+        let name = &message.name.get();
         let len = content_len(message.body.len(), attachments);
         if !limits.accept(len, attachments, headers) || !are_names_valid(name.service, name.method)
         {

@@ -83,6 +83,11 @@ impl Connection {
         labels.append(&mut self.reports.owed.labels);
     }
 
+    /// Takes the first of the labels that [`take_labels`](Self::take_labels) would move.
+    pub(crate) fn take_label(&mut self) -> Option<Label> {
+        self.reports.owed.labels.pop_front().flatten()
+    }
+
     /// Queues a receipt that acknowledges the peer's messages to `mailbox`. Call it on every
     /// connection that has delivered a message of that channel, because each stays open until its
     /// messages are acknowledged.

@@ -92,20 +92,13 @@ fn s5_12_8_a_stream_gets_its_credit_back() {
     assert_eq!(net.response(0, call).unwrap(), "up");
 }
 
-/// Breaks every connection of `host`.
-fn break_connections(net: &mut Net, host: usize) {
-    for socket in net.hosts[host].sockets.keys().copied().collect::<Vec<_>>() {
-        net.hosts[host].stack.handle_error(net.now, socket);
-    }
-}
-
 #[test]
 fn s5_9_8_calls_that_wait_survive_simultaneous_dials() {
     let rpc = rpc::Config { in_flight_max: 1, ..rpc::Config::default() };
     for seed in 0..6 {
         let mut net = Net::joined(seed, 2, Setup { rpc: rpc.clone(), ..Setup::default() });
-        break_connections(&mut net, 0);
-        break_connections(&mut net, 1);
+        net.break_connections(0);
+        net.break_connections(1);
 
         let hosts = [0, 1].repeat(4).into_iter();
         let calls: Vec<_> =
@@ -130,7 +123,7 @@ fn s5_9_8_a_call_that_has_moved_keeps_its_handle() {
     net.run_for(millis(10));
 
     net.hosts[1].echoes = true;
-    break_connections(&mut net, 0);
+    net.break_connections(0);
     assert!(net.hosts[0].stack.cancel(net.now, cancelled));
     assert_eq!(net.response(0, sent).unwrap_err().code, Code::ConnectionLost);
     assert_eq!(net.response(0, waiting).unwrap(), "3");
@@ -141,7 +134,7 @@ fn s5_9_8_a_call_that_has_moved_keeps_its_handle() {
 fn a_failed_dial_names_the_member_and_the_cause() {
     let mut net = Net::joined(0, 2, Setup::default());
     net.kill(1);
-    break_connections(&mut net, 0);
+    net.break_connections(0);
     let call = net.call(0, 1, request(b""));
     let status = net.response(0, call).unwrap_err();
     assert!(status.never_sent());
@@ -209,8 +202,8 @@ fn s5_14_3_no_call_reaches_or_leaves_a_peer_with_a_wrong_id() {
     let mut net = Net::joined(0, 2, Setup { is_certified: true, ..Setup::default() });
     net.hosts[1].certificate = id(7);
     net.hosts.iter_mut().for_each(|host| host.echoes = false);
-    break_connections(&mut net, 0);
-    break_connections(&mut net, 1);
+    net.break_connections(0);
+    net.break_connections(1);
 
     let call = net.call(0, 1, request(b"secret"));
     let status = net.response(0, call).unwrap_err();

@@ -10,6 +10,7 @@ use crate::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 use crate::endpoint::{CONNECTIONS_MAX, NoConnection};
 use crate::id::Epoch;
 use crate::membership::{Certified, Config, Dialed, EVENTS_MAX};
+use crate::rpc::channel::MailboxId;
 use crate::rpc::{self, Body, Connection, Hello, Receiver, Side, Transmit};
 use crate::stack::{Event, Output, SocketId, Stack};
 use crate::time::{Instant, Now, WallTime};
@@ -243,6 +244,49 @@ fn s5_6_8_one_way_messages_wait_at_their_sender_until_they_are_polled() {
     assert_eq!(bench.events().len(), window);
     bench.write(&mut peer);
     assert_eq!(fill(&mut peer, bench.now), window);
+}
+
+#[test]
+fn s5_6_8_a_peer_without_channels_gets_messages_and_confirms_them_by_count() {
+    let mut bench = Bench::new();
+    let mut peer = bench.greeted();
+    bench.read(&mut peer);
+    for _ in 0..3 {
+        bench.stack.one_way(bench.now, id(1), MailboxId::SHARED, request(b"")).unwrap();
+    }
+    bench.outputs();
+    bench.write(&mut peer);
+    let events = core::iter::from_fn(|| peer.connection.poll_event());
+    assert_eq!(events.filter(|event| matches!(event, rpc::Event::OneWay { .. })).count(), 3);
+
+    peer.connection.settle_one_ways(bench.now, 2, 0);
+    bench.read(&mut peer);
+    bench.stack.handle_error(bench.now, peer.socket);
+    let events = bench.events();
+    assert!(matches!(events[..], [Event::MessagesLost { lost, .. }] if lost.count == 1));
+}
+
+#[test]
+fn s5_8_1_a_stack_that_only_reads_sends_heartbeats_to_a_peer_with_channels() {
+    for has_channels in [true, false] {
+        let mut bench = Bench::new();
+        let mut peer = bench.accept(&Config::lan().cluster);
+        if has_channels {
+            peer.connection.offer_channels(7);
+        }
+        bench.read(&mut peer);
+        bench.outputs();
+        bench.write(&mut peer);
+        bench.outputs();
+        bench.write(&mut peer);
+        assert_eq!(peer.connection.has_channels(), has_channels);
+
+        bench.wait(secs(2));
+        peer.connection.request(bench.now, request(&[0; 5_000])).unwrap();
+        bench.read(&mut peer);
+        bench.outputs();
+        assert_eq!(bench.stack.unsent(peer.socket).is_some(), has_channels);
+    }
 }
 
 #[test]

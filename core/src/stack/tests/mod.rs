@@ -4,6 +4,8 @@ mod calls;
 mod careless;
 mod leaving;
 mod net;
+mod one_way;
+mod pauses;
 mod seeded;
 
 use core::time::Duration;

@@ -17,6 +17,7 @@ use crate::endpoint::Endpoint;
 use crate::id::{Epoch, NodeId};
 use crate::membership::{self, Config, Dialed, Local, Metadata};
 use crate::rng::Rng;
+use crate::rpc::channel::MailboxId;
 use crate::rpc::{self, Body, Fingerprint, Request, Status};
 use crate::seal::Seal;
 use crate::seal::tests::RustCrypto;
@@ -52,6 +53,8 @@ pub(super) struct Host {
     pub(super) busy_until: Instant,
     /// Whether requests are echoed at once. If not, they are kept in `requests`.
     pub(super) echoes: bool,
+    /// The member to which one-way messages are passed on.
+    pub(super) forwards_to: Option<NodeId>,
     /// The id in this host's certificate.
     pub(super) certificate: NodeId,
     pub(super) requests: Vec<(Call, PeerRequest)>,
@@ -141,6 +144,7 @@ impl Net {
             has_exited: false,
             busy_until: Instant::ZERO,
             echoes: true,
+            forwards_to: None,
             certificate: id(host),
             requests: Vec::new(),
             responses: BTreeMap::new(),
@@ -184,6 +188,13 @@ impl Net {
         let Host { stack, requests, .. } = &mut self.hosts[host];
         for (call, request) in take(requests) {
             _ = stack.respond(self.now, call, Ok(request.body.into()));
+        }
+    }
+
+    /// Breaks every connection of `host`.
+    pub(super) fn break_connections(&mut self, host: usize) {
+        for socket in self.hosts[host].sockets.keys().copied().collect::<Vec<_>>() {
+            self.hosts[host].stack.handle_error(self.now, socket);
         }
     }
 
@@ -425,7 +436,12 @@ impl Host {
             Event::Response { call, result, .. } => {
                 assert!(self.responses.insert(call, result).is_none(), "{call:?} ends once");
             }
-            event => self.others.push(event),
+            event => {
+                if let (Event::OneWay(message), Some(to)) = (&event, self.forwards_to) {
+                    self.stack.one_way(now, to, MailboxId::SHARED, request(&message.body)).unwrap();
+                }
+                self.others.push(event);
+            }
         }
     }
 }

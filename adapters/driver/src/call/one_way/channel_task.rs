@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use chinwag_core::drain::Phase;
 use chinwag_core::id::Epoch;
-use chinwag_core::rpc::channel::{Carrier, Channel, Intake, Message, Receipt};
+use chinwag_core::rpc::channel::{Carrier, Channel, DIAL_PAUSE, Intake, Message, Receipt};
 use chinwag_core::rpc::{Code, Loss, Priority, Status};
 use chinwag_core::time::{Instant, Now};
 
@@ -28,10 +28,6 @@ use crate::serve::shared::SharedRef;
 
 /// The time for which a shared channel stays open while it is idle and has no usable connection.
 const LINGER: Duration = Duration::from_secs(1);
-
-/// The wait before a shared channel tries to dial again, if the node is at its connection limit, or
-/// is leaving and its last dial failed.
-const DIAL_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) struct ChannelTask {
     /// The peer that the messages go to. The call options in it are not used.
@@ -130,10 +126,7 @@ impl ChannelTask {
             match carrier {
                 Carrier::Connection(_) => Want::Event,
                 _ if channel.is_idle() => Want::Nothing,
-                // A newer connection has replaced the channel's own, which may never deliver the
-                // messages sent on it (§5.8.3). Move to the newer one.
-                Carrier::None if is_connected => Want::Link,
-                _ if channel.needs_connection(carrier, is_link_open) => Want::Link,
+                _ if channel.needs_connection(carrier, is_link_open, is_connected) => Want::Link,
                 _ => Want::Event,
             }
         })

@@ -498,7 +498,7 @@ impl LinkTask {
             self.link.state.lock().has_partial_message = true;
         }
 
-        let activity = if self.link.is_busy(false) { Activity::Busy } else { Activity::Quiet };
+        let activity = if self.link.is_busy() { Activity::Busy } else { Activity::Quiet };
         if std::mem::replace(&mut self.activity, activity) != activity || has_changed {
             self.node.life.leave.notice_work();
         }
