@@ -58,7 +58,7 @@ struct Flush {
 
 impl Outboxes {
     /// Returns `request` as a message that owns its contents.
-    pub(super) fn to_message(&mut self, request: Request<'_>) -> Message<Arc<Method>> {
+    pub(super) fn make_message(&mut self, request: Request<'_>) -> Message<Arc<Method>> {
         let Request { service, method, fingerprint, headers, body, attachments, .. } = request;
         self.last_method.take_if(|last| last.get() != MethodName { service, method, fingerprint });
 

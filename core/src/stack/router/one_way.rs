@@ -24,7 +24,7 @@ impl<C: Cryptography> Router<C> {
         request: Request<'_>,
     ) -> Result<(), Status> {
         let (id, run) = self.find_run(now, peer)?;
-        let message = self.outboxes.to_message(request);
+        let message = self.outboxes.make_message(request);
 
         let checked = match self.links.get_mut(id).filter(|link| link.peer().is_some()) {
             Some(link) => Carrier::Connection(&mut link.connection).check(&message),
