@@ -1,15 +1,18 @@
 //! Target `stack`: three `Stack`s whose drivers and users do anything, in any order.
 //!
 //! At the end all nodes leave, with careful drivers. Each must then exit in time, with every call
-//! ended once and every socket closed. No driver may be woken again and again at one instant.
+//! and flush ended once and every socket closed. No driver may be woken again and again at one
+//! instant. One-way messages must begin once and in order, or be reported as lost.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::time::Duration;
 
 use chinwag_core::membership::{Certified, Config, Dialed};
+use chinwag_core::rpc::channel::MailboxId;
 use chinwag_core::rpc::{self, Fingerprint, Request, Shape};
-use chinwag_core::stack::{Call, Event, Output, SocketId, Stack};
+use chinwag_core::stack::{Call, Event, FlushId, Output, SocketId, Stack};
 use chinwag_core::time::{Instant, Now, WallTime};
 
 use crate::input::Input;
@@ -22,6 +25,10 @@ const STEPS_MAX: usize = 400;
 const ROUNDS_MAX: usize = 10_000;
 /// Each request and chunk is a prefix of this.
 static BODY: [u8; 70_000] = [7; 70_000];
+const MAILBOXES: [MailboxId; 2] = [MailboxId::SHARED, MailboxId::of_service("fuzz")];
+
+/// The sender, the receiver and the mailbox of one-way messages.
+type Channel = (u64, u64, MailboxId);
 
 /// Counts of the events in one run, so that a test can check that its inputs reach the rules.
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,6 +39,22 @@ pub struct Reached {
     pub failures: u32,
     /// Chunks that were delivered.
     pub chunks: u32,
+    /// One-way messages that were delivered.
+    pub messages: u32,
+    /// Reports of lost messages.
+    pub losses: u32,
+    /// Flushes that succeeded.
+    pub flushes: u32,
+}
+
+/// The fate of the messages of one channel, which are numbered from 0.
+#[derive(Default)]
+struct Messages {
+    sent: u64,
+    begun: BTreeSet<u64>,
+    lost: u64,
+    /// The value of `sent` at the latest flush.
+    flushed: u64,
 }
 
 struct World {
@@ -40,6 +63,7 @@ struct World {
     datagrams: VecDeque<(usize, SocketAddr, Vec<u8>)>,
     /// Whether a stream has carried bytes that its peer did not write.
     is_corrupt: bool,
+    channels: BTreeMap<Channel, Messages>,
     reached: Reached,
 }
 
@@ -51,6 +75,9 @@ struct Node {
     calls: BTreeMap<Call, usize>,
     /// The requests that the user has neither answered nor seen cancelled.
     requests: BTreeMap<Call, bytes::Bytes>,
+    /// The open flushes, each with the messages since the flush before it.
+    flushes: BTreeMap<FlushId, (Channel, Range<u64>)>,
+    paused: BTreeSet<Call>,
     /// All handles that the user has ever had.
     handles: Vec<Call>,
     unverified: BTreeSet<SocketId>,
@@ -82,6 +109,10 @@ pub fn run(data: &[u8]) -> Reached {
     world.nodes.iter_mut().for_each(|node| node.stack.leave(world.now));
     world.drive_carefully(rpc::Config::default().drain_timeout + Duration::from_secs(1));
     assert!(world.nodes.iter().all(|node| node.has_exited), "every leave ends in time");
+    for Messages { sent, begun, lost, .. } in world.channels.values() {
+        let is_accounted = begun.len() as u64 + lost >= *sent && lost <= sent;
+        assert!(world.is_corrupt || is_accounted, "no message is lost silently");
+    }
     world.reached
 }
 
@@ -108,13 +139,21 @@ impl World {
                 sockets: BTreeMap::new(),
                 calls: BTreeMap::new(),
                 requests: BTreeMap::new(),
+                flushes: BTreeMap::new(),
+                paused: BTreeSet::new(),
                 handles: Vec::new(),
                 unverified: BTreeSet::new(),
                 closed: BTreeSet::new(),
             }
         });
-        let reached = Reached::default();
-        Self { now, nodes, datagrams: VecDeque::new(), is_corrupt: false, reached }
+        Self {
+            now,
+            nodes,
+            datagrams: VecDeque::new(),
+            is_corrupt: false,
+            channels: BTreeMap::new(),
+            reached: Reached::default(),
+        }
     }
 
     fn step(&mut self, input: &mut Input<'_>) {
@@ -125,7 +164,7 @@ impl World {
         let choice = input.below(8);
         let socket = node.sockets.keys().nth(choice % 4).copied();
         let socket = socket.unwrap_or(SocketId(choice as u64));
-        let kind = input.below(24);
+        let kind = input.below(29);
         log(|| format!("{:?}: step {kind} on node {at}, {socket:?}", now.mono));
 
         match kind {
@@ -162,7 +201,67 @@ impl World {
             17 if choice == 0 => node.stack.leave(now),
             17 if choice == 1 => _ = node.stack.membership_mut().evict(now, 2.into()),
             17..=19 => node.call(now, input),
-            _ => node.use_handle(now, input),
+            20..=24 => node.use_handle(now, input),
+            _ => self.use_channel(at, input),
+        }
+    }
+
+    /// Sends one-way messages, each with its mailbox and number, or flushes them.
+    fn use_channel(&mut self, at: usize, input: &mut Input<'_>) {
+        let node = &mut self.nodes[at];
+        let to = input.below(NODES + 1) as u64;
+        let mailbox = input.below(MAILBOXES.len());
+        let channel = (at as u64, to, MAILBOXES[mailbox]);
+        let messages = self.channels.entry(channel).or_default();
+
+        for _ in 0..input.one_of(&[0, 1, 1, 5]) {
+            let mut body = [mailbox as u64, messages.sent].map(u64::to_le_bytes).concat();
+            body.resize(input.one_of(&[16, 9_000, BODY.len()]), 0);
+            let request = Request::new("fuzz", "note", Fingerprint::new(1), body.into());
+            match node.stack.one_way(self.now, to, MAILBOXES[mailbox], request) {
+                Ok(()) => messages.sent += 1,
+                Err(status) => assert!(status.never_sent(), "{status}"),
+            }
+        }
+
+        if input.bit()
+            && let Ok(flush) = node.stack.flush(self.now, to, MAILBOXES[mailbox])
+        {
+            let covered = messages.flushed..messages.sent;
+            messages.flushed = messages.sent;
+            assert!(!node.has_exited, "no flush begins after the exit");
+            assert!(node.flushes.insert(flush, (channel, covered)).is_none(), "a new handle");
+        }
+    }
+
+    fn handle_event(&mut self, at: usize, event: Event) {
+        let node = &mut self.nodes[at];
+        match event {
+            Event::OneWay(message) if !self.is_corrupt => {
+                let (words, _) = message.body.as_chunks::<8>();
+                let mailbox = MAILBOXES[usize::from(words[0][0])];
+                let number = u64::from_le_bytes(words[1]);
+                let channel = (message.from.get(), at as u64, mailbox);
+
+                let messages = self.channels.get_mut(&channel).expect("it was sent");
+                assert!(number < messages.sent, "a refused message is not sent");
+                assert!(messages.begun.last() < Some(&number), "once and in order");
+                messages.begun.insert(number);
+                self.reached.messages += 1;
+            }
+            Event::MessagesLost { to, mailbox, lost, .. } => {
+                let messages = self.channels.get_mut(&(at as u64, to.get(), mailbox));
+                messages.expect("it was sent").lost += lost.count;
+                self.reached.losses += 1;
+            }
+            Event::Flushed(flush, result) => {
+                let (channel, mut covered) = node.flushes.remove(&flush).expect("it ends once");
+                let have_begun =
+                    covered.all(|number| self.channels[&channel].begun.contains(&number));
+                assert!(self.is_corrupt || have_begun || result.is_err(), "a flush reports losses");
+                self.reached.flushes += u32::from(result.is_ok());
+            }
+            event => node.handle_event(event, self.is_corrupt, &mut self.reached),
         }
     }
 
@@ -244,9 +343,10 @@ impl World {
             Output::LookUp => node.stack.handle_seeds(now, &[addr(0), addr(1)]),
             Output::Random => panic!("only a seal needs random bytes"),
             Output::Verify(socket, _) => _ = node.unverified.insert(socket),
-            Output::Event(event) => node.handle_event(event, self.is_corrupt, &mut self.reached),
+            Output::Event(event) => self.handle_event(at, event),
             Output::Exit => {
                 assert!(node.calls.is_empty(), "every call ends before the exit");
+                assert!(node.flushes.is_empty(), "every flush ends before the exit");
                 assert!(node.requests.is_empty(), "every request ends before the exit");
                 assert!(node.sockets.is_empty(), "every socket is closed before the exit");
                 node.has_exited = true;
@@ -322,14 +422,23 @@ impl Node {
     /// Uses one of the latest handles, whose call may have either direction, and may have ended.
     fn use_handle(&mut self, now: Now, input: &mut Input<'_>) {
         let Some(&call) = self.handles.iter().rev().nth(input.below(4)) else { return };
-        match input.below(6) {
+        match input.below(9) {
             0 | 1 => match self.requests.remove(&call) {
                 Some(body) => _ = self.stack.respond(now, call, Ok(body.into())),
                 None => assert!(self.stack.respond(now, call, Ok(b"".into())).is_err()),
             },
             2 if self.stack.cancel(now, call) => assert!(self.calls.remove(&call).is_some()),
-            2 => {}
+            // A cancel that comes too late ends a pause, so that the response follows.
+            2 => _ = self.paused.remove(&call),
             3 => _ = self.stack.finish(now, call),
+            4 => {
+                self.stack.pause(call);
+                self.paused.insert(call);
+            }
+            5 => {
+                self.stack.resume(call);
+                self.paused.remove(&call);
+            }
             _ => _ = self.stack.send(now, call, BODY[..input.one_of(&[1, 30_000])].into()),
         }
     }
@@ -347,7 +456,12 @@ impl Node {
                 reached.failures += u32::from(result.is_err());
                 assert!(is_corrupt || result.ok().is_none_or(|body| body == BODY[..len]));
             }
-            Event::Chunk { .. } => reached.chunks += 1,
+            Event::Chunk { call, .. } => {
+                let is_open = self.calls.contains_key(&call) || self.requests.contains_key(&call);
+                let is_held = is_open && self.paused.contains(&call);
+                assert!(!is_held || self.stack.membership().has_left(), "a pause holds chunks");
+                reached.chunks += 1;
+            }
             _ => {}
         }
     }

@@ -5,18 +5,18 @@
 use chinwag_core::rng::Rng;
 use chinwag_fuzz::stack;
 
-/// Runs `count` random inputs. Returns in how many of them a call was answered, a call failed, and
-/// a chunk arrived.
-fn stories(count: u64) -> [u64; 3] {
+/// Runs `count` random inputs. Returns in how many of them each count of `Reached` was above 0.
+fn stories(count: u64) -> [u64; 6] {
     let _turn = crate::turn();
-    let mut sums = [0; 3];
+    let mut sums = [0; 6];
     for seed in 0..count {
         let mut rng = Rng::new(seed);
         let story: Vec<u8> = (0..160).flat_map(|_| rng.next_u64().to_le_bytes()).collect();
         // The test harness shows this line if the seed fails.
         println!("story {seed}");
-        let stack::Reached { answers, failures, chunks } = stack::run(&story);
-        let reached = [answers, failures, chunks];
+        let stack::Reached { answers, failures, chunks, messages, losses, flushes } =
+            stack::run(&story);
+        let reached = [answers, failures, chunks, messages, losses, flushes];
         sums.iter_mut().zip(reached).for_each(|(sum, count)| *sum += u64::from(count > 0));
     }
     sums
