@@ -28,6 +28,7 @@ mod reconnect;
 mod repeated_headers;
 mod send_all;
 mod sick_members;
+mod stacks;
 mod subscriptions;
 mod traces;
 mod views;

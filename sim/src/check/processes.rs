@@ -4,12 +4,14 @@ use std::fmt::{self, Display};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::Config;
+use chinwag::{Config, Event};
+use chinwag_core::membership::Membership;
 
 use super::handles::Handles;
 use super::world::{ClusterOrder, World};
+use crate::checker::views::Word;
 use crate::disk::Disk;
-use crate::node::{Program, Startup, Supervisor, VirtualTimer};
+use crate::node::{Program, StackReport, Startup, Supervisor, VirtualTimer};
 
 impl World {
     /// Runs `main` on `count` hosts, as the whole life of each process. The process ends with all
@@ -135,6 +137,16 @@ impl<T> Process<T> {
             drop(state);
             self.handles.put_of_program(self.host, value);
         }
+    }
+
+    /// Has the oracles of membership check the `Stack` that this process drives. Call it in each
+    /// poll in which the view has changed, once all output is taken. `events` are those since the
+    /// last call.
+    #[doc(hidden)]
+    pub fn report_stack(&self, membership: &Membership, events: Vec<Event>) {
+        let word = Word::new(membership.has_left(), &membership.stats());
+        let report = StackReport { view: membership.snapshot(), word, events };
+        self.handles.world.engine().state().programs.stack_reports.push(report);
     }
 
     /// Waits until the process is asked to terminate, as by SIGTERM. It returns at once if that has

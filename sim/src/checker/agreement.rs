@@ -3,12 +3,12 @@
 
 use chinwag::Node;
 use chinwag_core::id::NodeId;
-use chinwag_core::membership::{Member, Membership};
+use chinwag_core::membership::{Member, Membership, Snapshot};
 
 use super::oracles::Oracles;
 use super::views::rank;
 
-/// Read access to one node's member list, for either a bare state machine or a whole `Node`.
+/// Read access to one node's member list, for a bare state machine, a snapshot or a `Node`.
 pub(crate) trait HostView {
     /// Returns the member record that the node has of itself.
     fn own(&self) -> Member;
@@ -32,6 +32,20 @@ impl HostView for Membership {
     }
 }
 
+impl HostView for Snapshot {
+    fn own(&self) -> Member {
+        self.local().clone()
+    }
+
+    fn member(&self, id: NodeId) -> Option<Member> {
+        self.get(id).cloned()
+    }
+
+    fn others(&self) -> usize {
+        self.members().len()
+    }
+}
+
 impl HostView for Node {
     fn own(&self) -> Member {
         self.members().local().clone()
@@ -49,7 +63,11 @@ impl HostView for Node {
 impl Oracles {
     /// Returns why the views of the healthy nodes `well` are wrong, or `None` if they are correct.
     /// A correct view holds exactly the other healthy nodes, each with its own current record.
-    pub(crate) fn unconverged(&self, now: u64, well: &[(u32, &impl HostView)]) -> Option<String> {
+    pub(crate) fn unconverged(
+        &self,
+        now: u64,
+        well: &[(u32, &(impl HostView + ?Sized))],
+    ) -> Option<String> {
         if let Some((node, view)) = well.iter().find(|(_, view)| view.others() + 1 != well.len()) {
             let sees = view.others();
             let others = well.len() - 1;

@@ -28,6 +28,7 @@ mod observe;
 mod processes;
 mod programs;
 mod setup;
+mod stacks;
 mod supervised;
 mod supervision;
 mod survey;

@@ -111,6 +111,7 @@ pub use moment::Moment;
 pub(crate) use runtime::{Virtual, VirtualTimer};
 #[cfg(feature = "tokio")]
 pub(crate) use runtime::{VirtualListener, VirtualStream};
+pub(crate) use state::StackReport;
 pub use supervisor::Supervisor;
 pub(crate) use tasks::Unended;
 pub use udp::Captured;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::__private::simulated::StartedMember;
+use chinwag_core::membership::{Event, Snapshot};
 
 use super::diagnostics::Diagnostics;
 use super::disks::{Access, Disks, crashed};
@@ -25,6 +26,7 @@ use super::timers::Timers;
 use super::udp::UdpSockets;
 use crate::base::choices::Choices;
 use crate::base::trace::Topic;
+use crate::checker::views::Word;
 use crate::fault::{Addresses, Fault};
 
 /// The parts of a simulation. None of them knows this type. Their methods take the `env`, and any
@@ -50,6 +52,15 @@ pub(crate) struct Programs {
     pub(crate) are_used: bool,
     /// The members that a program has started in the current poll.
     pub(super) started_members: Vec<StartedMember>,
+    /// The reports that a program has made of its `Stack` in the current poll.
+    pub(crate) stack_reports: Vec<StackReport>,
+}
+
+/// The membership of a `Stack`, and its events since the last report.
+pub(crate) struct StackReport {
+    pub(crate) view: Snapshot,
+    pub(crate) word: Word,
+    pub(crate) events: Vec<Event>,
 }
 
 impl State {

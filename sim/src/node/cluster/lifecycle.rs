@@ -226,6 +226,7 @@ impl Cluster {
     /// Ends all tasks and sockets of `host`, and logs the data that its disk has lost.
     pub(super) fn kill(&mut self, host: u32, power: Power) {
         self.processes[host].supervised.termination = None;
+        self.end_stack(host);
         self.engine.kill(host, power == Power::Stays);
         self.engine.cue(host, Cue::End);
 

@@ -29,6 +29,7 @@ impl Cluster {
         }
 
         self.take_started_members(host)?;
+        self.take_stack_reports(host)?;
         self.take_post()?;
 
         if let Some(node) = &self.processes[host].impostor {

@@ -7,10 +7,12 @@ use std::sync::{Arc, Mutex};
 
 use chinwag::error::StartError;
 use chinwag::{Node, NodeId, Timestamp, Watch};
+use chinwag_core::membership::{Snapshot, State};
 
 use super::setup::{HasReturned, Setup, Startup};
 use super::supervised::{Supervised, Terminations};
 use crate::base::pool::lock;
+use crate::checker::agreement::HostView;
 use crate::network::SEEDS;
 use crate::node::engine::Engine;
 use crate::node::supervisor::Supervisor;
@@ -54,6 +56,8 @@ pub(super) struct Process {
 #[derive(Default)]
 pub(crate) struct Operated {
     pub(super) process: Option<Process>,
+    /// The latest view of the `Stack` that the process drives in place of a node.
+    pub(super) stack: Option<Snapshot>,
     /// Whether a process has started on this host, and has not had a node yet.
     pub(super) is_starting: bool,
     /// The name or id of the newest node that a program has started here.
@@ -166,8 +170,10 @@ impl Processes {
     /// Returns whether `host` is healthy: its node runs, is not leaving, and is neither paused nor
     /// blocked from I/O. Network faults are not considered.
     pub(super) fn is_well(&self, engine: &Engine, host: u32) -> bool {
-        let process = self[host].process.as_ref();
-        engine.can_read(host) && process.is_some_and(|process| !process.has_left)
+        let Operated { process, stack, .. } = &self[host];
+        let has_node = process.as_ref().is_some_and(|process| !process.has_left);
+        let has_stack = stack.as_ref().is_some_and(|view| view.local().state != State::Left);
+        engine.can_read(host) && (has_node || has_stack)
     }
 
     /// Tells the engine whether a point may crash `host`. Call it when its process has changed.
@@ -215,6 +221,18 @@ impl Processes {
     pub(super) fn well_nodes(&self, engine: &Engine) -> Vec<(u32, &Node)> {
         let well = self.hosts().filter(|&host| self.is_well(engine, host));
         well.filter_map(|host| Some((host, self.node(host)?))).collect()
+    }
+
+    /// Returns the views of the nodes and the stacks of the [healthy](Self::is_well) hosts.
+    pub(super) fn well_views(&self, engine: &Engine) -> Vec<(u32, &dyn HostView)> {
+        let view_of = |host| -> Option<&dyn HostView> {
+            match self.node(host) {
+                Some(node) => Some(node),
+                None => Some(self[host].stack.as_ref()?),
+            }
+        };
+        let well = self.hosts().filter(|&host| self.is_well(engine, host));
+        well.filter_map(|host| Some((host, view_of(host)?))).collect()
     }
 
     pub(super) fn other_host_with(&self, id: NodeId, host: u32) -> Option<u32> {

@@ -141,7 +141,7 @@ impl<'a> Survey<'a> {
         }
 
         let now = self.engine.now();
-        let reason = self.oracles.unconverged(now, &self.processes.well_nodes(self.engine))?;
+        let reason = self.oracles.unconverged(now, &self.processes.well_views(self.engine))?;
 
         // A mistake in the programs explains more than the difference itself.
         let reason = self.describe_twins().unwrap_or(reason);
