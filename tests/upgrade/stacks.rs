@@ -1,5 +1,5 @@
-//! A node sends one-way messages to a `Stack` of the other build (`process/stack.rs`). A `Stack`
-//! offers no channels, so it acknowledges them by count.
+//! A node sends one-way messages to a `Stack` of the other build (`process/stack.rs`). A `Stack` of
+//! 0.1.12 offers no channels, so it acknowledges them by count.
 
 use std::path::Path;
 
