@@ -79,6 +79,11 @@ impl Inbox {
                 let response = Event::Response { call, result, headers, attachments };
                 self.queue.push_back((response, credit));
             }
+            // A leaving node refuses a request, whose chunks may have come in the same read.
+            rpc::Event::Chunk { stream, held, .. } if link.requests.lacks(stream) => {
+                link.connection.release(now, held);
+            }
+            rpc::Event::Finished(stream) if link.requests.lacks(stream) => {}
             rpc::Event::Chunk { stream, body, attachments, held } => {
                 let chunk = Event::Chunk { call: call_of(stream), body, attachments };
                 self.queue.push_back((chunk, Credit::Held(id, held)));

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::mem::take;
 
-use crate::rpc::{Connection, InboundId, Method, MethodName};
+use crate::rpc::{Connection, InboundId, Method, MethodName, StreamRef};
 
 #[derive(Debug, Default)]
 pub(super) struct Requests {
@@ -18,6 +18,11 @@ pub(super) struct Requests {
 impl Requests {
     pub(super) fn open(&mut self, id: InboundId) {
         self.open.insert(id);
+    }
+
+    /// Returns whether `stream` is a call of the peer that the user has not got, or has answered.
+    pub(super) fn lacks(&self, stream: StreamRef) -> bool {
+        matches!(stream, StreamRef::Inbound(id) if !self.open.contains(&id))
     }
 
     /// Ends a call, and returns whether the user still had to answer it.

@@ -11,7 +11,9 @@ use crate::endpoint::{CONNECTIONS_MAX, NoConnection};
 use crate::id::Epoch;
 use crate::membership::{Certified, Config, Dialed, EVENTS_MAX};
 use crate::rpc::channel::MailboxId;
-use crate::rpc::{self, Body, Connection, Hello, Receiver, Side, Transmit};
+use crate::rpc::{
+    self, Body, Connection, Hello, Receiver, Request, Shape, Side, StreamRef, Transmit,
+};
 use crate::stack::{Event, Output, SocketId, Stack};
 use crate::time::{Instant, Now, WallTime};
 
@@ -286,6 +288,26 @@ fn s5_8_1_a_stack_that_only_reads_sends_heartbeats_to_a_peer_with_channels() {
         bench.read(&mut peer);
         bench.outputs();
         assert_eq!(bench.stack.unsent(peer.socket).is_some(), has_channels);
+    }
+}
+
+#[test]
+fn s5_9_5_the_user_gets_no_chunk_of_an_upload_that_a_leave_refuses() {
+    for is_leaving in [false, true] {
+        let mut bench = Bench::new();
+        let mut peer = bench.greeted();
+        let upload = Request { shape: Shape::CLIENT_STREAMING, ..request(b"") };
+        let stream = StreamRef::Call(peer.connection.request(bench.now, upload).unwrap());
+        peer.connection.send(bench.now, stream, b"chunk".into(), &[]).unwrap();
+        peer.connection.finish(bench.now, stream).unwrap();
+
+        if is_leaving {
+            bench.stack.leave(bench.now);
+        }
+        bench.read(&mut peer);
+        let mut events = bench.events();
+        events.retain(|event| !matches!(event, Event::Membership(_)));
+        assert_eq!(events.len(), if is_leaving { 0 } else { 3 }, "{events:?}");
     }
 }
 

@@ -55,7 +55,7 @@ fn a_pause_stops_the_sender_of_one_stream_and_loses_nothing() {
         let count = send(&mut net, sender, calls[sender], 0, 160);
         let window_max = rpc::Config::default().stream_window_max as usize;
         assert!((1..=window_max / CHUNK_LEN).contains(&count.into()), "{count} chunks are sent");
-        assert_eq!(chunks(&net, reader), []);
+        assert!(chunks(&net, reader).is_empty());
 
         let other = net.call(1, 0, request(b"other"));
         assert_eq!(net.response(1, other).unwrap(), "other");
@@ -129,7 +129,7 @@ fn s5_9_5_a_leave_waits_for_a_paused_download_and_its_exit_ends_the_pause() {
     send(&mut net, 1, inbound, 0, 3);
     net.hosts[0].stack.leave(net.now);
     assert!(!net.run_until(secs(29), |net| net.hosts[0].has_exited), "it is not idle");
-    assert_eq!(chunks(&net, 0), []);
+    assert!(chunks(&net, 0).is_empty());
 
     assert!(net.run_until(secs(2), |net| net.hosts[0].has_exited));
     assert_eq!(chunks(&net, 0), [0, 1, 2]);
