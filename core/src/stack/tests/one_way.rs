@@ -143,7 +143,7 @@ fn a_message_that_is_refused_names_the_reason_and_is_never_sent() {
     }
     assert!(net.hosts[0].stack.flush(net.now, id(9), SHARED).is_err());
 
-    send(&mut net, 0..3, 60_000);
+    send(&mut net, 0..3, 55_000);
     let stack = &mut net.hosts[0].stack;
     let status = stack.one_way(net.now, id(1), SHARED, request(&[9; 60_000])).unwrap_err();
     assert!(status.code == Code::Overloaded && status.never_sent(), "{status}");
