@@ -122,6 +122,45 @@ fn s5_6_6_messages_to_a_run_that_has_ended_are_reported_once_and_reach_no_other_
 }
 
 #[test]
+fn s5_6_2_messages_to_a_frozen_peer_are_bounded_and_given_up_at_its_death() {
+    let rpc =
+        rpc::Config { message_len_max: 65_536, request_budget: 200_000, ..rpc::Config::default() };
+    let mut net = Net::joined(0, 3, Setup { rpc, ..Setup::default() });
+    net.hosts[1].busy_until = net.now.mono + secs(3_600);
+
+    let mut accepted = 0;
+    for _ in 0..2_000 {
+        let sent = net.hosts[0].stack.one_way(net.now, id(1), SHARED, request(&[0; 4_000]));
+        accepted += u64::from(sent.is_ok());
+        net.run_for(millis(20));
+    }
+    assert!((1..400).contains(&accepted), "{accepted} exceed a window and a queue");
+
+    assert!(flush(&mut net).is_err());
+    assert_eq!(losses(&net), [(accepted, Loss::Gone)]);
+    assert!(net.hosts[0].stack.router.outboxes.is_empty());
+}
+
+#[test]
+fn s5_9_3_connections_that_have_carried_messages_close_once_they_are_idle() {
+    const COUNT: usize = 16;
+    let sockets = |net: &Net| net.hosts.iter().map(|host| host.sockets.len()).sum::<usize>();
+    let mut net = Net::joined(0, COUNT, Setup::default());
+    for from in 0..COUNT {
+        for to in (0..COUNT).filter(|&to| to != from) {
+            net.hosts[from].stack.one_way(net.now, id(to), SHARED, request(b"")).unwrap();
+        }
+    }
+
+    net.run_for(secs(55));
+    assert_eq!(sockets(&net), COUNT * (COUNT - 1));
+    assert!(net.hosts.iter().all(|host| host.others.len() == COUNT - 1));
+
+    net.run_for(secs(15));
+    assert!(sockets(&net) <= COUNT * 11, "{} sockets are open", sockets(&net));
+}
+
+#[test]
 fn a_message_that_is_refused_names_the_reason_and_is_never_sent() {
     let rpc =
         rpc::Config { message_len_max: 65_536, request_budget: 200_000, ..rpc::Config::default() };

@@ -68,6 +68,26 @@ fn a_pause_stops_the_sender_of_one_stream_and_loses_nothing() {
 }
 
 #[test]
+fn a_pause_holds_a_bounded_number_of_empty_chunks() {
+    let (mut net, [call, inbound]) = with_stream(Shape::SERVER_STREAMING);
+    net.hosts[0].stack.pause(call);
+
+    let count_max = rpc::Config::default().stream_window_max as usize / 128;
+    let counts = [(); 3].map(|()| {
+        let stack = &mut net.hosts[1].stack;
+        let sends = core::iter::from_fn(|| stack.send(net.now, inbound, Body::EMPTY).ok());
+        let count = sends.take(count_max).count();
+        net.run_for(secs(1));
+        count
+    });
+    assert_eq!(counts[2], 0, "the sender goes on: {counts:?}");
+
+    net.hosts[0].stack.resume(call);
+    net.run_for(millis(10));
+    assert_eq!(net.hosts[0].others.len(), counts.iter().sum::<usize>());
+}
+
+#[test]
 fn the_end_of_a_call_waits_behind_its_chunks_which_can_be_taken_one_by_one() {
     for is_broken in [false, true] {
         let (mut net, [call, inbound]) = with_stream(Shape::SERVER_STREAMING);
