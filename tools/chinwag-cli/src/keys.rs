@@ -130,7 +130,7 @@ pub(crate) async fn switch(session: &Session, key: KeyId) -> Result<(), Failure>
                 answers.push(Answered { member, took, result: Ok(()) });
             }
             Err(status) => {
-                unknown.push(format!("node {}: {}", session.title(&member), reason(&status)))
+                unknown.push(format!("node {}: {}", session.title(&member), reason(&status)));
             }
         }
     }
