@@ -31,7 +31,7 @@ use crate::trial::{Cost, Outcome, Trial};
 const FACTOR: usize = 10;
 
 const ABOUT: &str = "Each case runs at a usual size N and at ten times that, each time in a new \
-    process. The aim is a ratio of at most 15, and [the experiments](#growth-above-the-aim) explain \
+    process. The aim is a ratio of at most 15, and [the experiments](#growth-above-the-aim) discuss \
     those above it. Set-up is not measured. CPU time is that of all nodes together. Memory is the \
     peak of the heap above its level after the set-up, but for the tool it is the peak of resident \
     memory. Members, leases and Raft run in the simulator, whose own work is included, except for \
@@ -47,7 +47,7 @@ struct Args {
     /// The seed of the first round's inputs
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Rounds of all cases, each with the next seed [default: 3; --quick: 1]
+    /// Rounds of all cases, each with the next seed [default: 2; --quick: 1]
     #[arg(long)]
     rounds: Option<u64>,
     /// The program `chinwag`, without which its cases are skipped
@@ -91,7 +91,7 @@ fn measure_all(args: &Args) -> Outcome<()> {
     }
 
     let is_quick = args.common.quick || args.common.test;
-    let rounds = args.rounds.unwrap_or(if is_quick { 1 } else { 3 });
+    let rounds = args.rounds.unwrap_or(if is_quick { 1 } else { 2 });
     let mut table = Table::new("growth", "Ten times the work", "case", Better::Lower).about(ABOUT);
     for round in 0..rounds {
         for case in &cases {
