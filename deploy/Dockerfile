@@ -1,5 +1,5 @@
 # The example `shards` as an image: docker build -f deploy/Dockerfile -t chinwag-shards .
-FROM rust:1 AS build
+FROM rust:1.100 AS build
 COPY . /src
 RUN cargo build --release --locked --manifest-path /src/Cargo.toml -p chinwag-examples --bin chinwag-shards
 

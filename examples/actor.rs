@@ -183,14 +183,14 @@ pub(crate) async fn in_the_simulator(world: World, version: Version) {
     world.calm().converges_within(secs(60)).await;
 }
 
-#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+#[allow(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
 fn main() -> ExitCode {
     let Err(error) = run() else { return ExitCode::SUCCESS };
     eprintln!("error: {error}");
     ExitCode::FAILURE
 }
 
-#[expect(clippy::print_stdout, reason = "an example speaks to its user")]
+#[allow(clippy::print_stdout, reason = "an example speaks to its user")]
 fn run() -> Result<(), Box<dyn Error>> {
     match std::env::args().skip(1).collect::<Vec<_>>().join(" ").as_str() {
         "" => println!("sold the seats {:?}", on_real_sockets(Version::Racy)?),

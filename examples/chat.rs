@@ -78,7 +78,7 @@ pub(crate) async fn chat(
     }
 }
 
-#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+#[allow(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
 fn main() -> ExitCode {
     let Err(error) = run() else { return ExitCode::SUCCESS };
     eprintln!("error: {error}");
@@ -86,7 +86,7 @@ fn main() -> ExitCode {
 }
 
 #[tokio::main]
-#[expect(clippy::print_stdout, reason = "the chat is shown there")]
+#[allow(clippy::print_stdout, reason = "the chat is shown there")]
 async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
     let mut args: Vec<String> = std::env::args().skip(1).collect();
     let is_insecure = args.iter().any(|arg| arg == "--insecure");

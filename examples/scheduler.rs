@@ -51,7 +51,7 @@ pub(crate) async fn start(
     Ok(())
 }
 
-#[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
+#[allow(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
 fn main() -> ExitCode {
     let Err(error) = run_cluster() else { return ExitCode::SUCCESS };
     eprintln!("error: {error}");
@@ -59,7 +59,7 @@ fn main() -> ExitCode {
 }
 
 #[tokio::main]
-#[expect(clippy::print_stdout, reason = "an example speaks to its user")]
+#[allow(clippy::print_stdout, reason = "an example speaks to its user")]
 async fn run_cluster() -> Result<(), Box<dyn Error>> {
     let mut nodes: Vec<chinwag_tokio::Node> = Vec::new();
     for id in 1..=3 {

@@ -20,7 +20,7 @@ jobs:
     # skipped. Network namespaces need `--privileged`, and `--init` reaps orphaned processes. The
     # tests of TCP's backoff need Linux 6.15 on the runner.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
     timeout-minutes: 180
     steps:

@@ -14,7 +14,7 @@ jobs:
     runs-on: ubuntu-24.04
     # As in ci.yml, so that no test is skipped.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
     # The checks, and ten minutes for each new crate after the fifth. A job that stops halfway can
     # be run again.

@@ -1,6 +1,6 @@
 # The example `queue`, with the tool `chinwag`:
 # docker build -f deploy/queue/Dockerfile -t chinwag-queue .
-FROM rust:1 AS build
+FROM rust:1.100 AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked -p queue -p chinwag-cli --bin queue --bin chinwag

@@ -136,8 +136,8 @@ impl Story<'_> {
         let epoch = self.nodes[2].epoch();
         self.nodes[2].kill().await?;
         self.say("kill -9", format_args!("node 3"));
-        for at in 0..2 {
-            self.nodes[at].reports("died", 3, epoch).await?;
+        for node in &mut self.nodes[..2] {
+            node.reports("died", 3, epoch).await?;
         }
         self.say("died", format_args!("nodes 1 and 2 have reported node 3"));
         Ok(())

@@ -4,3 +4,7 @@
 pub mod crash;
 pub mod warnings;
 pub mod web;
+
+// Only examples use these, but a dev-dependency cannot be optional.
+#[cfg(feature = "ecosystem")]
+use {opentelemetry_sdk as _, tonic_health as _, tracing_opentelemetry as _};

@@ -8,7 +8,6 @@
 //! These routes suit only a program without files, because `/ready` ignores conditions that wait.
 //! In a new program, use [`Node::http_response`].
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -87,7 +86,7 @@ fn spawn_server(node: &Node, listener: TcpListener, other: Other) {
                 let known = of_node(&weak, request.uri().path());
                 let other = other.clone();
                 async move {
-                    Ok::<_, Infallible>(match known {
+                    Ok::<_, !>(match known {
                         Some(answer) => answer,
                         None => other(request).await,
                     })

@@ -1,6 +1,5 @@
 //! tower's layers and tokio-util's timers on simulated time.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use chinwag::Node;
@@ -16,7 +15,7 @@ use tower::{ServiceBuilder, ServiceExt};
 /// Runs `work` in a simulated process, and asserts the virtual time that it takes.
 fn assert_takes<F: Future<Output = ()> + Send + 'static>(time: Duration, work: fn() -> F) {
     twice_with_tokio(0..2, |world| async move {
-        let nodes = world.cluster(1, |_: &Node| Ok::<(), Infallible>(())).await;
+        let nodes = world.cluster(1, |_: &Node| Ok::<(), !>(())).await;
         let began = world.now();
         nodes[0].runtime().spawn(work()).await.expect("the node runs");
         assert_eq!(world.now() - began, time);
@@ -29,7 +28,7 @@ fn tower_buffers_limits_and_times_out() {
         let layers = ServiceBuilder::new().buffer(4).rate_limit(2, secs(1)).timeout(millis(300));
         let service = layers.service_fn(|time| async move {
             sleep(time).await;
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         });
         let began = Instant::now();
         for ends_at in [10, 20, 1_010, 1_020] {

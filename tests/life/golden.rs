@@ -1,7 +1,6 @@
 //! The metadata entries by which the extensions of the releases find each other, and the answers
 //! that callers and probes rely on (`tests/golden/README.md`).
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use chinwag::messages::{Layouts, Method};
@@ -26,7 +25,7 @@ fn entries(node: &Node, when: &str) -> String {
 #[test]
 fn extensions_announce_themselves_as_in_c5a69bc1() {
     check(0..1, |world| async move {
-        let node = world.cluster(1, |_: &Node| Ok::<(), Infallible>(())).await.remove(0);
+        let node = world.cluster(1, |_: &Node| Ok::<(), !>(())).await.remove(0);
         let _registry = node.add_extension(RegistryExtension::new()).await.expect("added");
         let _topics = node.add_extension(TopicsExtension::new()).await.expect("added");
         let store = node
@@ -51,7 +50,7 @@ fn extensions_announce_themselves_as_in_c5a69bc1() {
 #[test]
 fn stalled_parts_announce_themselves_as_in_8102d770() {
     check(0..1, |world| async move {
-        let nodes = world.cluster(2, |_: &Node| Ok::<(), Infallible>(())).await;
+        let nodes = world.cluster(2, |_: &Node| Ok::<(), !>(())).await;
         let node = &nodes[0];
         let storage = RedbStorage::open_simulated(&world.disk(0), "store").expect("it opens");
         let store = node
@@ -88,7 +87,7 @@ impl Broken {
 #[test]
 fn a_node_answers_as_in_932c2604() {
     check(0..1, |world| async move {
-        let nodes = world.cluster(2, |_: &Node| Ok::<(), Infallible>(())).await;
+        let nodes = world.cluster(2, |_: &Node| Ok::<(), !>(())).await;
         let condition = nodes[1].condition("store");
         condition.set_ready();
         nodes[1].add_service(Broken).expect("added");
@@ -162,7 +161,7 @@ impl<const IS_KNOWN: bool> Handler<Check<IS_KNOWN>> for Broken {
 #[test]
 fn a_check_for_a_method_is_answered_as_in_999ba6f9() {
     check(0..1, |world| async move {
-        let nodes = world.cluster(2, |_: &Node| Ok::<(), Infallible>(())).await;
+        let nodes = world.cluster(2, |_: &Node| Ok::<(), !>(())).await;
         // A check does not show the outage of a condition that has once been met.
         let condition = nodes[1].condition("store");
         condition.set_ready();

@@ -22,7 +22,6 @@
 //! ```
 //!
 //! The model has one writing node, and lacks a connection's own rules for overload.
-#![expect(clippy::print_stdout, reason = "a search lists its findings")]
 
 mod callers;
 mod disk;

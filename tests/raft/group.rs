@@ -165,7 +165,7 @@ pub(crate) fn limit_batches(node: &Node, count: u32) -> Arc<AtomicU32> {
     let own = remaining.clone();
     let refuse = Refuse(move |call: &CallInfo| {
         (call.method().contains("verbatim") || call.method() == "install snapshot")
-            && own.fetch_update(SeqCst, SeqCst, |count| count.checked_sub(1)).is_err()
+            && own.try_update(SeqCst, SeqCst, |count| count.checked_sub(1)).is_err()
     });
     node.add_interceptor(Role::Inbound, refuse);
     remaining

@@ -19,7 +19,7 @@ fn keep_writing(world: &World, group: &Group, host: u32) -> Results {
     let (handle, runtime) = (group.on(host), world.node(host).expect("it runs").runtime());
     let shared = results.clone();
     runtime.clone().spawn(async move {
-        for number in 0_u32.. {
+        for number in 0..u32::MAX {
             let (handle, results) = (handle.clone(), shared.clone());
             runtime.spawn(async move {
                 let key = format!("{host} {number}");

@@ -1,7 +1,6 @@
 //! Stores on virtual hosts whose disks outlive their processes.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -141,10 +140,10 @@ impl DiskHooks {
 }
 
 impl Hooks for DiskHooks {
-    type Error = Infallible;
+    type Error = !;
     type State = Operation;
 
-    async fn before(&self, call: Call<'_>) -> Result<Operation, Infallible> {
+    async fn before(&self, call: Call<'_>) -> Result<Operation, !> {
         self.calls_back();
 
         let mut merging = None;
@@ -173,7 +172,7 @@ impl Hooks for DiskHooks {
         Ok(Operation { returns_late, _merging: merging })
     }
 
-    async fn after(&self, operation: Operation) -> Result<(), Infallible> {
+    async fn after(&self, operation: Operation) -> Result<(), !> {
         if operation.returns_late {
             self.takes(millis(1)).await;
             self.calls_back();
@@ -221,7 +220,7 @@ impl Stores {
                     node.add_extension(extension).await.unwrap_or_else(|error| panic!("{error}"));
                 started.0.lock().expect("whole").insert(node.id(), store);
             });
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         };
         world.cluster(count, boot).await;
 

@@ -2,7 +2,6 @@
 //! starts, and finds the others by the name of a service.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -169,7 +168,7 @@ impl Deployment {
                     }
                 }
             });
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         };
         world.cluster_with(nodes as usize, (shape.preset)(), configure, boot).await;
         deployment

@@ -168,7 +168,7 @@ fn without_a_quorum_a_new_replica_invents_no_answer() {
 #[test]
 fn no_call_is_refused_when_all_replicas_start_empty() {
     check(0..3, |world| async move {
-        let nodes = world.cluster(3, |_| Ok::<(), std::convert::Infallible>(())).await;
+        let nodes = world.cluster(3, |_| Ok::<(), !>(())).await;
         let disks = Disks::default();
         let serve = async |node: &Node| {
             let store = open(node.clone(), disks.clone()).await.expect("it opens");

@@ -1,6 +1,5 @@
 //! Operations on a replica whose storage answers late, or not at all.
 
-use std::convert::Infallible;
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -53,10 +52,10 @@ impl Hanging {
 }
 
 impl Hooks for Hanging {
-    type Error = Infallible;
+    type Error = !;
     type State = ();
 
-    async fn before(&self, call: Call<'_>) -> Result<(), Infallible> {
+    async fn before(&self, call: Call<'_>) -> Result<(), !> {
         if let Call::Merge(_) = call {
             self.merges.fetch_add(1, SeqCst);
             if self.loses_next_merge.swap(false, SeqCst) {

@@ -211,7 +211,7 @@ fn replicas_that_retire_at_once_do_not_vouch_for_each_others_writes() {
             let (store, keyspace) = (deployment.store(host), deployment.keyspace(host));
             let acknowledged = Arc::new(Mutex::new(Vec::new()));
             let writer = async {
-                for key in u64::from(host) << 32.. {
+                for key in u64::from(host) << 32..u64::MAX {
                     let (keyspace, acknowledged) = (keyspace.clone(), acknowledged.clone());
                     world.node(host).expect("it runs").spawn(async move {
                         if keyspace.put(key, "x", One).await.is_ok() {

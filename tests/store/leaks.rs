@@ -1,7 +1,6 @@
 //! A node with a store releases all its tasks, sockets, files and locks when it shuts down. The
 //! storage in these tests calls back into its node, as a user's storage may.
 
-use std::convert::Infallible;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
@@ -34,10 +33,10 @@ impl Drop for Lock {
 
 /// A storage with these hooks holds the lock until it is dropped.
 impl Hooks for Lock {
-    type Error = Infallible;
+    type Error = !;
     type State = ();
 
-    async fn before(&self, _: Call<'_>) -> Result<(), Infallible> {
+    async fn before(&self, _: Call<'_>) -> Result<(), !> {
         Ok(())
     }
 }
@@ -91,7 +90,7 @@ fn a_store_is_closed_and_opened_again() {
     check(0..10, |world| async move {
         let folder = tempfile::tempdir().expect("a folder");
         let disks = Disks::default();
-        let nodes = world.cluster(3, |_: &Node| Ok::<(), Infallible>(())).await;
+        let nodes = world.cluster(3, |_: &Node| Ok::<(), !>(())).await;
         let open = async |node: &Node| {
             let path = folder.path().join(node.id().to_string());
             let disk = open_disk(disks.of(node.id()), node);

@@ -48,7 +48,7 @@ fn a_replica_that_starts_again_alone_is_no_quorum() {
 #[test]
 fn the_first_writes_wait_for_the_replicas_that_there_must_be() {
     check(0..5, |world| async move {
-        let nodes = world.cluster(3, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
+        let nodes = world.cluster(3, |_: &Node| Ok::<(), !>(())).await;
         let of_three =
             || StoreExtension::new(MemoryStorage::new()).timeout(secs(2)).replicas_at_least(3);
         let begun = world.now();
@@ -92,7 +92,7 @@ fn a_replica_is_ready_once_it_has_caught_up() {
 #[test]
 fn nobody_waits_for_a_replica_that_has_ended() {
     check(0..2, |world| async move {
-        let nodes = world.cluster(1, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
+        let nodes = world.cluster(1, |_: &Node| Ok::<(), !>(())).await;
         let extension = StoreExtension::new(MemoryStorage::new()).replicas_at_least(2);
         let store = nodes[0].add_extension(extension).await.expect("it starts");
         drop(nodes);
@@ -182,7 +182,7 @@ fn a_slow_replica_gets_the_write_in_the_background() {
 #[ignore = "slow"]
 fn replicas_that_join_are_whole_soon() {
     check(0..5, |world| async move {
-        let nodes = world.cluster(10, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
+        let nodes = world.cluster(10, |_: &Node| Ok::<(), !>(())).await;
         let open = async |at: usize| {
             let extension = StoreExtension::new(MemoryStorage::new()).replicas_at_least(1);
             nodes[at].add_extension(extension).await.expect("it starts")
@@ -212,7 +212,7 @@ fn replicas_that_join_are_whole_soon() {
 #[ignore = "slow"]
 fn who_has_left_counts_nowhere() {
     check(0..5, |world| async move {
-        let nodes = world.cluster(5, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
+        let nodes = world.cluster(5, |_: &Node| Ok::<(), !>(())).await;
         let open = async |at: usize| {
             let extension = quick(StoreExtension::new(MemoryStorage::new()).replicas_at_least(1));
             nodes[at].add_extension(extension).await.expect("it starts")
@@ -238,7 +238,7 @@ fn who_has_left_counts_nowhere() {
 #[ignore = "slow"]
 fn who_left_and_came_back_counts_again() {
     check(0..3, |world| async move {
-        let nodes = world.cluster(3, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
+        let nodes = world.cluster(3, |_: &Node| Ok::<(), !>(())).await;
         let disks = Disks::default();
         let open = async |node: &Node| {
             let extension = quick(StoreExtension::new(disks.of(node.id())).replicas_at_least(1));
@@ -273,7 +273,7 @@ fn who_left_and_came_back_counts_again() {
 #[ignore = "slow"]
 fn who_is_back_without_a_store_counts_no_more() {
     check(0..3, |world| async move {
-        let nodes = world.cluster(3, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
+        let nodes = world.cluster(3, |_: &Node| Ok::<(), !>(())).await;
         let mut stores = Vec::new();
         for node in &nodes {
             let extension = quick(StoreExtension::new(MemoryStorage::new()).replicas_at_least(1));
@@ -356,7 +356,7 @@ fn who_was_forgotten_and_came_back_counts_again() {
 fn who_has_never_spoken_counts_no_more_when_it_has_died() {
     for has_left in [false, true] {
         check(0..3, |world| async move {
-            let nodes = world.cluster(4, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
+            let nodes = world.cluster(4, |_: &Node| Ok::<(), !>(())).await;
             let mut stores = Vec::new();
             for node in &nodes[..if has_left { 4 } else { 3 }] {
                 let extension =

@@ -4,7 +4,6 @@
 //! needs no switch for tests.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -49,7 +48,7 @@ impl Mutant {
     }
 
     /// Purges all tombstones that are older than a second, without asking other replicas.
-    async fn age(&self, keyspace: &str) -> Result<(), Infallible> {
+    async fn age(&self, keyspace: &str) -> Result<(), !> {
         let Some(node) = self.disk.hooks.node.upgrade() else { return Ok(()) };
         let before = node.now().wall.as_micros().saturating_sub(1_000_000);
         let entries = self.disk.below.scan(keyspace, None, usize::MAX).await?;
@@ -71,33 +70,24 @@ fn later(node: &WeakNode, work: impl Future<Output = ()> + Send + 'static) {
 }
 
 impl Storage for Mutant {
-    type Error = Infallible;
+    type Error = !;
 
-    async fn keyspaces(&self) -> Result<Vec<String>, Infallible> {
+    async fn keyspaces(&self) -> Result<Vec<String>, !> {
         self.seen().keyspaces().await
     }
 
-    async fn scan(
-        &self,
-        keyspace: &str,
-        after: Option<&Key>,
-        max: usize,
-    ) -> Result<Vec<Entry>, Infallible> {
+    async fn scan(&self, keyspace: &str, after: Option<&Key>, max: usize) -> Result<Vec<Entry>, !> {
         if self.wrong == Wrong::PurgesByAge {
             self.age(keyspace).await?;
         }
         self.seen().scan(keyspace, after, max).await
     }
 
-    async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, Infallible> {
+    async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, !> {
         self.seen().get(keyspace, keys).await
     }
 
-    async fn merge(
-        &self,
-        keyspace: &str,
-        documents: Vec<(Key, Document)>,
-    ) -> Result<(), Infallible> {
+    async fn merge(&self, keyspace: &str, documents: Vec<(Key, Document)>) -> Result<(), !> {
         match self.wrong {
             Wrong::TiesByArrival => {
                 let stored: BTreeMap<Key, Version> = {
@@ -124,7 +114,7 @@ impl Storage for Mutant {
         self.disk.merge(keyspace, documents).await
     }
 
-    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), Infallible> {
+    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), !> {
         if self.wrong == Wrong::AcknowledgesFirst {
             self.memory.purge(keyspace, entries).await?;
             let (below, keyspace, entries) =
@@ -138,11 +128,11 @@ impl Storage for Mutant {
         self.disk.purge(keyspace, entries).await
     }
 
-    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, Infallible> {
+    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, !> {
         self.disk.load_mark(name).await
     }
 
-    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), Infallible> {
+    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), !> {
         self.disk.save_mark(name, mark).await
     }
 }

@@ -385,7 +385,7 @@ async fn run(world: &World, setup: Setup, met: &Mutex<Met>) {
     }
     operator.site_users.note_order(&operator.replicas.borrow());
     let users = async {
-        for round in 0.. {
+        for round in 0..u32::MAX {
             if !operator.are_users_paused.get() {
                 operator.users.act(&operator.deployment, round);
                 operator.users.judge_ready(&operator.deployment, |store, host| {

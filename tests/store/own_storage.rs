@@ -1,6 +1,5 @@
 //! Storages that a user may write: one with a single connection, and one that confirms late.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,10 +25,10 @@ struct Connection {
 }
 
 impl Hooks for Connection {
-    type Error = Infallible;
+    type Error = !;
     type State = OwnedMutexGuard<()>;
 
-    async fn before(&self, call: Call<'_>) -> Result<Self::State, Infallible> {
+    async fn before(&self, call: Call<'_>) -> Result<Self::State, !> {
         let guard = self.in_use.clone().lock_owned().await;
         let queries = if let Call::Get(keys) = call { keys.len() } else { 1 };
 
@@ -117,16 +116,16 @@ fn a_first_copy_leaves_a_slow_connection_to_writes() {
 struct LatePuts(Arc<Mutex<()>>);
 
 impl Hooks for LatePuts {
-    type Error = Infallible;
+    type Error = !;
     /// Whether the call merges a value.
     type State = bool;
 
-    async fn before(&self, call: Call<'_>) -> Result<bool, Infallible> {
+    async fn before(&self, call: Call<'_>) -> Result<bool, !> {
         let Call::Merge(documents) = call else { return Ok(false) };
         Ok(documents.iter().any(|(_, document)| !document.is_tombstone()))
     }
 
-    async fn after(&self, is_put: bool) -> Result<(), Infallible> {
+    async fn after(&self, is_put: bool) -> Result<(), !> {
         if is_put {
             drop(self.0.lock().await);
         }

@@ -1,7 +1,6 @@
 //! The work of listings, watches and exports, counted in reads of the storage.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::ops::{Bound, Range};
 use std::sync::{Arc, Mutex};
 
@@ -34,11 +33,11 @@ impl Reads {
 }
 
 impl Hooks for Reads {
-    type Error = Infallible;
+    type Error = !;
     /// Whether the call is a merge.
     type State = bool;
 
-    async fn before(&self, call: Call<'_>) -> Result<bool, Infallible> {
+    async fn before(&self, call: Call<'_>) -> Result<bool, !> {
         match call {
             Call::Get(keys) => self.log.lock().expect("whole").push(keys.len()),
             Call::Scan => self.log.lock().expect("whole").push(0),
@@ -47,7 +46,7 @@ impl Hooks for Reads {
         Ok(matches!(call, Call::Merge(_)))
     }
 
-    async fn after(&self, is_merge: bool) -> Result<(), Infallible> {
+    async fn after(&self, is_merge: bool) -> Result<(), !> {
         if is_merge {
             drop(self.merges.lock().await);
         }

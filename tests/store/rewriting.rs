@@ -192,7 +192,7 @@ async fn rewrite_on_slow_disks(world: &World, hangs: bool) -> Arc<Rewrites> {
     }
     let deleted = stores[1].keyspace("deleted").expect("a name");
     nodes[1].spawn(async move {
-        for key in 0.. {
+        for key in 0..u64::MAX {
             _ = deleted.delete(key, Consistency::One).await;
             NodeRuntime::current().sleep(millis(50)).await;
         }

@@ -28,7 +28,6 @@ enum Sickness {
 }
 
 /// Runs `story` with each sickness, on a deployment that has some documents.
-#[expect(clippy::print_stdout, reason = "the output of a failed test names its case")]
 fn with_each_sickness(shape: Shape, story: impl AsyncFn(&Deployment, Sickness) + Sync) {
     let story = &story;
     for sickness in DiskState::SICK.map(Sickness::Disk).into_iter().chain([Sickness::CutLink]) {

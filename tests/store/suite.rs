@@ -1,7 +1,6 @@
 //! The storage test suite passes for `MemoryStorage`, and detects defective storages.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use chinwag::Bytes;
@@ -66,12 +65,7 @@ struct Broken {
 
 impl Broken {
     /// Stores `document`, even if the stored one is newer.
-    async fn replace(
-        &self,
-        keyspace: &str,
-        key: Key,
-        document: Document,
-    ) -> Result<(), Infallible> {
+    async fn replace(&self, keyspace: &str, key: Key, document: Document) -> Result<(), !> {
         if let Some(stored) = self.below.get(keyspace, std::slice::from_ref(&key)).await?.remove(0)
         {
             self.below.purge(keyspace, &[(key.clone(), stored.version)]).await?;
@@ -85,18 +79,13 @@ impl Broken {
 }
 
 impl Storage for Broken {
-    type Error = Infallible;
+    type Error = !;
 
-    async fn keyspaces(&self) -> Result<Vec<String>, Infallible> {
+    async fn keyspaces(&self) -> Result<Vec<String>, !> {
         self.below.keyspaces().await
     }
 
-    async fn scan(
-        &self,
-        keyspace: &str,
-        after: Option<&Key>,
-        max: usize,
-    ) -> Result<Vec<Entry>, Infallible> {
+    async fn scan(&self, keyspace: &str, after: Option<&Key>, max: usize) -> Result<Vec<Entry>, !> {
         let mut entries = self.below.scan(self.keyspace(keyspace), after, max).await?;
         if let (Fault::ScansAgain, Some(after)) = (self.fault, after)
             && let Some(document) =
@@ -108,15 +97,11 @@ impl Storage for Broken {
         Ok(entries)
     }
 
-    async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, Infallible> {
+    async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, !> {
         self.below.get(self.keyspace(keyspace), keys).await
     }
 
-    async fn merge(
-        &self,
-        keyspace: &str,
-        documents: Vec<(Key, Document)>,
-    ) -> Result<(), Infallible> {
+    async fn merge(&self, keyspace: &str, documents: Vec<(Key, Document)>) -> Result<(), !> {
         let keyspace = self.keyspace(keyspace);
         for (key, document) in documents {
             let stored = self.below.get(keyspace, std::slice::from_ref(&key)).await?.remove(0);
@@ -140,7 +125,7 @@ impl Storage for Broken {
         Ok(())
     }
 
-    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), Infallible> {
+    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), !> {
         let keyspace = self.keyspace(keyspace);
         let mut entries = entries.to_vec();
         if self.fault == Fault::PurgesAny {
@@ -155,12 +140,12 @@ impl Storage for Broken {
         self.below.purge(keyspace, &entries).await
     }
 
-    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, Infallible> {
+    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, !> {
         let mark = self.below.load_mark(name).await?;
         Ok(mark.filter(|_| self.fault != Fault::ForgetsMarks))
     }
 
-    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), Infallible> {
+    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), !> {
         self.below.save_mark(name, mark).await
     }
 }

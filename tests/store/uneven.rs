@@ -1,6 +1,5 @@
 //! [`Uneven`]: the hooks of a storage whose writes take a random time of up to `write_time_max`.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,10 +15,10 @@ pub(crate) struct Uneven {
 }
 
 impl Hooks for Uneven {
-    type Error = Infallible;
+    type Error = !;
     type State = ();
 
-    async fn before(&self, call: Call<'_>) -> Result<(), Infallible> {
+    async fn before(&self, call: Call<'_>) -> Result<(), !> {
         if call.is_write() {
             drop(self.hang.read().await);
             let percent = self.runtime.rng().below(101);

@@ -11,7 +11,7 @@ use futures_util::future::{join_all, try_join_all};
 use crate::cluster::id;
 
 async fn bare(world: &World, count: usize) -> Vec<Node> {
-    world.cluster(count, |_| Ok::<(), std::convert::Infallible>(())).await
+    world.cluster(count, |_| Ok::<(), !>(())).await
 }
 
 fn in_memory() -> StoreExtension {

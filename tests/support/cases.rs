@@ -188,7 +188,7 @@ fn variable(name: &str) -> Option<String> {
     std::env::var_os(name)?.into_string().ok().filter(|text| !text.is_empty())
 }
 
-#[expect(clippy::print_stderr, reason = "the line is part of a test's report")]
+#[allow(clippy::print_stderr, reason = "the line is part of a test's report")]
 fn say(text: &str) {
     eprintln!("chinwag-tests: {text}");
 }

@@ -1,6 +1,5 @@
 //! Runs a part of chinwag in supervised processes, under chaos.
 
-use std::convert::Infallible;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use crate::cases::{Case, case};
 use crate::wait::holds_by;
 
 /// The result of a part, which runs until it fails.
-pub type Failure = Result<Infallible, Box<dyn Error + Send + Sync>>;
+pub type Failure = Result<!, Box<dyn Error + Send + Sync>>;
 
 type Part = Arc<dyn Fn(Node) -> BoxFuture<Failure> + Send + Sync>;
 

@@ -1,6 +1,5 @@
 //! [`Hooked`]: a storage that runs a test's code before and after each call.
 
-use std::convert::Infallible;
 use std::error::Error;
 
 use chinwag::Bytes;
@@ -65,7 +64,7 @@ impl Call<'_> {
     }
 }
 
-impl<H: Hooks, S: Storage<Error = Infallible>> Storage for Hooked<H, S> {
+impl<H: Hooks, S: Storage<Error = !>> Storage for Hooked<H, S> {
     type Error = H::Error;
 
     async fn keyspaces(&self) -> Result<Vec<String>, H::Error> {

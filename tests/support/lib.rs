@@ -17,6 +17,10 @@ pub mod timed_disk;
 pub mod twice;
 pub mod wait;
 
+// Only a test uses it, but a dev-dependency cannot be optional.
+#[cfg(feature = "ecosystem")]
+use rand_08 as _;
+
 /// Returns the seeds of a test: `whole` of them if `TEST_ALL_SEEDS` is set, and otherwise `quick`.
 #[macro_export]
 macro_rules! seeds {

@@ -153,7 +153,7 @@ impl Subscriber for Router {
     fn exit(&self, _: &Id) {}
 }
 
-#[expect(clippy::print_stderr, reason = "the environment has asked for it")]
+#[allow(clippy::print_stderr, reason = "the environment has asked for it")]
 fn print(level: Level, line: &str) {
     let moment = Moment::current().map(|moment| moment.to_string()).unwrap_or_default();
     eprintln!("{moment} {level}{line}");

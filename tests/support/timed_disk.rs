@@ -1,6 +1,5 @@
 //! [`TimedDisk`]: a storage whose writes take time for each sync and each key.
 
-use std::convert::Infallible;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -86,10 +85,10 @@ impl Schedule {
 }
 
 impl Hooks for Schedule {
-    type Error = Infallible;
+    type Error = !;
     type State = ();
 
-    async fn before(&self, call: Call<'_>) -> Result<(), Infallible> {
+    async fn before(&self, call: Call<'_>) -> Result<(), !> {
         match call {
             Call::Merge(documents) => self.commit(documents.len()).await,
             Call::Purge(entries) => self.commit(entries.len()).await,

@@ -106,7 +106,7 @@
 //! [`Config`] and [`protocol::rpc::Config`], and writes [`monitoring::Stats`], [`Member`],
 //! [`Event`] and [`cluster::Snapshot`]. `metrics` reports statistics to the crate of that name.
 //! `http` adds a server for health checks and metrics. `fuzzing` is for chinwag's own fuzz targets
-//! and benches. The crate needs Rust 1.88 or newer.
+//! and benches. The crate needs Rust 1.100 or newer.
 //!
 //! This crate provides no consensus, so both sides of a partition keep running. A node writes only
 //! the files that you name with `member_file` and `keyring_file`.

@@ -1,6 +1,5 @@
 //! Membership and selection, in a simulated cluster of N members.
 
-use std::convert::Infallible;
 use std::hint::black_box;
 
 use chinwag::{Consistency, Event, Node};
@@ -13,7 +12,7 @@ const PICKS: usize = 10_000;
 
 /// Starts N nodes, and lets the gossip about their joins die down.
 pub(crate) async fn settled(trial: &Trial, world: &World) -> Vec<Node> {
-    let nodes = world.cluster(trial.size, |_| Ok::<_, Infallible>(())).await;
+    let nodes = world.cluster(trial.size, |_| Ok::<_, !>(())).await;
     world.run_for(secs(10)).await;
     nodes
 }

@@ -1,7 +1,6 @@
 //! Raft, with a map as its state. Groups run in the simulator, and backups use real files.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -52,7 +51,7 @@ impl StateMachine for Map {
 }
 
 async fn start_nodes(world: &World, count: usize) -> Vec<Node> {
-    world.cluster(count, |_| Ok::<_, Infallible>(())).await
+    world.cluster(count, |_| Ok::<_, !>(())).await
 }
 
 async fn start_replica(node: &Node, settings: Settings) -> Outcome<Replicated<Map>> {

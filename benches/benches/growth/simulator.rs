@@ -1,7 +1,5 @@
 //! The simulator itself.
 
-use std::convert::Infallible;
-
 use chinwag::Node;
 use chinwag_sim::{Chaos, World, millis, secs};
 use futures_util::future::try_join_all;
@@ -10,7 +8,7 @@ use crate::members::settled;
 use crate::trial::{Meter, Outcome, Trial};
 
 async fn start(world: &World, hosts: usize) -> Vec<Node> {
-    world.cluster(hosts, |_| Ok::<_, Infallible>(())).await
+    world.cluster(hosts, |_| Ok::<_, !>(())).await
 }
 
 pub(crate) async fn form(trial: &Trial, world: &World) -> Outcome {

@@ -1,6 +1,5 @@
 //! tonic's side of the measurements, with a service written out so that it needs no `protoc`.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -89,10 +88,7 @@ fn serve(addr: SocketAddr, health: Health) -> SocketAddr {
     addr
 }
 
-async fn route(
-    health: Health,
-    request: http::Request<Body>,
-) -> Result<http::Response<Body>, Infallible> {
+async fn route(health: Health, request: http::Request<Body>) -> Result<http::Response<Body>, !> {
     let mut server = server::Grpc::new(ProstCodec::<Bytes, Bytes>::default());
     let download = service_fn(|_| async {
         Ok(Response::new(futures_lite::stream::repeat(Ok(Bytes::from(vec![7; CHUNK_LEN])))))

@@ -1,7 +1,6 @@
 //! kinship's machine, with its settings for a local network, without its encryption.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 
 use kinship_core::{
     Command, Config, Event, Identity, Instant, Node, Security, StreamEvent, StreamId, Transmit,
@@ -78,7 +77,7 @@ impl Kinship {
 
 impl Machine for Kinship {
     type Parcel = Parcel;
-    type Alarm = Infallible;
+    type Alarm = !;
 
     fn start(node: u32, _: u32, net: &mut Net<Self>) -> Self {
         let local = Identity::new(format!("node-{node:05}"), addr(node))
@@ -117,7 +116,7 @@ impl Machine for Kinship {
         self.settle(net);
     }
 
-    fn alarm(&mut self, alarm: Infallible, _: &mut Net<Self>) {
+    fn alarm(&mut self, alarm: !, _: &mut Net<Self>) {
         match alarm {}
     }
 

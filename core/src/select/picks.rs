@@ -14,7 +14,7 @@ use crate::id::NodeId;
 /// need no heap allocation.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Picks {
-    members: SmallVec<[NodeId; PICKS_INLINE]>,
+    members: SmallVec<NodeId, PICKS_INLINE>,
 }
 
 impl Picks {
@@ -67,7 +67,7 @@ impl Picks {
 
     /// Keeps the members for which `keeps` returns true, in their order.
     pub fn retain(&mut self, keeps: impl FnMut(&mut NodeId) -> bool) {
-        self.members.retain(keeps);
+        self.members.retain_mut(keeps);
     }
 
     /// Removes the last member and returns it.
@@ -77,7 +77,7 @@ impl Picks {
 
     /// Adds members at the end.
     pub fn extend_from_slice(&mut self, members: &[NodeId]) {
-        self.members.extend_from_slice(members);
+        self.members.extend_from_slice_copy(members);
     }
 
     /// Returns the members as a vector.
@@ -133,7 +133,7 @@ impl<'a> IntoIterator for &'a Picks {
 /// An owning iterator over the members of [`Picks`].
 #[derive(Clone, Debug)]
 pub struct IntoIter {
-    members: smallvec::IntoIter<[NodeId; PICKS_INLINE]>,
+    members: smallvec::IntoIter<NodeId, PICKS_INLINE>,
 }
 
 impl Iterator for IntoIter {

@@ -74,7 +74,7 @@ impl Rendezvous {
 
         // Rank the nodes of each data centre separately. A node's round is its place there. `out`
         // serves as scratch space.
-        let mut ranked: SmallVec<[_; 4 * PICKS_INLINE]> = SmallVec::new();
+        let mut ranked: SmallVec<_, { 4 * PICKS_INLINE }> = SmallVec::new();
         for zone in on.zones() {
             let local = (on.has_local() && zone == on.local_zone()).then(|| on.local());
             self.first(on.zone(zone).map(|member| on.id_at(member)).chain(local), count, out);
@@ -104,7 +104,7 @@ impl Rendezvous {
 
         // Few picks are kept in a sorted list, which needs no allocation.
         if count <= PICKS_INLINE {
-            let mut best: SmallVec<[(u64, NodeId); PICKS_INLINE]> = SmallVec::new();
+            let mut best: SmallVec<(u64, NodeId), PICKS_INLINE> = SmallVec::new();
             let mut floor = 0; // the score to beat once `best` is full
             for (score, id) in scored {
                 if best.len() == count {

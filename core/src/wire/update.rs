@@ -64,7 +64,7 @@ impl fmt::Display for State {
 }
 
 /// The ids of the members that suspect a member, or on whose evidence it was declared dead.
-pub(crate) type Accusers = SmallVec<[NodeId; 4]>;
+pub(crate) type Accusers = SmallVec<NodeId, 4>;
 
 /// A gossiped claim that member `id` was in `state` at the given epoch (start time) and incarnation
 /// (a counter that the member raises to override older claims).

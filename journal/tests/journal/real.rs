@@ -51,7 +51,7 @@ fn processes_that_are_killed_in_checkpoints_lose_nothing() {
     if let Some(path) = env::var_os(CHILD_FILE) {
         let journal = open(path.as_ref());
         // This loop cannot outlive the parent, because printing to a closed pipe panics.
-        for number in Map::read(&journal).expect("read").number() + 1.. {
+        for number in Map::read(&journal).expect("read").number() + 1..u64::MAX {
             journal.commit(Map::any_commit(number).body()).expect("committed");
             println!("\n{number} {}", has_full_half(&journal));
         }

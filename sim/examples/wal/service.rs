@@ -101,7 +101,7 @@ pub(crate) async fn no_acknowledged_entry_is_lost(
     let client = client.timeout(secs(1));
     let noted = acknowledged.clone();
     let writer = nodes[0].runtime().spawn(async move {
-        for entry in 0.. {
+        for entry in 0..u64::MAX {
             if client.call(&Append(entry)).await.is_ok() {
                 noted.lock().expect("no task panics").push(entry);
             }

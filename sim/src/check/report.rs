@@ -48,10 +48,7 @@ impl Test {
         let program = std::env::current_exe().unwrap_or_default();
         let is_example = is_in(&program, "examples") && thread.name() == Some("main");
 
-        // The executable is two folders below `target`, unless this is a doctest.
-        let is_built_by_cargo = is_in(&program, "deps") || is_in(&program, "examples");
-        let target = if is_built_by_cargo { program.ancestors().nth(3) } else { None };
-        let target = target.unwrap_or(Path::new("target"));
+        let target = target_folder_of(&program).unwrap_or(Path::new("target"));
         // Tests in two binaries may have the same name, so each binary gets its own folder.
         let folder = target.join("chinwag-sim").join(name_of(&program));
 
@@ -400,13 +397,17 @@ fn target_of(program: &Path) -> String {
 
     let name = name_of(program);
     let manifest = PathBuf::from(variable("CARGO_MANIFEST_DIR").unwrap_or_default());
-    let tests = manifest.join("tests");
+    let has_source_in = |folder| {
+        let folder = manifest.join(folder);
+        folder.join(format!("{name}.rs")).is_file() || folder.join(name).join("main.rs").is_file()
+    };
+
     if is_in(program, "examples") {
         arguments.push_str(&format!(" --example {name}"));
-    } else if tests.join(format!("{name}.rs")).is_file()
-        || tests.join(name).join("main.rs").is_file()
-    {
+    } else if has_source_in("tests") {
         arguments.push_str(&format!(" --test {name}"));
+    } else if has_source_in("examples") {
+        arguments.push_str(&format!(" --example {name}"));
     } else if name == package.replace('-', "_") {
         arguments.push_str(" --lib");
     }
@@ -415,6 +416,18 @@ fn target_of(program: &Path) -> String {
         arguments.push_str(" --release");
     }
     arguments
+}
+
+/// Returns the folder in which Cargo has built `program`, or `None` for a doctest.
+fn target_folder_of(program: &Path) -> Option<&Path> {
+    if is_in(program, "out") {
+        // A test is in `PROFILE/build/PACKAGE/HASH/out`.
+        program.ancestors().nth(6)
+    } else if is_in(program, "examples") {
+        program.ancestors().nth(3)
+    } else {
+        None
+    }
 }
 
 fn is_in(program: &Path, folder: &str) -> bool {
@@ -438,14 +451,24 @@ mod tests {
     #[test]
     fn a_program_is_named_without_its_hash() {
         for (program, name) in [
-            ("target/debug/deps/check-1e7f41f13703631a", "check"),
-            ("target/debug/deps/two-words-1e7f41f13703631a.exe", "two-words"),
+            ("target/debug/build/shop/1e7f41f13703631a/out/check-1e7f41f13703631a", "check"),
+            ("out/two-words-1e7f41f13703631a.exe", "two-words"),
             ("rust_out", "rust_out"),
             ("leader-hint", "leader-hint"),
             ("", "tests"),
         ] {
             assert_eq!(name_of(Path::new(program)), name, "{program}");
         }
+    }
+
+    /// It notices if Cargo changes the layout of its folder.
+    #[test]
+    fn the_target_folder_has_the_folder_of_the_profile() {
+        let program = std::env::current_exe().expect("this program");
+        let target = target_folder_of(&program).expect("Cargo has built it");
+
+        let profile = program.ancestors().find(|folder| folder.parent() == Some(target));
+        assert!(profile.expect("it is below").join(".cargo-lock").is_file(), "{target:?}");
     }
 
     #[test]

@@ -21,7 +21,6 @@ struct Caller {
 
 impl Caller {
     /// Makes 50 calls a second, and returns the failures.
-    #[expect(clippy::print_stdout, reason = "the figures compare releases")]
     async fn load(&self, world: &World, story: &str, seconds: u64) -> Vec<Status> {
         let call = async |number: u64| {
             let key = number.to_le_bytes();

@@ -194,7 +194,7 @@ struct Quota(AtomicU32);
 
 impl Interceptor for Quota {
     fn before(&self, _: &mut CallInfo) -> Result<(), Status> {
-        let taken = self.0.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+        let taken = self.0.try_update(Relaxed, Relaxed, |left| left.checked_sub(1));
         taken.map(drop).map_err(|_| Status::new(Code::AppError, "the quota is used up"))
     }
 }

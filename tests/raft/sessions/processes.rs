@@ -115,7 +115,6 @@ impl Replica {
 }
 
 /// Runs a replica until it is killed, or until the end of the test closes its input.
-#[expect(clippy::print_stdout, reason = "the test reads the address")]
 async fn serve(arguments: &str) {
     let mut words = arguments.split_whitespace();
     let id: u64 = words.next().and_then(|it| it.parse().ok()).expect("an id");

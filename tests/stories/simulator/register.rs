@@ -218,7 +218,6 @@ fn process(story: &str, variables: &[(&str, &str)]) -> (String, bool) {
 
 /// Runs `story` inside the child process. Its seeds differ from those that the parent sets in the
 /// environment, so that the override is visible.
-#[expect(clippy::print_stdout, reason = "one process tells another")]
 fn run_story(story: &str) {
     if story == "bug" {
         return check(0..1, stale_reads);

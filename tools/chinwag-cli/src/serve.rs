@@ -1,7 +1,6 @@
 //! `serve`: the cluster on a local web page, live. The page is one file, which is part of this
 //! program, and loads nothing from elsewhere.
 
-use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,7 +70,7 @@ async fn accept(listener: TcpListener, server: Arc<Server>) {
         let server = server.clone();
         let service = service_fn(move |request: Request<Incoming>| {
             let server = server.clone();
-            async move { Ok::<_, Infallible>(server.answer(&request).await) }
+            async move { Ok::<_, !>(server.answer(&request).await) }
         });
         let mut builder = http1::Builder::new();
         // The timer lets hyper disconnect clients that send no request.

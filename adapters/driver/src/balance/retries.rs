@@ -33,7 +33,7 @@ impl RetryBudget {
     }
 
     fn update(&self, change: impl Fn(u32) -> Option<u32>) -> bool {
-        self.balance.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change).is_ok()
+        self.balance.try_update(Ordering::Relaxed, Ordering::Relaxed, change).is_ok()
     }
 }
 

@@ -138,7 +138,7 @@ impl FromStr for Secret {
         if digits.len() != 2 * LEN {
             return Err(SecretError::Format);
         }
-        for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
+        for (byte, pair) in bytes.iter_mut().zip(digits.as_chunks::<2>().0) {
             for &digit in pair {
                 let value = char::from(digit).to_digit(16).ok_or(SecretError::Format)?;
                 *byte = *byte << 4 | u8::try_from(value).map_err(|_| SecretError::Format)?;

@@ -1,7 +1,6 @@
 //! [`TonicOrders`]: tonic's caller, relay and origin of orders. A kept order is encoded through an
 //! `Arc`, so nothing is cloned. Code from `tonic-build` would have to clone it.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
@@ -77,10 +76,10 @@ impl NamedService for Server {
 
 impl Service<http::Request<Body>> for Server {
     type Response = http::Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = BoxFuture<Self::Response, Self::Error>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

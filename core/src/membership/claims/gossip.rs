@@ -91,7 +91,7 @@ impl Claims {
         let death = self.table.death(slot);
         let accusers = match (suspicion, death) {
             (Some(suspicion), _) => suspicion.accusers.clone(),
-            (None, Some(death)) => Accusers::from_slice(&death.observers),
+            (None, Some(death)) => Accusers::from(&death.observers[..]),
             (None, None) => Accusers::new(),
         };
         let age = if with_details { self.age_of(slot, record.state, now) } else { None };
@@ -161,7 +161,7 @@ impl Claims {
         buf: &mut Vec<u8>,
     ) {
         let queue = &self.queues[at];
-        let mut written: SmallVec<[u32; 64]> = SmallVec::new();
+        let mut written: SmallVec<u32, 64> = SmallVec::new();
         let mut next = queue.first();
         let mut misfits = 0;
 

@@ -66,7 +66,7 @@ pub(crate) struct Changed {
     /// metadata. Its `Updated` event is emitted after `event` (§4.13).
     pub(crate) updated: Option<Member>,
     /// The actions that the caller must perform, in order, after emitting `event`.
-    pub(crate) effects: SmallVec<[Effect; 4]>,
+    pub(crate) effects: SmallVec<Effect, 4>,
 }
 
 impl Changed {

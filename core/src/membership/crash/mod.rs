@@ -188,9 +188,9 @@ impl CrashDetector {
         self.neighbours =
             if table.has_left() { Neighbours::default() } else { Neighbours::of(table) };
         let slots = self.neighbours.subjects.iter().filter_map(|&id| table.find(id));
-        let observed: SmallVec<[Slot; 8]> =
+        let observed: SmallVec<Slot, 8> =
             slots.filter(|&slot| table.get(slot).versions & REFUSAL_COUNTS != 0).collect();
-        let subjects: SmallVec<[(Run, SocketAddr); 8]> =
+        let subjects: SmallVec<(Run, SocketAddr), 8> =
             observed.iter().map(|&slot| (table.run(slot), table.addr(slot))).collect();
         let lifelines: Vec<Destination> =
             observed.iter().map(|&slot| table.destination(slot)).collect();
@@ -374,7 +374,7 @@ impl CrashDetector {
     pub(crate) fn pass_on(&self, cx: &mut Context<'_>, id: NodeId, is_own: bool) {
         let neighbours = &self.neighbours;
         let abroad: &[NodeId] = if is_own { &neighbours.abroad } else { &[] };
-        let mut notified: SmallVec<[NodeId; 16]> = SmallVec::new();
+        let mut notified: SmallVec<NodeId, 16> = SmallVec::new();
         for &to in neighbours.subjects.iter().chain(&neighbours.observers).chain(abroad) {
             if to == id || notified.contains(&to) {
                 continue;

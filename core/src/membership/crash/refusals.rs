@@ -125,7 +125,7 @@ pub(crate) struct Observer {
 pub(crate) enum Observers {
     /// There are none: the local node and the accused member are the whole cluster.
     Nobody,
-    Members(SmallVec<[Observer; 8]>),
+    Members(SmallVec<Observer, 8>),
 }
 
 /// An action that the crash checks ask their caller to perform.
@@ -162,7 +162,7 @@ struct Subject {
 /// open crash checks, and the recent deaths and reports.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
-    subjects: SmallVec<[Subject; 8]>,
+    subjects: SmallVec<Subject, 8>,
     cases: Vec<CrashCheck>,
     deaths: VecDeque<(Instant, IpAddr)>,
     /// The members whose connections have broken lately, oldest first.

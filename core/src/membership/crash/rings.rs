@@ -41,7 +41,7 @@ const NEAR_MAX: usize = 4;
 const ABROAD_MAX: usize = 8;
 
 /// A short list of member ids.
-pub(crate) type Members = SmallVec<[NodeId; 8]>;
+pub(crate) type Members = SmallVec<NodeId, 8>;
 
 /// The local node's neighbours on the hash rings that decide which members watch which for a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,7 +67,7 @@ fn place(ring: usize, id: NodeId) -> u64 {
 struct Near {
     /// Each member's distance on the hash ring, id, and whether it is alive (not suspect), nearest
     /// first.
-    members: SmallVec<[(u64, NodeId, bool); NEAR_MAX]>,
+    members: SmallVec<(u64, NodeId, bool), NEAR_MAX>,
     /// The ring distance of the farthest member kept, once the list is full. This one comparison
     /// rejects most candidates.
     distance_max: u64,

@@ -50,7 +50,7 @@ struct Farewell {
     /// The number of acks that completes the leave. Fewer are needed if fewer members remain.
     needed_max: usize,
     /// The members that have acknowledged the leave, and are not known to be leaving too.
-    acked: SmallVec<[NodeId; 4]>,
+    acked: SmallVec<NodeId, 4>,
     /// The members that were also sent the Leave over a connection, and whose hosts have not
     /// refused it.
     dialled: BTreeSet<NodeId>,

@@ -44,7 +44,7 @@ use crate::time::{Instant, Now, nanos};
 use crate::wire::datagram::Run;
 
 /// The members that also pinged an accused member, and got no answer.
-pub(crate) type Witnesses = SmallVec<[NodeId; 4]>;
+pub(crate) type Witnesses = SmallVec<NodeId, 4>;
 
 /// The result of a probe's step that the rest of the machine must act on.
 #[derive(Debug)]
@@ -330,7 +330,6 @@ fn whole_millis(duration: Duration) -> u32 {
 }
 
 /// The prober's state: idle until the next probe, or probing one member.
-#[expect(clippy::large_enum_variant, reason = "a node has one, and it lives in place")]
 #[derive(Debug)]
 pub(crate) enum Probe {
     /// No probe is running.
@@ -375,13 +374,13 @@ pub(crate) enum Stage {
     /// Other members have been asked to ping the target.
     Indirect {
         /// The members that were asked to ping the target.
-        relays: SmallVec<[NodeId; 4]>,
+        relays: SmallVec<NodeId, 4>,
         /// The members that were asked to ping the target, and reported by a nack that they got no
         /// ack.
-        nacks: SmallVec<[NodeId; 4]>,
+        nacks: SmallVec<NodeId, 4>,
         /// The members asked to ping the target whose nack came late enough to show that they
         /// pinged and waited. They join the accusation.
-        witnesses: SmallVec<[NodeId; 4]>,
+        witnesses: SmallVec<NodeId, 4>,
     },
 }
 

@@ -46,7 +46,7 @@ pub(crate) struct LinkCheck {
     sent: u32,
     answered: u32,
     /// The first distinct members that accused the local node during the check, up to `ACCUSERS`.
-    accusers: SmallVec<[NodeId; ACCUSERS]>,
+    accusers: SmallVec<NodeId, ACCUSERS>,
     /// The other members that third nodes accused during the link check. Many of them show that the
     /// fault is not local.
     others: BTreeSet<NodeId>,

@@ -52,7 +52,7 @@ pub(crate) struct AntiEntropy {
     pub(crate) interval: Duration,
     /// The member to compare member tables with next, instead of a random one.
     hint: Option<NodeId>,
-    exchanges: SmallVec<[Exchange; 4]>,
+    exchanges: SmallVec<Exchange, 4>,
     transfers: VecDeque<Transfer>,
     /// The sequence number of the last member table exchange that this node began.
     last_number: u32,

@@ -82,7 +82,7 @@ impl Table {
         rng: &mut Rng,
         count: usize,
         except: Slot,
-    ) -> SmallVec<[Slot; 12]> {
+    ) -> SmallVec<Slot, 12> {
         let mut drawn = SmallVec::new();
         // Bound the number of draws: in a small cluster, many hit the same members.
         for _ in 0..count * 4 {

@@ -123,7 +123,7 @@ impl Budget {
     fn add(&self, amount: usize, quarters: usize) -> bool {
         let limit = self.limit(quarters);
         let more = |held: usize| held.checked_add(amount).filter(|&sum| sum <= limit);
-        if self.held.fetch_update(Relaxed, Relaxed, more).is_err() {
+        if self.held.try_update(Relaxed, Relaxed, more).is_err() {
             return false;
         }
         let has_room = self.parent.as_ref().is_none_or(|parent| parent.add(amount, quarters));

@@ -20,7 +20,7 @@ pub(crate) const TABLE_LEN_MAX: usize = 1 + 4 * (1 + ATTACHMENTS_MAX);
 /// front.
 #[derive(Clone, Debug)]
 pub(crate) struct Content {
-    parts: SmallVec<[Bytes; 1]>,
+    parts: SmallVec<Bytes, 1>,
     /// The index of the part to send next.
     at: usize,
 }
@@ -66,10 +66,10 @@ impl Content {
             return &[];
         }
         table[0] = u8::try_from(self.parts.len() - 1).expect("there are at most 16");
-        for (field, part) in table[1..].chunks_exact_mut(4).zip(&self.parts) {
+        for (field, part) in table[1..].as_chunks_mut().0.iter_mut().zip(&self.parts) {
             let len =
                 u32::try_from(part.len()).expect("bodies are checked against limits below 4 GiB");
-            field.copy_from_slice(&len.to_le_bytes());
+            *field = len.to_le_bytes();
         }
         &table[..1 + 4 * self.parts.len()]
     }

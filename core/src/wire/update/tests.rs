@@ -137,7 +137,7 @@ fn an_alive_claim_has_these_bytes() {
 fn a_suspicion_has_these_bytes() {
     let update = Update {
         state: State::Suspect,
-        accusers: Accusers::from_slice(&[NodeId::new(0xaa), NodeId::new(0xbb00)]),
+        accusers: Accusers::from(&[NodeId::new(0xaa), NodeId::new(0xbb00)]),
         details: Some(details(4)),
         ..death()
     };
@@ -174,7 +174,7 @@ fn a_departure_with_its_age_has_these_bytes() {
 
 #[test]
 fn a_death_with_its_cause_has_these_bytes() {
-    let accusers = Accusers::from_slice(&[NodeId::new(0xaa), NodeId::new(0xbb00)]);
+    let accusers = Accusers::from(&[NodeId::new(0xaa), NodeId::new(0xbb00)]);
     let update = Update { cause: Some(Cause::Refused), accusers, ..death() };
     let wanted = [
         0x22, // dead, with a cause

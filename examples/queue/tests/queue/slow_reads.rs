@@ -1,6 +1,5 @@
 //! The cache of limits while a read from the store is slow.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -69,15 +68,15 @@ struct SlowReads {
 }
 
 impl Hooks for SlowReads {
-    type Error = Infallible;
+    type Error = !;
     /// Whether the result is delayed.
     type State = bool;
 
-    async fn before(&self, call: Call<'_>) -> Result<bool, Infallible> {
+    async fn before(&self, call: Call<'_>) -> Result<bool, !> {
         Ok(matches!(call, Call::Get(_)) && self.is_slow.load(Ordering::SeqCst))
     }
 
-    async fn after(&self, is_delayed: bool) -> Result<(), Infallible> {
+    async fn after(&self, is_delayed: bool) -> Result<(), !> {
         if is_delayed {
             self.runtime.sleep(secs(3)).await;
         }

@@ -1,7 +1,6 @@
 //! [`MemoryStorage`]: a storage in memory.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::fmt;
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -40,22 +39,17 @@ impl MemoryStorage {
 }
 
 impl Storage for MemoryStorage {
-    type Error = Infallible;
+    type Error = !;
 
-    async fn keyspaces(&self) -> Result<Vec<String>, Infallible> {
+    async fn keyspaces(&self) -> Result<Vec<String>, !> {
         Ok(self.held().keyspaces.keys().cloned().collect())
     }
 
-    async fn scan(
-        &self,
-        keyspace: &str,
-        after: Option<&Key>,
-        max: usize,
-    ) -> Result<Vec<Entry>, Infallible> {
+    async fn scan(&self, keyspace: &str, after: Option<&Key>, max: usize) -> Result<Vec<Entry>, !> {
         Ok(self.entries(keyspace, after, max))
     }
 
-    async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, Infallible> {
+    async fn get(&self, keyspace: &str, keys: &[Key]) -> Result<Vec<Option<Document>>, !> {
         self.documents(keyspace, keys, usize::MAX)
     }
 
@@ -64,29 +58,25 @@ impl Storage for MemoryStorage {
         keyspace: &str,
         keys: &[Key],
         len_max: usize,
-    ) -> Result<Vec<Option<Document>>, Infallible> {
+    ) -> Result<Vec<Option<Document>>, !> {
         self.documents(keyspace, keys, len_max)
     }
 
-    async fn merge(
-        &self,
-        keyspace: &str,
-        documents: Vec<(Key, Document)>,
-    ) -> Result<(), Infallible> {
+    async fn merge(&self, keyspace: &str, documents: Vec<(Key, Document)>) -> Result<(), !> {
         self.insert_newer(keyspace, documents);
         Ok(())
     }
 
-    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), Infallible> {
+    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), !> {
         self.remove_exact(keyspace, entries);
         Ok(())
     }
 
-    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, Infallible> {
+    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, !> {
         Ok(self.held().marks.get(name).cloned())
     }
 
-    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), Infallible> {
+    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), !> {
         let _replaced = { self.held().marks.insert(name.to_owned(), mark) };
         Ok(())
     }
@@ -107,7 +97,7 @@ impl MemoryStorage {
         keyspace: &str,
         keys: &[Key],
         len_max: usize,
-    ) -> Result<Vec<Option<Document>>, Infallible> {
+    ) -> Result<Vec<Option<Document>>, !> {
         let held = self.held();
         let documents = held.keyspaces.get(keyspace);
         let found = keys.iter().map(|key| documents?.get(key).cloned());
@@ -174,7 +164,7 @@ mod tests {
     use super::*;
 
     /// Polls `future` once and returns its result. A `MemoryStorage` call never waits.
-    fn now<T>(future: impl Future<Output = Result<T, Infallible>>) -> T {
+    fn now<T>(future: impl Future<Output = Result<T, !>>) -> T {
         match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(Ok(done)) => done,
             Poll::Pending => panic!("it waits for nothing"),

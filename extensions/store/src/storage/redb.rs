@@ -22,7 +22,6 @@ mod recent;
 mod simulated;
 mod writer;
 
-use std::convert::Infallible;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -131,7 +130,7 @@ pub struct RedbStorage {
     lease: Option<Lease>,
     /// A channel that closes when the last `Lease` is dropped, and so the file is closed. `drop`
     /// waits on it.
-    closed: Receiver<Infallible>,
+    closed: Receiver<!>,
     path: PathBuf,
 }
 
@@ -353,7 +352,7 @@ impl Drop for RedbStorage {
         self.jobs = None;
         self.lease = None;
         // Nothing is ever sent, so this blocks until the last `Lease` is dropped.
-        let closed: Result<Infallible, _> = self.closed.recv_blocking();
+        let closed: Result<!, _> = self.closed.recv_blocking();
         debug_assert!(closed.is_err());
     }
 }

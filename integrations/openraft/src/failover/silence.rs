@@ -4,7 +4,6 @@
 //! shorten the round trip that writes and votes allow, so this timer stands in its place. If its
 //! one attempt fails, openraft repeats it.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
@@ -23,8 +22,8 @@ use crate::runtime::grid;
 pub(crate) async fn watch_silence<C: RaftGroup<AsyncRuntime = OnNode>, M: Machine<C>>(
     member: &Member<C, M>,
     stand_after: Option<Duration>,
-) -> Infallible {
-    let Some(stand_after) = stand_after else { return pending().await };
+) -> ! {
+    let Some(stand_after) = stand_after else { pending().await };
     let runtime = member.node.runtime();
     let mut stood_for = None;
 

@@ -7,7 +7,6 @@
 //! thread lends its turn to the sleepers, whose sleeps then end early.
 
 use std::cell::RefCell;
-use std::convert::Infallible;
 use std::mem::replace;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
@@ -26,7 +25,7 @@ thread_local! {
 /// A thread's right to work. Its lender waits until it is dropped.
 #[derive(Debug)]
 pub struct Turn {
-    _lender: mpsc::Sender<Infallible>,
+    _lender: mpsc::Sender<!>,
 }
 
 impl Turn {

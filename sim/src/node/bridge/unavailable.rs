@@ -1,7 +1,6 @@
 //! The replacement of `event_loop.rs` in a build without the feature `tokio` or without
 //! `--cfg tokio_unstable`. Its type has no values, so the rest of the crate needs no conditions.
 
-use std::convert::Infallible;
 use std::task::Waker;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use chinwag::protocol::time::Instant;
 use crate::base::panics::Panic;
 use crate::node::waiting::WaitingTask;
 
-pub(crate) struct EventLoop(Infallible);
+pub(crate) struct EventLoop(!);
 
 impl EventLoop {
     pub(crate) fn new(_seed: u64) -> Self {

@@ -1,6 +1,5 @@
 //! Tokio tasks belong to a process: they pause and end with it.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::io::Write;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
@@ -255,7 +254,7 @@ fn tasks_that_call_each_other_repeat_under_swarms() {
                     }
                 });
             }
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         };
         world.cluster(4, boot).await;
         swarm(&world, secs(20));

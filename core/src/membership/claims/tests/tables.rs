@@ -5,8 +5,6 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use smallvec::smallvec;
-
 use super::super::{Changed, ClaimInputs, ClaimOutcome, Claims, Effect};
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::shared::speaker::Via;
@@ -36,7 +34,7 @@ fn claim(id: u64, (epoch, incarnation, state, has_details): Said) -> Update<'sta
         epoch: Epoch::new(epoch),
         incarnation,
         state,
-        accusers: if state == State::Suspect { smallvec![NodeId::new(9)] } else { Accusers::new() },
+        accusers: if state == State::Suspect { [NodeId::new(9)].into() } else { Accusers::new() },
         cause: None,
         age: (!state.is_live()).then_some(3),
         details: has_details.then_some(details),

@@ -58,7 +58,7 @@ pub(super) struct CrashCheck {
     /// Whether no other member can vote on the crash.
     is_alone: bool,
     /// The other nodes that watch the member for a crash, each with its vote if it has voted.
-    votes: SmallVec<[(Observer, Option<Vote>); 8]>,
+    votes: SmallVec<(Observer, Option<Vote>), 8>,
     /// Whether the local node has sent the other watchers its vote that the member has crashed.
     is_accusing: bool,
     /// The time at which the lack of a verdict is reported; set with the accusation.

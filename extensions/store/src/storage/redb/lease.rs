@@ -1,6 +1,5 @@
 //! [`Lease`]: keeps the file open.
 
-use std::convert::Infallible;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -14,12 +13,12 @@ use super::file::StoreFile;
 pub(super) struct Lease {
     // Declared before `_open`, so that the file is closed before `RedbStorage::closed` signals it.
     file: Arc<StoreFile>,
-    _open: Sender<Infallible>,
+    _open: Sender<!>,
 }
 
 impl Lease {
     /// The last clone drops `open` after it has closed the file.
-    pub(super) fn new(file: StoreFile, open: Sender<Infallible>) -> Self {
+    pub(super) fn new(file: StoreFile, open: Sender<!>) -> Self {
         Self { file: Arc::new(file), _open: open }
     }
 }

@@ -249,10 +249,8 @@ impl Disk {
     }
 
     fn change(&self) -> io::Result<()> {
-        let took = self
-            .0
-            .good
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |good| good.checked_sub(1));
+        let took =
+            self.0.good.try_update(Ordering::SeqCst, Ordering::SeqCst, |good| good.checked_sub(1));
         if took.is_err() { Err(io::Error::other("the disk is gone")) } else { Ok(()) }
     }
 

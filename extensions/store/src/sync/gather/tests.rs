@@ -68,7 +68,7 @@ async fn ask(world: &World, node: &Node, needs: &[usize], does: &[(usize, Does)]
 #[test]
 fn another_stands_in_for_one_that_fails_or_is_slow() {
     check(0..1, |world| async move {
-        let nodes = world.cluster(1, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
+        let nodes = world.cluster(1, |_: &Node| Ok::<(), !>(())).await;
         let node = &nodes[0];
         let all = |does: &[Does]| does.iter().map(|does| (0, *does)).collect::<Vec<_>>();
 
@@ -102,7 +102,7 @@ fn another_stands_in_for_one_that_fails_or_is_slow() {
 #[test]
 fn stand_ins_are_of_the_same_group() {
     check(0..1, |world| async move {
-        let nodes = world.cluster(1, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
+        let nodes = world.cluster(1, |_: &Node| Ok::<(), !>(())).await;
         let does = [
             (0, Answers(1)),
             (1, Fails(2)),

@@ -5,7 +5,6 @@
 //! the handle uses a group only after one of the named voters was seen to vote there.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::future::pending;
 use std::io;
 
@@ -88,7 +87,7 @@ impl Founders {
 
     /// Ends the wait when the replica's own log names a founder, and saves that it has ended.
     /// Returns only if the log fails.
-    pub(crate) async fn track(&self, member: &RaftMember, log: &RedbLog) -> io::Result<Infallible> {
+    pub(crate) async fn track(&self, member: &RaftMember, log: &RedbLog) -> io::Result<!> {
         let in_log = async {
             // Entry 1 gives the group its id, by which the handle then tells it from others.
             let mut metrics = member.raft.metrics();

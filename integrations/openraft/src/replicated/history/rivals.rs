@@ -8,7 +8,6 @@
 //!   the caller's group, so that a leader which has asked too early asks again.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::mem::take;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -107,7 +106,7 @@ impl Rivals {
     }
 
     /// Looks for leaders of other groups whenever this replica leads.
-    pub(crate) async fn search(&self, member: &RaftMember, shared: &Shared) -> Infallible {
+    pub(crate) async fn search(&self, member: &RaftMember, shared: &Shared) -> ! {
         let peers = Peers::of(member);
         let role = member.raft.server_metrics();
         let mut findings = Findings::default();

@@ -1,7 +1,6 @@
 //! Runs the machine on a replica: gathers its facts, performs its actions, and decides nothing.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -30,11 +29,7 @@ use crate::replicated::wire::{AddLearner, Ids, Position};
 use crate::runtime::grid;
 
 /// Runs the machine of `replica`.
-pub(crate) async fn drive(
-    replica: &Replica,
-    member: &Arc<RaftMember>,
-    monitor: &mut Monitor,
-) -> Infallible {
+pub(crate) async fn drive(replica: &Replica, member: &Arc<RaftMember>, monitor: &mut Monitor) -> ! {
     let shared = &replica.shared;
     let runtime = member.node.runtime();
     let mut roles = member.roles.clone();

@@ -3,7 +3,6 @@
 //! No request can succeed then, and the node's leave would wait for each until its deadline. So the
 //! replica and its handle fail them. Only a leave counts, because a silent voter may still answer.
 
-use std::convert::Infallible;
 use std::future::pending;
 
 use chinwag::cluster::{Snapshot, State};
@@ -27,13 +26,13 @@ impl Abandoned {
 }
 
 /// Keeps the replica's [`Abandoned`] up to date.
-pub(super) async fn watch(replica: &Replica, member: &RaftMember) -> Infallible {
+pub(super) async fn watch(replica: &Replica, member: &RaftMember) -> ! {
     follow_members(replica, member).await;
     pending().await
 }
 
 /// Returns when the node has ended.
-async fn follow_members(replica: &Replica, member: &RaftMember) -> Option<Infallible> {
+async fn follow_members(replica: &Replica, member: &RaftMember) -> Option<!> {
     let leaving = member.node.upgrade()?.leaving();
     leaving.await;
 

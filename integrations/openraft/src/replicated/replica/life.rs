@@ -2,7 +2,6 @@
 //! and closes the log at the end.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -176,7 +175,7 @@ impl Life {
         state: AnyMachine,
         config: Config,
         series: GroupMetrics,
-    ) -> Result<Infallible, ReplicaError> {
+    ) -> Result<!, ReplicaError> {
         let shared = &self.replica.shared;
         let id = self.node.runtime().id().get();
         shared.leadership().contact.is_named_voter = self.voters.contains(&id);

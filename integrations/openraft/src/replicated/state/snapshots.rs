@@ -5,7 +5,6 @@
 //! leader's calls carry the index and the hash of its latest snapshot, so a follower can tell that
 //! the same commands have given it another state.
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -189,11 +188,7 @@ impl Snapshots {
 
     /// Asks openraft to save each copy of the state, and then purges old entries. Returns only
     /// when openraft or the log has failed.
-    pub(crate) async fn compact(
-        &self,
-        member: &RaftMember,
-        log: &RedbLog,
-    ) -> io::Result<Infallible> {
+    pub(crate) async fn compact(&self, member: &RaftMember, log: &RedbLog) -> io::Result<!> {
         let raft = &member.raft;
         let runtime = member.node.runtime();
         // The last entry that the previous round has asked openraft to purge.

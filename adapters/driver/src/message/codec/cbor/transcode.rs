@@ -86,7 +86,7 @@ fn read<'de, T>(
     let mut reader = SliceReader::new(bytes);
     let value = decode(&mut reader).map_err(|why| why.to_string())?;
 
-    let rest = reader.fill(bytes.len()).map_err(|why| why.to_string())?;
+    let Ok(rest) = reader.fill(bytes.len());
     *bytes = &bytes[bytes.len() - rest.as_ref().len()..];
     Ok(value)
 }
