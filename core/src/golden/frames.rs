@@ -426,7 +426,7 @@ fn numbered_messages_and_their_receipts() {
     for (len, headers) in [(6, Headers::new()), (6, headers()), (40_000, headers())] {
         let Request { service, method, fingerprint, .. } = request(&[]);
         let name = MethodName { service, method, fingerprint };
-        let body = [b'a'].repeat(len).into();
+        let body = b"a".repeat(len).into();
         channel.queue(START.mono, Message { name, headers, body, attachments: Vec::new() });
     }
     channel.pump(START, &mut Carrier::Connection(&mut talk.caller.machine));

@@ -143,9 +143,9 @@ fn islands_meet_within_two_intervals() {
 fn a_zone_that_everybody_has_forgotten_is_found_again() {
     let config = Config { tombstone_lifetime: secs(60), ..Config::lan() };
     let mut net = Net::converged(3, config, 6);
-    for host in 0..6 {
+    for (number, host) in net.hosts[..6].iter_mut().enumerate() {
         // During the partition, seed names resolve only to the local side.
-        net.hosts[host].seeds = if host < 3 { vec![addr(0)] } else { vec![addr(3)] };
+        host.seeds = if number < 3 { vec![addr(0)] } else { vec![addr(3)] };
     }
     net.partition(&[0, 1, 2], &[3, 4, 5]);
     net.run_for(secs(600));
@@ -304,8 +304,8 @@ fn s4_8_2_many_real_deaths_do_not_hide_the_other_side_of_a_split() {
 #[test]
 fn the_dead_are_notified_without_buddy() {
     let mut net = Net::converged(8, Config::lan().without_lifeguard(), 6);
-    for host in 0..6 {
-        net.hosts[host].seeds.clear();
+    for host in &mut net.hosts[..6] {
+        host.seeds.clear();
     }
     net.partition(&[0, 1, 2], &[3, 4, 5]);
     net.run_for(secs(600));

@@ -49,8 +49,8 @@ fn who_leaves_during_its_join_is_never_dead() {
         net.crash(4);
         net.run_for(secs(60));
         assert_eq!(net.count_emitted("died"), 0, "after {after} ms");
-        for observer in 0..4 {
-            let known = net.hosts[observer].machine.get(id(4));
+        for observer in &net.hosts[..4] {
+            let known = observer.machine.get(id(4));
             assert!(known.is_none_or(|member| member.state == State::Left), "after {after} ms");
         }
     }

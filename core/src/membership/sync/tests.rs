@@ -285,8 +285,8 @@ fn a_finer_digest_is_sent_where_differences_are_expected() {
 fn the_first_node_begins_exchanges_too() {
     let mut net = Net::converged(2, Config::lan(), 3);
     net.run_for(secs(120));
-    for host in 0..3 {
-        assert!(net.hosts[host].machine.stats().syncs_equal > 0, "node {host} asks others");
+    for (number, host) in net.hosts[..3].iter().enumerate() {
+        assert!(host.machine.stats().syncs_equal > 0, "node {number} asks others");
     }
 }
 

@@ -240,8 +240,8 @@ fn d9_the_dead_do_not_count() {
 #[test]
 fn d10_the_dead_are_tried_again() {
     let mut net = Net::converged(10, Config::lan(), 6);
-    for host in 0..6 {
-        net.hosts[host].seeds.clear();
+    for host in &mut net.hosts[..6] {
+        host.seeds.clear();
     }
     net.partition(&[0, 1, 2], &[3, 4, 5]);
     net.run_for(secs(600));
@@ -255,8 +255,8 @@ fn d10_the_dead_are_tried_again() {
 fn d10_seeds_stay() {
     let config = Config { reconnect_interval: secs(86_400), ..Config::lan() };
     let mut net = Net::converged(18, config, 4);
-    for host in 0..4 {
-        net.hosts[host].seeds.clear();
+    for host in &mut net.hosts[..4] {
+        host.seeds.clear();
     }
     net.hosts[0].seeds.push(addr(2));
     net.partition(&[0, 1], &[2, 3]);

@@ -84,8 +84,8 @@ fn s4_9_12_what_ends_a_run_is_sent_over_connections() {
         // Let each node work out which members it observes.
         net.run_for(secs(1));
         // With `Certified::Partly`, only the other four nodes still trust datagrams.
-        for host in 0..4 {
-            net.hosts[host].machine.set_certified(Certified::All);
+        for host in &mut net.hosts[..4] {
+            host.machine.set_certified(Certified::All);
         }
         net.with(3, |machine, now| machine.leave(now));
         assert!(net.run_until(millis(50), |net| net.hosts[3].machine.is_done()), "{seed}");

@@ -19,17 +19,20 @@ fn bursts_of_several_origins_reach_everybody() {
         });
     }
     net.run_for(secs(120));
-    for host in 0..10 {
+    for (number, host) in net.hosts[..10].iter().enumerate() {
         let mut heard = BTreeMap::<_, Vec<_>>::new();
-        for (_, event) in &net.hosts[host].events {
+        for (_, event) in &host.events {
             if let Event::Broadcast { from, number, stamp, .. } = event {
                 heard.entry(*from).or_default().push((*number, *stamp));
             }
         }
-        assert_eq!(heard.len(), 9, "host {host}");
+        assert_eq!(heard.len(), 9, "host {number}");
         for (from, mut emitted) in heard {
             emitted.sort_unstable();
-            assert!(emitted.iter().map(|(number, _)| *number).eq(1..=200), "{from} at host {host}");
+            assert!(
+                emitted.iter().map(|(number, _)| *number).eq(1..=200),
+                "{from} at host {number}"
+            );
             assert!(emitted.is_sorted_by_key(|(_, stamp)| *stamp), "stamps rise with the numbers");
         }
     }

@@ -292,15 +292,16 @@ fn a_broadcast_is_given_out_once() {
             });
         }
         net.run_for(secs(30));
-        for host in 0..12 {
-            let heard = net.hosts[host].events.iter().filter_map(|(_, event)| match event {
+        for (number, host) in net.hosts[..12].iter().enumerate() {
+            let heard = host.events.iter().filter_map(|(_, event)| match event {
                 Event::Broadcast { payload, .. } => Some(payload[0]),
                 _ => None,
             });
             let mut heard: Vec<u8> = heard.collect();
             heard.sort_unstable();
-            let wanted: Vec<u8> = (0..20).filter(|count| usize::from(count % 3) != host).collect();
-            assert_eq!(heard, wanted, "seed {seed} host {host}");
+            let wanted: Vec<u8> =
+                (0..20).filter(|count| usize::from(count % 3) != number).collect();
+            assert_eq!(heard, wanted, "seed {seed} host {number}");
         }
     }
 }
