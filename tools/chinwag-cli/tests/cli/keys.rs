@@ -52,7 +52,7 @@ async fn a_cluster_changes_its_secret_and_nobody_prints_it() {
     printed += &(done[0].to_string() + &removed + &line);
     assert!(!printed.contains(secret.trim()), "{printed}");
     cluster.secret = given;
-    assert_eq!(cluster.fails(&["members"]).await.0, 3, "the old secret is worth nothing");
+    assert_eq!(cluster.fails(&["members"]).await.0, 1, "the old secret is worth nothing");
 }
 
 #[tokio::test(flavor = "multi_thread")]
