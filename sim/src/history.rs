@@ -130,7 +130,7 @@ impl<M: Model> History<M> {
     ///
     /// # Errors
     /// [`NotLinearizable`], with the part of the history that has no such order. The check also
-    /// fails if it gives up on a part, after about 200 million steps or 2 GiB of memory.
+    /// fails if it gives up on a part, after about 300 million steps or 3 GiB of memory.
     pub fn check(&self) -> Result<(), NotLinearizable> {
         search::check::<M>(&self.operations(), Limits::DEFAULT)
     }

@@ -6,8 +6,8 @@
 //! *unknown* ones, whose outcome the client never saw. The search skips a path that an earlier one
 //! makes needless ([`Reached`]), and uses equal unknown operations in one order only ([`Twins`]).
 //!
-//! No one [`Strategy`] is fast on all histories. So two searches take turns, and the first verdict
-//! counts. Each gives up at a limit of time or memory. If both do, the check fails.
+//! No one [`Strategy`] is fast on all histories. So three searches take turns, and the first verdict
+//! counts. Each gives up at a limit of time or memory. If all do, the check fails.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -66,11 +66,12 @@ impl<'a, M: Model> Part<'a, M> {
         let mut searches = vec![Search::new(self, Strategy::DepthFirst, twins.clone())];
         // The strategies differ only in when they try unknown operations.
         if !self.unknown.is_empty() {
-            searches.push(Search::new(self, Strategy::FewestUnknownFirst, twins));
+            searches.push(Search::new(self, Strategy::FewestUnknownFirst, twins.clone()));
+            searches.push(Search::new(self, Strategy::OnlyBeforeAnswers, twins));
         }
 
         let mut explained = 0;
-        while let Some(search) = searches.iter_mut().min_by_key(|search| search.steps) {
+        while let Some(search) = searches.iter_mut().min_by_key(|search| search.turns) {
             explained = explained.max(search.explained);
             if explained == self.ended.len() {
                 return Ok(());
@@ -80,9 +81,15 @@ impl<'a, M: Model> Part<'a, M> {
                 return Err(self.failure(explained));
             };
             search.run(task);
-            searches.retain(|search| search.is_within(limits));
+            searches.retain(|search| search.is_within(limits) && search.can_reach_verdict());
         }
         Err(NotLinearizable { has_given_up: true, ..self.failure(explained) })
+    }
+
+    /// Returns the number of unknown operations that may come after those in `placed`.
+    fn unknown_begun(&self, placed: &Placed) -> usize {
+        let first_end = self.spans.first_end(placed);
+        self.unknown.partition_point(|operation| operation.called < first_end)
     }
 
     fn failure(&self, explained: usize) -> NotLinearizable {
@@ -92,7 +99,7 @@ impl<'a, M: Model> Part<'a, M> {
 }
 
 /// The time at which a search tries to continue a path with an unknown operation.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Strategy {
     /// As soon as the path is stuck. It suits a correct history that needs many unknown operations,
     /// but may reach a point with many large sets before a small one.
@@ -100,6 +107,9 @@ enum Strategy {
     /// After all paths with fewer unknown operations. It suits a wrong history, because it reaches
     /// each point with its smallest sets first.
     FewestUnknownFirst,
+    /// Only if that gives the next ended operation its answer, as a write does for a read. It suits
+    /// a long correct history. It leaves out orders, so it cannot show that a history is wrong.
+    OnlyBeforeAnswers,
 }
 
 /// A path, and the number of the first operation with which it has yet to be continued.
@@ -116,6 +126,8 @@ struct Search<'a, M: Model> {
     reached: Reached<M::State>,
     /// The most ended operations that one path has.
     explained: usize,
+    /// The number of tasks that have run.
+    turns: u64,
     /// The number of operations that were applied to the model.
     steps: u64,
     /// The bytes that count against [`Limits::len_max`].
@@ -131,6 +143,7 @@ impl<'a, M: Model> Search<'a, M> {
             tasks: VecDeque::new(),
             reached: Reached::default(),
             explained: 0,
+            turns: 0,
             steps: 0,
             len: 0,
         };
@@ -142,9 +155,17 @@ impl<'a, M: Model> Search<'a, M> {
         self.steps <= limits.steps_max && self.len <= limits.len_max
     }
 
+    fn can_reach_verdict(&self) -> bool {
+        self.strategy != Strategy::OnlyBeforeAnswers || !self.tasks.is_empty()
+    }
+
     fn run(&mut self, task: Task<M::State>) {
+        self.turns += 1;
         match task {
             Task::Ended { path, from } => self.continue_with_ended(&path, from),
+            Task::Unknown { path, from } if self.strategy == Strategy::OnlyBeforeAnswers => {
+                self.continue_with_pair(&path, from);
+            }
             Task::Unknown { path, from } => self.continue_with_unknown(&path, from),
         }
     }
@@ -154,9 +175,7 @@ impl<'a, M: Model> Search<'a, M> {
     fn continue_with_ended(&mut self, path: &Path<M::State>, from: usize) {
         let part = self.part;
         for at in part.spans.candidates(path.placed(), from) {
-            let operation = part.ended[at];
-            let (state, answer) = self.apply(path.state(), &operation.op);
-            if operation.outcome == Completion::Ok(answer) {
+            if let Some(state) = self.apply_ended(path.state(), at) {
                 self.tasks.push_front(Task::Ended { path: path.clone(), from: at + 1 });
                 return self.visit(path.placed().with(at), state, path.used.clone());
             }
@@ -164,7 +183,7 @@ impl<'a, M: Model> Search<'a, M> {
 
         let later = Task::Unknown { path: path.clone(), from: 0 };
         match self.strategy {
-            Strategy::DepthFirst => self.tasks.push_front(later),
+            Strategy::DepthFirst | Strategy::OnlyBeforeAnswers => self.tasks.push_front(later),
             Strategy::FewestUnknownFirst => self.tasks.push_back(later),
         }
     }
@@ -173,8 +192,7 @@ impl<'a, M: Model> Search<'a, M> {
     /// changes the state.
     fn continue_with_unknown(&mut self, path: &Path<M::State>, from: usize) {
         let part = self.part;
-        let first_end = part.spans.first_end(path.placed());
-        let begun = part.unknown.partition_point(|operation| operation.called < first_end);
+        let begun = part.unknown_begun(path.placed());
 
         for at in from..begun {
             if !self.twins.is_next(at, &path.used) {
@@ -194,6 +212,30 @@ impl<'a, M: Model> Search<'a, M> {
         }
     }
 
+    /// Continues `path` with an unknown operation, and an ended one whose answer needs it.
+    fn continue_with_pair(&mut self, path: &Path<M::State>, from: usize) {
+        let part = self.part;
+        let mut unexplained = Vec::from_iter(part.spans.candidates(path.placed(), 0));
+        unexplained.retain(|at| self.apply_ended(path.state(), *at).is_none());
+        if unexplained.is_empty() {
+            return;
+        }
+
+        for at in from..part.unknown_begun(path.placed()) {
+            if !self.twins.is_next(at, &path.used) {
+                continue;
+            }
+
+            let (between, _) = self.apply(path.state(), &part.unknown[at].op);
+            for &next in &unexplained {
+                if let Some(state) = self.apply_ended(&between, next) {
+                    self.tasks.push_front(Task::Unknown { path: path.clone(), from: at + 1 });
+                    return self.visit(path.placed().with(next), state, path.used.with(at));
+                }
+            }
+        }
+    }
+
     /// Returns whether all twins of the unknown operation `at` turn `before` into `after`. It tries
     /// those below `begun`.
     fn is_effect_of_twins(
@@ -207,6 +249,13 @@ impl<'a, M: Model> Search<'a, M> {
         let twins = self.twins.of(at);
         let mut others = twins.iter().filter(|twin| **twin < begun && **twin != at);
         others.all(|twin| self.apply(before, &part.unknown[*twin].op).0 == *after)
+    }
+
+    /// Returns the state after the ended operation `at`, if it gets the answer that its client saw.
+    fn apply_ended(&mut self, before: &M::State, at: usize) -> Option<M::State> {
+        let operation = self.part.ended[at];
+        let (state, answer) = self.apply(before, &operation.op);
+        (operation.outcome == Completion::Ok(answer)).then_some(state)
     }
 
     fn apply(&mut self, before: &M::State, op: &M::Op) -> (M::State, M::Answer) {

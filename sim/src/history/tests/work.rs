@@ -4,6 +4,8 @@ use std::cell::Cell;
 use std::fmt;
 use std::marker::PhantomData;
 
+use chinwag_core::rng::Rng;
+
 use super::reference::Counter;
 use crate::history::RegisterOp::{Read, Write};
 use crate::history::search::{self, Limits};
@@ -158,4 +160,32 @@ fn length_alone_does_not_reach_the_limit_of_memory() {
 
     let limits = Limits { len_max: 10_000, ..Limits::DEFAULT };
     assert_eq!(search::check(&history.operations(), limits), Ok(()));
+}
+
+/// Four clients read and write, and a tenth of the operations are writes that time out.
+#[test]
+fn a_long_history_passes_in_which_many_writes_time_out() {
+    for seed in 0..4 {
+        let mut rng = Rng::new(seed);
+        let history = History::<Limited<Register>>::default();
+        let mut state = None;
+        let mut open = Vec::new();
+
+        for value in 0..2_000 {
+            let draw = rng.below(20);
+            let op = if draw < 11 { Write(value) } else { Read };
+            let pending = history.begin(op);
+            match draw {
+                0 => {}
+                1 => _ = Register::apply(&mut state, &op),
+                _ => open.push((pending, Register::apply(&mut state, &op))),
+            }
+
+            if open.len() == 4 {
+                let (pending, answer) = open.swap_remove(rng.index(4));
+                pending.ok(answer);
+            }
+        }
+        assert!(passes_within(2_000_000, &history), "seed {seed}");
+    }
 }
