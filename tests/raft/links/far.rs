@@ -120,3 +120,28 @@ fn a_replica_that_has_missed_an_election_catches_up_without_a_search() {
         assert!(round_trips < 2.5, "{round_trips}");
     });
 }
+
+/// The request that goes to the end of the replica's log has eight of the large entries.
+#[test]
+#[ignore = "slow"]
+fn a_replica_that_has_missed_an_election_gets_each_large_entry_once() {
+    check(0..1, |world| async move {
+        let (group, [leader, one, other]) = Group::formed(&world).await;
+        write_all(&group, leader, 40, 10).await;
+        world.run_for(millis(100)).await;
+        world.now_goes_wrong().kill(one);
+        write_all(&group, leader, 10, 100_000).await;
+        world.restart(leader).await;
+        world.run_for(secs(3)).await;
+        group.on(other).write(put("b", "1")).await.expect("written");
+
+        set_links(&world, None, ROUND_TRIP).await;
+        world.start(one).await;
+        round_trips_until(&world, || calls(&world, one, "append verbatim") > 0).await;
+        round_trips_until(&world, || group.map(one).get("b").is_some()).await;
+
+        let stats = world.node(one).expect("it runs").stats();
+        let appends = stats.method(Role::Inbound, "map", "append verbatim").expect("it has served");
+        assert!(appends.bytes_in < 1_100_000, "entries were sent twice: {}", appends.bytes_in);
+    });
+}
