@@ -22,6 +22,7 @@ mod linearizable;
 mod links;
 mod log;
 mod machine;
+mod memory;
 mod new_fields;
 mod overload;
 mod pressure;

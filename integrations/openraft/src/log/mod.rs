@@ -190,10 +190,9 @@ impl RedbLog {
         Ok(self.inner.entries(indices, usize::MAX).await?)
     }
 
-    /// Returns the sizes in bytes of the entry at `index` and of some entries after it.
-    pub(crate) async fn entry_lens(&self, index: u64) -> io::Result<Vec<usize>> {
-        let entries = self.inner.entries(index..index + 256, 256 << 10).await?;
-        Ok(entries.iter().map(Bytes::len).collect())
+    /// Returns the entry at `index` and some entries after it, as they are saved.
+    pub(crate) async fn saved_entries_from(&self, index: u64) -> io::Result<Vec<Bytes>> {
+        Ok(self.inner.entries(index..index + 256, 256 << 10).await?)
     }
 
     /// Waits until all earlier changes are on the disk.

@@ -5,6 +5,7 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 
 use chinwag::Bytes;
+use futures_lite::{Stream, stream};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::alias::{LogIdOf, VoteOf};
@@ -17,6 +18,9 @@ use crate::network::first_batch;
 
 /// The bytes of entries after which reading for one request to a follower stops.
 const READ_LEN_MAX: usize = 4 << 20;
+/// The bytes of the longest command that waits in memory for a replica's state machine. openraft
+/// loads up to 2,048 committed entries ahead, whatever their size.
+const WAITING_LEN_MAX: usize = 8 << 10;
 
 /// A [`RedbLog`] with the codec of its entries, which need not be that of their type.
 pub(crate) struct EntryLog<C: RaftTypeConfig> {
@@ -26,11 +30,13 @@ pub(crate) struct EntryLog<C: RaftTypeConfig> {
     batch_len_max: Option<usize>,
     /// Whether a start renews the lease of the leader that the saved vote names.
     renews_lease: bool,
+    /// The bytes of the longest command that openraft gets for the state machine.
+    waiting_len_max: usize,
 }
 
 impl<C: RaftTypeConfig> EntryLog<C> {
     pub(crate) fn new(log: RedbLog, codec: CodecFns<C::Entry>) -> Self {
-        Self { log, codec, batch_len_max: None, renews_lease: true }
+        Self { log, codec, batch_len_max: None, renews_lease: true, waiting_len_max: usize::MAX }
     }
 
     /// Limits each request to one batch. openraft counts only entries, and so would read and probe
@@ -46,6 +52,12 @@ impl<C: RaftTypeConfig> EntryLog<C> {
         Self { renews_lease: false, ..self }
     }
 
+    /// Leaves long commands on the disk, for a state machine that loads them itself. openraft gets
+    /// a blank entry with the same id. Its answer to a write has only the id and any membership.
+    pub(crate) fn without_long_commands(self) -> Self {
+        Self { waiting_len_max: WAITING_LEN_MAX, ..self }
+    }
+
     async fn read(&self, range: Range<u64>, len_max: usize) -> io::Result<Vec<C::Entry>> {
         let saved = self.log.inner.entries(range, len_max).await?;
         self.decode(saved)
@@ -56,6 +68,28 @@ impl<C: RaftTypeConfig> EntryLog<C> {
         let mut saved = self.log.inner.entries(range, len_max).await?;
         saved.truncate(first_batch(&saved, len_max));
         self.decode(saved)
+    }
+
+    /// Returns the entries that wait for the state machine.
+    async fn read_waiting(&self, mut range: Range<u64>) -> io::Result<Vec<C::Entry>> {
+        let mut waiting = Vec::new();
+        while !range.is_empty() {
+            let saved = self.log.inner.entries(range.clone(), READ_LEN_MAX).await?;
+            if saved.is_empty() {
+                break;
+            }
+
+            for bytes in saved {
+                let is_long = bytes.len() > self.waiting_len_max;
+                let mut entry = self.codec.decode_saved(bytes)?;
+                if is_long && entry.get_membership().is_none() {
+                    entry = C::Entry::new_blank(entry.log_id());
+                }
+                range.start = entry.index() + 1;
+                waiting.push(entry);
+            }
+        }
+        Ok(waiting)
     }
 
     fn decode(&self, saved: Vec<Bytes>) -> io::Result<Vec<C::Entry>> {
@@ -72,23 +106,39 @@ impl<C: RaftTypeConfig> EntryLog<C> {
     }
 }
 
+fn indices(range: &impl RangeBounds<u64>) -> Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(&start) => start,
+        Bound::Excluded(&before) => before.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(&last) => last.saturating_add(1),
+        Bound::Excluded(&end) => end,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end
+}
+
 impl<C: RaftTypeConfig> RaftLogReader<C> for EntryLog<C> {
     async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<C::Entry>>
     where
         R: RangeBounds<u64> + Clone + Debug + Send,
     {
-        let start = match range.start_bound() {
-            Bound::Included(&start) => start,
-            Bound::Excluded(&before) => before.saturating_add(1),
-            Bound::Unbounded => 0,
-        };
-        let end = match range.end_bound() {
-            Bound::Included(&last) => last.saturating_add(1),
-            Bound::Excluded(&end) => end,
-            Bound::Unbounded => u64::MAX,
-        };
+        self.read(indices(&range), usize::MAX).await
+    }
 
-        self.read(start..end, usize::MAX).await
+    async fn entries_stream<R>(
+        &mut self,
+        range: R,
+    ) -> impl Stream<Item = io::Result<C::Entry>> + Send
+    where
+        R: RangeBounds<u64> + Clone + Debug + Send,
+    {
+        stream::iter(match self.read_waiting(indices(&range)).await {
+            Ok(entries) => entries.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(error)],
+        })
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<C::Entry>> {

@@ -17,7 +17,9 @@ use futures_lite::{Stream, StreamExt};
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::impls::{BoxedErrorSource, InlineBatch, ProgressResponder};
 use openraft::storage::{EntryResponder, RaftStateMachine};
-use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
+use openraft::type_config::alias::{
+    EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf,
+};
 use openraft::{
     ChangeMembers, EmptyNode, Entry, EntryPayload, LogIdOptionExt, Membership, RaftSnapshotBuilder,
     RaftTypeConfig, Snapshot, StoredMembership, Vote,
@@ -73,6 +75,8 @@ pub struct Machine<S: StateMachine> {
     replica: Option<Arc<Shared>>,
     /// Present if `replica` is.
     timer: Option<ApplyTimer>,
+    /// The codec with which it loads a long command from the log. Present if `replica` is.
+    entries: Option<CodecFns<EntryOf<Types<S>>>>,
     /// The copy of the state that the replica's next snapshot will save.
     /// It is boxed so that the machine is `Unpin` whatever the type of its snapshots.
     due: Option<Box<SnapshotBuilder<S>>>,
@@ -86,7 +90,7 @@ impl<S: StateMachine> Machine<S> {
 
     pub(crate) fn with_codec(state: S, log: RedbLog, codec: CodecFns<S::Snapshot>) -> Self {
         let applied = Default::default();
-        Self { state, applied, log, codec, replica: None, timer: None, due: None }
+        Self { state, applied, log, codec, replica: None, timer: None, entries: None, due: None }
     }
 
     /// Returns this member's state, which may be stale.
@@ -101,6 +105,29 @@ impl<S: StateMachine> Machine<S> {
         let replica = self.replica.clone();
         SnapshotBuilder { copy, meta: self.applied.clone(), log, codec: self.codec, replica }
     }
+
+    /// Returns the whole entry for `given`, which a replica gets as a blank one if it is long. A
+    /// replica also gets its size in the log, which is alike on all replicas. `ahead` keeps the
+    /// saved entries for the rest of one batch.
+    async fn load(
+        &mut self,
+        given: EntryOf<Types<S>>,
+        ahead: &mut VecDeque<Bytes>,
+    ) -> io::Result<(EntryOf<Types<S>>, usize)> {
+        let Some(codec) = self.entries else { return Ok((given, 0)) };
+        let id = given.log_id;
+        let missing = || io::Error::other(format!("the log lacks the committed entry {id}"));
+
+        if ahead.is_empty() {
+            *ahead = self.log.saved_entries_from(id.index).await?.into();
+        }
+        let saved = ahead.pop_front().ok_or_else(missing)?;
+        let len = saved.len();
+
+        let is_blank = matches!(given.payload, EntryPayload::Blank);
+        let entry = if is_blank { codec.decode_saved(saved)? } else { given };
+        if entry.log_id == id { Ok((entry, len)) } else { Err(missing()) }
+    }
 }
 
 /// Returns the machine with which `replica` runs openraft.
@@ -111,7 +138,8 @@ pub(crate) fn machine_of(
 ) -> Machine<AnyMachine> {
     let timer = ApplyTimer::new(runtime, replica.gate.clone());
     let machine = Machine::with_codec(state, replica.log.clone(), replica.shell.snapshots);
-    Machine { replica: Some(replica), timer: Some(timer), ..machine }
+    let entries = Some(replica.shell.entries);
+    Machine { replica: Some(replica), timer: Some(timer), entries, ..machine }
 }
 
 impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
@@ -128,9 +156,9 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
     where
         E: Stream<Item = io::Result<EntryResponder<Types<S>>>> + Unpin + Send,
     {
-        // The sizes of the next entries as the log has saved them, which is alike on all replicas.
-        let mut lens = VecDeque::new();
-        while let Some((entry, responder)) = entries.try_next().await? {
+        let mut ahead = VecDeque::new();
+        while let Some((given, responder)) = entries.try_next().await? {
+            let (entry, len) = self.load(given, &mut ahead).await?;
             let output = match entry.payload {
                 EntryPayload::Normal(Proposal(command)) => {
                     let apply = || caught("apply", || self.state.apply(command));
@@ -156,14 +184,9 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
                 replica.identity.learn_from(entry.log_id.into()).await?;
                 replica.applied.set(entry.log_id.into());
 
-                let index = entry.log_id.index;
-                if lens.is_empty() {
-                    lens = self.log.entry_lens(index).await?.into();
-                }
-                let len = lens.pop_front().unwrap_or(0);
-
                 // Replicas compare only snapshots of the same index, so the state is copied at
                 // this very entry.
+                let index = entry.log_id.index;
                 let is_snapshot_due = replica.snapshots.count(index, len);
                 if is_snapshot_due {
                     // Free an unused copy first, since it is as large as the state.
