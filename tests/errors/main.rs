@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use chinwag::codec::{CborCodec, JsonCodec};
+use chinwag::codec::CborCodec;
 use chinwag::messages::Codec;
 use chinwag::{Config, Consistency, Secret};
 use chinwag_leases::LeasesError;
@@ -30,7 +30,6 @@ async fn errors_are_short_whatever_the_input() {
     let path = "a b/".repeat(25_000);
     let setting = |key: &str, value: &str| serde_json::from_value::<Config>(json!({ key: value }));
     let cbor = || CborCodec::encode(&long).expect("encoded").into();
-    let json = || JsonCodec::encode(&long).expect("encoded").into();
     let builder = Node::builder(1, ([127, 0, 0, 1], 0).into());
     let stray_quote = format!("{long}':7000");
 
@@ -45,7 +44,6 @@ async fn errors_are_short_whatever_the_input() {
         ("stray quote", chinwag::text::seed_warnings(&stray_quote).collect()),
         ("white space", chinwag::text::cluster_warning(&format!("{long} ")).expect("a warning")),
         ("expected `Red`", text_of(<CborCodec as Codec<Colour>>::decode(cbor()))),
-        ("expected `Red`", text_of(<JsonCodec as Codec<Colour>>::decode(json()))),
         ("the secret in", text_of(Secret::from_file(&path))),
         ("the Raft log", text_of(RedbLog::open(&path).await)),
         ("different voters", LeasesError::Voters((0..10_000).collect()).to_string()),

@@ -272,3 +272,13 @@ fn a_value_that_is_too_deep_for_its_receiver_is_not_sent() {
     // CBOR counts an option as a level, and protobuf does not count the root.
     assert_eq!(deepest, [("CBOR", 128), ("JSON", 127), ("protobuf", 101)].into());
 }
+
+#[test]
+fn an_error_of_json_quotes_only_a_part_of_a_long_input() {
+    let json = JsonCodec::encode(&"é".repeat(100_000)).expect("encoded");
+    let error = <JsonCodec as Codec<u8>>::decode(json.into()).expect_err("it is no number");
+
+    let text = error.to_string();
+    assert!(text.contains("expected u8"), "{text}");
+    assert!(text.chars().count() <= 1_000);
+}
