@@ -125,7 +125,7 @@ impl Session {
         let mut open = FuturesUnordered::new();
         let mut answers = Vec::new();
         loop {
-            while open.len() < self.visits_max
+            while self.may_visit(open.len())
                 && let Some(member) = waiting.pop()
             {
                 let asking = ask(member.id);
@@ -139,11 +139,25 @@ impl Session {
         answers
     }
 
+    /// Returns whether another visit may begin beside `open` ones.
+    fn may_visit(&self, open: usize) -> bool {
+        if open == 0 || !self.lacks_descriptors() {
+            return true;
+        }
+
+        // On a busy host, a released connection keeps its descriptor until its task has run.
+        open < self.visits_max && self.guest.stats().connections < self.visits_max
+    }
+
     /// Closes the connection to the member `id`, unless there are descriptors for all members.
     pub(crate) fn release(&self, id: NodeId) {
-        if self.guest.members().members().len() > self.visits_max {
+        if self.lacks_descriptors() {
             self.guest.disconnect(id);
         }
+    }
+
+    fn lacks_descriptors(&self) -> bool {
+        self.guest.members().members().len() > self.visits_max
     }
 }
 
