@@ -221,12 +221,13 @@ impl<'a, M: Model> Search<'a, M> {
             return;
         }
 
-        for at in from..part.unknown_begun(path.placed()) {
+        let begun = &part.unknown[..part.unknown_begun(path.placed())];
+        for (at, unknown) in begun.iter().enumerate().skip(from) {
             if !self.twins.is_next(at, &path.used) {
                 continue;
             }
 
-            let (between, _) = self.apply(path.state(), &part.unknown[at].op);
+            let (between, _) = self.apply(path.state(), &unknown.op);
             for &next in &unexplained {
                 if let Some(state) = self.apply_ended(&between, next) {
                     self.tasks.push_front(Task::Unknown { path: path.clone(), from: at + 1 });
