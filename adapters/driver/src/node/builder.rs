@@ -341,25 +341,12 @@ impl<R> Builder<R> {
     /// | requests of all peers ([`Builder::held_max`]) | 1 GiB | `Overloaded` |
     /// | answers for all peers (the same setting) | 1 GiB | `Overloaded` |
     ///
-    /// By default, open calls have two pools: one for calls with at most 10 s left, and one for the
-    /// rest. Any other `in_flight_max` gives a single pool. Part of each limit is kept for nested
-    /// calls. So calls made outside handlers may use 768 slots of the first pool, 11,520 of the
-    /// second, and half of `request_budget`.
+    /// Part of each limit is kept for nested calls, and calls with a long timeout have a share of
+    /// their own. A wait may never end if streams without a deadline hold the capacity, or if the
+    /// call is deeply nested. The exact shares are in `docs/protocol.md` §5.7.9 and §5.12.2.
     ///
-    /// A wait may never end if the capacity is held by streams without a deadline, or if the call
-    /// is nested seven deep. More than about 17,000 subscriptions need a smaller `CHUNK_LEN_MAX`.
-    ///
-    /// # Who can slow whom
-    ///
-    /// On one connection, calls of up to 8 KiB overtake large messages, and wait only for the bytes
-    /// that are already in the socket buffers. Large messages and streams take turns of 64 to
-    /// 256 KiB. Waiting handlers and unread streams delay nobody. All
-    /// [background](crate::client::CallOptions::background) calls together get an eighth of the
-    /// bytes.
-    ///
-    /// While 64 MiB of answers wait for the socket, a call waits to begin if its method has ever
-    /// given a large answer. Nested calls then begin first. Among the others, the node alternates
-    /// between the oldest, the newest and the one with the earliest deadline.
+    /// Small calls overtake large messages and streams, which take turns (§5.10.5). Waiting
+    /// handlers and unread streams delay nobody.
     #[must_use]
     pub fn rpc(mut self, config: rpc::Config) -> Self {
         self.rpc = config;

@@ -74,52 +74,16 @@ const READS_MAX: usize = 256;
 /// later. That includes the last commit, unless a crash came just after it and took the journal's
 /// note that it was synced.
 ///
-/// The file has a journal of 8 MiB, with which a commit takes one sync. A file without one, from a
-/// release before 0.1.7, is replaced by a copy with a journal when it is first opened. That needs
-/// room for the copy, and a writable folder.
+/// A file without a journal, from a release before 0.1.7, is replaced by a copy with one when it is
+/// first opened. That needs room for the copy, and a writable folder.
 ///
 /// Dropping the storage blocks the thread until the running writes are done and the file is
 /// closed. It needs no runtime.
 ///
-/// # Space
+/// A full disk needs no restart. Puts fail meanwhile, and the storage reopens its file once there
+/// is room. [PROTOCOL.md][rules] §6.12 has the rules for space, and for full and slow disks.
 ///
-/// Overwrites add little to the file, but large batches of scattered keys add up to 8 kB for each
-/// key of a batch. Deleted keys leave room for new ones, and opening shrinks a file that is nearly
-/// empty. The file has holes, so `ls` can show twice as much as `du`.
-///
-/// Keys that are written in random order need about twice as much space as keys that are written in
-/// ascending order.
-///
-/// # A full disk
-///
-/// If the disk is merely full, the documents stay readable, but [`load_mark`](Storage::load_mark)
-/// fails. Once there is room, the storage reopens its file at the next
-/// [`save_mark`](Storage::save_mark), which a store tries each second. That takes as long as the
-/// first opening, and other calls wait meanwhile. If the file was deleted, moved or replaced, the
-/// replica stays unready until you move the file back or restart the process.
-///
-/// A read through the full replica can still fail, because a read saves any newer version that it
-/// finds on other replicas.
-///
-/// A replica also starts while the disk is still full. It logs a warning, and is ready, because it
-/// still serves reads and deletes. It becomes unready at the first put that it cannot save, whether
-/// from your program or from another replica. Each start uses some of the journal's reserve of
-/// 1 MiB, so free some space before you restart repeatedly. In the simulator, the reserve lasts for
-/// only a few starts.
-///
-/// If the file system copies on write, or reports a full disk only at a sync, reads can fail too
-/// until the disk has room. The storage then tests the disk by reading its whole file again.
-/// Reopening takes at most a fifth of the time, so recovery can take five times as long as a start.
-///
-/// # Slow disks
-///
-/// The journal holds 27,000 small puts or more. In a store of a million keys, saving each put of a
-/// random key writes up to 8 kB, so saving the whole journal takes seconds on a slow disk.
-///
-/// A write waits for that work in proportion to its size, so small ones hardly do. Opening waits
-/// for all of it. So does a write or batch of 1 MiB or more, and the writes behind it: raise the
-/// [`timeout`](crate::StoreExtension::timeout) for that. Such a write also needs up to 8 kB of
-/// space for each key in the journal.
+/// [rules]: https://github.com/chinwag-rs/chinwag/blob/main/extensions/store/PROTOCOL.md
 pub struct RedbStorage {
     /// The writer thread's queue. `None` in the simulator, where calls run on the caller's thread.
     jobs: Option<Sender<Job>>,

@@ -64,106 +64,24 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// linearizable. It is cheap to clone, and does not keep its node alive. Dropping it stops nothing.
 ///
 /// Every wait is cancel-safe, but a cancelled `write`, `set_voters`, `stop` or `backup` may still
-/// take effect. Once every voter has applied an entry, acknowledged writes survive the loss of one
-/// file in three. A leader that reaches no majority for 2 s pauses its heartbeats, so that the
-/// other voters can elect a new one.
+/// take effect. Concurrent writes have no promised order.
 ///
 /// # Overload
 ///
-/// Writes wait in a queue before the leader's log, which holds only about half a second of work for
-/// `apply`. They also wait there if disks or links are the limit. Each shard has its own queue.
-/// Reads wait only for the writes that are in the log, and elections and readiness for none.
-///
-/// Suppose that 30 writes arrive each second, and `apply` manages 20. The group then finishes
-/// nearly 20 a second. Most of the others fail as `Overloaded` shortly before their deadlines, and
-/// some time out.
-///
-/// Writes begin in the order of their arrival, so a burst that the group can finish within its
-/// deadlines succeeds whole. When callers give up, the newest writes take their places. So no write
-/// has more writes ahead of it than at its arrival, but concurrent writes have no promised order.
-///
-/// A handle sends at most 10,240 writes at once to a group without shards, and fewer to a
-/// [shard](Self::shard). [`Sessions`] adds no load, because it does not repeat a write that is only
-/// slow or was refused. A write that is still waiting for its session fails as `Unavailable`, and
-/// has never run.
-///
-/// The queue has these limits:
-///
-/// - A long batch delays the group's other writers. If the batch has at most 16 writes under way,
-///   the others wait for at most 16 of them.
-/// - A write that waits can meet a stall of the disks, a long job or a full link that it would have
-///   just escaped. Let the [timeout](Self::timeout) cover the longest stall.
-/// - The log takes 2 MiB of writes before the leader knows the speed of its disks and links. Let
-///   the timeout cover the time of those bytes.
-/// - The leader learns the time of `apply` from recent commands. A burst of far slower ones delays
-///   the group by the time of 64 of them. The whole burst can enter the log if a commit takes over
-///   200 ms, or over an eighth of a waiting write's timeout. Bound such a job, and let the timeout
-///   cover ten writes on an idle group.
-/// - Reads wait behind the writes that fill a connection if a node lowers `in_flight_max`, or sets
-///   `held_max` below 512 MiB. Keep the defaults, or bound the writes.
-///
-/// # Full and far links
-///
-/// A leader has about 4 MiB in flight to each node, which limits the rate over a long distance.
-/// Commands of over 1 MiB are sent one after the other, and each takes up to six round trips. A
-/// single command that takes several seconds to send makes the nodes unready meanwhile.
-///
-/// A new leader sends the end of its log again before it commits. After large commands on a thin
-/// link, that takes seconds.
-///
-/// Followers that share one thin uplink get uneven parts of it, so heavy writers can make one
-/// follower fall behind and become unready. That follower catches up only with the bandwidth that
-/// the writers leave free.
-///
-/// # Disks and file descriptors
-///
-/// Once a disk has hung for 5 s, its replica fails its condition, and logs the name of its file. A
-/// leader that cannot commit without its own disk lets the others elect a new one. If all disks are
-/// slow, writes take longer, and the replicas stay ready. The limit of 5 s grows if you set
-/// `Settings::election_timeout` above 1 s.
-///
-/// A snapshot shares the disk with writes. Most writes keep their speed, and saving the snapshot
-/// takes twice as long as on an idle disk. A snapshot is saved in parts of 1 MiB, and on a slow
-/// disk a few writes wait for up to two parts.
-///
-/// A leader that is out of file descriptors serves over the connections that it has. It hands the
-/// leadership to another voter once a running voter cannot connect to it.
-///
-/// # A link that drops large packets
-///
-/// If the leader's link drops large packets, the others elect a new leader within 20 s of the first
-/// entries that a replica does not get. That time grows with [`Settings::election_timeout`]. While
-/// the leader's own messages are small, it can stay and be ready, although large writes to it time
-/// out. A shard can also return to it as its preferred voter. So correct the link's MTU.
+/// Writes wait in one queue for each group or shard. Those that cannot finish in time fail as
+/// `Overloaded`, or time out. So limit the concurrent writes of a batch job, and let the
+/// [timeout](Self::timeout) cover the longest stall of your disks and links.
 ///
 /// # Monitoring
 ///
 /// A replica adds the condition `raft NAME`, or `raft NAME shard N`, to [`Node::readiness`]. A
-/// voter or learner meets it while it hears a leader and is at most 4 s behind. While the leader's
-/// own writes are slow, it may be behind by up to 16 s more. Any other replica meets it unless
-/// its handle has searched for the leader for 4 s. A replica that ends with an error makes
-/// [`Node::health`] fail. A shard that was moved away or stopped affects neither.
+/// voter or learner meets it while it hears a leader and keeps up. A replica that ends with an
+/// error makes [`Node::health`] fail. The metrics are named `chinwag_raft_*`.
 ///
-/// A replica that is neither a voter nor a learner searches for the leader only when it has a
-/// request. Such a replica of a shard stays ready even if the search fails. The condition of a
-/// voter that has lost its file names the voters for which it waits.
+/// [The crate's protocol][rules] has the thresholds, and the rules for overload, slow links, hung
+/// disks and snapshots that differ.
 ///
-/// `chinwag status` and the metrics count a voter as missing if it is silent, or has had work
-/// without progress for 5 s. These times grow with [`Settings::election_timeout`].
-///
-/// The metrics `chinwag_raft_group_*` describe each running replica, with the labels `group` and
-/// `shard`. The other `chinwag_raft_*` metrics are sums for the node. Alert on
-/// `replicas_leaderless`, `replicas_differing`, `entries_behind`, `failures_total` and
-/// `snapshots_failed_total`.
-///
-/// A replica whose snapshot differs from the leader's logs an error and keeps running. The
-/// difference can be harmless: a snapshot may hold local data, or a field that only some replicas
-/// have during a rollout. The report of such a field ends when all replicas are upgraded and have
-/// taken a snapshot.
-///
-/// Such a replica is reported as `differing`. If a rollout has added a field to the state, wait
-/// until all replicas are upgraded and have taken a snapshot. Otherwise make `apply` deterministic.
-/// Then repair the wrong replicas one at a time, by restarting each without its file.
+/// [rules]: https://github.com/chinwag-rs/chinwag/blob/main/integrations/openraft/PROTOCOL.md
 pub struct Replicated<S: StateMachine> {
     router: Arc<Router>,
     shards: Arc<Routers>,
