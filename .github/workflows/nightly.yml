@@ -26,7 +26,7 @@ jobs:
         run: .ci/explore $((GITHUB_RUN_NUMBER * 1000000)) 200000 5000
       - name: A seed gives the same run with and without assertions
         run: |
-          cargo build --locked --profile whole -p chinwag-sim --features cli
+          cargo build --locked --profile whole -p chinwag-lab
           .ci/hashes target/whole/chinwag-sim target/release/chinwag-sim
       - name: A replica of the store that lies, on fresh seeds
         env:

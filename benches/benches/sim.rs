@@ -26,9 +26,9 @@ use chinwag_benches::args::Common;
 use chinwag_benches::cluster::{self, Foca, JOINS_FOR_MAX, Virtual};
 use chinwag_benches::table::{Better, Role, Table};
 use chinwag_core::membership::Config;
-use chinwag_sim::base::choices::Seeded;
-use chinwag_sim::fault::Plan;
-use chinwag_sim::protocol::{Setup, World};
+use chinwag_lab::protocol::{Setup, World};
+use chinwag_sim::__internals::base::choices::Seeded;
+use chinwag_sim::__internals::fault::Plan;
 use clap::Parser;
 
 const SECOND: u64 = 1_000_000_000;

@@ -21,10 +21,11 @@ mod kinship;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use chinwag_sim::base::choices::Seeded;
-use chinwag_sim::base::queue::{Queue, Timers};
+use chinwag_lab::timers::Timers;
+use chinwag_sim::__internals::base::choices::Seeded;
+use chinwag_sim::__internals::base::queue::Queue;
+use chinwag_sim::__internals::network::{LATENCY_MIN, Network, StreamFate};
 use chinwag_sim::fault::Fault;
-use chinwag_sim::network::{LATENCY_MIN, Network, StreamFate};
 
 pub use self::chinwag::Chinwag;
 #[cfg(feature = "peers")]

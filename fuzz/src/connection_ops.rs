@@ -192,7 +192,7 @@ impl Story {
                 let side = &mut self.sides[at];
                 let before = side.pipe.len();
                 side.end.transmit(self.now, &mut side.pipe);
-                let digest = chinwag_sim::base::trace::digest(&side.pipe[before..]);
+                let digest = chinwag_sim::__internals::base::trace::digest(&side.pipe[before..]);
                 side.ledger.note(format!("wrote {} {digest:016x}", side.pipe.len() - before));
             }
             21..=25 => {

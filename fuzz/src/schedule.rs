@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use chinwag_core::membership::Config;
-use chinwag_sim::base::choices::Bytes;
-use chinwag_sim::base::trace::record::{Belief, RecordKind};
-use chinwag_sim::search::run::{Faults, Level, RunOutcome, Scenario, run_with};
+use chinwag_lab::search::run::{Faults, Level, RunOutcome, Scenario, run_with};
+use chinwag_sim::__internals::base::choices::Bytes;
+use chinwag_sim::__internals::base::trace::record::{Belief, RecordKind};
 
 use crate::coverage::{Doubt, Reached, UNKNOWN_KIND};
 use crate::input::Input;

@@ -20,8 +20,8 @@ use chinwag::Secret;
 use chinwag::fuzzing::Encryption;
 use chinwag::runtime::Stream;
 use chinwag::security::SecurityMode;
-use chinwag_sim::base::choices::Bytes;
-use chinwag_sim::node::Engine;
+use chinwag_sim::__internals::base::choices::Bytes;
+use chinwag_sim::__internals::node::Engine;
 
 use crate::input::Input;
 

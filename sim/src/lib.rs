@@ -32,19 +32,14 @@
 /// # The layers
 ///
 /// A layer imports only those below it. Users need `check`, `disk`, `fault`, `history` and `net`;
-/// the others are hidden from the documentation. `protocol`, `search`, `lab` and the workload of
-/// `node` are built only with the default feature `lab`.
+/// the others are private.
 ///
 /// ```text
-///   cli             the command-line program
-///   lab             experiments; exhaustive searches of small clusters and of connections
-///   search          runs of a scenario under many seeds; the files that replay a failure
 ///   check           the test harness for users' own services
 ///   disk, history   simulated disks; the linearizability checker
 ///   net             simulated TCP for tokio code
-///   node            the node level: the real driver, on virtual time and sockets
-///   protocol        the protocol level: only the membership state machines
-///   checker         the oracles (invariant checks) of both levels, and defects to test them
+///   node            the real driver, on virtual time and sockets
+///   checker         the oracles (invariant checks)
 ///   network         addresses, and the loss, delay and damage of payloads
 ///   fault           fault plans, either drawn from a seed or written explicitly
 ///   base            random choices, clocks, the event queue, traces, shrinking
@@ -58,25 +53,12 @@ pub mod history;
 #[cfg(feature = "tokio")]
 pub mod net;
 
-// Public for the program, and for the tests and benchmarks of chinwag itself. Tests of services do
-// not need them, so they are hidden.
 #[doc(hidden)]
-pub mod base;
-#[doc(hidden)]
-pub mod checker;
-#[cfg(feature = "lab")]
-#[doc(hidden)]
-pub mod lab;
-#[doc(hidden)]
-pub mod network;
-#[doc(hidden)]
-pub mod node;
-#[cfg(feature = "lab")]
-#[doc(hidden)]
-pub mod protocol;
-#[cfg(feature = "lab")]
-#[doc(hidden)]
-pub mod search;
+pub mod __internals;
+mod base;
+mod checker;
+mod network;
+mod node;
 
 pub use check::{
     Finding, Handles, Process, Supervisor, World, check, check_bytes, check_bytes_isolated, millis,

@@ -47,7 +47,7 @@ async fn errors_are_short_whatever_the_input() {
         ("the secret in", text_of(Secret::from_file(&path))),
         ("the Raft log", text_of(RedbLog::open(&path).await)),
         ("different voters", LeasesError::Voters((0..10_000).collect()).to_string()),
-        ("is no duration", text_of(chinwag_sim::base::span::span(&long))),
+        ("is no duration", text_of(chinwag_sim::__internals::base::span::span(&long))),
     ];
 
     let is_bad =

@@ -1,7 +1,7 @@
 //! Splits of large clusters.
 
 use chinwag::Config;
-use chinwag_sim::lab::split::measure;
+use chinwag_lab::experiments::split::measure;
 
 #[test]
 #[ignore = "slow"]

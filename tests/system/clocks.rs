@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use chinwag::Node;
-use chinwag_sim::base::clock::WALL_START;
+use chinwag_sim::__internals::base::clock::WALL_START;
 use chinwag_sim::{Finding, World, check, check_bytes, millis, secs, step};
 use chinwag_tests::reports::{assert_found_and_replayed, nothing};
 

@@ -15,9 +15,19 @@ const DRIVER: &[&str] = &[
 ];
 const STORE: &[&str] = &["model", "storage", "roster", "replica", "sync", "api", "fuzzing"];
 const SIM: &[&str] = &[
-    "base", "fault", "network", "checker", "protocol", "node", "net", "disk", "history", "check",
-    "search", "lab", "cli",
+    "base",
+    "fault",
+    "network",
+    "checker",
+    "node",
+    "net",
+    "disk",
+    "history",
+    "check",
+    "__internals",
 ];
+const LAB: &[&str] =
+    &["timers", "checker", "protocol", "ledger", "workload", "search", "experiments", "cli"];
 const LINK: &[&str] = &[
     "state",
     "gate",
@@ -66,6 +76,7 @@ pub(crate) const LAYERED: &[(&str, Option<&str>, &[&str])] = &[
     ("adapters/driver/src", Some("link"), LINK),
     ("extensions/store/src", None, STORE),
     ("sim/src", None, SIM),
+    ("sim/lab/src", None, LAB),
 ];
 
 /// The files of one crate and what each of them imports, by module path such as `link::task`.

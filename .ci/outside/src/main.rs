@@ -108,17 +108,6 @@ mod tests {
         });
     }
 
-    /// These modules need no feature.
-    #[test]
-    fn the_simulator_has_its_searches_by_default() {
-        use chinwag_sim::base::choices::Seeded;
-        use chinwag_sim::search::{args, case::Case, run::run_with};
-
-        let (scenario, _) = args::parse_token("v1.lan.3.1.5000.all").expect("a token");
-        let case = Case::new(&scenario);
-        assert_eq!(run_with(&case.scenario, Box::new(Seeded::new(1))).failure, None);
-    }
-
     /// A runtime of the program's own, with one case of the suite.
     #[test]
     fn a_runtime_passes_a_case_of_the_suite() {

@@ -106,7 +106,7 @@ async fn call_next(node: Node, work: Work, tasks: Tasks, done: Arc<AtomicU32>) {
 /// Runs the same work in turmoil, and returns the number of its runs.
 #[cfg(feature = "turmoil")]
 fn in_turmoil(work: Work) -> u32 {
-    use chinwag_sim::network::{LATENCY_JITTER, LATENCY_MIN};
+    use chinwag_sim::__internals::network::{LATENCY_JITTER, LATENCY_MIN};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::time::sleep;
     use turmoil::net::{TcpListener, TcpStream};

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use chinwag_core::membership::Config;
-use chinwag_sim::base::choices::Seeded;
-use chinwag_sim::checker::tally::Tally;
-use chinwag_sim::fault::Plan;
-use chinwag_sim::protocol::{DeclaredDeath, Setup, World};
+use chinwag_lab::protocol::{DeclaredDeath, Setup, World};
+use chinwag_sim::__internals::base::choices::Seeded;
+use chinwag_sim::__internals::checker::tally::Tally;
+use chinwag_sim::__internals::fault::Plan;
 
 use super::{Death, Ending, LOSES_FROM, SEEDS, START_EVERY, Sent, Virtual, loss};
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chinwag_sim::__internals::network::LATENCY_MIN;
 use chinwag_sim::fault::{Fault, Quality};
-use chinwag_sim::network::LATENCY_MIN;
 
 use super::{ClusterEvent, Machine, Net, SECOND, nanos, node_at};
 

@@ -46,7 +46,7 @@ pub struct Minimised<S, T> {
 }
 
 /// The time limit of shrinking one failure, and the display of its progress.
-pub(crate) struct TimeLimit<W> {
+pub struct TimeLimit<W> {
     elapsed: Box<dyn Fn() -> Duration>,
     output: W,
     /// The time at which the next progress line is due, or `None` after the last line.
@@ -57,7 +57,7 @@ impl TimeLimit<std::io::Stderr> {
     /// Starts the time limit on the real clock. Progress lines go straight to standard error, so
     /// that the test harness does not capture them.
     #[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "a person is waiting")]
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         let start = std::time::Instant::now();
         let elapsed = Box::new(move || start.elapsed());
         Self { elapsed, output: std::io::stderr(), line_at: Some(LINE_EVERY) }
@@ -66,7 +66,7 @@ impl TimeLimit<std::io::Stderr> {
 
 impl<W: Write> TimeLimit<W> {
     /// Returns whether there is time for another run, and now and then shows how small `best` is.
-    pub(crate) fn allows<S: Parts>(&mut self, best: &Minimised<S, S::Outcome>) -> bool {
+    pub fn allows<S: Parts>(&mut self, best: &Minimised<S, S::Outcome>) -> bool {
         let elapsed = (self.elapsed)();
         let is_over = elapsed >= TIME_MAX;
 
@@ -99,7 +99,7 @@ pub fn minimise<S: Parts>(
 }
 
 /// Shrinks like [`minimise`], but asks `may_run` before each run.
-pub(crate) fn minimise_while<S: Parts>(
+pub fn minimise_while<S: Parts>(
     scenario: S,
     outcome: S::Outcome,
     mut may_run: impl FnMut(&Minimised<S, S::Outcome>) -> bool,

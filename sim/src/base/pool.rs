@@ -8,7 +8,7 @@ use tracing::subscriber::NoSubscriber;
 
 /// Calls `work` on each of `items`, in order, on `jobs` new threads. Once `work` returns `Break`,
 /// no further item starts, and the items in progress finish.
-pub(crate) fn for_each<I: Iterator + Send>(
+pub fn for_each<I: Iterator + Send>(
     items: I,
     jobs: usize,
     work: impl Fn(I::Item) -> ControlFlow<()> + Sync,
@@ -61,7 +61,7 @@ fn with_subscriber<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
 
 /// Locks `mutex`, and ignores poisoning. A run that has panicked is over, and its state is only
 /// locked to be dropped.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

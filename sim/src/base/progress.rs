@@ -1,43 +1,26 @@
-//! The progress display of a search over seeds: a bar on a terminal with the feature `cli`, and
-//! otherwise an occasional line.
+//! The progress display of a search over seeds: an occasional line.
 
-#[cfg(feature = "cli")]
-use std::io::IsTerminal as _;
 use std::io::Write as _;
 
-#[cfg(feature = "cli")]
-use indicatif::{ProgressBar, ProgressStyle};
-
-/// The least number of seeds between two progress lines when there is no bar. The interval is a
-/// tenth of all seeds if that is more. A search of fewer seeds prints no progress.
+/// The least number of seeds between two progress lines. The interval is a tenth of all seeds if
+/// that is more. A search of fewer seeds prints no progress.
 const LINE_EVERY: u64 = 500;
 
 /// A display of a search's progress. It writes to standard error, so that standard output holds
 /// only the command's result.
 #[derive(Debug)]
 pub struct Progress {
-    #[cfg(feature = "cli")]
-    bar: Option<ProgressBar>,
     every: u64,
 }
 
 impl Progress {
     /// Creates the display for a search over `seeds` seeds.
     pub fn new(seeds: u64) -> Self {
-        Self {
-            #[cfg(feature = "cli")]
-            bar: bar(seeds),
-            every: (seeds / 10).max(LINE_EVERY),
-        }
+        Self { every: (seeds / 10).max(LINE_EVERY) }
     }
 
     /// Shows that `done` seeds have finished in total.
     pub fn done(&self, done: u64) {
-        #[cfg(feature = "cli")]
-        if let Some(bar) = &self.bar {
-            bar.set_position(done);
-            return;
-        }
         if self.is_line_due(done) {
             // The search goes on if the reader has closed the pipe.
             let _ = writeln!(std::io::stderr(), "{done} seeds");
@@ -47,25 +30,6 @@ impl Progress {
     const fn is_line_due(&self, done: u64) -> bool {
         done.is_multiple_of(self.every)
     }
-
-    /// Removes the progress bar, if there is one, at the end of the search.
-    pub fn end(&self) {
-        #[cfg(feature = "cli")]
-        if let Some(bar) = &self.bar {
-            bar.finish_and_clear();
-        }
-    }
-}
-
-#[cfg(feature = "cli")]
-fn bar(seeds: u64) -> Option<ProgressBar> {
-    if !std::io::stderr().is_terminal() {
-        return None;
-    }
-
-    let style = ProgressStyle::with_template("{bar:40} {pos}/{len} seeds, {per_sec}, {eta} left");
-    let style = style.ok()?;
-    Some(ProgressBar::new(seeds).with_style(style))
 }
 
 #[cfg(test)]

@@ -1,17 +1,7 @@
 //! The simulator's event queue. Events are ordered by time, and then by order of insertion.
-//!
-//! Two structures share this order. [`Queue`] holds the events in flight, which are few on a quiet
-//! network. `Timers` holds one deadline per node. A deadline moves with nearly every input, and in
-//! the queue each move would leave a stale entry to remove later.
-
-#[cfg(feature = "lab")]
-mod timers;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-
-#[cfg(feature = "lab")]
-pub use timers::Timers;
 
 /// A priority queue of events, ordered by their virtual time in nanoseconds.
 #[derive(Debug)]
@@ -86,33 +76,5 @@ mod tests {
         assert_eq!(taken, "bdfac");
         assert_eq!(queue.pop(u64::MAX), Some((9, 'e')));
         assert_eq!(queue.pop(u64::MAX), None);
-    }
-
-    #[test]
-    fn a_timer_stands_once_wherever_it_is_moved() {
-        let nodes = 97;
-        let mut timers = Timers::new(nodes);
-        let mut model = vec![None; nodes];
-        for step in 0..20_000_u64 {
-            let drawn = chinwag_core::rng::mix(step);
-            let node = usize::try_from(drawn % 97).expect("below 97");
-            let who = u32::try_from(node).expect("below 97");
-            if drawn >> 60 == 0 {
-                timers.clear(who);
-                model[node] = None;
-            } else {
-                let at = drawn >> 16 & 0xff;
-                timers.set(who, at, step);
-                model[node] = Some((at, step, who));
-            }
-            assert_eq!(timers.next(), model.iter().flatten().min().copied(), "step {step}");
-            assert_eq!(timers.get(who), model[node].map(|(at, ..)| at));
-        }
-        while let Some((_, _, node)) = timers.next() {
-            assert_eq!(timers.next(), model.iter().flatten().min().copied());
-            timers.clear(node);
-            model[node as usize] = None;
-        }
-        assert_eq!(model.iter().flatten().count(), 0);
     }
 }

@@ -9,7 +9,7 @@ use crate::base::trace::record::Record;
 const TWICE_EVERY: u64 = 16;
 
 /// Returns the advice that is printed when two runs of one seed differ. It lists the usual causes.
-pub(crate) fn causes() -> String {
+pub fn causes() -> String {
     let (advice, of_system) = match overrides::are_linked() {
         true => (String::new(), "fastrand; UUIDs of version 7; "),
         false => (
@@ -42,7 +42,7 @@ pub enum Twice {
 
 impl Twice {
     /// Returns whether the seed at offset `number` from the first seed is run twice.
-    pub(crate) const fn holds(self, number: u64) -> bool {
+    pub const fn holds(self, number: u64) -> bool {
         match self {
             Self::Some => number.is_multiple_of(TWICE_EVERY),
             Self::All => true,

@@ -24,7 +24,7 @@ fn of_float(text: &str) -> Option<Duration> {
 }
 
 /// Formats `span` in the largest of the units s, ms, us and ns that gives a whole number.
-pub(crate) fn span_text(span: Duration) -> String {
+pub fn span_text(span: Duration) -> String {
     let count = span.as_nanos();
     let units = [(1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "us")];
     let (of, unit) =

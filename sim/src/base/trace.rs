@@ -35,7 +35,7 @@ impl TraceHash {
     }
 
     /// Adds to the hash that the view of `node` now holds the record `member`.
-    pub(crate) fn add_view(&mut self, at: u64, node: u32, member: &Member) {
+    pub fn add_view(&mut self, at: u64, node: u32, member: &Member) {
         let life = mix(member.epoch.get() << 2 | member.state as u64);
         let claim = life ^ u64::from(member.incarnation.get()) ^ mix(member.id.get());
         self.add(at, 8 << 32 | u64::from(node), claim);

@@ -340,7 +340,6 @@ fn run_seeds(
         lock(&failing).push((Token::of(seed), failed));
         ControlFlow::Break(())
     });
-    progress.end();
 
     let lowest = lock(&failing).drain(..).min_by_key(|(token, _)| token.seed);
     match lowest {

@@ -284,7 +284,6 @@ impl<'a> StoryRun<'a> {
             startup,
             story_lines: if input.traces { LINES } else { 0 },
             traces: input.traces,
-            mutant: None,
             absent: Vec::new(),
         };
 

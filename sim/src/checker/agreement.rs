@@ -9,7 +9,7 @@ use super::oracles::Oracles;
 use super::views::rank;
 
 /// Read access to one node's member list, for a bare state machine, a snapshot or a `Node`.
-pub(crate) trait HostView {
+pub trait HostView {
     /// Returns the member record that the node has of itself.
     fn own(&self) -> Member;
     /// Returns the node's record of the member `id`, or `None` if it has no such live member.
@@ -63,7 +63,7 @@ impl HostView for Node {
 impl Oracles {
     /// Returns why the views of the healthy nodes `well` are wrong, or `None` if they are correct.
     /// A correct view holds exactly the other healthy nodes, each with its own current record.
-    pub(crate) fn unconverged(
+    pub fn unconverged(
         &self,
         now: u64,
         well: &[(u32, &(impl HostView + ?Sized))],
@@ -85,7 +85,7 @@ impl Oracles {
                 let Some(mut seen) = view.member(truth.id) else {
                     return Some(format!("host {observer} does not see host {subject}"));
                 };
-                self.mutation.shows(observer, now, &mut seen);
+                self.tamper.alter_member(observer, now, &mut seen);
                 let is_same = seen.metadata == truth.metadata && seen.addr == truth.addr;
                 if !is_same || rank(&seen) != rank(&truth) {
                     return Some(format!("host {observer} holds {seen:?}, which is {truth:?}"));

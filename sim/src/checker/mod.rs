@@ -59,23 +59,13 @@
 //!   that the order of updates does not matter.
 //! - **Calls:** selectors, inherited deadlines, the causes of `PeerGone`, and the limit on retries.
 
-pub(crate) mod agreement;
-#[cfg(feature = "lab")]
-pub(crate) mod calm;
-#[cfg(feature = "lab")]
-pub mod clocks;
+pub mod agreement;
 pub mod deaths;
 pub(crate) mod finding;
-#[cfg(feature = "lab")]
-pub mod groups;
 mod identities;
-#[cfg(feature = "lab")]
-pub mod machine;
-pub mod mutant;
 pub mod oracles;
-#[cfg(feature = "lab")]
-pub mod suspicions;
 pub mod tally;
+pub mod tamper;
 pub mod views;
 
 use crate::base::trace::record::RecordKind;
@@ -92,7 +82,7 @@ pub struct Violation {
 
 impl Violation {
     /// Returns the `Fail` record that ends the trace of a run with this violation.
-    pub(crate) fn record(&self) -> RecordKind {
+    pub fn record(&self) -> RecordKind {
         RecordKind::Fail { oracle: self.oracle.into(), detail: self.detail.clone() }
     }
 }
@@ -102,7 +92,7 @@ pub type Check = Result<(), Violation>;
 
 /// Returns `Ok` if `holds` is true, and otherwise a violation of `oracle`. Calls `detail` only for
 /// a violation.
-pub(crate) fn ensure(holds: bool, oracle: &'static str, detail: impl FnOnce() -> String) -> Check {
+pub fn ensure(holds: bool, oracle: &'static str, detail: impl FnOnce() -> String) -> Check {
     if holds { Ok(()) } else { Err(Violation { oracle, detail: detail() }) }
 }
 

@@ -4,46 +4,48 @@
 use chinwag_core::membership::{Event, Member};
 
 use super::deaths::{Deaths, Truth, seconds};
-use super::mutant::{Mutant, Mutation};
+use super::tamper::{Tamper, Untampered};
 use super::views::{Views, Word, index};
 use super::{Check, ensure};
 use crate::base::trace::{Story, Topic};
 
 /// The oracles (invariant checks) of one simulated cluster, with the injected defect, if any, and
 /// the last lines of the run's log. Times are nanoseconds of virtual time.
-pub(crate) struct Oracles {
+pub struct Oracles {
     nodes: usize,
     /// Whether the simulator passes its observations to the oracles. False in runs that only
     /// measure.
     pub(crate) are_on: bool,
     /// The views that the nodes have of each other.
-    pub(crate) views: Views,
+    pub views: Views,
     /// The real state of each node, and the checks of suspicions and deaths against that state.
-    pub(crate) deaths: Deaths,
-    pub(crate) mutation: Mutation,
-    pub(crate) story: Story,
+    pub deaths: Deaths,
+    /// The injected defect.
+    pub tamper: Box<dyn Tamper>,
+    /// The last lines of the run's log.
+    pub story: Story,
     /// Whether all faults have ended and all views agree. While this is true, a healthy node may
     /// emit no event about another healthy node except `Updated`.
-    pub(crate) rests: bool,
+    pub rests: bool,
 }
 
 impl Oracles {
     /// Creates the oracles for `nodes` nodes, none of which has started. The log keeps its last
     /// `lines` lines.
-    pub(crate) fn new(nodes: usize, are_on: bool, mutant: Option<Mutant>, lines: usize) -> Self {
+    pub fn new(nodes: usize, are_on: bool, lines: usize) -> Self {
         Self {
             nodes,
             are_on,
             views: Views::new(if are_on { nodes } else { 0 }, false),
             deaths: Deaths::new(nodes),
-            mutation: Mutation::new(mutant),
+            tamper: Box::new(Untampered),
             story: Story::of_last(lines),
             rests: false,
         }
     }
 
     /// Adds a line with the time `now` to the run's log, if a log is kept.
-    pub(crate) fn note(&mut self, now: u64, line: impl FnOnce() -> String) {
+    pub fn note(&mut self, now: u64, line: impl FnOnce() -> String) {
         self.story.record(|| timed(now, &line()));
     }
 
@@ -53,13 +55,13 @@ impl Oracles {
     }
 
     /// Adds a line about an `event` of `node` to the run's log. It names members by their hosts.
-    pub(crate) fn note_event(&mut self, now: u64, node: u32, event: &Event) {
+    pub fn note_event(&mut self, now: u64, node: u32, event: &Event) {
         let host = self.subject(event).map(|(host, _)| host);
         self.note(now, || format!("host {node} {}", describe(event, host)));
     }
 
     /// Records that the node's own process (not an impostor) has started, with an empty view.
-    pub(crate) fn started(&mut self, node: u32) {
+    pub fn started(&mut self, node: u32) {
         if self.are_on {
             self.views.started(node);
         }
@@ -68,8 +70,8 @@ impl Oracles {
 
     /// Checks `own`, the member record that `node` has of itself. Call it at the end of each step
     /// in which the node's view has changed.
-    pub(crate) fn own(&mut self, now: u64, node: u32, mut own: Member, word: Word) -> Check {
-        self.mutation.local(node, now, &mut own);
+    pub fn own(&mut self, now: u64, node: u32, mut own: Member, word: Word) -> Check {
+        self.tamper.alter_own(node, now, &mut own);
         self.views.identities.add_run(node, &own);
         self.deaths.epoch(node, own.epoch.get());
         self.views.life(node, &own, word)?;
@@ -81,7 +83,7 @@ impl Oracles {
     ///
     /// If the impostor has another node's id, peers may report its record from now on. They must
     /// never report a node of another cluster as a member.
-    pub(crate) fn impostor(&mut self, host: u32, own: &Member) {
+    pub fn impostor(&mut self, host: u32, own: &Member) {
         if let Some(of) = self.views.index(own.id).filter(|&of| of != host) {
             self.views.twin(of, own);
         }
@@ -89,7 +91,7 @@ impl Oracles {
 
     /// Returns the host and the record of the member that `event` is about, or `None` if the event
     /// is about no node of this cluster.
-    pub(crate) fn subject<'a>(&self, event: &'a Event) -> Option<(u32, &'a Member)> {
+    pub fn subject<'a>(&self, event: &'a Event) -> Option<(u32, &'a Member)> {
         let member = event.member()?;
         let chosen = &self.views.identities;
         let host =
@@ -99,7 +101,7 @@ impl Oracles {
 
     /// Checks an event that `node` emits. `are_well` is true if both `node` and the event's subject
     /// are healthy.
-    pub(crate) fn event(&mut self, now: u64, node: u32, event: &Event, are_well: bool) -> Check {
+    pub fn event(&mut self, now: u64, node: u32, event: &Event, are_well: bool) -> Check {
         self.views.event(node, event)?;
 
         let Some((subject, member)) = self.subject(event) else { return Ok(()) };

@@ -29,7 +29,7 @@ pub const EVENT_NAMES: [&str; 8] =
     ["joined", "suspected", "recovered", "died", "left", "updated", "conflict", "isolated"];
 
 /// Returns the index of the event's kind in [`EVENT_NAMES`], or `None` if it has no entry there.
-pub(crate) fn event_index(event: &Event) -> Option<usize> {
+pub fn event_index(event: &Event) -> Option<usize> {
     Some(match event {
         Event::Joined(_) => 0,
         Event::Suspected(_) => 1,
@@ -45,7 +45,7 @@ pub(crate) fn event_index(event: &Event) -> Option<usize> {
 
 impl Tally {
     /// Counts an event that a node emits.
-    pub(crate) fn count(&mut self, event: &Event) {
+    pub fn count(&mut self, event: &Event) {
         match event_index(event) {
             Some(kind) => self.emitted[kind] += 1,
             None => self.broadcasts += u64::from(matches!(event, Event::Broadcast { .. })),

@@ -7,11 +7,11 @@ use crate::fault::{Answers, Fault};
 
 /// The probability that a crash is a power cut, after which the host neither resets nor refuses
 /// connections.
-pub(crate) const POWER_CUT: Odds = Odds::chance(300_000);
+pub const POWER_CUT: Odds = Odds::chance(300_000);
 
 /// The active faults of one host. Faults may overlap, so each kind has a count or a list.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Conditions {
+pub struct Conditions {
     pauses: u32,
     io_blocks: u32,
     early_timers: u32,
@@ -21,13 +21,13 @@ pub(crate) struct Conditions {
     read_intervals: Vec<u64>,
     /// The number of DNS lookups that the host has begun. `Answers::Changing` rotates its answers
     /// by this number.
-    pub(crate) lookups: u32,
+    pub lookups: u32,
 }
 
 impl Conditions {
     /// Applies `fault` to the host and its clock at the virtual time `now`, in nanoseconds. Returns
     /// whether the clock has changed, so that timers have to be set again.
-    pub(crate) fn begin(&mut self, fault: &Fault, clock: &mut HostClock, now: u64) -> bool {
+    pub fn begin(&mut self, fault: &Fault, clock: &mut HostClock, now: u64) -> bool {
         if let Some(count) = self.count_of(fault) {
             *count += 1;
         }
@@ -46,7 +46,7 @@ impl Conditions {
     }
 
     /// Ends a fault that has begun. Returns whether the clock has changed.
-    pub(crate) fn end(&mut self, fault: &Fault, clock: &mut HostClock, now: u64) -> bool {
+    pub fn end(&mut self, fault: &Fault, clock: &mut HostClock, now: u64) -> bool {
         if let Some(count) = self.count_of(fault) {
             *count -= 1;
         }
@@ -72,21 +72,22 @@ impl Conditions {
     }
 
     /// Returns whether the process is paused or its host is suspended.
-    pub(crate) const fn is_paused(&self) -> bool {
+    pub const fn is_paused(&self) -> bool {
         self.pauses > 0
     }
 
     /// Returns whether an `IoBlock` fault keeps the process from sending and receiving.
-    pub(crate) const fn is_blocked(&self) -> bool {
+    pub const fn is_blocked(&self) -> bool {
         self.io_blocks > 0
     }
 
     /// Returns whether the process is neither paused nor blocked, and so can receive.
-    pub(crate) const fn can_read(&self) -> bool {
+    pub const fn can_read(&self) -> bool {
         !self.is_paused() && !self.is_blocked()
     }
 
-    pub(crate) const fn has_early_timers(&self) -> bool {
+    /// Returns whether the host's timers may fire too early.
+    pub const fn has_early_timers(&self) -> bool {
         self.early_timers > 0
     }
 
@@ -101,7 +102,7 @@ impl Conditions {
 
     /// Returns the nanoseconds between two reads, if a `SlowReader` fault is active. Of several,
     /// the slowest applies.
-    pub(crate) fn read_interval(&self) -> Option<u64> {
+    pub fn read_interval(&self) -> Option<u64> {
         self.read_intervals.iter().max().copied()
     }
 }

@@ -86,7 +86,6 @@ fn has_impossible_odds(quality: &Quality) -> bool {
 impl Plan {
     /// Returns a warning for each fault that cannot happen as it is written, in a run of `hosts`
     /// hosts that lasts for `span` nanoseconds.
-    #[doc(hidden)]
     pub fn warnings(&self, hosts: usize, span: u64) -> impl Iterator<Item = String> {
         self.faults.iter().filter_map(move |timed| {
             let mistake = match Mistake::of(&timed.fault, hosts) {

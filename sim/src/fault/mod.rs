@@ -1,19 +1,17 @@
-//! Faults as data. A plan is a list of timed faults, and shrinking drops or weakens its entries.
-//! Plans are written and read as JSON (`sim/REFERENCE.md`).
+//! Faults as data: those that a story can cause, and the settings of random ones.
 
 mod chaos;
 pub(crate) mod conditions;
+pub(crate) mod families;
 mod host;
 mod mistakes;
-mod odd;
-mod plan;
+pub(crate) mod odd;
+pub(crate) mod plan;
 mod quality;
-#[doc(hidden)]
-pub mod swarm;
+pub(crate) mod swarm;
 pub(crate) mod text;
 mod trigger;
-mod watched;
-mod weaker;
+pub(crate) mod weaker;
 mod words;
 
 use std::time::Duration;
@@ -24,15 +22,18 @@ use crate::base::trace::record::RecordKind;
 
 pub(crate) use chaos::{Action, OfChaos};
 pub use chaos::{Chaos, FaultKind};
+#[cfg(test)]
+pub(crate) use families::FAMILIES;
+pub(crate) use families::ODD_FAMILIES;
 pub(crate) use host::Scheduled;
 pub use host::{DiskFault, HostFault};
 pub(crate) use mistakes::{Concern, Mistake};
-pub use odd::{Addresses, Answers, ODD_FAMILIES};
+pub use odd::{Addresses, Answers};
 pub(crate) use odd::{Impostor, Return};
+pub(crate) use plan::{Plan, Timed};
 pub use quality::Quality;
 pub(crate) use quality::{HALF_OPEN_FOR, QUEUE_MAX};
 pub(crate) use trigger::{AtPoint, Cue, Trigger};
-pub use watched::watched_by;
 pub(crate) use weaker::weaker;
 
 /// The longest pause of one process that causes no death under any preset, even together with other
@@ -195,38 +196,10 @@ pub enum Fault {
     EarlyTimers(u32),
 }
 
-/// The names of the fault families that the ordinary swarm (random fault plan) draws.
-/// [`ODD_FAMILIES`] has the others.
-pub const FAMILIES: [&str; 25] = [
-    "loss",
-    "burst",
-    "delay",
-    "duplicate",
-    "reorder",
-    "corrupt",
-    "truncate",
-    "mtu",
-    "no_datagrams",
-    "partition",
-    "one_way",
-    "full_pause",
-    "io_block",
-    "crash",
-    "clock",
-    "leave",
-    "user",
-    "early_timers",
-    "bandwidth",
-    "half_open",
-    "stream_reset",
-    "flapping",
-    "slow_reader",
-    "offset",
-    "lookup",
-];
-
+// The laboratory needs some of these methods, and users need none.
+#[doc(hidden)]
 impl Fault {
-    /// Returns the name of the fault's family in [`FAMILIES`] or [`ODD_FAMILIES`]. A link fault
+    /// Returns the name of the fault's family in `FAMILIES` or `ODD_FAMILIES`. A link fault
     /// with several effects gets the first family that matches. Corruption must come first, because
     /// the oracles learn from that name that payloads can be forged.
     pub fn family(&self) -> &'static str {
@@ -308,7 +281,7 @@ impl Fault {
     }
 
     /// Returns the index of the affected node, or `None` for a fault of the network between nodes.
-    pub(crate) fn node(&self) -> Option<u32> {
+    pub fn node(&self) -> Option<u32> {
         match self {
             &Self::FullPause(node)
             | &Self::IoBlock(node)
@@ -335,13 +308,13 @@ impl Fault {
     }
 
     /// Returns the trace record for the start of this fault, whose number in the plan is `number`.
-    pub(crate) fn record(&self, number: usize) -> RecordKind {
+    pub fn record(&self, number: usize) -> RecordKind {
         RecordKind::begin(number, self.family(), self.sides(), self.to_string())
     }
 
     /// Returns whether this is a user operation (leave, metadata change or broadcast) rather than a
     /// failure.
-    pub(crate) const fn is_operation(&self) -> bool {
+    pub const fn is_operation(&self) -> bool {
         matches!(self, Self::Leave(_) | Self::Metadata(_) | Self::Broadcast(_))
     }
 
@@ -363,7 +336,7 @@ impl Fault {
     /// Returns this fault restricted to the nodes for which `stays` is true, or `None` if it needs
     /// a node or a side that is gone.
     #[must_use]
-    pub(crate) fn among(&self, stays: impl Fn(u32) -> bool) -> Option<Self> {
+    pub fn among(&self, stays: impl Fn(u32) -> bool) -> Option<Self> {
         if self.node().is_some_and(|node| !stays(node)) {
             return None;
         }
@@ -395,32 +368,87 @@ impl Fault {
         }
         Some(fault)
     }
-}
 
-/// A fault with its start and end, in nanoseconds of virtual time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "text::TimedText", into = "text::TimedText")]
-pub struct Timed {
-    /// The time at which the fault begins, in nanoseconds.
-    pub at: u64,
-    /// The time at which the fault ends, in nanoseconds. `u64::MAX` means never, and then the
-    /// affected nodes need not converge.
-    pub until: u64,
-    /// The fault to apply.
-    pub fault: Fault,
-}
+    /// Returns the impostor that replaces the killed process until this fault ends, if there is
+    /// one.
+    pub const fn puts_in(&self) -> Option<Impostor> {
+        match *self {
+            Self::Twin { of, .. } => Some(Impostor::Twin(of)),
+            Self::Foreign(_) => Some(Impostor::Foreign),
+            _ => None,
+        }
+    }
 
-/// The faults of one simulated run, each with its start and end.
-///
-/// If a fault never ends and can keep nodes apart, the simulator does not check that the views
-/// converge. So the run can pass although the views stay different.
-///
-/// The command-line program reads a plan, or a `tape.json`, of at most 128 MiB.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Plan {
-    /// The faults, in no order.
-    pub faults: Vec<Timed>,
+    /// Returns whether the fault statistics count this fault as soon as it begins on a host with a
+    /// running process, rather than when it affects a payload or a lookup.
+    pub fn applies_at_once(&self) -> bool {
+        let stops = matches!(self, Self::FullPause(_) | Self::IoBlock(_) | Self::Suspend { .. });
+        let kills = self.comes_back().is_some();
+        stops || kills || matches!(self, Self::Clock { .. } | Self::NoDescriptors(_))
+    }
+
+    /// Returns how the node restarts when this fault ends, or `None` if the fault kills no process.
+    pub fn comes_back(&self) -> Option<Return> {
+        match *self {
+            Self::Crash { moves, keeps_clock, .. } => {
+                Some(Return { moves, keeps_clock, behind_ms: 0 })
+            }
+            Self::RestartBehind { behind, .. } => Some(Return {
+                moves: true,
+                keeps_clock: false,
+                behind_ms: i64::try_from(behind.as_millis()).unwrap_or(i64::MAX),
+            }),
+            Self::Twin { .. } | Self::Foreign(_) => Some(Return::default()),
+            _ => None,
+        }
+    }
+
+    /// Returns whether this fault makes traffic for a node's advertised address reach no host, or
+    /// another node.
+    pub(super) const fn strays(&self) -> bool {
+        matches!(self, Self::TakeOver { .. } | Self::Addresses { odd: Addresses::Moves, .. })
+    }
+
+    /// Returns whether this fault blocks all stream traffic, or all new connections, of the
+    /// affected nodes.
+    pub(super) const fn stops_streams(&self) -> bool {
+        match self {
+            Self::Link { quality, .. } => {
+                quality.no_streams || quality.opens_lost || quality.opens_refused
+            }
+            Self::NoDescriptors(_) => true,
+            _ => false,
+        }
+    }
+
+    /// Returns an error message if the parameters of a NAT, take-over or twin fault are invalid.
+    pub(super) fn wrong(&self) -> Option<&'static str> {
+        match self {
+            Self::Addresses { odd: Addresses::Nat(every), .. }
+                if *every < Duration::from_millis(1) =>
+            {
+                Some("a translator that changes more often than once in 1ms")
+            }
+            Self::TakeOver { node, by } if node == by => Some("a node cannot take over itself"),
+            Self::Twin { node, of } if node == of => Some("a node cannot be its own twin"),
+            _ => None,
+        }
+    }
+
+    /// Returns whether this fault can delay, lose or misdirect calls, in the network or by stopping
+    /// a node.
+    pub const fn disturbs_calls(&self) -> bool {
+        match self {
+            Self::Link { .. } | Self::Cut { .. } | Self::Flap { .. } => true,
+            Self::FullPause(_) | Self::IoBlock(_) | Self::SlowReader { .. } => true,
+            Self::Crash { .. } | Self::RestartBehind { .. } | Self::Suspend { .. } => true,
+            Self::Twin { .. } | Self::Foreign(_) | Self::NoDescriptors(_) => true,
+            Self::Addresses { .. } | Self::TakeOver { .. } => true,
+            Self::Clock { .. } | Self::Offset { .. } | Self::EarlyTimers(_) => false,
+            Self::LookupFails(_) | Self::Names { .. } | Self::Ipv6(_) => false,
+            Self::Leave(_) | Self::Metadata(_) | Self::Broadcast(_) => false,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -1,9 +1,38 @@
-//! Building, validating and classifying a plan of faults.
+//! A plan is a list of timed faults, and shrinking drops or weakens its entries. Plans are written
+//! and read as JSON (`sim/REFERENCE.md`).
 
 use std::time::Duration;
 
-use super::{Fault, MILD_PAUSE_MAX, Plan, Quality, Timed};
+use serde::{Deserialize, Serialize};
+
+use super::{Fault, MILD_PAUSE_MAX, Quality, text};
 use crate::base::clock::nanos;
+
+/// A fault with its start and end, in nanoseconds of virtual time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "text::TimedText", into = "text::TimedText")]
+pub struct Timed {
+    /// The time at which the fault begins, in nanoseconds.
+    pub at: u64,
+    /// The time at which the fault ends, in nanoseconds. `u64::MAX` means never, and then the
+    /// affected nodes need not converge.
+    pub until: u64,
+    /// The fault to apply.
+    pub fault: Fault,
+}
+
+/// The faults of one simulated run, each with its start and end.
+///
+/// If a fault never ends and can keep nodes apart, the simulator does not check that the views
+/// converge. So the run can pass although the views stay different.
+///
+/// The command-line program reads a plan, or a `tape.json`, of at most 128 MiB.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Plan {
+    /// The faults, in no order.
+    pub faults: Vec<Timed>,
+}
 
 impl Timed {
     /// Returns whether the fault corrupts datagrams: see [`Plan::forges`].
@@ -31,14 +60,13 @@ impl Plan {
 
     /// Returns whether the plan corrupts datagrams. A node without a key can then accept forged
     /// claims, so the rules of identity do not hold (§4.9).
-    pub(crate) fn forges(&self) -> bool {
+    pub fn forges(&self) -> bool {
         self.faults.iter().any(Timed::forges)
     }
 
     /// Returns whether no fault of the plan can explain the death of a running member. A mild plan
     /// may have up to 5 % loss, short delays, duplicates, reordering, clock steps, and one pause of
     /// up to `MILD_PAUSE_MAX`.
-    #[doc(hidden)]
     pub fn is_mild(&self) -> bool {
         let mut pauses = 0;
         self.faults.iter().all(|timed| match &timed.fault {
@@ -52,14 +80,12 @@ impl Plan {
 
     /// Returns whether the plan has an endless fault that may make healthy nodes suspect each other
     /// at any time.
-    #[doc(hidden)]
     pub fn disturbs_for_ever(&self) -> bool {
         self.parts_for_ever() || self.faults.iter().any(|timed| timed.is_endless_between_nodes())
     }
 
     /// Returns whether the plan has an endless fault that may keep healthy nodes apart. If so,
     /// views need not converge, and calls need not complete.
-    #[doc(hidden)]
     pub fn parts_for_ever(&self) -> bool {
         self.faults.iter().any(|timed| {
             let is_between = timed.fault.is_between_nodes() || timed.fault.strays();
@@ -71,8 +97,7 @@ impl Plan {
 
     /// Returns whether the plan has an endless fault that may keep calls from completing, or
     /// connections from opening.
-    #[cfg(feature = "lab")]
-    pub(crate) fn breaks_calls_for_ever(&self) -> bool {
+    pub fn breaks_calls_for_ever(&self) -> bool {
         let breaks_streams = |fault: &Fault| match fault {
             Fault::Link { quality, .. } => {
                 quality.half_open > 0 || quality.reset > 0 || quality.proxy
@@ -101,7 +126,7 @@ impl Plan {
     /// # Errors
     /// A message that names the first invalid fault, such as one with an unknown node, a cut with
     /// an empty side, or a period below 1 ms.
-    pub(crate) fn settle(&mut self, nodes: usize) -> Result<(), String> {
+    pub fn settle(&mut self, nodes: usize) -> Result<(), String> {
         for (number, timed) in self.faults.iter_mut().enumerate() {
             if let Err(reason) = timed.fault.validate(nodes) {
                 let family = timed.fault.family();

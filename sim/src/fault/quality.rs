@@ -87,7 +87,6 @@ pub(crate) const HALF_OPEN_FOR: Duration = Duration::from_secs(8);
 
 impl Quality {
     /// Returns the quality of a link that loses the fraction `share` of its datagrams, from 0 to 1.
-    #[doc(hidden)]
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "0 to a million")]
     pub fn losing(share: f64) -> Self {
         Self { loss: (share.clamp(0.0, 1.0) * 1_000_000.0) as u32, ..Self::default() }

@@ -9,7 +9,7 @@ use super::{Fault, Timed};
 use crate::base::clock::nanos;
 
 /// Returns whether `value` is the default, so that its field can be omitted from the JSON.
-pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -44,16 +44,19 @@ impl From<Timed> for TimedText {
     }
 }
 
-pub(crate) mod span {
+/// The serde adapter of a duration such as `1.5s`.
+pub mod span {
     use std::time::Duration;
 
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
-    pub(crate) fn serialize<S: Serializer>(span: &Duration, to: S) -> Result<S::Ok, S::Error> {
+    /// Writes `span` as text.
+    pub fn serialize<S: Serializer>(span: &Duration, to: S) -> Result<S::Ok, S::Error> {
         to.serialize_str(&crate::base::span::span_text(*span))
     }
 
-    pub(crate) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Duration, D::Error> {
+    /// Reads a duration from text.
+    pub fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Duration, D::Error> {
         crate::base::span::span(&String::deserialize(from)?).map_err(D::Error::custom)
     }
 }

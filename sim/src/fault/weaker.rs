@@ -6,7 +6,7 @@ use super::{Addresses, Answers, Fault, Quality};
 
 /// Returns weaker variants of `fault`, such as with less loss, a smaller clock step or fewer nodes.
 /// Some may equal `fault`. Replay tokens name a variant by its index, so the order must not change.
-pub(crate) fn weaker(fault: &Fault) -> Vec<Fault> {
+pub fn weaker(fault: &Fault) -> Vec<Fault> {
     let mut weaker = Vec::new();
     match fault {
         Fault::Link { from, to, quality } => {

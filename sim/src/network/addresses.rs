@@ -182,14 +182,14 @@ impl AddressBook {
 }
 
 /// Returns the IPv4 address of the node with index `node`, in `10.0.0.0/8`, with `port`.
-pub(crate) fn addr(node: u32, port: u16) -> SocketAddr {
+pub fn addr(node: u32, port: u16) -> SocketAddr {
     let [_, high, middle, low] = node.to_be_bytes();
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, high, middle, low)), port)
 }
 
 /// Returns the node index that `addr` encodes, or `None` if it is outside `10.0.0.0/8`. The node
 /// need not exist.
-pub(crate) fn node_at(addr: SocketAddr) -> Option<u32> {
+pub fn node_at(addr: SocketAddr) -> Option<u32> {
     let IpAddr::V4(ip) = addr.ip() else { return None };
     let [10, high, middle, low] = ip.octets() else { return None };
     Some(u32::from_be_bytes([0, high, middle, low]))

@@ -39,14 +39,14 @@ pub struct FaultCounts {
 impl FaultCounts {
     /// Returns the name of a fault family whose count has risen since `before`, or `"lost"` if none
     /// has. The trace gives it as the reason for a lost payload.
-    pub(crate) fn since(&self, before: &Self) -> &'static str {
+    pub fn since(&self, before: &Self) -> &'static str {
         let pairs = self.by_family().into_iter().zip(before.by_family());
         let mut risen = pairs.filter(|((_, now), (_, was))| now > was);
         risen.next_back().map_or("lost", |((family, _), _)| family)
     }
 
     /// Returns how often each family has taken effect, with its name in
-    /// [`FAMILIES`](crate::fault::FAMILIES) or `ODD_FAMILIES`.
+    /// [`FAMILIES`](crate::fault::families::FAMILIES) or `ODD_FAMILIES`.
     pub fn by_family(&self) -> [(&'static str, u64); 19] {
         [
             ("loss", self.lost + self.retransmitted - self.burst),

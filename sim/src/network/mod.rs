@@ -15,19 +15,16 @@ use crate::base::clock::{HostClock, nanos};
 use crate::fault::{Fault, HALF_OPEN_FOR, Nodes, Quality};
 use bandwidth::{BandwidthChange, Bottleneck};
 
-pub use addresses::AddressBook;
-pub(crate) use addresses::addr;
-#[cfg(feature = "lab")]
-pub(crate) use addresses::node_at;
+pub use addresses::{AddressBook, addr, node_at};
 pub use fault_counts::FaultCounts;
-pub(crate) use names::SEEDS;
+pub use names::SEEDS;
 pub(crate) use regions::Regions;
 
 /// The most bytes of datagrams that can wait for a process to read them. Further datagrams are
 /// dropped, as with Linux's default receive buffer.
-pub(crate) const INBOX_LEN_MAX: usize = 208 * 1024;
+pub const INBOX_LEN_MAX: usize = 208 * 1024;
 /// The port on which each node listens until a fault restarts it on another one.
-pub(crate) const FIRST_PORT: u16 = 7_000;
+pub const FIRST_PORT: u16 = 7_000;
 /// The minimum latency of a link without faults, as on a local network.
 pub const LATENCY_MIN: Duration = Duration::from_micros(250);
 /// The largest random delay added to [`LATENCY_MIN`].
@@ -55,7 +52,7 @@ pub struct Fate {
 
 impl Fate {
     /// Applies the bit flip and the truncation, if any, to the `bytes` of the datagram.
-    pub(crate) fn damage(&self, bytes: &mut Vec<u8>) {
+    pub fn damage(&self, bytes: &mut Vec<u8>) {
         if let Some(bit) = self.flips {
             bytes[bit as usize / 8] ^= 1 << (bit % 8);
         }
@@ -203,13 +200,13 @@ impl Network {
     }
 
     /// Counts one effect of a fault of `family` on a process, a clock, an address or a lookup.
-    pub(crate) fn count_fault(&mut self, family: &'static str) {
+    pub fn count_fault(&mut self, family: &'static str) {
         *self.applied_elsewhere.entry(family).or_default() += 1;
     }
 
     /// Applies `fault` if it holds for the whole simulation: a clock offset, which changes `clock`,
     /// or an IPv6 address. Ignores other faults.
-    pub(crate) fn install(&mut self, fault: &Fault, clock: &mut HostClock) {
+    pub fn install(&mut self, fault: &Fault, clock: &mut HostClock) {
         match *fault {
             Fault::Offset { ms, .. } => clock.step(ms),
             Fault::Ipv6(node) => self.addresses.is_v6(node),
@@ -220,7 +217,7 @@ impl Network {
 
     /// Returns the source address that peers see when `host` sends from `bound`. Counts the fault
     /// that changed the address, if any.
-    pub(crate) fn source(&mut self, now: u64, host: u32, bound: SocketAddr) -> SocketAddr {
+    pub fn source(&mut self, now: u64, host: u32, bound: SocketAddr) -> SocketAddr {
         let (source, family) = self.addresses.source(now, host, bound);
         if let Some(family) = family {
             self.count_fault(family);
@@ -231,7 +228,7 @@ impl Network {
     /// Returns the source address `from` as `host` sees it, which may be IPv4-mapped. Counts that
     /// fault.
     #[inline]
-    pub(crate) fn seen_by(&mut self, host: u32, from: SocketAddr) -> SocketAddr {
+    pub fn seen_by(&mut self, host: u32, from: SocketAddr) -> SocketAddr {
         let (from, is_mapped) = self.addresses.seen_by(host, from);
         if is_mapped {
             self.count_fault("mapped");

@@ -7,12 +7,12 @@ use crate::fault::Answers;
 use crate::fault::conditions::Conditions;
 
 /// The number of hosts, counted from host 0, whose names every node gets as its seeds.
-pub(crate) const SEEDS: u32 = 8;
+pub const SEEDS: u32 = 8;
 
 impl Network {
     /// Begins a DNS lookup on a host with these `conditions`, and counts any fault. Returns whether
     /// the lookup fails, and the active fault that alters DNS answers, if any.
-    pub(crate) fn look_up(&mut self, conditions: &mut Conditions) -> (bool, Option<Answers>) {
+    pub fn look_up(&mut self, conditions: &mut Conditions) -> (bool, Option<Answers>) {
         conditions.lookups += 1;
         let fails = conditions.fails_lookups();
         let answers = conditions.answers();
@@ -27,7 +27,7 @@ impl Network {
     /// Returns the addresses that `host`, which listens on `port`, gets for the name whose correct
     /// address is `names[place]`. `answers` is the DNS fault that was active when the lookup began,
     /// and `lookups` is the number of lookups that the host has begun.
-    pub(crate) fn resolve(
+    pub fn resolve(
         &self,
         (host, port): (u32, u16),
         (answers, lookups): (Option<Answers>, u32),

@@ -13,7 +13,7 @@
 //!   Watcher       passes the state and the events of one node to the oracles
 //! ```
 
-#[cfg(feature = "lab")]
+mod auditor;
 mod calm;
 mod chaos;
 mod clocks;
@@ -37,40 +37,40 @@ mod watcher;
 
 use chinwag::Node;
 
+pub use self::auditor::Auditor;
+use self::auditor::Unaudited;
+pub use self::calm::Recording;
 use self::clocks::WrongClocks;
 use self::faults::{Faults, Source};
 use self::judge::Judge;
 use self::processes::Processes;
-pub(crate) use self::setup::{Boot, Configure, Hook, Program, Setup, Startup};
+pub use self::setup::{Boot, Configure, Setup, Startup};
+pub(crate) use self::setup::{Hook, Program};
 pub(crate) use self::supervised::Terminations;
 pub(crate) use self::survey::Obstacle;
 use self::survey::Survey;
 use super::activity::Activity;
-#[cfg(feature = "lab")]
-use super::clear::Clear;
 use super::engine::{Engine, EngineStep};
 use super::events::Step;
-#[cfg(feature = "lab")]
-use super::ledger::Ledger;
 use super::names::host_name;
 use crate::base::choices::Choices;
 use crate::base::trace::record::Trace;
-use crate::checker::mutant::Defect;
 use crate::checker::oracles::Oracles;
 use crate::checker::{Check, Violation};
 use crate::fault::{Plan, Scheduled};
 
 /// A simulated cluster: the engine, one node per host, the fault plan and the oracles.
-pub(crate) struct Cluster {
-    pub(crate) engine: Engine,
-    pub(crate) setup: Setup,
-    #[cfg(feature = "lab")]
-    pub(crate) ledger: Ledger,
+pub struct Cluster {
+    /// The engine that runs the tasks of all hosts.
+    pub engine: Engine,
+    /// The parameters of the cluster.
+    pub setup: Setup,
+    /// The oracles of the workload.
+    pub auditor: Box<dyn Auditor>,
     pub(crate) faults: Faults,
     pub(crate) processes: Processes,
-    pub(crate) oracles: Oracles,
-    #[cfg(feature = "lab")]
-    clear: Clear,
+    /// The oracles of membership.
+    pub oracles: Oracles,
     clocks: WrongClocks,
     /// The warning about the first error of a program that has no cause in the story.
     pub(crate) unexplained_exit: Option<String>,
@@ -79,7 +79,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Creates a cluster and schedules the faults of `plan`. No node is started yet.
-    pub(crate) fn new(setup: Setup, plan: Plan, choices: Box<dyn Choices>) -> Self {
+    pub fn new(setup: Setup, plan: Plan, choices: Box<dyn Choices>) -> Self {
         let processes = Processes::new(&setup);
         let engine = Engine::new(setup.nodes, setup.seed, choices);
         engine.stay_here();
@@ -93,13 +93,10 @@ impl Cluster {
 
         let mut cluster = Self {
             engine,
-            #[cfg(feature = "lab")]
-            ledger: Ledger::default(),
+            auditor: Box::new(Unaudited),
             faults: Faults::default(),
             processes,
-            oracles: Oracles::new(setup.nodes, true, setup.mutant, setup.story_lines),
-            #[cfg(feature = "lab")]
-            clear: Clear::default(),
+            oracles: Oracles::new(setup.nodes, true, setup.story_lines),
             clocks: WrongClocks::default(),
             unexplained_exit: None,
             on_crash: Vec::new(),
@@ -112,12 +109,12 @@ impl Cluster {
     }
 
     /// Returns the number of hosts.
-    pub(crate) fn hosts(&self) -> u32 {
+    pub fn hosts(&self) -> u32 {
         self.processes.hosts().end
     }
 
     /// Returns the node on `host`, if one runs there.
-    pub(crate) fn node(&self, host: u32) -> Option<&Node> {
+    pub fn node(&self, host: u32) -> Option<&Node> {
         self.processes.node(host)
     }
 
@@ -130,13 +127,8 @@ impl Cluster {
         Judge(self.survey())
     }
 
-    /// Returns whether the injected `defect` is active on `host` now.
-    pub(crate) fn has(&self, host: u32, defect: Defect) -> bool {
-        self.oracles.mutation.has(host, self.engine.now(), defect)
-    }
-
     /// Schedules the start of the process on `host` for true (simulator) time `at`, in nanoseconds.
-    pub(crate) fn start_at(&self, at: u64, host: u32) {
+    pub fn start_at(&self, at: u64, host: u32) {
         self.engine.with(|state| state.env.schedule(at, Step::Start(host)));
     }
 
@@ -161,8 +153,6 @@ impl Cluster {
 
         if timed.forges() {
             self.oracles.views.set_forges(true);
-            #[cfg(feature = "lab")]
-            self.ledger.set_forges(true);
         }
         self.faults.add(scheduled, source);
         number
@@ -170,7 +160,7 @@ impl Cluster {
 
     /// Polls one task, or handles one event that is due by `until`, and runs the oracles. Returns
     /// `false` if there was nothing to do.
-    pub(crate) fn step(&mut self, until: u64) -> Result<bool, Violation> {
+    pub fn step(&mut self, until: u64) -> Result<bool, Violation> {
         let turn = self.engine.turn(until);
         self.engine.check_outside()?;
 

@@ -234,7 +234,7 @@ impl Engine {
     }
 
     /// Returns whether a task or the test is woken, or a task was spawned since the last call.
-    pub(crate) fn is_anybody_woken(&self) -> bool {
+    pub fn is_anybody_woken(&self) -> bool {
         let state = &mut *self.inner.state();
         self.inner.wakeups.take(&mut state.scheduler.woken);
         let has_grown = std::mem::take(&mut state.scheduler.woken.has_grown);
@@ -249,15 +249,12 @@ impl Engine {
     }
 
     /// Marks a new test future as woken, so that the next [`Engine::poll_story`] polls it.
-    pub(crate) fn begin_story(&self) {
+    pub fn begin_story(&self) {
         self.inner.state().scheduler.woken.story = true;
     }
 
     /// Polls the test's future `story` if it was woken. Returns its output if it has completed.
-    pub(crate) fn poll_story<T>(
-        &self,
-        story: Pin<&mut (dyn Future<Output = T> + '_)>,
-    ) -> Option<T> {
+    pub fn poll_story<T>(&self, story: Pin<&mut (dyn Future<Output = T> + '_)>) -> Option<T> {
         if !self.is_story_woken() {
             return None;
         }

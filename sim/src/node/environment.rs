@@ -144,7 +144,6 @@ impl Environment {
 
     /// Returns the length in nanoseconds of a stall of `host` that ends exactly now, or 0. Input
     /// that its tasks see now may have arrived that long ago.
-    #[cfg(feature = "lab")]
     pub(super) fn stalled_for(&self, host: u32) -> u64 {
         let host = self.host(host);
         if host.stalled_until == self.now { self.now - host.stalled_since } else { 0 }

@@ -2,10 +2,9 @@
 //! and extensions, on virtual time and a virtual network.
 //!
 //! ```text
-//!   workload    simulated users: calls, streams, and awkward behaviour
-//!   ledger      records and checks all calls
 //!   cluster     processes, the fault plan, and the oracles
 //!   engine      runs tasks and events, one at a time, on one thread
+//!   handle      the access of a workload's tasks to the engine
 //!   scheduler   the order in which tasks run
 //!   tasks       the tasks and their wakers
 //!   runtime     the Runtime of one simulated process
@@ -14,7 +13,6 @@
 //!   signals     the request to terminate
 //!   waiting     the tasks in the report of a stuck story
 //!   bridge      a tokio runtime for each process
-//!   clear       the time since which no fault disturbs calls
 //!   state       the scheduler, timers, sockets, disks and other parts, behind one lock
 //!   environment the time, hosts, network and records that those parts share
 //!   host        the clock, process and faults of one host
@@ -39,32 +37,9 @@
 //!
 //! No async runtime is entered, unless a story asks for tokio. Code that needs another one
 //! panics instead of using real time.
-//!
-//! # Oracles
-//!
-//! The workload has calls, one-way messages and streams of up to 8 MiB. Some of its tasks leave
-//! calls unpolled, drop them at any wait, block threads, and call the node from `Drop`. This level
-//! adds these oracles to those of membership:
-//!
-//! | oracle | what must hold |
-//! |---|---|
-//! | `rpc_once` | a call ends once, and runs at most once |
-//! | `rpc_never_ran` | a call never runs if its status says so |
-//! | `rpc_deadline` | a call ends by its deadline |
-//! | `rpc_answer`, `rpc_chunks` | answers and chunks arrive whole, once and in order |
-//! | `rpc_removed`, `services` | no call begins on a removed service, and no service is lost |
-//! | `rpc_pending`, `rpc_handlers` | after the faults, nothing is left waiting |
-//! | `rpc_heals` | after the faults, everybody can call everybody |
-//! | `progress` | from 30 s after the last fault, every polled call moves at least every 10 s |
-//! | `who_is_reached` | a call reaches only a run that its caller's membership held |
-//! | `leave` | a leave loses no call before the drain timeout |
-//! | `start`, `panic` | nodes start, and never panic |
-//! | `shutdown`, `leaks` | nodes end within 2 s, without leaking tasks or sockets |
 
 mod activity;
 pub(crate) mod bridge;
-#[cfg(feature = "lab")]
-mod clear;
 mod cluster;
 mod crypto;
 mod diagnostics;
@@ -74,9 +49,8 @@ mod environment;
 mod events;
 mod faults;
 pub(crate) mod files;
+mod handle;
 mod host;
-#[cfg(feature = "lab")]
-pub(crate) mod ledger;
 mod moment;
 mod names;
 mod observer;
@@ -95,18 +69,14 @@ mod timers;
 mod triggers;
 mod udp;
 mod waiting;
-#[cfg(feature = "lab")]
-pub(crate) mod workload;
 mod yields;
 
-pub(crate) use cluster::{
-    Boot, Cluster, Configure, Hook, Obstacle, Program, Setup, Startup, Terminations,
-};
+pub use cluster::{Auditor, Boot, Cluster, Configure, Recording, Setup, Startup};
+pub(crate) use cluster::{Hook, Obstacle, Program, Terminations};
 pub(crate) use disks::Access;
 pub use engine::Engine;
 pub(crate) use engine::Inner;
-#[cfg(feature = "lab")]
-pub use ledger::Calls;
+pub use handle::EngineHandle;
 pub use moment::Moment;
 pub(crate) use runtime::{Virtual, VirtualTimer};
 #[cfg(feature = "tokio")]

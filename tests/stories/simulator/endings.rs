@@ -4,10 +4,11 @@
 use std::time::Duration;
 
 use chinwag_core::time::nanos;
-use chinwag_sim::base::repeat::Twice;
-use chinwag_sim::fault::{Addresses, Answers, Fault, ODD_FAMILIES, Plan, Quality, Timed};
-use chinwag_sim::search::explore::{Search, search};
-use chinwag_sim::search::run::{Faults, Level, Scenario};
+use chinwag_lab::search::explore::{Search, search};
+use chinwag_lab::search::run::{Faults, Level, Scenario};
+use chinwag_sim::__internals::base::repeat::Twice;
+use chinwag_sim::__internals::fault::{ODD_FAMILIES, Plan, Timed};
+use chinwag_sim::fault::{Addresses, Answers, Fault, Quality};
 
 const SPAN: Duration = Duration::from_secs(40);
 

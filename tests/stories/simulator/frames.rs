@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use chinwag::{Context, Node, View, message, service};
-use chinwag_sim::base::trace::frames::{Frame, Kind};
-use chinwag_sim::base::trace::record::RecordKind;
-use chinwag_sim::search::run::{Level, Scenario, run};
+use chinwag_lab::search::run::{Level, Scenario, run};
+use chinwag_sim::__internals::base::trace::frames::{Frame, Kind};
+use chinwag_sim::__internals::base::trace::record::RecordKind;
 use chinwag_sim::{World, check, millis, secs};
 use serde_json::Value;
 

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use chinwag_sim::base::choices::{Recorder, Seeded};
-use chinwag_sim::fault::{Fault, Plan};
-use chinwag_sim::search::args::parse_token;
-use chinwag_sim::search::run::{Faults, Level, RunOutcome, Scenario, run, run_with};
+use chinwag_lab::search::args::parse_token;
+use chinwag_lab::search::run::{Faults, Level, RunOutcome, Scenario, run, run_with};
+use chinwag_sim::__internals::base::choices::{Recorder, Seeded};
+use chinwag_sim::__internals::fault::Plan;
+use chinwag_sim::fault::Fault;
 
 const SECOND: u64 = 1_000_000_000;
 

@@ -5,16 +5,17 @@ mod golden;
 
 use std::time::Duration;
 
-use chinwag_sim::base::choices::{Bytes, Recorder, Seeded};
-use chinwag_sim::base::minimise::Parts as _;
-use chinwag_sim::base::repeat::Twice;
-use chinwag_sim::fault::swarm::odd_families;
-use chinwag_sim::fault::{FAMILIES, Fault, Plan};
-use chinwag_sim::protocol::{Setup, World};
-use chinwag_sim::search::args::parse_token;
-use chinwag_sim::search::case::{Case, shrink};
-use chinwag_sim::search::explore::search;
-use chinwag_sim::search::run::{Faults, RunOutcome, Scenario, run, run_with};
+use chinwag_lab::protocol::{Setup, World};
+use chinwag_lab::search::args::parse_token;
+use chinwag_lab::search::case::{Case, shrink};
+use chinwag_lab::search::explore::search;
+use chinwag_lab::search::run::{Faults, RunOutcome, Scenario, run, run_with};
+use chinwag_sim::__internals::base::choices::{Bytes, Recorder, Seeded};
+use chinwag_sim::__internals::base::minimise::Parts as _;
+use chinwag_sim::__internals::base::repeat::Twice;
+use chinwag_sim::__internals::fault::swarm::odd_families;
+use chinwag_sim::__internals::fault::{FAMILIES, Plan};
+use chinwag_sim::fault::Fault;
 
 const SECOND: u64 = 1_000_000_000;
 

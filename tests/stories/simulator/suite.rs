@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use chinwag_conformance::{Host, Story};
-use chinwag_sim::base::choices::{Choices, Seeded, Tape};
-use chinwag_sim::node::Engine;
+use chinwag_sim::__internals::base::choices::{Choices, Seeded, Tape};
+use chinwag_sim::__internals::node::Engine;
 
 use chinwag::{Runtime, Secret};
 

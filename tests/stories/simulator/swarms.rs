@@ -1,9 +1,9 @@
 //! A few seeds of the search that `chinwag-sim explore --level node` makes.
 
-use chinwag_sim::base::repeat::Twice;
-use chinwag_sim::search::args::parse_token;
-use chinwag_sim::search::explore::search;
-use chinwag_sim::search::run::{Faults, Level, Scenario, run};
+use chinwag_lab::search::args::parse_token;
+use chinwag_lab::search::explore::search;
+use chinwag_lab::search::run::{Faults, Level, Scenario, run};
+use chinwag_sim::__internals::base::repeat::Twice;
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -51,9 +51,9 @@ fn whatever_goes_wrong_for_encrypted_clusters_breaks_no_rule() {
         if let Some((seed, outcome)) = found.failures.first() {
             panic!("seed {seed}: {}", outcome.failure.as_ref().expect("it failed"));
         }
-        let token = chinwag_sim::search::args::token(&scenario, "lan").expect("it has one");
+        let token = chinwag_lab::search::args::token(&scenario, "lan").expect("it has one");
         assert_eq!(
-            chinwag_sim::search::args::parse_token(&token).map(|(same, _)| same.is_encrypted),
+            chinwag_lab::search::args::parse_token(&token).map(|(same, _)| same.is_encrypted),
             Ok(true)
         );
     }

@@ -5,6 +5,7 @@
 //! feature into a real program.
 
 #![expect(unsafe_code, reason = "these functions take the place of C functions")]
+#![expect(clippy::missing_safety_doc, reason = "each has the contract of its namesake in libc")]
 
 use std::ffi::{c_int, c_long, c_uint, c_void};
 use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering::Relaxed};
@@ -29,7 +30,7 @@ static ARE_LINKED: AtomicBool = AtomicBool::new(false);
 macro_rules! __override_libc {
     () => {
         const _: () = {
-            use $crate::base::system::overrides::{timespec, timeval};
+            use $crate::__internals::base::system::overrides::{timespec, timeval};
             $crate::__override_libc! {
                 clock_gettime(clock: i32, time: *mut timespec) -> i32;
                 clock_nanosleep(clock: i32, flags: i32, time: *const timespec, left: *mut timespec)
@@ -51,7 +52,7 @@ macro_rules! __override_libc {
         #[unsafe(no_mangle)]
         unsafe extern "C" fn $name($($argument: $type),*) -> $result {
             // SAFETY: Both functions have the contract of the one in libc.
-            unsafe { $crate::base::system::overrides::$name($($argument),*) }
+            unsafe { $crate::__internals::base::system::overrides::$name($($argument),*) }
         }
     )+};
 }

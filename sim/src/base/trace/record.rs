@@ -164,7 +164,7 @@ pub enum RecordKind {
 
 impl RecordKind {
     /// Returns the `Send` record for a datagram, or for a membership payload on a stream.
-    pub(crate) fn send(peer: u32, id: u64, way: Way, bytes: &[u8]) -> Self {
+    pub fn send(peer: u32, id: u64, way: Way, bytes: &[u8]) -> Self {
         let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         let digest = short_digest(bytes);
         Self::Send { peer, id, way, len, digest, says: says(bytes), frames: Vec::new() }
@@ -177,11 +177,13 @@ impl RecordKind {
         Self::Send { peer, id, way: Way::Stream, len, digest, says: words(&frames), frames }
     }
 
-    pub(crate) fn lost(peer: u32, id: u64, why: &str) -> Self {
+    /// Returns the record of the payload `id`, which was dropped on its way to or from `peer`.
+    pub fn lost(peer: u32, id: u64, why: &str) -> Self {
         Self::Drop { peer, id, why: why.into() }
     }
 
-    pub(crate) fn view(peer: u32, member: &Member) -> Self {
+    /// Returns the record of a node's belief `member` about the host `peer`.
+    pub fn view(peer: u32, member: &Member) -> Self {
         let state = match member.state {
             State::Alive => Belief::Alive,
             State::Suspect => Belief::Suspect,
@@ -196,7 +198,7 @@ impl RecordKind {
 
     /// Returns the `Clock` record with the offset and drift of `clock` at the virtual time `at`, in
     /// nanoseconds.
-    pub(crate) fn clock(clock: &HostClock, at: u64) -> Self {
+    pub fn clock(clock: &HostClock, at: u64) -> Self {
         let wall = clock.read(at).wall.as_nanos();
         let ahead = i128::from(wall) - i128::from(WALL_START.as_nanos()) - i128::from(at);
         let ahead_ns = i64::try_from(ahead).unwrap_or(i64::MAX);
@@ -215,7 +217,8 @@ impl RecordKind {
         Self::Begin { fault, family: family.into(), from, to, text }
     }
 
-    pub(crate) fn end(number: usize) -> Self {
+    /// Returns the record of the end of fault `number`.
+    pub fn end(number: usize) -> Self {
         Self::End { fault: u32::try_from(number).unwrap_or(u32::MAX) }
     }
 }
@@ -284,7 +287,7 @@ pub fn write_lines(records: &[Record], out: &mut impl Write) -> io::Result<()> {
 
 /// Returns the names of the messages in a membership payload (`docs/protocol.md` §2.3), such as
 /// `ping, 2 claims`. Claims are counted, and other messages are listed.
-pub(crate) fn says(bytes: &[u8]) -> String {
+pub fn says(bytes: &[u8]) -> String {
     const NAMES: [&str; 16] = [
         "ping",
         "ping-req",

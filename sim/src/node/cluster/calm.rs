@@ -1,65 +1,93 @@
-//! The `Cluster` methods that the standard workload needs for the calm (the recovery phase after
-//! all faults) and for the final shutdown.
+//! The `Cluster` methods that the laboratory's workload needs for the calm (the recovery phase
+//! after all faults) and for the end of a run.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use chinwag::Node;
 
 use super::Cluster;
+use crate::base::choices::Tape;
+use crate::base::trace::TraceHash;
+use crate::base::trace::record::Trace;
 use crate::checker::Check;
-use crate::checker::calm::{Simulation, can_meet};
-use crate::checker::oracles::Oracles;
-use crate::network::{FIRST_PORT, SEEDS};
+use crate::checker::tally::Tally;
+use crate::network::{AddressBook, FIRST_PORT};
+
+/// All that a cluster has recorded of its run.
+pub struct Recording {
+    /// The hash of the run's steps.
+    pub hash: TraceHash,
+    /// The counts of membership events.
+    pub tally: Tally,
+    /// The number of times that each family of faults has taken effect.
+    pub applied: BTreeMap<&'static str, u64>,
+    /// The random choices, if the run has recorded them.
+    pub tape: Option<Tape>,
+    /// The trace, which is empty unless [`Setup::traces`](super::Setup::traces) is set.
+    pub trace: Trace,
+}
 
 impl Cluster {
-    /// Returns whether all healthy nodes can find each other, through the seeds and the peer
-    /// addresses that they know or once knew.
-    pub(crate) fn can_meet(&self) -> bool {
-        let addresses = self.engine.with(|state| state.env.network.addresses.clone());
-        let known = |a: u32, b| self.processes[a].process.as_ref()?.known.get(&b).copied();
-        let port = |host: u32| FIRST_PORT + self.processes[host].port_offset;
-        can_meet(&addresses, (&self.well(), SEEDS as usize), port, known)
+    /// Runs the cluster up to and including the time `until`, in nanoseconds.
+    pub fn run_until(&mut self, until: u64) -> Check {
+        while self.step(until)? {}
+        self.engine.with(|state| state.env.now = until.max(state.env.now));
+        Ok(())
+    }
+
+    /// Returns the present addresses of all hosts.
+    pub fn addresses(&self) -> AddressBook {
+        self.engine.with(|state| state.env.network.addresses.clone())
+    }
+
+    /// Returns the port on which the node of `host` listens.
+    pub fn port(&self, host: u32) -> u16 {
+        FIRST_PORT + self.processes[host].port_offset
+    }
+
+    /// Returns the last address that the node on `observer` has reported for the host `subject`.
+    pub fn known_addr(&self, observer: u32, subject: u32) -> Option<SocketAddr> {
+        let process = self.processes[observer].process.as_ref()?;
+        process.known.get(&subject).copied()
+    }
+
+    /// Returns the healthy hosts: their node runs, is not leaving, and is not paused or blocked.
+    pub fn well(&self) -> Vec<u32> {
+        self.processes.hosts().filter(|&host| self.processes.is_well(&self.engine, host)).collect()
+    }
+
+    /// Returns the healthy hosts with their nodes.
+    pub fn well_nodes(&self) -> Vec<(u32, &Node)> {
+        self.processes.well_nodes(&self.engine)
+    }
+
+    /// Returns why the views of the healthy nodes are still wrong, or `None` if they are correct.
+    pub fn unconverged(&self) -> Option<String> {
+        self.survey().unconverged()
     }
 
     /// Drops the cluster's handles of all nodes, impostors included. The nodes do not leave first.
-    pub(crate) fn shutdown(&mut self) {
+    pub fn shutdown(&mut self) {
         for host in self.processes.hosts() {
             let site = &mut self.processes[host];
             drop((site.process.take(), site.impostor.take()));
         }
     }
 
-    /// Returns the healthy hosts: their node runs, is not leaving, and is not paused or blocked.
-    pub(crate) fn well(&self) -> Vec<u32> {
-        self.processes.hosts().filter(|&host| self.processes.is_well(&self.engine, host)).collect()
-    }
-}
-
-impl Simulation for Cluster {
-    type View = Node;
-    const STAYS_FOR: u64 = 10_000_000_000;
-
-    fn now(&self) -> u64 {
-        self.engine.now()
+    /// Checks that the ended node of `host` has left no task or socket behind.
+    pub fn nothing_is_left(&self, host: u32) -> Check {
+        self.judge().nothing_is_left(host)
     }
 
-    fn run_until(&mut self, until: u64) -> Check {
-        while self.step(until)? {}
-        self.engine.with(|state| state.env.now = until.max(state.env.now));
-        Ok(())
-    }
-
-    fn oracles(&mut self) -> &mut Oracles {
-        &mut self.oracles
-    }
-
-    fn well_views(&self) -> Vec<(u32, &Node)> {
-        self.processes.well_nodes(&self.engine)
-    }
-
-    fn unconverged(&self) -> Option<String> {
-        self.survey().unconverged()
-    }
-
-    fn awareness_max(&self) -> u8 {
-        self.well_views().iter().map(|(_, node)| node.stats().view.awareness).max().unwrap_or(0)
+    /// Takes the records of the run, at its end.
+    pub fn take_recording(&mut self) -> Recording {
+        self.engine.with(|state| Recording {
+            hash: state.env.recorder.hash,
+            tally: state.env.recorder.tally,
+            applied: state.env.network.applied_by_family(),
+            tape: state.env.random.choices.take_tape(),
+            trace: std::mem::take(&mut state.env.recorder.trace),
+        })
     }
 }

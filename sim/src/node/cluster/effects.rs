@@ -7,7 +7,6 @@ use crate::fault::{Action, Fault, Return, Scheduled, Timed};
 use crate::node::events::Step;
 
 /// Nanoseconds by which a leave is postponed each time the `HangsUp` defect finds no call to break.
-#[cfg(feature = "lab")]
 const PUTS_OFF_FOR: u64 = 100_000;
 
 impl Cluster {
@@ -16,7 +15,6 @@ impl Cluster {
         if self.faults.is_over(number) || self.faults.has_begun(number) || !self.admit(number) {
             return;
         }
-        #[cfg(feature = "lab")]
         if self.puts_off(number) {
             let step = Step::Begin(number);
             self.engine.with(|state| state.env.schedule(state.env.now + PUTS_OFF_FOR, step));
@@ -24,8 +22,7 @@ impl Cluster {
         }
 
         self.faults.set_begun(number);
-        #[cfg(feature = "lab")]
-        self.clear.begin(self.engine.now(), self.faults.timed(number));
+        self.auditor.fault_begins(self.engine.now(), self.faults.timed(number));
 
         if let Some(host) = self.faults.timed(number).fault.node()
             && let Some(of_host) = self.faults.of_host(number)
@@ -115,8 +112,7 @@ impl Cluster {
             self.record(|| format!("ends: {}", describe(&scheduled)));
         }
         self.remove_effects(number, fault);
-        #[cfg(feature = "lab")]
-        self.clear.end(self.engine.now(), &scheduled.timed);
+        self.auditor.fault_ends(self.engine.now(), &scheduled.timed);
         self.engine.trace(fault.node(), || RecordKind::end(number));
 
         self.resume_process(number, fault);

@@ -45,8 +45,7 @@ impl Cluster {
         let floor = if site.keeps_clock { site.persisted } else { Timestamp::default() };
 
         self.engine.start(host);
-        #[cfg(feature = "lab")]
-        self.ledger.leaves(host, None);
+        self.auditor.process_starts(host);
         self.record(|| format!("host {host} starts"));
         self.arm_power_cut(host);
         self.engine.cue(host, Cue::Start);

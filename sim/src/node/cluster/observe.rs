@@ -13,16 +13,14 @@ use crate::base::panics::Panic;
 use crate::base::trace::record::RecordKind;
 use crate::checker::deaths::Truth;
 use crate::checker::finding::Finding;
-use crate::checker::mutant::Defect;
 use crate::checker::{Check, Violation};
 
 impl Cluster {
     /// Runs the oracles on everything that a poll of a task on `host` may have changed.
     pub(super) fn observe(&mut self, host: u32) -> Check {
-        #[cfg(feature = "lab")]
-        self.ledger.watch(self.engine.now(), self.clear.since(), |host| {
-            self.processes.is_well(&self.engine, host)
-        })?;
+        let is_well = |host| self.processes.is_well(&self.engine, host);
+        self.auditor.check(self.engine.now(), &is_well)?;
+
         if let Some((host, words)) = self.engine.with(|state| state.diagnostics.panics.pop()) {
             let detail = format!("a task of host {host}: {words}");
             return Err(Violation { oracle: "panic", detail });
@@ -48,8 +46,7 @@ impl Cluster {
             engine: &self.engine,
             processes: &mut self.processes,
             oracles: &mut self.oracles,
-            #[cfg(feature = "lab")]
-            ledger: &self.ledger,
+            auditor: &mut *self.auditor,
             drift_max: self.clocks.highest_drift_max,
         };
         let looked = watcher.look();
@@ -88,14 +85,8 @@ impl Cluster {
     /// Injects the `Deaf` defect once it is due: cuts all traffic to the node for ever, without
     /// informing the oracles. A network cut avoids changing the driver's receive path.
     fn deafen(&mut self) {
-        let now = self.engine.now();
-        let Some(mutant) = self.setup.mutant else { return };
-        let Some(node) = mutant.node else { return };
-        if mutant.defect != Defect::Deaf || now < mutant.since {
-            return;
-        }
+        let Some(node) = self.oracles.tamper.take_deaf_host(self.engine.now()) else { return };
 
-        self.setup.mutant = None;
         let others = self.processes.hosts().filter(|&other| other != node);
         self.engine.cut_for_ever(others.collect(), node);
     }
@@ -140,8 +131,7 @@ impl Cluster {
     /// Records the start of `node` in the oracles and the trace.
     pub(super) fn record_start(&mut self, host: u32, node: &Node) {
         self.oracles.started(host);
-        #[cfg(feature = "lab")]
-        self.ledger.sees(host, self.hosts(), &node.members());
+        self.auditor.view_changes(host, self.processes.hosts().end, &node.members());
 
         self.engine.with(|state| state.env.record_clock(host));
         self.engine.inner().state().diagnostics.activity.hosts_by_id.insert(node.id(), host);

@@ -6,14 +6,12 @@ use chinwag::cluster::OnRuntime;
 use chinwag::runtime::BoxFuture;
 use chinwag::{Builder, Config, Node};
 
-use crate::checker::mutant::Mutant;
 use crate::node::supervisor::Supervisor;
 
 /// A callback that sets up a node after each start of its process. It gets the host's index.
-pub(crate) type Boot = Arc<dyn Fn(&Node, u32) -> Result<(), String> + Send + Sync>;
+pub type Boot = Arc<dyn Fn(&Node, u32) -> Result<(), String> + Send + Sync>;
 /// A callback that adjusts a node's builder before the node starts. It gets the host's index.
-pub(crate) type Configure =
-    Arc<dyn Fn(Builder<OnRuntime>, u32) -> Builder<OnRuntime> + Send + Sync>;
+pub type Configure = Arc<dyn Fn(Builder<OnRuntime>, u32) -> Builder<OnRuntime> + Send + Sync>;
 
 /// A callback for an event of a process, such as a crash. It gets the host's index.
 pub(crate) type Hook = Arc<dyn Fn(u32) + Send + Sync>;
@@ -26,31 +24,41 @@ pub(crate) type HasReturned = Arc<dyn Fn(u32) -> bool + Send + Sync>;
 
 /// The way in which a process starts.
 #[derive(Clone)]
-pub(crate) enum Startup {
+pub enum Startup {
     /// The cluster builds a node, whose id is its host plus one.
     Node {
+        /// Adjusts the builder of the node.
         configure: Configure,
+        /// Sets up the node once it has started.
         boot: Boot,
     },
+    /// The cluster runs a program, which builds its own node.
     Program {
+        /// The code of the process.
         program: Program,
+        /// Tells whether the program has completed its start.
         has_returned: HasReturned,
+        /// The settings of the process manager.
         supervisor: Supervisor,
     },
 }
 
 /// The parameters of a simulated cluster.
 #[derive(Clone)]
-pub(crate) struct Setup {
-    pub(crate) nodes: usize,
-    pub(crate) seed: u64,
-    pub(crate) config: Config,
+pub struct Setup {
+    /// The number of hosts.
+    pub nodes: usize,
+    /// The seed of the run.
+    pub seed: u64,
+    /// The configuration of each node.
+    pub config: Config,
     /// Only the callbacks of [`Startup::Node`] may change once the cluster exists, because
     /// `Processes` keeps a copy of the variant, its `has_returned` and its supervisor.
-    pub(crate) startup: Startup,
-    pub(crate) story_lines: usize,
-    pub(crate) traces: bool,
-    pub(crate) mutant: Option<Mutant>,
+    pub startup: Startup,
+    /// The number of lines that the run's log keeps.
+    pub story_lines: usize,
+    /// Whether the run records a trace.
+    pub traces: bool,
     /// The hosts on which no node is ever started.
-    pub(crate) absent: Vec<u32>,
+    pub absent: Vec<u32>,
 }

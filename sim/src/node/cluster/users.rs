@@ -8,7 +8,6 @@ use chinwag::cluster::Metadata;
 use super::Cluster;
 use super::processes::Post;
 use crate::checker::Check;
-use crate::checker::mutant::Defect;
 use crate::fault::Fault;
 
 impl Cluster {
@@ -60,9 +59,8 @@ impl Cluster {
         let node = process.node.clone();
 
         self.engine.with(|state| state.env.network.count_fault(Fault::Leave(host).family()));
-        #[cfg(feature = "lab")]
-        self.ledger.leaves(host, Some(self.engine.now()));
-        if self.has(host, Defect::HangsUp) {
+        self.auditor.leave_begins(self.engine.now(), host);
+        if self.oracles.tamper.hangs_up(host, self.engine.now()) {
             for peer in self.processes.hosts() {
                 self.engine.break_streams(host, peer, true);
             }
@@ -77,10 +75,9 @@ impl Cluster {
 
     /// Returns whether to postpone fault `number`: it is a leave of a node with the `HangsUp`
     /// defect, and no call to that node is open for the defect to break.
-    #[cfg(feature = "lab")]
     pub(super) fn puts_off(&self, number: usize) -> bool {
         let Fault::Leave(host) = self.faults.timed(number).fault else { return false };
-        self.has(host, Defect::HangsUp) && !self.ledger.is_called(host)
+        self.oracles.tamper.hangs_up(host, self.engine.now()) && !self.auditor.is_called(host)
     }
 
     /// Begins to shut down the node on `host`. The check for leaked tasks and sockets follows

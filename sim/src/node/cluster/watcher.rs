@@ -5,16 +5,14 @@ use std::time::Duration;
 use chinwag::cluster::State;
 use chinwag::{Event, Members, Timestamp};
 
+use super::auditor::Auditor;
 use super::processes::{Process, Processes};
 use crate::base::trace::record::RecordKind;
-use crate::checker::mutant::Defect;
 use crate::checker::oracles::Oracles;
 use crate::checker::views::Word;
 use crate::checker::{Check, ensure};
 use crate::fault::Cue;
 use crate::node::engine::Engine;
-#[cfg(feature = "lab")]
-use crate::node::ledger::Ledger;
 
 /// Tolerance of the HLC's upper bound, in microseconds. An HLC that issues more than 4,096
 /// timestamps in a microsecond carries into its time part. No run comes near that rate.
@@ -27,8 +25,7 @@ pub(super) struct Watcher<'a> {
     pub(super) engine: &'a Engine,
     pub(super) processes: &'a mut Processes,
     pub(super) oracles: &'a mut Oracles,
-    #[cfg(feature = "lab")]
-    pub(super) ledger: &'a Ledger,
+    pub(super) auditor: &'a mut dyn Auditor,
     /// The highest `drift_max` of any node.
     pub(super) drift_max: Duration,
 }
@@ -46,7 +43,7 @@ impl Watcher<'_> {
 
         while let Some(event) = self.process.watch.try_next() {
             // An injected defect may drop or alter the event, or add others.
-            let altered = self.oracles.mutation.event(self.host, self.engine.now(), &event);
+            let altered = self.oracles.tamper.event(self.host, self.engine.now(), &event);
             for event in altered.as_deref().unwrap_or(std::slice::from_ref(&event)) {
                 self.check_event(event)?;
             }
@@ -69,15 +66,13 @@ impl Watcher<'_> {
         if let Some(termination) = &mut self.processes[self.host].supervised.termination {
             termination.owes_leave = false;
         }
-        #[cfg(feature = "lab")]
-        self.ledger.leaves(self.host, Some(self.engine.now()));
+        self.auditor.leave_begins(self.engine.now(), self.host);
     }
 
     /// Checks what the node says about itself in its new `view`.
     fn check_own_record(&mut self, view: &Members) -> Check {
         self.process.version = view.version();
-        #[cfg(feature = "lab")]
-        self.ledger.sees(self.host, self.processes.hosts().end, view);
+        self.auditor.view_changes(self.host, self.processes.hosts().end, view);
 
         let has_left = self.process.has_left && view.local().state == State::Left;
         let word = Word::new(has_left, &self.process.node.stats().membership);
@@ -119,7 +114,7 @@ impl Watcher<'_> {
         let host = self.host;
         self.engine.cue(host, Cue::DeclaredDeath);
 
-        if self.oracles.mutation.has(host, self.engine.now(), Defect::NeverForgives) {
+        if self.oracles.tamper.never_forgives(host, self.engine.now()) {
             self.engine.cut_for_ever(vec![subject], host);
             // Cut the other direction too, or the peer would still hear that this node is alive.
             self.engine.cut_for_ever(vec![host], subject);
@@ -132,7 +127,7 @@ impl Watcher<'_> {
         let host = self.host;
         let clock = self.process.node.clock();
         let now = self.engine.now();
-        let last = self.oracles.mutation.stands(host, now, clock.last());
+        let last = self.oracles.tamper.clock_reading(host, now, clock.last());
 
         // A restored clock reads zero until it issues its first timestamp, which is past the old
         // one.

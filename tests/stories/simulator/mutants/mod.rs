@@ -3,10 +3,12 @@
 mod node;
 mod protocol;
 
-use chinwag_sim::checker::mutant::{Defect, Mutant};
-use chinwag_sim::checker::tally::EVENT_NAMES;
-use chinwag_sim::fault::{FAMILIES, Fault, ODD_FAMILIES, Plan, watched_by};
-use chinwag_sim::search::run::{Faults, Level, RunOutcome, Scenario, run};
+use chinwag_lab::checker::mutant::{Defect, Mutant};
+use chinwag_lab::checker::watched_by;
+use chinwag_lab::search::run::{Faults, Level, RunOutcome, Scenario, run};
+use chinwag_sim::__internals::checker::tally::EVENT_NAMES;
+use chinwag_sim::__internals::fault::{FAMILIES, ODD_FAMILIES, Plan};
+use chinwag_sim::fault::Fault;
 
 const SECOND: u64 = 1_000_000_000;
 

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use chinwag_sim::checker::mutant::{Defect, Mutant};
-use chinwag_sim::fault::{Fault, Plan};
-use chinwag_sim::search::run::Level;
+use chinwag_lab::checker::mutant::{Defect, Mutant};
+use chinwag_lab::search::run::Level;
+use chinwag_sim::__internals::fault::Plan;
+use chinwag_sim::fault::Fault;
 
 use super::{Case, SetUp, impostor};
 
@@ -69,11 +70,11 @@ fn every_defect_is_caught_by_the_oracle_that_the_table_names() {
     SET_UP.assert_all_are_caught();
 }
 
-/// Each oracle needs a case here, or in the call ledger's tests (`sim/src/node/ledger/tests.rs`).
+/// Each oracle needs a case here, or in the call ledger's tests (`sim/lab/src/ledger/tests.rs`).
 #[test]
 #[ignore = "slow"]
 fn every_oracle_of_the_node_level_has_a_mutant() {
-    let of_books = include_str!("../../../../sim/src/node/ledger/tests.rs");
+    let of_books = include_str!("../../../../sim/lab/src/ledger/tests.rs");
     for oracle in ORACLES.split_whitespace() {
         let is_broken = SET_UP.has_case_for(oracle) || of_books.contains(&format!("\"{oracle}\""));
         assert!(is_broken, "no mutant for {oracle}");

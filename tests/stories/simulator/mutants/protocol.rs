@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use chinwag_sim::checker::mutant::{Defect, Mutant};
-use chinwag_sim::fault::{Fault, Plan};
-use chinwag_sim::search::run::Level;
+use chinwag_lab::checker::mutant::{Defect, Mutant};
+use chinwag_lab::search::run::Level;
+use chinwag_sim::__internals::fault::Plan;
+use chinwag_sim::fault::Fault;
 
 use super::{Case, SECOND, SetUp, impostor};
 

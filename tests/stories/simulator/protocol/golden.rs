@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use chinwag_sim::fault::Plan;
-use chinwag_sim::search::args::{is_token, parse_token};
-use chinwag_sim::search::case::{Case, release_warning};
+use chinwag_lab::search::args::{is_token, parse_token};
+use chinwag_lab::search::case::{Case, release_warning};
+use chinwag_sim::__internals::fault::Plan;
 use serde_json::Value;
 
 /// Returns the name and the text of each tape.

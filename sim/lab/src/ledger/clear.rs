@@ -1,0 +1,102 @@
+//! [`Clear`]: tracks the time since which no fault has disturbed calls.
+
+use std::time::Duration;
+
+use chinwag_core::time::nanos;
+use chinwag_sim::__internals::fault::Timed;
+use chinwag_sim::fault::Fault;
+
+/// The time after a fault until calls count as undisturbed again. It covers detecting a silent
+/// connection (`keepalive_calls` and `keepalive_timeout`) and opening a new one (`hello_timeout`,
+/// and the wait between two attempts).
+pub(crate) const RECOVERS_WITHIN: Duration = Duration::from_secs(30);
+
+/// Tracks the faults that can delay, lose or misdirect calls, and when their effects end.
+#[derive(Debug, Default)]
+pub(crate) struct Clear {
+    active: u32,
+    /// The true (simulator) time, in nanoseconds, at which the effects of past faults are over.
+    settled_at: u64,
+}
+
+impl Clear {
+    /// Records that the fault `timed` begins at `now`. Ignores faults that do not disturb calls.
+    pub(crate) fn begin(&mut self, now: u64, timed: &Timed) {
+        if !timed.fault.disturbs_calls() {
+            return;
+        }
+        if is_state(timed) {
+            self.settles_after(now);
+        } else {
+            self.active += 1;
+        }
+    }
+
+    /// Records that `timed` ends at `now`. [`Clear::begin`] must have been called for that fault.
+    pub(crate) fn end(&mut self, now: u64, timed: &Timed) {
+        if timed.fault.disturbs_calls() {
+            self.active -= u32::from(!is_state(timed));
+            self.settles_after(now);
+        }
+    }
+
+    /// Returns the true time, in nanoseconds, from which calls count as undisturbed. It may be in
+    /// the future. Returns `None` while a disturbing fault is active.
+    pub(crate) fn since(&self) -> Option<u64> {
+        (self.active == 0).then_some(self.settled_at)
+    }
+
+    fn settles_after(&mut self, now: u64) {
+        self.settled_at = now + nanos(RECOVERS_WITHIN);
+    }
+}
+
+/// Returns whether `timed` crashes, pauses or blocks one node for ever. The other nodes adapt to
+/// that, so it does not count as an active fault.
+const fn is_state(timed: &Timed) -> bool {
+    let stops = matches!(
+        timed.fault,
+        Fault::Crash { .. }
+            | Fault::RestartBehind { .. }
+            | Fault::FullPause(_)
+            | Fault::IoBlock(_)
+            | Fault::Suspend { .. }
+    );
+    stops && timed.until == u64::MAX
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_are_undisturbed_once_all_faults_are_over_for_long_enough() {
+        let recovers = nanos(RECOVERS_WITHIN);
+        let of = |fault, until| Timed { at: 0, until, fault };
+        let cut = of(Fault::Cut { from: vec![0], to: vec![1], one_way: false }, 10);
+        let pause = of(Fault::FullPause(1), 20);
+        let mut clear = Clear::default();
+        assert_eq!(clear.since(), Some(0));
+        clear.begin(5, &cut);
+        clear.begin(6, &pause);
+        clear.end(10, &cut);
+        assert_eq!(clear.since(), None);
+        clear.end(20, &pause);
+        assert_eq!(clear.since(), Some(20 + recovers));
+        clear.begin(30, &of(Fault::Leave(1), u64::MAX));
+        clear.begin(40, &of(Fault::IoBlock(2), u64::MAX));
+        assert_eq!(clear.since(), Some(40 + recovers));
+        clear.begin(
+            50,
+            &of(
+                Fault::Link {
+                    from: vec![],
+                    to: vec![],
+                    quality: chinwag_sim::fault::Quality::default(),
+                },
+                u64::MAX,
+            ),
+        );
+        assert_eq!(clear.since(), None);
+    }
+}

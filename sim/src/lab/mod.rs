@@ -1,7 +1,0 @@
-//! Experiments on chinwag itself, and the exhaustive searches.
-
-pub mod detection;
-pub mod exhaustive;
-pub mod lifeguard;
-pub mod quarantine;
-pub mod split;
